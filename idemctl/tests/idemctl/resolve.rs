@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::fs;
 
 use idem_protocol::escape::escape;
@@ -208,6 +209,47 @@ fn only_a_clear_answer_resolves_an_operation() {
         assert_eq!(line["outcome"], outcome, "{line}");
     }
     assert_eq!(node.info("idem_pending_records"), "10");
+}
+
+/// Each key is `a:` and up to three bytes that a shell may treat specially.
+#[test]
+fn a_shell_reads_each_key_exactly_or_is_not_asked() {
+    let node = server();
+    let bytes = ["", "1", " ", "\t", "\n", "\r", "\0"];
+    let mut keys = BTreeSet::new();
+    for first in bytes {
+        for second in bytes {
+            keys.extend(bytes.map(|third| format!("a:{first}{second}{third}")));
+        }
+    }
+    abandon(&node, &keys);
+    // The program answers only if `read` has changed the key.
+    install(
+        &node.dir.path().join("ask"),
+        r#"read -r line; [ "a:$line" = "$IDEM_KEY" ] && echo same || echo not-done"#,
+    );
+    let output = idemctl(&node, "resolve ADDR --prefix a: --ask ./ask");
+    check(&output, 2, "answered `same`");
+    assert_eq!(node.info("idem_pending_records"), keys.len().to_string());
+}
+
+/// A command that has failed leaves its output empty.
+#[test]
+fn an_empty_body_needs_a_flag_or_a_status_without_a_body() {
+    let node = server();
+    abandon(&node, ["idem:http:v1:a"]);
+    fs::write(node.dir.path().join("empty"), "").unwrap();
+    for (status, flag, is_accepted) in [(200, "", false), (200, "--raw", true), (204, "", true)] {
+        install(&node.dir.path().join("ask"), &format!("echo done {status}"));
+        for source in [
+            format!("idem:http:v1:a --http-status {status} --completed empty"),
+            format!("idem:http:v1:a --http-status {status} --completed - < empty"),
+            "--prefix '' --ask ./ask".to_owned(),
+        ] {
+            let output = idemctl(&node, &format!("resolve ADDR {source} {flag} --dry-run"));
+            assert_eq!(output.code == Some(0), is_accepted, "{source}: {output:?}");
+        }
+    }
 }
 
 /// A shell reads `a:b:1\n` and `a:b:\01` as `a:b:1`.

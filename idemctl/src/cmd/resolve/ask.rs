@@ -38,12 +38,12 @@ pub(super) struct Program<'a> {
 impl Program<'_> {
     /// Fails only if the program cannot start.
     pub(super) async fn ask(&self, operation: &Operation) -> Result<Decision> {
-        // A shell drops NUL and a final newline, so the program would answer for another key.
         let key = &operation.key[..];
-        let is_plain = key.len() <= VARIABLE_BYTES_MAX && !key.contains(&0) && !key.ends_with(b"\n");
+        let input = &key[self.prefix_bytes..];
+        let is_plain = is_plain(key, input);
         if !is_plain && !self.reads_binary_keys {
             return Ok(Err(format!(
-                "the key has a NUL, a final newline or over {VARIABLE_BYTES_MAX} bytes; pass --binary-keys if the program reads stdin exactly"
+                "the key has a NUL, a newline, a blank at an end or over {VARIABLE_BYTES_MAX} bytes; pass --binary-keys if the program reads stdin exactly"
             )));
         }
         // Clients choose the keys, so a key never reaches a shell or a command line.
@@ -59,7 +59,7 @@ impl Program<'_> {
             .kill_on_drop(true)
             .spawn()
             .map_err(Error::context(format!("cannot start {}", self.path.display())))?;
-        let ran = tokio::time::timeout(TIMEOUT, exchange(child, &key[self.prefix_bytes..])).await;
+        let ran = tokio::time::timeout(TIMEOUT, exchange(child, input)).await;
         Ok(match ran {
             Err(_) => Err(format!(
                 "the program has not finished within {} seconds",
@@ -94,12 +94,25 @@ impl Program<'_> {
             (Some("done"), Some(status)) => Some((status.parse().map_err(|_| unknown())?, words.next())),
             _ => return Err(unknown()),
         };
+        let status = response.map(|(status, _)| status);
+        if !self.accepts_raw && result::is_missing(bytes, status) {
+            return Err("the result is empty; pass --raw to store it".into());
+        }
         let result = result::encode(key, bytes.to_vec(), response)?;
         if !self.accepts_raw && !result::is_readable(key, &result) {
             return Err("the result is not JSON; quote a string, or pass --raw".into());
         }
         Ok(Action::Complete(result))
     }
+}
+
+/// Whether a shell reads `key` and `input` unchanged. The program would otherwise answer for another key.
+/// A shell drops NUL. Its `read` stops at a newline, and trims blanks.
+fn is_plain(key: &[u8], input: &[u8]) -> bool {
+    key.len() <= VARIABLE_BYTES_MAX
+        && !key.contains(&0)
+        && !key.contains(&b'\n')
+        && input.trim_ascii() == input
 }
 
 /// Returns the exit status and the beginnings of stdout and stderr.

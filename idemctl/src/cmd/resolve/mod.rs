@@ -76,11 +76,11 @@ pub(crate) struct Args {
     /// Ask this program about each operation.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "operation")]
     ask: Option<PathBuf>,
-    /// Accept results that are not JSON, for another codec.
+    /// Accept an empty result, or one that is not JSON.
     #[arg(long)]
     raw: bool,
     /// Also ask about keys that a shell would change, and about long keys. They are only on stdin.
-    #[arg(long, requires = "ask")]
+    #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
     binary_keys: bool,
     /// Print what would happen, and change nothing.
     #[arg(long)]
@@ -183,10 +183,9 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
                 .http_status
                 .map(|status| (status, args.content_type.as_deref()));
             let bytes = result::read(path)?;
-            // A command that has failed leaves its pipe empty.
-            let is_pipe = path.as_os_str() == "-" || !path.is_file();
-            if bytes.is_empty() && is_pipe && !args.raw && !matches!(args.http_status, Some(204 | 205 | 304))
-            {
+            // An empty file without a status is not JSON, so the next check reports it.
+            let is_checked_below = args.http_status.is_none() && path.as_os_str() != "-" && path.is_file();
+            if !args.raw && !is_checked_below && result::is_missing(&bytes, args.http_status) {
                 return Err(Error::new(
                     "the input is empty; pass --raw to store an empty result",
                 ));
@@ -238,7 +237,7 @@ async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
             .is_some_and(|byte| byte.is_ascii_alphanumeric() || !byte.is_ascii())
     {
         return Err(Error::new(
-            "with --ask, --prefix must be empty or end with a separator, such as `order:`",
+            "with --ask, --prefix must be empty or end with a separator in ASCII, such as `order:`",
         ));
     }
     let mut primary = Primary::find(Deployment::new(&args.target)?).await?;

@@ -52,6 +52,11 @@ pub(super) fn encode(
     }
 }
 
+/// Whether `bytes` is empty although `status` allows a body. A command that has failed leaves its output empty.
+pub(super) fn is_missing(bytes: &[u8], status: Option<u16>) -> bool {
+    bytes.is_empty() && !matches!(status, Some(204 | 205 | 304))
+}
+
 /// Whether the default settings of the packages can replay `result`.
 pub(super) fn is_readable(key: &[u8], result: &[u8]) -> bool {
     if is_http(key) {
