@@ -4,7 +4,7 @@ use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::wait::wait_until;
 
-use crate::support::{check, idemctl, json_lines};
+use crate::support::{check, idemctl, json_lines, run, shell};
 
 /// Waits until `status` shows `state` for `subject`. Returns the kinds of all problems.
 #[track_caller]
@@ -91,23 +91,41 @@ fn failover_returns_when_the_new_primary_serves() {
         "without a primary",
     );
     assert_eq!(cluster.primary(), old);
-    // An overloaded primary may give up a switchover.
+    // An overloaded primary may give up a switchover. Its error reply would outlast the test's patience.
+    let succeeds = |flags: &str| {
+        let line = format!("timeout 6 idemctl failover {} {flags}", cluster[asked].address);
+        run(shell(cluster[asked].dir.path()).arg(line)).code == Some(0)
+    };
     let id = cluster[wanted].info("cluster_node_id");
-    wait_until("the switchover succeeds", || to(&id[..8]).code == Some(0));
-    assert_eq!(cluster[wanted].ask("IDEM k BEGIN f o 600000"), "[acquired]");
-    cluster.wait_until_whole();
-    wait_until("any other member takes over", || {
-        idemctl(&cluster[asked], "failover ADDR").code == Some(0)
+    wait_until("the switchover succeeds", || {
+        succeeds(&format!("--to {}", &id[..8]))
     });
-    cluster.successor_of(wanted);
+    assert_eq!(cluster[wanted].ask("IDEM k BEGIN f o 600000"), "[acquired]");
+    let mut before = wanted;
+    wait_until("any other member takes over", || {
+        before = cluster.wait_until_whole();
+        succeeds("")
+    });
+    assert_ne!(cluster.primary(), before);
 }
 
 #[test]
 fn the_suggested_command_forces_a_member_that_waits() {
     let mut cluster = Cluster::with_witness(&options());
+    cluster.settle();
     cluster.kill_together(0..3);
+    // The failover timeout also bounds FAILOVER FORCE, which must succeed on a busy machine too.
+    let timeouts = Timeouts {
+        member_ms: 5000,
+        failover_ms: 6000,
+    };
+    cluster[1].options = timeouts.add_to(cluster[1].options.clone());
     cluster[1].start();
     cluster[2].start();
+    // The witness's first report restarts the member's wait.
+    wait_until("the member has heard the witness", || {
+        cluster[1].ask("NODES").contains("state witness")
+    });
     cluster[1].wait_for("cluster_waits_for_member", "1");
     let mut suggestion = None;
     wait_until("status suggests a command", || {

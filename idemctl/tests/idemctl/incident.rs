@@ -71,7 +71,7 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
         0,
         "50 abandoned operations with this prefix, 25 aborted, 25 completed",
     );
-    check(&operate(pending, other), 0, "0 abandoned operations");
+    check(&operate(pending, other), 0, "idemctl: 0 abandoned operations");
 
     let primary = &cluster[cluster.successor_of(old)];
     primary.wait_for("idem_abandoned_records", "0");

@@ -1,10 +1,15 @@
 //! Changes of the primary at moments that a test chooses. In between, the nodes keep [`Timeouts::PATIENT`].
 
+use std::time::Duration;
+
 use super::deployment::Cluster;
 use super::timeouts::Timeouts;
 use crate::env::quick_or_long;
 use crate::nodes::options;
 use crate::wait::wait_until;
+
+/// An overloaded primary abandons a switchover within a second, but its error reply takes a whole failover timeout.
+const SWITCHOVER_REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cause of a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +42,16 @@ impl Cluster {
         self.successor_of(old)
     }
 
+    /// Whether the node `index` replies OK to a FAILOVER command in time.
+    fn try_switchover(&self, index: usize, command: &str) -> bool {
+        let node = &self[index];
+        node.options.connect(node.address).is_ok_and(|mut client| {
+            client.set_timeout(SWITCHOVER_REPLY_TIMEOUT);
+            let args: Vec<_> = command.split(' ').map(str::as_bytes).collect();
+            client.call(&args).is_ok_and(|reply| reply.as_error().is_none())
+        })
+    }
+
     /// Runs `FAILOVER TO` until `target` is the primary.
     #[track_caller]
     pub fn switch_to(&self, target: usize) {
@@ -44,7 +59,10 @@ impl Cluster {
         wait_until("the switchover succeeds", || {
             let primary = self.primary();
             if primary != target {
-                self[primary].try_ask(&format!("FAILOVER TO {} {}", address.ip(), address.port()));
+                self.try_switchover(
+                    primary,
+                    &format!("FAILOVER TO {} {}", address.ip(), address.port()),
+                );
             }
             primary == target
         });
@@ -55,7 +73,7 @@ impl Cluster {
     pub fn move_primary(&self) -> usize {
         let old = self.primary();
         wait_until("FAILOVER succeeds", || {
-            self[old].try_ask("FAILOVER").as_deref() == Some("OK") || self.primary() != old
+            self.try_switchover(old, "FAILOVER") || self.primary() != old
         });
         self.successor_of(old)
     }

@@ -7,7 +7,7 @@ use idem_testsuite::nodes::{assert_waits, seconds_ahead, send, text, with_shifte
 use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
-use crate::cluster::support::{assert_closed, patient, quick, switch_to};
+use crate::cluster::support::{assert_closed, patient, quick};
 
 /// Kills a node, proves that the other two accept writes, and starts it again.
 #[track_caller]
@@ -143,7 +143,7 @@ fn clocks_that_are_an_hour_apart_shift_no_deadline() {
     cluster.wait_until_whole();
     let writers = Writers::start(&cluster);
     for target in [1, 2, 1] {
-        switch_to(&cluster, target);
+        cluster.switch_to(target);
         writers.advance();
         assert!((-30..=1).contains(&seconds_ahead(&cluster[target])));
         if target == 2 {

@@ -12,7 +12,7 @@ use idem_testsuite::site::Site;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::{patient, quick, switch_to, wait_for_floor, wait_for_log};
+use crate::cluster::support::{patient, quick, wait_for_floor, wait_for_log};
 use crate::results::support::{assert_replays, fill, save_twice, unreadable};
 
 const KINDS: [FileKind; 3] = [FileKind::Segment, FileKind::Snapshot, FileKind::Results];
@@ -108,7 +108,7 @@ fn bad_bits_in_all_files_of_all_nodes_lose_nothing() {
     cluster.nodes.iter_mut().for_each(Node::kill_and_start);
     for index in 0..3 {
         cluster.wait_until_whole();
-        switch_to(&cluster, index);
+        cluster.switch_to(index);
         assert_replays(&cluster[index], 0..30);
         assert_eq!(cluster[index].number("results_repaired"), 0);
     }

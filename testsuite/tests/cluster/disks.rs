@@ -10,7 +10,7 @@ use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::require::{not_permitted, skip};
 use idem_testsuite::wait::wait_until;
 
-use crate::cluster::support::{REMOVALS_ONLY, patient, quick, switch_to};
+use crate::cluster::support::{REMOVALS_ONLY, patient, quick};
 
 const DISK_BYTES: usize = 48 << 20;
 
@@ -132,7 +132,7 @@ fn full_disks_on_both_members_refuse_begin_before_complete() {
         disks.push(disk);
     }
     let cluster = Cluster::of(nodes).start();
-    switch_to(&cluster, 0);
+    cluster.switch_to(0);
     assert_eq!(cluster[0].ask("IDEM a BEGIN f o 600000"), "[acquired]");
     for disk in &disks {
         wait_until("the spares exist", || {
@@ -167,7 +167,7 @@ fn a_node_with_a_full_disk_waits_for_space_to_truncate_its_tail() {
     nodes[0].options = nodes[0].options.clone().through(disk.enter());
     let (cluster, network) = Cluster::behind_proxies(nodes);
     let mut cluster = cluster.start();
-    switch_to(&cluster, 0);
+    cluster.switch_to(0);
     // Without the voters, the primary cannot hand its role over.
     network.isolate(0, Traffic::Votes);
     assert_eq!(

@@ -21,5 +21,3 @@ mod rules;
 mod start;
 mod support;
 mod timing;
-
-pub(crate) use self::support::switch_to;

@@ -7,7 +7,7 @@ use idem_testsuite::nodes::Node;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::{quick, switch_to, wait_for_floor};
+use crate::cluster::support::{quick, wait_for_floor};
 
 const A: usize = 0;
 const B: usize = 1;
@@ -18,7 +18,7 @@ fn begin(node: &Node, key: &str) -> String {
 
 fn cluster() -> Cluster {
     let cluster = Cluster::with_witness(&quick());
-    switch_to(&cluster, A);
+    cluster.switch_to(A);
     cluster
 }
 

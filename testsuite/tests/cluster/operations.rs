@@ -6,7 +6,7 @@ use idem_testsuite::nodes::Node;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
 
-use crate::cluster::support::{patient, quick, switch_to};
+use crate::cluster::support::{patient, quick};
 
 #[test]
 fn a_single_server_with_data_becomes_a_cluster() {
@@ -21,7 +21,7 @@ fn a_single_server_with_data_becomes_a_cluster() {
     let cluster = Cluster::of(nodes).start();
     assert_eq!(cluster.primary(), 1);
     let writers = Writers::start(&cluster);
-    switch_to(&cluster, 0);
+    cluster.switch_to(0);
     ledger.check(&mut cluster[cluster.settle()].client());
     writers.finish(&cluster);
 }
@@ -43,7 +43,7 @@ fn a_restore_founds_a_new_cluster_after_two_voters_are_lost() {
     );
     assert_eq!(restore.code, 0, "{restore:?}");
     let new = Cluster::of(nodes).start();
-    switch_to(&new, 0);
+    new.switch_to(0);
     history.check(&new[new.settle()]);
     new.stop_and_compare();
 }
@@ -81,7 +81,7 @@ fn a_lost_primary_is_replaced_at_another_address_under_load() {
     });
     cluster.settle();
     let history = writers.stop();
-    switch_to(&cluster, lost);
+    cluster.switch_to(lost);
     history.check(&cluster[cluster.settle()]);
     cluster.stop_and_compare();
 }
@@ -92,7 +92,7 @@ fn a_rolling_restart_loses_nothing() {
     let writers = Writers::start(&cluster);
     for index in 0..3 {
         // The last primary gets SIGTERM without a switchover.
-        switch_to(&cluster, 2);
+        cluster.switch_to(2);
         cluster[index].stop();
         cluster[index].start();
         cluster.wait_until_whole();

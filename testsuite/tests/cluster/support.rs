@@ -37,22 +37,6 @@ pub(crate) fn switches_in_time(primary: &Node, command: &str) -> bool {
     client.receive().is_ok_and(|reply| reply.as_error().is_none()) && start.elapsed() < pause
 }
 
-/// Makes `target` the primary. An overloaded primary may abandon a switchover, so this repeats it.
-#[track_caller]
-pub(crate) fn switch_to(cluster: &Cluster, target: usize) {
-    let address = cluster[target].address;
-    wait_until("the switchover succeeds", || {
-        let primary = cluster.primary();
-        if primary != target {
-            switches_in_time(
-                &cluster[primary],
-                &format!("FAILOVER TO {} {}", address.ip(), address.port()),
-            );
-        }
-        primary == target
-    });
-}
-
 #[track_caller]
 pub(crate) fn assert_closed(client: &mut Client) {
     let reply = client.receive();

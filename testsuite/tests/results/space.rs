@@ -259,7 +259,7 @@ fn a_full_disk_keeps_the_files_that_an_uncommitted_deletion_has_emptied() {
     };
     let (cluster, network) = Cluster::behind_proxies(nodes);
     let cluster = cluster.start();
-    crate::cluster::switch_to(&cluster, 0);
+    cluster.switch_to(0);
     // Without the voters, the primary cannot hand its role over.
     network.isolate(0, idem_testsuite::cluster::Traffic::Votes);
     assert_eq!(cluster[0].ask("IDEM running BEGIN f o 60000"), "[acquired]");
@@ -341,7 +341,7 @@ fn the_primary_removes_a_member_without_space_and_refuses_begin_for_the_last_one
     let disks: Option<Vec<_>> = nodes[1..].iter_mut().map(shrink_disk).collect();
     let Some(disks) = disks else { return };
     let cluster = Cluster::of(nodes).start();
-    crate::cluster::switch_to(&cluster, 0);
+    cluster.switch_to(0);
     fill(&cluster[0], 0..1);
     cluster[2].wait_for("results_on_disk", "1");
     let filler = disks[1].host_path().join("filler");
