@@ -45,9 +45,10 @@ fn the_list_has_all_databases_nearest_deadline_first_and_reads_no_result() {
     check(&idemctl(&node, "inspect ADDR done"), 0, "result       r");
 }
 
-/// A cursor means nothing to another process. The proxy cuts the connection before one reply, and within another.
+/// A cursor means nothing to another process. The proxy cuts the second reply of each connection, each time one byte later.
 #[test]
 fn a_scan_starts_again_on_a_new_connection() {
+    const REPLY: &[u8] = b"*2\r\n$1\r\n0\r\n*0\r\n";
     let node = Node::primary(options());
     for block in 0..30 {
         let pairs: String = (0..1000).map(|number| format!(" {block}:{number} v")).collect();
@@ -57,7 +58,7 @@ fn a_scan_starts_again_on_a_new_connection() {
     let (listener, upstream) = (TcpListener::bind("127.0.0.1:0").unwrap(), node.address);
     let (address, (steps, seen)) = (listener.local_addr().unwrap(), channel());
     thread::spawn(move || {
-        let mut count = 0;
+        let mut cuts = 0..REPLY.len();
         for mut client in listener.incoming().flatten() {
             let mut server = TcpStream::connect(upstream).unwrap();
             let (mut from, mut to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
@@ -66,12 +67,10 @@ fn a_scan_starts_again_on_a_new_connection() {
             while let Ok(length @ 1..) = client.read(&mut buffer) {
                 let text = String::from_utf8_lossy(&buffer[..length]);
                 if text.contains("IDEMSCAN") {
-                    steps.send(text.contains("IDEMSCAN\r\n$1\r\n0\r\n")).unwrap();
-                    count += 1;
-                    if count == 4 {
-                        client.write_all(b"*2\r\n$1\r\n").unwrap();
-                    }
-                    if count == 2 || count == 4 {
+                    let is_first = text.contains("IDEMSCAN\r\n$1\r\n0\r\n");
+                    steps.send(is_first).unwrap();
+                    if !is_first && let Some(cut) = cuts.next() {
+                        client.write_all(&REPLY[..cut]).unwrap();
                         break;
                     }
                 }
@@ -81,12 +80,10 @@ fn a_scan_starts_again_on_a_new_connection() {
         }
     });
     check(
-        &idemctl(&node, &format!("pending {address}")),
+        &idemctl(&node, &format!("pending {address} --timeout 60s")),
         0,
         "40 pending operations",
     );
-    assert_eq!(
-        seen.try_iter().take(6).collect::<Vec<_>>(),
-        [true, false, true, false, true, false]
-    );
+    let expected = [true, false].repeat(REPLY.len() + 1);
+    assert_eq!(seen.try_iter().take(expected.len()).collect::<Vec<_>>(), expected);
 }
