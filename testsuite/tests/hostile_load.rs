@@ -17,10 +17,11 @@ use idem_testsuite::hostile::{Scenario, attack, raise_open_files_limit, window_p
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::require::not_permitted;
+use idem_testsuite::wait::wait_until;
 
 const MIB: u64 = 1 << 20;
 
-/// The duration of an attack that has no natural end.
+/// The duration of an attack that has no natural end. On a busy machine, it may need repeating to have its effect.
 const ATTACK: Duration = Duration::from_millis(400);
 
 /// Serializes the tests, because concurrent attacks would distort the measurements.
@@ -278,9 +279,13 @@ fn a_flood_of_protocol_errors() {
     let mut scenario = Scenario::new("protocol-errors", &IdemdOptions::default());
     let (address, descriptors) = (scenario.server().address(), scenario.probe().descriptors() + 8);
     let mut made = 0;
-    scenario.attack(|| made += attack::send_and_reconnect(address, b"*1\r\n$x\r\n", ATTACK));
+    scenario.attack(|| {
+        wait_until("100 connections were made", || {
+            made += attack::send_and_reconnect(address, b"*1\r\n$x\r\n", ATTACK);
+            made >= 100
+        });
+    });
     println!("protocol-errors: {made} connections");
-    assert!(made > 100, "only {made} connections were made");
     scenario.wait_for_log(&["closing client", "Protocol error: invalid bulk length"]);
     scenario.wait_for_disconnects(descriptors);
     scenario.finish();
@@ -294,11 +299,15 @@ fn clients_that_send_without_a_pause() {
     let address = scenario.server().address();
     let commands = encode_command(&[b"GET", b"nothing", b"and", b"wrong"]).repeat(1000);
     let mut sent = 0;
-    scenario.attack(|| sent += attack::send_without_pause(address, 2, &commands, ATTACK));
+    scenario.attack(|| {
+        wait_until("1 MiB was sent", || {
+            sent += attack::send_without_pause(address, 2, &commands, ATTACK);
+            sent >= MIB
+        });
+    });
     println!("greedy: {} MiB of commands", sent / MIB);
     let value = encode_command(&[b"NOSUCH", &vec![b'x'; 8 << 20]]);
-    scenario.attack(|| sent += attack::send_without_pause(address, 2, &value, ATTACK));
-    assert!(sent > MIB);
+    scenario.attack(|| _ = attack::send_without_pause(address, 2, &value, ATTACK));
     scenario.finish();
 }
 
@@ -361,7 +370,7 @@ fn subscribers_that_never_read() {
     let publish = encode_command(&[b"PUBLISH", b"flood", &[b'm'; 10_000]]);
     let before = scenario.probe().resident_bytes();
     scenario.probe().reset_peak();
-    let mut published = 0;
+    let (mut published, mut observer) = (0, scenario.client());
     scenario.attack(|| {
         let connections: Vec<_> = (0..SUBSCRIBERS)
             .map(|number| {
@@ -374,9 +383,13 @@ fn subscribers_that_never_read() {
                 stream
             })
             .collect();
-        published += attack::send_without_pause(address, 2, &publish, ATTACK);
+        wait_until("the server drops a subscriber", || {
+            published += attack::send_without_pause(address, 2, &publish, ATTACK);
+            observer.info("client_output_buffer_limit_disconnections") > 0
+        });
         attack::close_all(connections);
     });
+    drop(observer);
     let grown = grown(&scenario, before);
     println!(
         "subscribers: {} MiB published, {} MiB peak growth",
@@ -385,7 +398,6 @@ fn subscribers_that_never_read() {
     );
     // The bound includes the records that the bystanders write in all measurements.
     assert!(grown < 2 * LIMIT, "{grown} bytes");
-    assert!(scenario.info("client_output_buffer_limit_disconnections") > 0);
     scenario.wait_for_disconnects(descriptors);
     assert_eq!(scenario.info("pubsub_channels"), 0);
     assert!(scenario.info("client_buffers_bytes") < MIB);
