@@ -280,9 +280,9 @@ fn a_flood_of_protocol_errors() {
     let (address, descriptors) = (scenario.server().address(), scenario.probe().descriptors() + 8);
     let mut made = 0;
     scenario.attack(|| {
-        wait_until("100 connections were made", || {
+        wait_until("over 100 connections were made", || {
             made += attack::send_and_reconnect(address, b"*1\r\n$x\r\n", ATTACK);
-            made >= 100
+            made > 100
         });
     });
     println!("protocol-errors: {made} connections");
@@ -300,9 +300,9 @@ fn clients_that_send_without_a_pause() {
     let commands = encode_command(&[b"GET", b"nothing", b"and", b"wrong"]).repeat(1000);
     let mut sent = 0;
     scenario.attack(|| {
-        wait_until("1 MiB was sent", || {
+        wait_until("over 1 MiB was sent", || {
             sent += attack::send_without_pause(address, 2, &commands, ATTACK);
-            sent >= MIB
+            sent > MIB
         });
     });
     println!("greedy: {} MiB of commands", sent / MIB);
