@@ -190,7 +190,7 @@ fn only_a_clear_answer_resolves_an_operation() {
         check(
             &idemctl(&node, &format!("resolve ADDR --prefix {prefix} --ask ./ask")),
             1,
-            "end with a separator",
+            "end with an ASCII separator",
         );
     }
     check(
@@ -215,7 +215,7 @@ fn only_a_clear_answer_resolves_an_operation() {
 #[test]
 fn a_shell_reads_each_key_exactly_or_is_not_asked() {
     let node = server();
-    let bytes = ["", "1", " ", "\t", "\n", "\r", "\0"];
+    let bytes = ["", "1", " ", "\t", "\n", "\r", "\0", "\\"];
     let mut keys = BTreeSet::new();
     for first in bytes {
         for second in bytes {
@@ -223,14 +223,23 @@ fn a_shell_reads_each_key_exactly_or_is_not_asked() {
         }
     }
     abandon(&node, &keys);
-    // The program answers only if `read` has changed the key.
+    // The program aborts an operation only if `read` has changed its key.
     install(
         &node.dir.path().join("ask"),
-        r#"read -r line; [ "a:$line" = "$IDEM_KEY" ] && echo same || echo not-done"#,
+        r#"read line; [ "a:$line" = "$IDEM_KEY" ] && echo same || echo not-done"#,
     );
     let output = idemctl(&node, "resolve ADDR --prefix a: --ask ./ask");
     check(&output, 2, "answered `same`");
     assert_eq!(node.info("idem_pending_records"), keys.len().to_string());
+
+    // With the flag, IDEM_KEY still has each key without a NUL.
+    install(
+        &node.dir.path().join("ask"),
+        r#"[ "a:$(cat; echo .)" = "$IDEM_KEY." ] && echo not-done"#,
+    );
+    let output = idemctl(&node, "resolve ADDR --prefix a: --ask ./ask --binary-keys");
+    let without_nul = keys.iter().filter(|key| !key.contains('\0')).count();
+    check(&output, 2, &format!(" {without_nul} aborted"));
 }
 
 /// A command that has failed leaves its output empty.

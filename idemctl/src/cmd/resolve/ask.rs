@@ -40,17 +40,19 @@ impl Program<'_> {
     pub(super) async fn ask(&self, operation: &Operation) -> Result<Decision> {
         let key = &operation.key[..];
         let input = &key[self.prefix_bytes..];
-        let is_plain = is_plain(key, input);
+        let fits_variable = key.len() <= VARIABLE_BYTES_MAX && !key.contains(&0);
+        let is_plain = fits_variable && !key.contains(&b'\n') && !is_changed_by_read(input);
+        // A shell script would otherwise answer for another key.
         if !is_plain && !self.reads_binary_keys {
             return Ok(Err(format!(
-                "the key has a NUL, a newline, a blank at an end or over {VARIABLE_BYTES_MAX} bytes; pass --binary-keys if the program reads stdin exactly"
+                "the key has a NUL, a newline, a backslash, outer whitespace or over {VARIABLE_BYTES_MAX} bytes; pass --binary-keys if the program reads stdin exactly"
             )));
         }
         // Clients choose the keys, so a key never reaches a shell or a command line.
         let child = Command::new(self.path)
             .env_remove(PASSWORD_VARIABLE)
             .env_remove("IDEM_KEY")
-            .envs(is_plain.then(|| ("IDEM_KEY", OsStr::from_bytes(key))))
+            .envs(fits_variable.then(|| ("IDEM_KEY", OsStr::from_bytes(key))))
             .env("IDEM_DB", operation.db.to_string())
             .env("IDEM_OPERATION", operation.gateway_id().unwrap_or_default())
             .stdin(Stdio::piped())
@@ -106,13 +108,9 @@ impl Program<'_> {
     }
 }
 
-/// Whether a shell reads `key` and `input` unchanged. The program would otherwise answer for another key.
-/// A shell drops NUL. Its `read` stops at a newline, and trims blanks.
-fn is_plain(key: &[u8], input: &[u8]) -> bool {
-    key.len() <= VARIABLE_BYTES_MAX
-        && !key.contains(&0)
-        && !key.contains(&b'\n')
-        && input.trim_ascii() == input
+/// A shell's `read` trims whitespace. Without `-r`, it also drops backslashes.
+fn is_changed_by_read(line: &[u8]) -> bool {
+    line.trim_ascii() != line || line.contains(&b'\\')
 }
 
 /// Returns the exit status and the beginnings of stdout and stderr.

@@ -79,7 +79,7 @@ pub(crate) struct Args {
     /// Accept an empty result, or one that is not JSON.
     #[arg(long)]
     raw: bool,
-    /// Also ask about keys that a shell would change, and about long keys. They are only on stdin.
+    /// Also ask about keys that a shell would change, and about long keys. The program must read stdin exactly.
     #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
     binary_keys: bool,
     /// Print what would happen, and change nothing.
@@ -237,7 +237,7 @@ async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
             .is_some_and(|byte| byte.is_ascii_alphanumeric() || !byte.is_ascii())
     {
         return Err(Error::new(
-            "with --ask, --prefix must be empty or end with a separator in ASCII, such as `order:`",
+            "with --ask, --prefix must be empty or end with an ASCII separator, such as `order:`",
         ));
     }
     let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
