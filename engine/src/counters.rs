@@ -45,12 +45,15 @@ pub(crate) struct Lookups {
 }
 
 /// The error codes in INFO order. Unknown codes count as `ERR`, so clients cannot grow the set.
-pub const ERROR_CODES: [&str; 14] = [
+pub const ERROR_CODES: [&str; 17] = [
+    "CLUSTERDOWN",
+    "CROSSSLOT",
     "ERR",
     "EXECABORT",
     "IOERR",
     "LOADING",
     "MISCONF",
+    "MOVED",
     "NOAUTH",
     "NOPERM",
     "NOPROTO",
@@ -84,7 +87,7 @@ impl ErrorCode {
     pub fn of(text: &str) -> ErrorCode {
         let word = text.split(' ').next().unwrap_or(text);
         let index = ERROR_CODES.iter().position(|code| *code == word);
-        ErrorCode(index.unwrap_or(0))
+        index.map_or_else(|| ErrorCode::of("ERR"), ErrorCode)
     }
 }
 

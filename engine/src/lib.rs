@@ -14,6 +14,7 @@
 //! * **expired**: past its deadline. An expired entry is invisible, but stays in memory until a tick removes it.
 //! * **live**: present and not expired.
 //! * **spill**: move a completed IDEM record from memory into a result file ([`results`]). No reply depends on it.
+//! * **foreign**: in a slot that this shard does not own. Commands never see a foreign key.
 //!
 //! # Invariants
 //!
@@ -50,6 +51,7 @@ pub mod results;
 mod session;
 pub mod snapshot;
 mod transaction;
+pub mod transfer;
 mod view;
 pub mod watermark;
 
@@ -62,6 +64,6 @@ pub use keyspace::Keyspace;
 pub use log::{Log, Reservation};
 #[cfg(feature = "sabotage")]
 pub use node::Sabotage;
-pub use node::{Durability, Host, NoHost, Node, NodeConfig, NotReplicated, Retry, Tick};
+pub use node::{Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, Retry, Tick};
 pub use request::Request;
 pub use session::Session;

@@ -40,6 +40,7 @@ pub struct SnapshotCursor {
     db: u8,
     /// Everything below this hash in `db` is written.
     position: u64,
+    has_begun: bool,
     walked: bool,
     /// Large hashes that the cursor has passed but not fully written.
     large: Vec<LargeHash>,
@@ -71,6 +72,7 @@ impl SnapshotCursor {
         Self {
             db: 0,
             position: 0,
+            has_begun: false,
             walked: false,
             large: Vec::new(),
             counts: Vec::new(),
@@ -95,6 +97,16 @@ impl SnapshotCursor {
             full_at: out.len().saturating_add(max_bytes.max(1)),
             out,
         };
+        if !std::mem::replace(&mut self.has_begun, true)
+            && let Some(ownership) = keyspace.ownership()
+        {
+            items.record(
+                0,
+                &Record::Ownership {
+                    body: &ownership.encode(),
+                },
+            );
+        }
         for _ in 0..PARTITIONS_PER_STEP {
             while !items.is_full() && self.write_large(keyspace, &mut items) {}
             if items.is_full() || self.walked {

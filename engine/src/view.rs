@@ -227,8 +227,9 @@ impl<'k> View<'k> {
         visit: &mut dyn FnMut(EntryRef<'k>),
     ) -> u64 {
         self.depend_on_everything();
-        self.state.keyspace.scan(db, cursor, count, &mut |entry| {
-            if !self.is_expired(entry.deadline()) {
+        let keyspace = self.state.keyspace;
+        keyspace.scan(db, cursor, count, &mut |entry| {
+            if !keyspace.is_foreign(entry.key()) && !self.is_expired(entry.deadline()) {
                 visit(entry);
             }
         })
@@ -243,10 +244,12 @@ impl<'k> View<'k> {
     /// Visits live entries from a random position until `visit` returns false or all were visited.
     pub(crate) fn sample(&mut self, db: u8, visit: &mut dyn FnMut(EntryRef<'k>) -> bool) {
         self.depend_on_everything();
-        let start = self.state.random.fork().next();
-        self.state.keyspace.sample(db, start, &mut |entry| {
-            self.is_expired(entry.deadline()) || visit(entry)
-        });
+        let (keyspace, start) = (self.state.keyspace, self.state.random.fork().next());
+        if keyspace.owned_len(db) > 0 {
+            keyspace.sample(db, start, &mut |entry| {
+                keyspace.is_foreign(entry.key()) || self.is_expired(entry.deadline()) || visit(entry)
+            });
+        }
     }
 
     /// Seconds since the entry's last access or since startup. `None` if access times are not tracked.
@@ -258,7 +261,17 @@ impl<'k> View<'k> {
     /// The number of entries in a database. As in Redis, it includes expired entries that are still in memory.
     pub(crate) fn len(&mut self, db: u8) -> u64 {
         self.depend_on_everything();
-        self.state.keyspace.len(db)
+        self.state.keyspace.owned_len(db)
+    }
+
+    pub(crate) fn is_shard(&self) -> bool {
+        self.state.keyspace.is_shard()
+    }
+
+    /// Whether a flush would remove foreign keys that the shard must keep.
+    pub(crate) fn needs_foreign_keys(&mut self) -> bool {
+        self.depend_on_everything();
+        self.state.keyspace.needs_foreign_keys()
     }
 
     /// Whether `deadline` has passed. If so, the reply depends on a record whose time proves it.

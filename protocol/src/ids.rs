@@ -1,6 +1,7 @@
 //! Identifiers of nodes, clusters and epochs.
 
 use std::fmt;
+use std::str::FromStr;
 
 /// Identifies a data directory: 16 random bytes that never change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -44,6 +45,29 @@ impl fmt::Display for NodeId {
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         hex(&self.0, f)
+    }
+}
+
+fn parse_hex(text: &str) -> Result<[u8; 16], &'static str> {
+    let id = u128::from_str_radix(text, 16)
+        .ok()
+        .filter(|_| text.len() == 32 && !text.starts_with('+'));
+    id.map(u128::to_be_bytes).ok_or("an id has 32 hexadecimal digits")
+}
+
+impl FromStr for NodeId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<NodeId, Self::Err> {
+        parse_hex(text).map(NodeId)
+    }
+}
+
+impl FromStr for ClusterId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<ClusterId, Self::Err> {
+        parse_hex(text).map(ClusterId)
     }
 }
 

@@ -32,6 +32,7 @@ pub mod lsn;
 pub mod repl;
 pub mod resp;
 pub mod results;
+pub mod shard;
 pub mod slot;
 pub mod snapshot;
 pub mod time;

@@ -3,40 +3,40 @@
 /// How many slots there are.
 pub const SLOT_COUNT: u16 = 16384;
 
-const fn table() -> [u16; 256] {
-    let mut table = [0u16; 256];
+/// `TABLES[n][byte]` is the CRC of `byte` followed by `n` zero bytes.
+static TABLES: [[u16; 256]; 8] = {
+    let mut tables = [[0; 256]; 8];
     // A u16 counter avoids a truncating cast.
     let mut byte: u16 = 0;
     while byte < 256 {
-        let mut crc = byte << 8;
-        let mut bit = 0;
-        while bit < 8 {
-            crc = if crc & 0x8000 != 0 {
-                (crc << 1) ^ 0x1021
-            } else {
-                crc << 1
-            };
+        let (mut crc, mut bit) = (byte << 8, 0);
+        while bit < 64 {
+            crc = (crc << 1) ^ ((crc >> 15) * 0x1021);
+            tables[bit / 8][byte as usize] = crc;
             bit += 1;
         }
-        table[byte as usize] = crc;
         byte += 1;
     }
-    table
-}
+    tables
+};
 
-static TABLE: [u16; 256] = table();
-
+/// Takes eight bytes per step, because a shard computes a slot for every command.
 fn crc16(bytes: &[u8]) -> u16 {
-    bytes.iter().fold(0, |crc: u16, byte| {
-        (crc << 8) ^ TABLE[usize::from((crc >> 8) ^ u16::from(*byte))]
+    let (words, rest) = bytes.as_chunks::<8>();
+    let crc = words.iter().fold(0, |crc: u16, word| {
+        let word = (u64::from_be_bytes(*word) ^ (u64::from(crc) << 48)).to_le_bytes();
+        (0..8).fold(0, |crc, index| crc ^ TABLES[index][usize::from(word[index])])
+    });
+    rest.iter().fold(crc, |crc, byte| {
+        (crc << 8) ^ TABLES[0][usize::from((crc >> 8) ^ u16::from(*byte))]
     })
 }
 
 /// The slot of a key, 0–16383. If the first `{…}` in the key is not empty, only its contents are hashed.
 pub fn slot(key: &[u8]) -> u16 {
-    let tag = key.iter().position(|byte| *byte == b'{').and_then(|open| {
+    let tag = memchr::memchr(b'{', key).and_then(|open| {
         let after = &key[open + 1..];
-        let length = after.iter().position(|byte| *byte == b'}')?;
+        let length = memchr::memchr(b'}', after)?;
         (length > 0).then_some(&after[..length])
     });
     crc16(tag.unwrap_or(key)) % SLOT_COUNT

@@ -2,8 +2,8 @@
 //!
 //! Header: `0 "IDEMSNP1"; 8 format u32; 12 zero u32; 16 cluster id; 32 start lsn u64; 40 CRC-32 of 0–39`.
 //!
-//! Items are StringPut and HashPut records, with the lsn and time at which the server wrote them. The trailer starts
-//! with a length that no record can have.
+//! Items are StringPut and HashPut records, with the lsn and time at which the server wrote them. A shard's first
+//! item is its Ownership record. The trailer starts with a length that no record can have.
 //!
 //! Format 2 refers to result files. It adds the item [`SnapshotItem::Spilled`], and the list of the files after the
 //! trailer. A snapshot without result files keeps format 1.

@@ -16,6 +16,7 @@ NONE = 2**64 - 1
 NODE_A = bytes(range(0x10, 0x20))
 NODE_B = bytes(range(0x20, 0x30))
 CLUSTER = bytes(range(0xC0, 0xD0))
+OTHER_SHARD = bytes(range(0xD0, 0xE0))
 SALT = bytes(range(0x50, 0x58))
 EPOCH = (7, 0x1122334455667788)
 BEFORE = (6, 0x99AABBCCDDEEFF00)
@@ -30,6 +31,10 @@ OWNER = bytes(range(0xA0, 0xC0))
 
 def u8(value, what):
     return [(struct.pack("<B", value), what)]
+
+
+def u16(value, what):
+    return [(struct.pack("<H", value), what)]
 
 
 def u32(value, what):
@@ -130,6 +135,36 @@ def epoch_start(value, node, previous, reason, word):
     return rows + u8(reason, f"reason: {word}")
 
 
+def slot_set(ranges, what):
+    rows = u32(len(ranges), f"{what}: range count")
+    for first, last in ranges:
+        rows += u16(first, f"{what}: first slot {first}") + u16(last, f"{what}: last slot {last}")
+    return rows
+
+
+def layout():
+    rows = raw(CLUSTER, "deployment id") + u32(3, "slot table: range count")
+    for first, owner, version in [(0, CLUSTER, 1), (8192, OTHER_SHARD, 1), (16383, CLUSTER, 2)]:
+        rows += u16(first, f"first slot {first}") + raw(owner, "its owner") + u64(version, "its version")
+    rows += u32(2, "shard count")
+    for shard, standing, versions, node, host in [
+        (CLUSTER, 0, (1, 1), NODE_A, b"a.example"),
+        (OTHER_SHARD, 1, (2, 3), NODE_B, b"::1"),
+    ]:
+        rows += raw(shard, "shard id") + u8(standing, "standing: " + ["active", "removed"][standing])
+        rows += u32(versions[0], "version of the standing") + u32(versions[1], "version of the nodes")
+        rows += u32(1, "node count") + raw(node, "node id") + string(host, "host")
+        rows += u16(6379, "client port") + u16(16379, "peer port")
+    return rows
+
+
+MOVE_ID = u64(2, "move id: version") + u64(5000, "move id: lsn")
+MOVING = raw(CLUSTER, "shard id") + u64(5000, "lsn of the record") + u8(2, "change: moving")
+MOVING += slot_set([(0, 8191), (16383, 16383)], "owned") + u8(1, "a move is open") + MOVE_ID + u8(0, "step: moving")
+MOVING += raw(OTHER_SHARD, "partner") + slot_set([(0, 99), (16383, 16383)], "move") + u8(0, "not restored") + layout()
+RESTORED = raw(bytes(range(0xE0, 0xF0)), "shard id") + u64(7000, "lsn of the record") + u8(12, "change: restored")
+RESTORED += slot_set([], "owned") + u8(0, "no move is open") + u8(1, "restored") + raw(CLUSTER, "from this shard") + layout()
+
 PENDING = idem(0, FINGERPRINT, OWNER)
 COMPLETED = idem(1, FINGERPRINT, OWNER, b"paid\r\n\x00\xff")
 EMPTY = idem(1, FINGERPRINT, OWNER)
@@ -173,6 +208,9 @@ RECORDS = [
     ("idempotency-completed-empty", 53, "IdempotencyPut", 0, idempotency_put(b"order:2", DEADLINE, EMPTY)),
     ("idempotency-aborted", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, ABORTED)),
     ("idempotency-held", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, HELD)),
+    ("delete-moved", 2, "Delete", 0, u8(2, "reason: moved") + string(b"order:1", "key")),
+    ("ownership-moving", 49, "Ownership", 0, MOVING),
+    ("ownership-restored", 49, "Ownership", 0, RESTORED),
 ]
 
 
@@ -361,6 +399,23 @@ def links():
     return vectors + [(f"{name}-observer", rows)]
 
 
+def shard_links():
+    sender = raw(CLUSTER, "shard id") + raw(NODE_A, "node id") + u16(6379, "plain port") + u16(0, "no TLS port")
+    sender += u64(7, "epoch")
+    key = record(0, 0, 1, "StringPut", 0, string_put(b"k", 0, b"v"))
+    return [
+        message(1, "subscribe", []),
+        message(2, "hint", sender + raw(NODE_A, "primary") + u8(1, "serving") + u8(1, "a record follows") + MOVING),
+        message(2, "hint-of-replica", sender + raw(NODE_B, "primary") + u8(0, "not serving") + u8(0, "no record")),
+        message(3, "heartbeat", []),
+        message(4, "start", raw(CLUSTER, "source") + MOVE_ID),
+        message(5, "keys", u64(TIME, "the source's time, Unix ms") + key),
+        message(6, "end", []),
+        message(7, "accepted", []),
+        message(8, "refused", raw(b"the target is full", "reason")),
+    ]
+
+
 # --- files --------------------------------------------------------------------------------------
 
 
@@ -409,6 +464,7 @@ def main():
     write("results", "An item of a result file, and a snapshot of format 2", results())
     write("control", "Whole control files", controls())
     write("link", "Messages of the link, each type once", links())
+    write("shard-link", "Messages between shards", shard_links())
 
 
 if __name__ == "__main__":

@@ -40,5 +40,6 @@ pub mod pubsub;
 pub mod replication;
 mod results;
 pub mod scrub;
+mod shards;
 mod snapshot;
 pub mod stats;

@@ -65,6 +65,7 @@ pub(crate) fn node() -> Node {
         hash_seed: [1, 2, 3, 4],
         policy: Durability::Always,
         bulk_bytes_max: 1 << 20,
+        is_shard: false,
         #[cfg(feature = "sabotage")]
         sabotage: idem_engine::Sabotage::None,
     })

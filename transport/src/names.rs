@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 const REFRESH_EVERY: Duration = Duration::from_secs(5);
 /// The interval while connects fail, because the name may have moved.
 const RETRY_EVERY: Duration = Duration::from_millis(250);
-/// A cluster has seven names, and an external replica knows sixteen at most.
-const NAMES_MAX: usize = 32;
+/// A node of a shard needs the names of 64 clusters.
+const NAMES_MAX: usize = 512;
 /// A connect opens a socket for each address.
 const ADDRESSES_MAX: usize = 8;
 

@@ -5,12 +5,14 @@ use std::fmt::{self, Display};
 use idem_cli::text::{Escaped, Time};
 use idem_engine::keyspace::{EntryRef, ValueRef};
 use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::shard::Ownership;
 use idem_protocol::wal::{DeleteReason, EpochReason, Opcode, Pairs, RawRecord, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::storage::Dir;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use crate::log::Part;
+use crate::ownership;
 
 /// A record with its context. Fields that are `None` are omitted.
 pub(crate) struct Line<'a> {
@@ -165,12 +167,20 @@ impl<'a> Line<'a> {
             Record::Delete { reason, .. } => Some(match reason {
                 DeleteReason::Command => "command",
                 DeleteReason::Evicted => "evicted",
+                DeleteReason::Moved => "moved",
             }),
             Record::EpochStart { reason, .. } => Some(match reason {
                 EpochReason::Start => "start",
                 EpochReason::Promotion => "promotion",
                 EpochReason::Restore => "restore",
             }),
+            _ => None,
+        }
+    }
+
+    fn ownership(&self) -> Option<Ownership> {
+        match self.part.record {
+            Record::Ownership { body } => Ownership::decode(body).ok(),
             _ => None,
         }
     }
@@ -194,6 +204,7 @@ impl<'a> Line<'a> {
             epoch.map(|(number, _)| format!("epoch {number}")),
             self.reason().filter(|_| self.event.is_none()).map(str::to_owned),
             epoch.map(|(_, node)| format!("node {node}")),
+            self.ownership().as_ref().map(ownership::text),
             self.part
                 .tx
                 .map(|(index, count)| format!("part {} of {count}", index + 1)),
@@ -303,6 +314,7 @@ impl Serialize for Line<'_> {
             }
             _ => {}
         }
+        put(map, "ownership", self.ownership().as_ref().map(ownership::json))?;
         put(map, "file", self.location.map(|(file, _)| file))?;
         put(map, "offset", self.location.map(|(_, offset)| offset))?;
         object.end()

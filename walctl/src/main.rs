@@ -30,6 +30,7 @@ mod line;
 mod log;
 mod output;
 mod output_guard;
+mod ownership;
 mod parse;
 mod progress;
 mod source;

@@ -12,6 +12,9 @@ use crate::view::View;
 
 pub(super) fn select<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
     let number = parse_i64(call.arg(1)).ok_or_else(errors::not_an_integer)?;
+    if number != 0 && view.is_shard() {
+        return Err("ERR SELECT is not allowed in cluster mode".into());
+    }
     let db = u8::try_from(number)
         .ok()
         .filter(|db| u16::from(*db) < view.databases());
@@ -26,14 +29,26 @@ pub(super) fn dbsize<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 }
 
 /// Logs a record even for an empty database. The reply then waits for all earlier records.
-pub(super) fn flushdb<'c: 'k, 'k>(call: Call<'c>) -> Decided<'c, 'k> {
-    check_flush_mode(call)?;
+pub(super) fn flushdb<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
+    check_flush(call, view)?;
     Ok(Decision::record(call.db, Record::FlushDb, Reply::Ok))
 }
 
-pub(super) fn flushall<'c: 'k, 'k>(call: Call<'c>) -> Decided<'c, 'k> {
-    check_flush_mode(call)?;
+pub(super) fn flushall<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
+    check_flush(call, view)?;
     Ok(Decision::record(call.db, Record::FlushAll, Reply::Ok))
+}
+
+fn check_flush(call: Call<'_>, view: &mut View<'_>) -> Result<(), Text> {
+    check_flush_mode(call)?;
+    if view.is_shard() && view.needs_foreign_keys() {
+        return Err(
+            "ERR This shard holds keys of slots that it does not own; nothing was flushed. Retry after the \
+                    move, the adoption or `idemctl shards create`"
+                .into(),
+        );
+    }
+    Ok(())
 }
 
 /// Accepts ASYNC and SYNC and ignores the difference. Memory is always freed incrementally.

@@ -13,6 +13,7 @@
 //! | HashDelete | no change | no change |
 
 use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::shard::Ownership;
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{Pairs, Record, Strings};
 use idem_protocol::{Deadline, UnixMs};
@@ -51,6 +52,10 @@ impl Keyspace {
                 deadline,
                 record,
             } => self.put_idem(time, db, key, deadline, &record),
+            Record::Ownership { body } => {
+                let ownership = Ownership::decode(body).expect("a record's body is valid");
+                self.ownership = Some(ownership.into());
+            }
             Record::EpochStart { .. } | Record::Clock => {}
         }
     }
@@ -70,7 +75,7 @@ impl Keyspace {
     fn put(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline, content: Content<'_>) {
         let hash = self.hasher.hash(key);
         let on_expired = |entry: EntryRef<'_>| self.expiry_watch.note(db, entry);
-        let old = database_mut(&mut self.databases, db).put(
+        let old = database_mut(&mut self.databases, db, self.is_shard).put(
             hash,
             key,
             deadline.get(),
@@ -115,7 +120,7 @@ impl Keyspace {
     fn put_fields(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline, fields: &Pairs<'_>) {
         let hash = self.hasher.hash(key);
         let hasher = self.hasher.clone();
-        let database = database_mut(&mut self.databases, db);
+        let database = database_mut(&mut self.databases, db, self.is_shard);
         let is_live_hash = |entry: EntryRef<'_>| is_live(&entry, time) && entry.is_hash();
         if database.find(hash, key).is_some_and(is_live_hash) {
             database.change_hash(hash, key, |value| set_all(value, fields, &hasher));
@@ -148,6 +153,7 @@ impl Keyspace {
     }
 
     fn flush(&mut self, db: u8) {
+        self.flushes += u64::from(db == 0);
         if let Some(database) = self.databases.get_mut(usize::from(db)).and_then(Option::take) {
             self.lazy_free.push_database(database.into_flushed());
         }
@@ -158,12 +164,12 @@ impl Keyspace {
     }
 }
 
-fn database_mut(databases: &mut Vec<Option<Box<Database>>>, db: u8) -> &mut Database {
+fn database_mut(databases: &mut Vec<Option<Box<Database>>>, db: u8, is_shard: bool) -> &mut Database {
     let index = usize::from(db);
     if databases.len() <= index {
         databases.resize_with(index + 1, || None);
     }
-    databases[index].get_or_insert_default()
+    databases[index].get_or_insert_with(|| Box::new(Database::new(is_shard && db == 0)))
 }
 
 fn is_live(entry: &EntryRef<'_>, time: UnixMs) -> bool {

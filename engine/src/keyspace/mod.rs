@@ -36,18 +36,23 @@ mod hash_value;
 mod hasher;
 mod lazy_free;
 mod memory;
+mod ownership;
 mod pending;
 mod ring;
 mod scan;
 mod slab;
 mod slot;
+mod slot_counts;
 mod spill;
 mod table;
 #[cfg(test)]
 pub(crate) mod tests;
 mod wheel;
 
+use std::sync::Arc;
+
 use idem_protocol::UnixMs;
+use idem_protocol::shard::Ownership;
 use smallvec::SmallVec;
 
 pub use self::entry::{EntryRef, ValueRef};
@@ -83,6 +88,9 @@ pub struct Keyspace {
     hasher: KeyHasher,
     lazy_free: LazyFree,
     expiry_watch: ExpiryWatch,
+    is_shard: bool,
+    ownership: Option<Arc<Ownership>>,
+    flushes: u64,
 }
 
 impl Keyspace {
@@ -101,6 +109,9 @@ impl Keyspace {
             hasher,
             lazy_free: LazyFree::default(),
             expiry_watch: ExpiryWatch::default(),
+            is_shard: false,
+            ownership: None,
+            flushes: 0,
         }
     }
 
@@ -227,6 +238,7 @@ impl Keyspace {
     /// Drops all data and frees the memory immediately. Recovery calls this before it replays the log again.
     pub fn clear(&mut self) {
         self.databases.clear();
+        self.ownership = None;
         self.lazy_free = LazyFree::default();
         self.expiry_watch = ExpiryWatch::default();
     }

@@ -37,14 +37,15 @@ pub(crate) struct PendingPart<'k> {
 }
 
 impl Keyspace {
-    /// The pending records from the position `from` to the end of its partition. Skips records without a deadline, which
-    /// every IDEM action rejects.
+    /// The pending records from the position `from` to the end of its partition. Skips foreign keys, and records without a
+    /// deadline, which every IDEM action rejects.
     pub(crate) fn pending_part(&self, db: u8, from: u64) -> PendingPart<'_> {
         let database = self.database(db);
         let Some(database) = database.filter(|database| database.idem_pending_records() > 0) else {
             return PendingPart::default();
         };
-        let ordered = database.ordered_where(from, |entry| entry.is_pending());
+        let ordered =
+            database.ordered_where(from, |entry| entry.is_pending() && !self.is_foreign(entry.key()));
         let records = ordered.entries.iter().filter_map(|slot| {
             let entry = database.entry(**slot);
             let ValueRef::String(value) = entry.value() else {

@@ -114,11 +114,17 @@ impl Node {
 
     /// Replies with `error` instead of running a command. The reply depends on no lsn.
     ///
-    /// As in Redis, a rejected command fails the open transaction, and a rejected EXEC discards it.
+    /// As in Redis, a rejected command fails the open transaction, and a rejected EXEC discards it. Cluster clients need
+    /// the error of an EXEC at the wrong shard unchanged.
     pub fn reject(&mut self, session: &mut Session, args: Args<'_>, mut error: Text, out: &mut Vec<u8>) {
         if args.name().eq_ignore_ascii_case(b"exec") {
             self.discard_transaction(session);
-            error = aborted(error.strip_prefix("ERR ").unwrap_or(&error));
+            if !matches!(
+                error.split(' ').next(),
+                Some("MOVED" | "CROSSSLOT" | "CLUSTERDOWN")
+            ) {
+                error = aborted(error.strip_prefix("ERR ").unwrap_or(&error));
+            }
         } else if let Some(transaction) = &mut session.transaction {
             transaction.fail();
         }

@@ -25,6 +25,7 @@ mod results;
 mod role;
 #[cfg(feature = "sabotage")]
 mod sabotage;
+mod shard;
 mod tick;
 
 use idem_protocol::idem::TTL_MS_MAX;
@@ -38,6 +39,7 @@ pub use host::{Host, NoHost};
 pub use role::NotReplicated;
 #[cfg(feature = "sabotage")]
 pub use sabotage::Sabotage;
+pub use shard::NotImported;
 pub use tick::Tick;
 
 use crate::abandoned::Census;
@@ -51,6 +53,7 @@ use crate::random::Random;
 use crate::results::Spiller;
 use crate::session::Session;
 use crate::transaction::watch::WatchTable;
+use crate::transfer::Export;
 #[cfg(feature = "sabotage")]
 use sabotage::LateDeadlines;
 
@@ -74,6 +77,8 @@ pub struct NodeConfig {
     pub policy: Durability,
     /// `proto-max-bulk-len`, in bytes.
     pub bulk_bytes_max: usize,
+    /// `cluster-enabled`.
+    pub is_shard: bool,
     /// The deliberate bug of this build.
     #[cfg(feature = "sabotage")]
     pub sabotage: Sabotage,
@@ -106,6 +111,8 @@ pub struct Node {
     /// The end and time of the last Clock record that a tick wrote.
     last_clock_record: (Lsn, UnixMs),
     watches: WatchTable,
+    /// The running copy of a move's source.
+    export: Option<Box<Export>>,
     transaction_bytes_max: usize,
     ttl_ms_max: u64,
     #[cfg(feature = "sabotage")]
@@ -119,8 +126,12 @@ impl Node {
             (1..=256).contains(&config.databases),
             "a record names its database in one byte"
         );
+        let mut keyspace = Keyspace::new(config.databases, config.hash_seed);
+        if config.is_shard {
+            keyspace.make_shard();
+        }
         Node {
-            keyspace: Keyspace::new(config.databases, config.hash_seed),
+            keyspace,
             spiller: Spiller::new(config.hash_seed),
             census: Census::default(),
             barrier: Barrier::new(config.policy, Lsn::ZERO, UnixMs::ZERO),
@@ -138,6 +149,7 @@ impl Node {
             recovered_time: UnixMs::ZERO,
             last_clock_record: (Lsn::ZERO, UnixMs::ZERO),
             watches: WatchTable::default(),
+            export: None,
             transaction_bytes_max: TRANSACTION_BYTES_DEFAULT,
             ttl_ms_max: TTL_MS_MAX,
             #[cfg(feature = "sabotage")]
@@ -314,7 +326,7 @@ impl Node {
         end
     }
 
-    /// Registers an appended record with the barrier and the watches.
+    /// Registers an appended record with the barrier, the watches and a running copy.
     #[inline]
     fn note_appended(&mut self, end: Lsn, time: UnixMs, db: u8, record: &Record<'_>) {
         self.barrier.append(end, time);
@@ -324,6 +336,9 @@ impl Node {
         note(self.barrier.changes_mut(), &self.keyspace, db, record, end);
         if !self.watches.is_empty() {
             self.watches.note(&self.keyspace, db, record, end);
+        }
+        if let Some(export) = &mut self.export {
+            export.note(&self.keyspace, record);
         }
     }
 }
@@ -338,7 +353,8 @@ fn note(changes: &mut RecentChanges, keyspace: &Keyspace, db: u8, record: &Recor
         | Record::HashDelete { key, .. }
         | Record::IdempotencyPut { key, .. } => changes.note_key(db, keyspace.key_hash(key), end),
         Record::FlushDb => changes.note_database(db, end),
-        Record::FlushAll => changes.note_all(end),
+        // A miss in a slot that has just arrived depends on the Ownership record.
+        Record::FlushAll | Record::Ownership { .. } => changes.note_all(end),
         // Inserting and later removing half a million keys would block all clients. Instead, all readers of the
         // database wait for this one record.
         Record::Transaction { records } if records.len() > TRACKED_KEYS_MAX => {

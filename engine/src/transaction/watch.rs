@@ -5,10 +5,12 @@
 //! A watched key counts as changed when:
 //! * a record names it, even if the value stays the same;
 //! * it existed at WATCH and its database is flushed;
-//! * it existed at WATCH and expires. Expiry writes no record, so EXEC checks the deadline.
+//! * it existed at WATCH and expires. Expiry writes no record, so EXEC checks the deadline;
+//! * the shard loses any slot. The key may be in that slot, and change on another shard.
 
 use std::collections::BTreeMap;
 
+use idem_protocol::shard::Ownership;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn};
 
@@ -59,6 +61,7 @@ pub(crate) struct WatchTable {
     /// The lsn of each database's last FLUSHDB.
     flushed: BTreeMap<u8, Lsn>,
     all_flushed: Lsn,
+    slots_lost: Lsn,
 }
 
 #[derive(Debug, Default)]
@@ -117,6 +120,15 @@ impl WatchTable {
                     .iter()
                     .for_each(|(db, record)| self.note(keyspace, db, &record, end));
             }
+            Record::Ownership { body } => {
+                let owned = Ownership::decode(body).map(|new| new.owned).unwrap_or_default();
+                if keyspace
+                    .ownership()
+                    .is_some_and(|old| !old.owned.without(&owned).is_empty())
+                {
+                    self.slots_lost = end;
+                }
+            }
             Record::EpochStart { .. } | Record::Clock => {}
         }
     }
@@ -128,7 +140,7 @@ impl WatchTable {
                 let changed = self.keys.get(key).map_or(Lsn::ZERO, |watchers| watchers.changed);
                 let flush = self.flushed.get(&key.0).copied().unwrap_or(Lsn::ZERO);
                 let flushed = watch.deadline.is_some() && flush.max(self.all_flushed) > watch.since;
-                changed > watch.since || flushed
+                changed.max(self.slots_lost) > watch.since || flushed
             })
     }
 }

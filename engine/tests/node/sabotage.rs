@@ -31,6 +31,7 @@ fn run_begin(sabotage: Sabotage) -> (Node, OpcodeLog) {
         hash_seed: [1, 2, 3, 4],
         policy: Durability::Always,
         bulk_bytes_max: 1 << 20,
+        is_shard: false,
         sabotage,
     });
     node.open(Lsn::ZERO, UnixMs::new(1000), Epoch::default());

@@ -118,6 +118,7 @@ fn put_hello(out: &mut Vec<u8>, hello: &Hello) {
         LinkKind::Observer => 1,
         LinkKind::Voter => 2,
         LinkKind::Repair => 3,
+        LinkKind::Shard => 4,
     });
     out.extend_from_slice(&hello.format.to_le_bytes());
     let count = u32::try_from(hello.history.len()).expect("a history has fewer than 2^32 epochs");
@@ -246,6 +247,7 @@ fn read_hello(cursor: &mut Cursor<'_>) -> Result<Hello, Malformed> {
             1 => LinkKind::Observer,
             2 => LinkKind::Voter,
             3 => LinkKind::Repair,
+            4 => LinkKind::Shard,
             _ => return Err(Malformed),
         },
         format: cursor.u32()?,

@@ -14,6 +14,8 @@ pub enum LinkKind {
     Voter,
     /// A cluster node asks another one for results that it has lost.
     Repair,
+    /// A node of a shard exchanges [`ShardMessage`](crate::shard::ShardMessage)s with another one.
+    Shard,
 }
 
 /// One entry of the epoch history in a [`Hello`].

@@ -2,6 +2,7 @@
 
 use crate::cursor::Short;
 use crate::idem::IdemError;
+use crate::shard::ShardError;
 use crate::wal::Opcode;
 
 /// A body that has a valid checksum but violates its layout.
@@ -40,4 +41,7 @@ pub enum BodyError {
     /// A time does not fit in six bytes.
     #[error("time {0} exceeds the maximum of 2^48 - 1")]
     Time(u64),
+    /// Opcode 49 whose body is malformed.
+    #[error("invalid Ownership record: {0}")]
+    Ownership(#[from] ShardError),
 }

@@ -23,6 +23,8 @@ pub enum Opcode {
     Transaction = 32,
     /// Starts a primary's epoch.
     EpochStart = 48,
+    /// Stores a shard's slots, its open move and the other shards.
+    Ownership = 49,
     /// Advances the log's time.
     Clock = 50,
     /// Stores an IDEM transition together with its deadline.
@@ -31,7 +33,7 @@ pub enum Opcode {
 
 impl Opcode {
     /// All opcodes in ascending order.
-    pub const ALL: [Opcode; 11] = [
+    pub const ALL: [Opcode; 12] = [
         Opcode::StringPut,
         Opcode::Delete,
         Opcode::DeadlinePut,
@@ -41,6 +43,7 @@ impl Opcode {
         Opcode::FlushAll,
         Opcode::Transaction,
         Opcode::EpochStart,
+        Opcode::Ownership,
         Opcode::Clock,
         Opcode::IdempotencyPut,
     ];
@@ -67,6 +70,7 @@ impl Opcode {
             Opcode::FlushAll => "FlushAll",
             Opcode::Transaction => "Transaction",
             Opcode::EpochStart => "EpochStart",
+            Opcode::Ownership => "Ownership",
             Opcode::Clock => "Clock",
             Opcode::IdempotencyPut => "IdempotencyPut",
         }
@@ -95,6 +99,8 @@ pub enum DeleteReason {
     Command,
     /// The server evicted the key at the memory limit.
     Evicted,
+    /// A shard removed the key during a move of its slot.
+    Moved,
 }
 
 impl DeleteReason {
@@ -103,6 +109,7 @@ impl DeleteReason {
         match self {
             DeleteReason::Command => 0,
             DeleteReason::Evicted => 1,
+            DeleteReason::Moved => 2,
         }
     }
 
@@ -111,6 +118,7 @@ impl DeleteReason {
         match byte {
             0 => Some(DeleteReason::Command),
             1 => Some(DeleteReason::Evicted),
+            2 => Some(DeleteReason::Moved),
             _ => None,
         }
     }

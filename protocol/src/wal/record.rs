@@ -16,6 +16,7 @@
 
 use crate::cursor::{Cursor, put_epoch, put_string};
 use crate::idem::IdemRecord;
+use crate::shard::Ownership;
 use crate::wal::body_error::BodyError;
 use crate::wal::{DeleteReason, EpochReason, Opcode, Pairs, Strings, SubRecords};
 use crate::{Deadline, Epoch, Lsn, NodeId, UnixMs};
@@ -87,6 +88,11 @@ pub enum Record<'a> {
         /// The cause of the new epoch.
         reason: EpochReason,
     },
+    /// Stores a shard's slots, its open move and the other shards.
+    Ownership {
+        /// A valid encoded [`Ownership`].
+        body: &'a [u8],
+    },
     /// Advances the log's time.
     Clock,
     /// Stores an IDEM transition together with its deadline.
@@ -113,8 +119,27 @@ impl<'a> Record<'a> {
             Record::FlushAll => Opcode::FlushAll,
             Record::Transaction { .. } => Opcode::Transaction,
             Record::EpochStart { .. } => Opcode::EpochStart,
+            Record::Ownership { .. } => Opcode::Ownership,
             Record::Clock => Opcode::Clock,
             Record::IdempotencyPut { .. } => Opcode::IdempotencyPut,
+        }
+    }
+
+    /// The key, if the record changes exactly one.
+    pub const fn key(&self) -> Option<&'a [u8]> {
+        match *self {
+            Record::StringPut { key, .. }
+            | Record::Delete { key, .. }
+            | Record::DeadlinePut { key, .. }
+            | Record::HashPut { key, .. }
+            | Record::HashDelete { key, .. }
+            | Record::IdempotencyPut { key, .. } => Some(key),
+            Record::FlushDb
+            | Record::FlushAll
+            | Record::Transaction { .. }
+            | Record::EpochStart { .. }
+            | Record::Ownership { .. }
+            | Record::Clock => None,
         }
     }
 
@@ -130,6 +155,7 @@ impl<'a> Record<'a> {
             Record::FlushDb | Record::FlushAll | Record::Clock => 0,
             Record::Transaction { records } => records.body_len(),
             Record::EpochStart { .. } => 16 + 16 + 16 + 1,
+            Record::Ownership { body } => body.len() as u64,
             Record::IdempotencyPut { key, record, .. } => string(key) + 8 + record.encoded_len() as u64,
         }
     }
@@ -187,6 +213,7 @@ impl<'a> Record<'a> {
             }
             Record::FlushDb | Record::FlushAll | Record::Clock => {}
             Record::Transaction { records } => records.put(out),
+            Record::Ownership { body } => out.extend_from_slice(body),
             Record::EpochStart {
                 epoch,
                 node,
@@ -243,6 +270,10 @@ impl<'a> Record<'a> {
             Opcode::FlushDb => Record::FlushDb,
             Opcode::FlushAll => Record::FlushAll,
             Opcode::Clock => Record::Clock,
+            Opcode::Ownership => {
+                Ownership::decode(cursor.rest())?;
+                Record::Ownership { body }
+            }
             Opcode::Transaction => Record::Transaction {
                 records: SubRecords::read(&mut cursor)?,
             },

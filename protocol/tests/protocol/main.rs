@@ -14,5 +14,6 @@ mod resp_inline;
 mod resp_reply;
 mod results;
 mod roundtrip;
+mod slots;
 mod support;
 mod transition;

@@ -1,5 +1,6 @@
 //! Fits `maxclients` to the open file limit. `permits` has the descriptor budget.
 
+use idem_protocol::shard::SHARDS_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::permits::{Bounds, descriptors_allowed};
@@ -16,6 +17,9 @@ pub(crate) const PEER_HANDSHAKES_MAX: usize = 16;
 
 /// The descriptors of those handshakes, their listener and their runtime, and the links between the voters.
 const PEER_DESCRIPTORS: usize = PEER_HANDSHAKES_MAX + 24;
+
+/// The subscribers that a node of a shard serves: five nodes for each shard. It subscribes to fewer nodes.
+pub(crate) const SHARD_LINKS_MAX: usize = 5 * SHARDS_MAX;
 
 /// The bounds for client sockets under the present open file limit.
 pub(crate) fn client_bounds(options: &Options) -> Bounds {
@@ -34,7 +38,10 @@ fn wanted(options: &Options) -> usize {
 }
 
 fn for_other_ports(options: &Options) -> usize {
-    let for_peers = options.cluster_nodes.first().map_or(0, |_| PEER_DESCRIPTORS);
+    let for_peers = match options.cluster_enabled {
+        true => PEER_DESCRIPTORS + 2 * SHARD_LINKS_MAX,
+        false => options.cluster_nodes.first().map_or(0, |_| PEER_DESCRIPTORS),
+    };
     options.metrics_port.map_or(0, |_| METRICS_DESCRIPTORS) + for_peers
 }
 

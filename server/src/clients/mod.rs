@@ -27,7 +27,8 @@ pub use self::client::{
     BackgroundResult, Client, DropReason, Endpoint, FULL_AFTER, PARTIAL_AFTER, STUCK_AFTER, UNIX_ADDRESS,
 };
 pub(crate) use self::descriptors::{
-    METRICS_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX, client_bounds, clients_allowed, clients_possible,
+    METRICS_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX, SHARD_LINKS_MAX, client_bounds, clients_allowed,
+    clients_possible,
 };
 pub use self::log::{ClientLine, ClientLog};
 pub use self::login::Login;

@@ -19,6 +19,8 @@ pub struct ClientState {
     pub reply_mode: ReplyMode,
     /// The last command's reply is not sent. SAVE needs this, because it replies later.
     pub reply_suppressed: bool,
+    /// `READONLY`: the replica of a shard answers reads instead of redirecting them.
+    pub reads_from_replica: bool,
     /// The client's handle to the Pub/Sub registry.
     pub subscriber: Subscriber,
 }

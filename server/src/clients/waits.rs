@@ -19,13 +19,13 @@ pub enum Wait {
     LogSpace,
     /// The next command waits for results from the disk.
     Load,
-    /// The next command waits for the end of `CLIENT PAUSE` or of a switchover.
+    /// The next command waits for the end of `CLIENT PAUSE` or of a switchover, or for its slot.
     Pause,
     /// A reply or a WAIT waits for acks from replicas.
     Replicas,
     /// A publisher's next batch of commands waits until its subscribers are woken.
     Subscribers,
-    /// SAVE, FAILOVER or NODES waits for its result. This variant stays last, because it gives the number of lists.
+    /// SAVE, FAILOVER, NODES or SHARDS waits for its result. This variant stays last, because it gives the number of lists.
     Background,
 }
 

@@ -7,7 +7,7 @@ use idem_protocol::command::{CommandId, Flags, SubcommandId};
 
 use super::access::{self, Moment};
 use super::context::Context;
-use super::pubsub;
+use super::{pubsub, routing};
 use crate::clients::Wait;
 
 pub(super) const LOADING: &str =
@@ -34,6 +34,14 @@ pub(super) fn refusal(
     // A paused login would run into its timeout.
     if state.pause.blocks(request.route, session, request.now) && !context.client.login.is_pending() {
         return Err(Wait::Pause);
+    }
+    if let Some(sharding) = &state.sharding
+        && let Some(error) = routing::refusal(request, sharding, context.client, session)?
+    {
+        if request.route.spec.id == CommandId::Watch {
+            session.note_refused_watch();
+        }
+        return Ok(Some(error));
     }
     if state.role.is_cluster_node()
         && let Some(access) = access_of(request)

@@ -62,6 +62,7 @@ pub(super) fn reset<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     let mut state = context.client.state.borrow_mut();
     state.name.clear();
     state.reply_mode = ReplyMode::On;
+    state.reads_from_replica = false;
     context.state.pubsub.remove_client(&mut state.subscriber);
     context.client.set_durability(None);
     context.state.clients.set_no_evict(context.client, false);
@@ -118,7 +119,7 @@ pub(super) fn hello<'a>(
         ("version", Reply::text(REDIS_VERSION)),
         ("proto", Reply::Int(protocol.number())),
         ("id", int(client.id)),
-        ("mode", Reply::text("standalone")),
+        ("mode", Reply::text(context.state.config.options().redis_mode())),
         ("role", Reply::text(if is_replica { "replica" } else { "master" })),
         ("modules", Reply::Array(Vec::new())),
     ];

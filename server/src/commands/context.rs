@@ -3,6 +3,7 @@
 use idem_cluster::role::Overview;
 
 use crate::clients::Client;
+use crate::core::shards::Sharding;
 use crate::core::{ServerAction, State};
 
 const NO_CLUSTER: &str =
@@ -20,6 +21,14 @@ impl Context<'_> {
     /// The cluster as this node sees it, or the error reply of a server that is not a cluster node.
     pub(super) fn cluster(&self) -> Result<Overview<'_>, &'static str> {
         self.state.role.cluster().ok_or(NO_CLUSTER)
+    }
+
+    /// The shard, or Redis's error. Cluster clients fall back to a single node when they get it.
+    pub(super) fn sharding(&self) -> Result<&Sharding, &'static str> {
+        self.state
+            .sharding
+            .as_deref()
+            .ok_or("ERR This instance has cluster support disabled")
     }
 
     /// Schedules `action` for after the commit.

@@ -13,6 +13,7 @@ mod acl;
 mod admission;
 mod client;
 mod client_list;
+mod cluster;
 mod config;
 mod connection;
 mod context;
@@ -24,8 +25,10 @@ mod nodes;
 mod pubsub;
 mod replication;
 mod reply;
+mod routing;
 mod save;
 mod sentinel;
+mod shards;
 mod shutdown;
 mod slowlog;
 mod timing;
@@ -144,9 +147,8 @@ fn dispatch<'a>(
     node: &Node,
 ) -> CommandResult<'a> {
     match request.route.spec.id {
-        // Cluster clients fall back to a single node when they get this error. Redis also sends it for CLUSTER HELP.
         CommandId::Cluster | CommandId::Asking | CommandId::Readonly | CommandId::Readwrite => {
-            Err("ERR This instance has cluster support disabled".into())
+            cluster::execute(request, context, node)
         }
         _ if request.route.subcommand.is_some_and(|sub| sub.name == "help") => {
             Ok(shorten(docs::help_reply(request.route.spec)))
@@ -182,6 +184,7 @@ fn dispatch<'a>(
         // The only subcommand besides HELP is KILL.
         CommandId::Script => Err("NOTBUSY No scripts in execution right now.".into()),
         CommandId::Sentinel => sentinel::execute(request, context, node),
+        CommandId::Shards => shards::execute(request, context, node),
         CommandId::Shutdown => shutdown::execute(request, context),
         CommandId::Slowlog => slowlog::execute(request, context.state.monitoring.slowlog_mut()),
         CommandId::Subscribe => pubsub::subscribe(request, context, Topic::Channel),

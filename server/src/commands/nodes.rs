@@ -3,7 +3,6 @@
 use idem_cluster::register::Register;
 use idem_cluster::role::{Change, NodeRow, VoterChange};
 use idem_engine::Request;
-use idem_protocol::NodeId;
 use idem_protocol::command::SubcommandId;
 use idem_protocol::command::args::is;
 use idem_protocol::resp::encode::Reply;
@@ -22,7 +21,9 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> Co
             VoterChange::Add(argument.parse().map_err(|error| format!("ERR {error}"))?)
         }
         Some(SubcommandId::NodesRemove) => VoterChange::Remove(
-            parse_id(argument).ok_or("ERR a node id has 32 hexadecimal digits; NODES lists the ids")?,
+            argument
+                .parse()
+                .map_err(|_| "ERR a node id has 32 hexadecimal digits; NODES lists the ids")?,
         ),
         _ => {
             let register = &overview.topology().register;
@@ -59,11 +60,6 @@ pub(super) fn failover<'a>(request: Request<'a>, context: &mut Context<'_>) -> C
 fn defer<'a>(change: Change, context: &mut Context<'_>) -> Reply<'a> {
     context.defer(ServerAction::ChangeCluster(change));
     Reply::Frames(Vec::new())
-}
-
-fn parse_id(text: &str) -> Option<NodeId> {
-    let id = NodeId(u128::from_str_radix(text, 16).ok()?.to_be_bytes());
-    id.to_string().eq_ignore_ascii_case(text).then_some(id)
 }
 
 fn entry<'a>(row: &NodeRow, register: &Register) -> Reply<'a> {

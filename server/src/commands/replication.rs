@@ -24,6 +24,10 @@ const MANAGED_BY_CLUSTER: &str = "ERR REPLICAOF and SLAVEOF are not allowed on a
 pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
     if context.cluster().is_ok() {
         return Err(MANAGED_BY_CLUSTER.into());
+    } else if context.sharding().is_ok() {
+        return Err(
+            "ERR REPLICAOF is not allowed on a shard, because it could undo the move of a slot".into(),
+        );
     }
     let primary = if is(request.arg(1), "NO") && is(request.arg(2), "ONE") {
         None

@@ -53,12 +53,19 @@ pub(crate) fn is_loopback(address: &Address) -> bool {
 }
 
 impl Options {
+    /// Whether a cluster node or a shard announces its TLS port.
+    pub fn announces_tls(&self) -> bool {
+        self.tls_port.is_some() && (self.tls_replication || self.port.is_none())
+    }
+
     /// The client port that a cluster node listens on and announces.
     fn cluster_port(&self) -> u16 {
-        let tls_port = self
-            .tls_port
-            .filter(|_| self.tls_replication || self.port.is_none());
-        tls_port.or(self.port).unwrap_or(0)
+        if self.announces_tls() {
+            self.tls_port
+        } else {
+            self.port
+        }
+        .unwrap_or(0)
     }
 
     /// The address under which this node forms or joins a cluster.
@@ -144,6 +151,24 @@ pub(super) fn check_node_list(options: &Options) -> Result<(), ConfigError> {
         return nodes.iter().try_for_each(|node| options.check_cluster_name(node));
     };
     Err(ConfigError::new(format!("cluster-nodes: {problem}")))
+}
+
+/// Every node of a shard has a peer port and never undoes a commit, like a cluster node.
+pub(super) fn check_shard(options: &Options) -> Result<(), ConfigError> {
+    let problem = if options.appendfsync != FsyncPolicy::Always {
+        "appendfsync must be always on a shard, because other values can undo the move of a slot"
+    } else if options.replicaof.is_some() {
+        "replicaof is not allowed on a shard; use cluster-nodes for replicas"
+    } else if !options.has_tcp_port() {
+        "a shard needs port or tls-port, because it redirects clients"
+    } else if options.bind.is_unspecified() && options.announce.is_none() && options.cluster_nodes.is_empty()
+    {
+        "a shard that listens on all addresses needs announce, because it tells clients its address"
+    } else {
+        let reason = |ConfigError(reason)| ConfigError::new(reason.replace("cluster node", "shard"));
+        return check_cluster_node(options).map_err(reason);
+    };
+    Err(ConfigError::new(format!("cluster-enabled: {problem}")))
 }
 
 /// Checks the options of a cluster node. Its data directory can make a server one without `cluster-nodes`.

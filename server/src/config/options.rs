@@ -152,6 +152,15 @@ impl Options {
         self.port.is_some() || self.tls_port.is_some()
     }
 
+    /// The mode in INFO and HELLO. Some clients choose their behavior by it.
+    pub fn redis_mode(&self) -> &'static str {
+        if self.cluster_enabled {
+            "cluster"
+        } else {
+            "standalone"
+        }
+    }
+
     /// Whether the server needs its certificate files.
     pub fn uses_tls(&self) -> bool {
         self.tls_port.is_some() || self.tls_replication || self.tls_metrics

@@ -98,6 +98,10 @@ options! {
     "masterauth" "PASSWORD", default "", MUTABLE
         => primaryauth as Password;
 
+    /// Make this node or cluster a shard. Cluster clients can then use it, after `idemctl shards create` or `add`
+    "cluster-enabled" "YES|NO", default "no", IMMUTABLE
+        => cluster_enabled: bool as Switch;
+
     /// Form or join a cluster of these nodes, witness included. HOST:PORT@PEERPORT names another peer port. Once
     /// the node belongs to a cluster, the stored addresses win
     "cluster-nodes" "HOST:PORT,...", default "", IMMUTABLE

@@ -2,7 +2,7 @@
 
 use idem_engine::EvictionPolicy;
 
-use super::cluster::check_node_list;
+use super::cluster::{check_node_list, check_shard};
 use super::error::ConfigError;
 use super::size::format_size;
 use super::{Options, validate_tls};
@@ -41,6 +41,9 @@ pub fn check(options: &Options) -> Result<(), ConfigError> {
     }
     if !options.cluster_nodes.is_empty() {
         check_node_list(options)?;
+    }
+    if options.cluster_enabled {
+        check_shard(options)?;
     }
     Ok(())
 }

@@ -48,6 +48,10 @@ impl Connection {
                     let client = self.client.id;
                     core.serving().drive(RoleEvent::Change { client, change });
                 }
+                ServerAction::ChangeShard(request) => {
+                    result = Err(self.block(core, Wait::Background, false));
+                    core.serving().request_of_shard(self.client.id, request);
+                }
                 ServerAction::BackgroundSave => core.state.snapshots.request(None),
                 ServerAction::Shutdown(options) => result = Err(self.request_shutdown(core, options)),
                 ServerAction::SetPrimary(primary) => {

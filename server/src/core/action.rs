@@ -41,6 +41,8 @@ pub enum ServerAction {
     SetPrimary(Option<Address>),
     /// Change the primary or the voters of the cluster, and reply with the outcome.
     ChangeCluster(Change),
+    /// Change this shard's slots or its layout, and reply with the outcome.
+    ChangeShard(idem_shard::Request),
     /// Turn this connection into a replication link after its replies are sent.
     StartLink,
     /// Reply to WAIT or WAITAOF when its condition holds.

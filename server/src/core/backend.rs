@@ -31,7 +31,7 @@ pub(crate) struct Backend {
     pub(super) links: Links,
     /// The files that full copies still need.
     pub(super) pins: Pins,
-    /// The peer port and the Raft thread of a cluster node. They outlive the run.
+    /// The peer port of a cluster node or a shard, and its Raft thread. They outlive the run.
     pub(super) peers: Option<PeerPort>,
     pub(super) events: UnboundedSender<Event>,
     /// The log directory may have changed since it was measured.
@@ -76,9 +76,9 @@ impl Backend {
         if let Some(peers) = &peers {
             let for_peers = send.clone();
             peers.subscribe(move |event| for_peers(Event::Peer(event)));
-            peers
-                .consensus
-                .subscribe(Box::new(move |event| for_raft(Event::Raft(event))));
+            if let Some(consensus) = &peers.consensus {
+                consensus.subscribe(Box::new(move |event| for_raft(Event::Raft(event))));
+            }
         }
         let log = ServerLog::open(opened.batch, &storage);
         let backend = Backend {

@@ -260,15 +260,15 @@ impl Serving<'_> {
         )
     }
 
-    fn peers(&self) -> &PeerPort {
+    pub(super) fn peers(&self) -> &PeerPort {
         self.backend
             .peers
             .as_ref()
-            .expect("a cluster node has a peer port")
+            .expect("a cluster node or a shard has a peer port")
     }
 
     fn consensus(&self) -> &Consensus {
-        &self.peers().consensus
+        self.peers().consensus.as_ref().expect("a cluster node votes")
     }
 
     fn change_voters(&self, number: u64, change: VoterChange) {
@@ -300,7 +300,9 @@ impl Serving<'_> {
                 self.drive(RoleEvent::Incoming { link, peer });
             }
             PeerEvent::Lookup(lookup) => self.look_up(lookup),
+            PeerEvent::Move(source, id, stream) => self.accept_move(source, id, stream),
             PeerEvent::SecretRemoved => {
+                self.close_shard_links();
                 for link in self.backend.links.without_user() {
                     self.drive(ended(link, LinkError::Stopped));
                 }

@@ -11,7 +11,9 @@ use idem_cluster::role::{Event as RoleEvent, LinkId, Overview};
 use idem_engine::Node;
 use idem_engine::snapshot::{Conditions, Due};
 use idem_protocol::lsn::Lsn;
+use idem_protocol::shard::Hint;
 use idem_replica::LinkEvent;
+use idem_shard::Peer;
 use idem_wal::housekeeping::{Task, TaskEvent};
 use idem_wal::storage::Storage;
 use idem_wal::thread::WalEvent;
@@ -48,6 +50,8 @@ pub(crate) enum Event {
     Link(LinkId, Report),
     /// The peer port has a new link, or has lost a secret.
     Peer(PeerEvent),
+    /// Another node has sent a hint, or its link has failed.
+    Hint(Box<(Peer, Result<Hint, String>)>),
     /// The Raft thread has a new register, or the status of another node.
     Raft(RaftEvent),
     /// The Raft thread has finished the NODES command with this number.
@@ -82,7 +86,11 @@ impl Serving<'_> {
             Event::Scrubbed(report) => self.scrubbed(report, now),
             Event::Link(link, report) => self.link_event(link, report),
             Event::Peer(event) => self.peer_event(event),
-            Event::Raft(RaftEvent::Topology(topology)) => self.drive(RoleEvent::Topology(topology)),
+            Event::Hint(report) => self.note_hint(&report.0, report.1),
+            Event::Raft(RaftEvent::Topology(topology)) => {
+                self.drive(RoleEvent::Topology(topology));
+                self.note_shard_nodes();
+            }
             Event::Raft(RaftEvent::Status(node, status)) => self.drive(RoleEvent::Status(node, status)),
             Event::Raft(RaftEvent::Gone(node)) => self.drive(RoleEvent::Gone(node)),
             Event::Raft(RaftEvent::Conflict(text)) => self.drive(RoleEvent::Conflict(text)),
@@ -253,11 +261,12 @@ impl Serving<'_> {
         self.state.clients.barrier_moved(self.node.barrier(time));
     }
 
-    /// Starts the work that any event can make due: replication, spills, spare segments, seals and snapshots.
+    /// Starts the work that any event can make due: replication, moves, spills, spare segments, seals and snapshots.
     fn start_due_work(&mut self, now: Instant) {
         if self.state.role.needs_ticks() {
             self.tick_role();
         }
+        self.advance_shard();
         self.start_result_work();
         let (state, backend, log) = (&mut *self.state, &mut *self.backend, &mut *self.log);
         // A witness never writes a record, and a first copy replaces an empty log.

@@ -43,7 +43,7 @@ pub(super) async fn relocate(shared: Rc<Shared>, stragglers: Vec<Load>) {
 }
 
 /// Returns each load with its record, or with `None` if neither the disk nor another node has it.
-async fn read(shared: &Shared, loads: Vec<Load>) -> Vec<(Load, Option<Vec<u8>>)> {
+pub(super) async fn read(shared: &Shared, loads: Vec<Load>) -> Vec<(Load, Option<Vec<u8>>)> {
     let (began, storage) = (
         Instant::now(),
         shared.core.borrow_mut().serving().backend.storage.clone(),

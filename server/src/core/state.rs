@@ -6,6 +6,7 @@ use idem_cluster::role::RoleMachine;
 use idem_protocol::{Lsn, UnixMs};
 
 use super::action::ServerAction;
+use super::shards::Sharding;
 use super::shutdown::ShutdownState;
 use crate::acl::Acl;
 use crate::clients::{ClientLog, Clients, Pause, Permits, client_bounds};
@@ -61,6 +62,8 @@ pub struct State {
     pub pubsub: PubSub,
     /// The role and the links.
     pub role: RoleMachine,
+    /// The slots and the other shards, with `cluster-enabled` and an open log.
+    pub(crate) sharding: Option<Box<Sharding>>,
     /// The stored role.
     pub control: ControlStore,
     /// `CLIENT PAUSE`.
@@ -109,6 +112,7 @@ impl State {
             client_log: ClientLog::default(),
             pubsub: PubSub::default(),
             role: RoleMachine::default(),
+            sharding: None,
             control: ControlStore::default(),
             pause: Pause::default(),
             shutdown: ShutdownState::default(),

@@ -10,7 +10,7 @@ use idem_protocol::Lsn;
 use idem_protocol::control::{Control, Role};
 use idem_protocol::results::FileId;
 use idem_replica::Address;
-use idem_transport::{Dialer, Tls};
+use idem_transport::{Dialer, NodeAddress, Tls};
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::DirLock;
 use idem_wal::recovery::{self, LogReport, Opened, Verdict};
@@ -19,12 +19,14 @@ use idem_wal::storage::{Dir, DiskStorage, Storage};
 
 use super::catch_up::{CatchUp, adopt_files};
 use super::error::StartError;
+use super::peer::{self, Links};
 use super::recopy::{self, DamagedLog};
 use super::recover::Rebuild;
 use super::settings::Settings;
-use super::voter::{self, Links, Start, Voter};
+use super::voter::{self, Start, Voter};
 use super::{copy, directory, recover};
 use crate::config::Options;
+use crate::core::shards::NEEDS_OPTION;
 use crate::core::{Backend, Core, State};
 use crate::os::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
 use crate::os::entropy::{open_params, random};
@@ -44,6 +46,8 @@ pub(super) struct Loader {
     port: u16,
     /// Present on a cluster node, from the first load on.
     voter: Option<Voter>,
+    /// Present on a shard of one node, from the first load on.
+    single_shard: Option<(PeerPort, NodeAddress)>,
     previous: Option<PreviousRun>,
 }
 
@@ -129,6 +133,7 @@ impl Loader {
             dialer: state.config.dialer().clone(),
             port: state.stats.identity().tcp_port,
             voter: None,
+            single_shard: None,
             previous: None,
         }
     }
@@ -139,8 +144,17 @@ impl Loader {
         Control::from_copies(read_copies(&file).into_iter().flatten()).ok()
     }
 
-    /// The peer port and the settings of a cluster node.
-    pub(super) fn voter(&self) -> Option<(PeerPort, ClusterSettings)> {
+    /// The peer port and the announced address of a cluster node or a shard.
+    pub(super) fn peer_port(&self) -> Option<(PeerPort, NodeAddress)> {
+        let of_voter = self
+            .voter
+            .as_ref()
+            .map(|voter| (voter.peers.clone(), voter.address.clone()));
+        of_voter.or_else(|| self.single_shard.clone())
+    }
+
+    /// The settings of a cluster node.
+    pub(super) fn cluster_settings(&self) -> Option<ClusterSettings> {
         let voter = self.voter.as_ref()?;
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
         let mut settings = voter.settings.clone();
@@ -148,7 +162,7 @@ impl Loader {
         {
             settings.fault = self.settings.sabotage.cluster;
         }
-        Some((voter.peers.clone(), settings))
+        Some(settings)
     }
 
     /// Takes the remains of a run. The next [`Loader::recover`] frees them, which can take seconds.
@@ -247,8 +261,27 @@ impl Loader {
                 refusal,
             }))));
         }
+        let is_replica = report
+            .control
+            .as_ref()
+            .is_some_and(|control| control.role == Role::Replica);
+        if rebuild.has_ownership && !options.cluster_enabled {
+            return Err(StartError::usage(format!(
+                "{}: {NEEDS_OPTION}",
+                options.dir.display()
+            )));
+        } else if is_replica && options.cluster_enabled && options.cluster_nodes.is_empty() {
+            let advice = "start it without the option, and promote it with REPLICAOF NO ONE";
+            let dir = options.dir.display();
+            return Err(StartError::usage(format!(
+                "cluster-enabled: {dir} belongs to a replica; {advice}"
+            )));
+        }
         if self.voter.is_none() {
             match voter::start(&storage, &report, links)? {
+                Start::NoCluster if options.cluster_enabled && self.single_shard.is_none() => {
+                    self.single_shard = Some(peer::open_for_single_node(self.port, links)?);
+                }
                 Start::NoCluster => {}
                 Start::Started(voter) => self.voter = Some(voter),
                 Start::StartedEmpty(voter) => {
@@ -367,6 +400,7 @@ pub(super) fn node_config(options: &Options, settings: &Settings) -> NodeConfig 
         hash_seed: std::array::from_fn(|_| u64::from_le_bytes(random())),
         policy: options.appendfsync.into(),
         bulk_bytes_max: options.proto_max_bulk_len,
+        is_shard: options.cluster_enabled,
         #[cfg(feature = "sabotage")]
         sabotage: settings.sabotage.node,
     }

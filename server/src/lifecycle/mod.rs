@@ -18,6 +18,7 @@ mod directory;
 mod error;
 mod item_batch;
 mod load;
+mod peer;
 mod process;
 mod ready;
 mod recopy;

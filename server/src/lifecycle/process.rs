@@ -7,6 +7,7 @@ use idem_cluster::role::RoleMachine;
 use idem_engine::Node;
 use idem_protocol::UnixMs;
 use idem_protocol::control::{self, Control};
+use idem_transport::NodeAddress;
 use tokio::sync::oneshot;
 
 use super::error::StartError;
@@ -17,7 +18,7 @@ use super::sockets::Addresses;
 use super::{copy, shutdown};
 use crate::config::Options;
 use crate::conn::{self, Listener};
-use crate::core::{Backend, Core, CoreLoop, Ending, Phase, Shared, State};
+use crate::core::{Backend, Core, CoreLoop, Ending, Phase, Shared, State, shards};
 use crate::metrics::MetricsPort;
 use crate::os::clock::{Clock, boot_time, wall_time};
 use crate::os::exit::Exit;
@@ -141,10 +142,11 @@ impl Process {
             ..
         } = loaded;
         node.open(opened.end_lsn, opened.log_time, opened.epoch);
-        let core = &mut *core_loop.shared().core.borrow_mut();
+        let shared = core_loop.shared();
+        let mut core = shared.core.borrow_mut();
         let options = Rc::clone(core.state.config.options());
         let (control, dir) = (opened.control.read(), options.dir.display());
-        let (peers, cluster) = loader.voter().unzip();
+        let ((peers, own), cluster) = (loader.peer_port().unzip(), loader.cluster_settings());
         let role_name = match &cluster {
             Some(settings) if settings.is_witness => "witness",
             None if control.role != control::Role::Replica => "primary",
@@ -185,10 +187,26 @@ impl Process {
         }
         let path = backend.path();
         core.open(node, log, backend);
-        let shared = core_loop.shared();
+        drop(core);
+        if let Some(own) = own.filter(|_| options.cluster_enabled) {
+            shards::start(shared, self.ports(own, &options));
+        }
         shared.tasks.spawn(copy::expire_diverged(Rc::clone(shared), path));
-        core_loop.shared().wake_core();
+        shared.wake_core();
         Ok(ready)
+    }
+
+    fn ports(&self, own: NodeAddress, options: &Options) -> shards::Ports {
+        let bound =
+            [self.addresses.plain, self.addresses.tls].map(|address| address.map(|address| address.port()));
+        let mut public = bound.map(Option::unwrap_or_default);
+        // A proxy can forward the announced port.
+        public[usize::from(options.announces_tls())] = own.client.port;
+        shards::Ports {
+            own,
+            public,
+            tls: bound[1],
+        }
     }
 
     /// Closes the connections and the log. Before a restart, also begins the next run, which takes the new connections.

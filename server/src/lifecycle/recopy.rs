@@ -17,7 +17,8 @@ use idem_replica::receiver::Receiver;
 use idem_replica::{LinkError, LinkHandle, history};
 
 use super::error::StartError;
-use super::voter::{Links, Voter};
+use super::peer::Links;
+use super::voter::Voter;
 use crate::replication::copy_params;
 
 const REPORT_EVERY: Duration = Duration::from_millis(100);
@@ -42,7 +43,7 @@ pub(super) fn run(dir: &Path, log: DamagedLog, voter: &Voter, links: Links<'_>) 
         log.refusal.message
     );
     let (sender, events) = channel();
-    let consensus = &voter.peers.consensus;
+    let consensus = &voter.consensus;
     consensus.subscribe(Box::new(move |event| drop(sender.send(event))));
     let (recopy, mut topology) = (Recopy(&log.control), Topology::default());
     let (mut retry_at, mut last_problem) = (Instant::now(), String::new());

@@ -30,6 +30,8 @@ pub(super) struct Rebuild {
     pub(super) stopped_at: Option<Lsn>,
     /// The number of the first snapshot item that was not applied, for the same reason.
     pub(super) first_skipped_item: Option<u64>,
+    /// The log belongs to a shard.
+    pub(super) has_ownership: bool,
     applied_items: u64,
     /// The highest database number in the log, plus one.
     databases_needed: u16,
@@ -69,11 +71,12 @@ impl Sink for Rebuild {
         self.node.reset();
         self.items = ItemBatch::default();
         (self.stopped_at, self.first_skipped_item) = (None, None);
-        (self.applied_items, self.databases_needed) = (0, 0);
+        (self.applied_items, self.databases_needed, self.has_ownership) = (0, 0, false);
     }
 
     fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &SnapshotItem<'_>) {
         self.databases_needed = self.databases_needed.max(u16::from(raw.db) + 1);
+        self.has_ownership |= matches!(item, SnapshotItem::Record(Record::Ownership { .. }));
         // The results in a snapshot can exceed the limit a little. That should not cost a second pass.
         if self.first_skipped_item.is_some() || self.node.spiller().is_behind(self.node.keyspace()) {
             self.first_skipped_item = Some(self.applied_items);
@@ -86,6 +89,7 @@ impl Sink for Rebuild {
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
         self.items.flush(&mut self.node);
         self.databases_needed = self.databases_needed.max(databases_of(raw.db, record));
+        self.has_ownership |= matches!(record, Record::Ownership { .. });
         if self.stopped_at.is_some()
             || self.first_skipped_item.is_some()
             || self.node.spiller().excess_bytes(self.node.keyspace()) > 0
@@ -104,6 +108,7 @@ pub(super) fn recover(storage: &DiskStorage, options: &Options, config: NodeConf
         node: Node::new(config),
         stopped_at: None,
         first_skipped_item: None,
+        has_ownership: false,
         applied_items: 0,
         databases_needed: 0,
         items: ItemBatch::default(),

@@ -52,7 +52,7 @@ pub(super) fn check_certificate(tls: &Tls, options: &Options, cluster_host: Opti
 /// The TCP addresses, with the ports chosen for port 0.
 #[derive(Clone, Copy)]
 pub(super) struct Addresses {
-    plain: Option<SocketAddr>,
+    pub(super) plain: Option<SocketAddr>,
     pub(super) tls: Option<SocketAddr>,
 }
 
@@ -126,7 +126,9 @@ pub(super) fn bind_tcp(address: SocketAddr, option: &str) -> Result<(Bound, Sock
     let bound = tcp::bind(address).map_err(|error| match error.kind() {
         ErrorKind::AddrInUse if option == "peer-port" => cannot_listen(
             format!("the peer port {address}"),
-            format!("{error}; name another one in --cluster-nodes, as HOST:PORT@PEERPORT"),
+            format!(
+                "{error}; name another one in --cluster-nodes, as HOST:PORT@PEERPORT, or with --peer-port"
+            ),
         ),
         ErrorKind::AddrInUse => cannot_listen(
             address,

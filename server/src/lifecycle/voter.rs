@@ -20,33 +20,27 @@ use idem_cluster::{Config, Consensus, FILE_NAME, Identity};
 use idem_protocol::control::{Control, Role};
 use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_replica::install;
-use idem_transport::{Address, Dialer, NodeAddress, PeerAuth, Secrets, Tls};
+use idem_transport::{NodeAddress, PeerAuth, Secrets};
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::{LogReport, create_cluster_log, epoch_start_bytes};
 use idem_wal::storage::DiskStorage;
 
 use super::directory;
 use super::error::StartError;
-use super::sockets::{bind_tcp, check_certificate};
-use crate::config::{Options, check_cluster_node, is_loopback};
+use super::peer::{self, Links};
+use super::sockets::bind_tcp;
+use crate::config::{Options, check_cluster_node};
 use crate::os::entropy::open_params;
 use crate::os::exit::end_at_once;
-use crate::os::reload;
 use crate::os::tcp::Bound;
 use crate::replication::PeerPort;
 
 /// The part of a cluster node that outlives a restart inside the process.
 pub(super) struct Voter {
     pub(super) peers: PeerPort,
+    pub(super) consensus: Consensus,
+    pub(super) address: NodeAddress,
     pub(super) settings: ClusterSettings,
-}
-
-/// The process's settings for links.
-#[derive(Clone, Copy)]
-pub(super) struct Links<'a> {
-    pub(super) options: &'a Options,
-    pub(super) tls: Option<&'a Tls>,
-    pub(super) dialer: &'a Dialer,
 }
 
 /// A cluster node whose configuration has passed every check. It has changed no file.
@@ -64,29 +58,21 @@ impl Prepared<'_> {
         check_cluster_node(options)?;
         let (address, is_witness) = address_and_kind(stored, options)?;
         options.check_cluster_name(&address)?;
-        let secrets = options
-            .cluster_secret_file
-            .as_deref()
-            .map(Secrets::read)
-            .transpose();
-        let secrets = secrets.map_err(|error| StartError::usage(format!("cluster-secret-file: {error}")))?;
+        let secrets = peer::read_secrets(options)?;
         let port = options.peer_listen_port(&address)?;
         let (socket, _) = bind_tcp(SocketAddr::new(options.bind, port), "peer-port")?;
-        warn_about_reach(&address.client, options);
-        if let Some(tls) = links.tls {
-            check_certificate(tls, options, Some(&address.client.host));
-        }
+        peer::check_reach(&address.client, links);
         Ok(Prepared {
             links,
             address,
             is_witness,
-            secrets: secrets.unwrap_or_default(),
+            secrets,
             socket,
         })
     }
 
     fn start(self, dir: &Path, control: &Control, has_data: bool) -> Result<Voter, StartError> {
-        let Links { options, tls, dialer } = self.links;
+        let Links { options, dialer, .. } = self.links;
         let auth = PeerAuth::new(self.address.client.clone(), options.cluster_name(), self.secrets);
         let config = Config {
             dir: dir.to_owned(),
@@ -102,25 +88,19 @@ impl Prepared<'_> {
             on_fatal: end_at_once,
         };
         let consensus = Consensus::start(config).map_err(|error| raft_error(&options.dir, &error))?;
-        let tls = tls.filter(|_| options.tls_replication).cloned();
-        let peers = PeerPort::open(self.socket, tls, auth, consensus)
-            .map_err(|error| StartError::failure(format!("cannot open the peer port: {error}")))?;
-        if let Some(path) = options.cluster_secret_file.clone() {
-            let peers = peers.clone();
-            reload::register("the cluster secret", move || {
-                let secrets = Secrets::read(&path)?;
-                tracing::info!(secrets = secrets.count(), "read cluster-secret-file");
-                peers.set_secrets(secrets);
-                Ok(())
-            });
-        }
+        let peers = peer::open_port(self.socket, auth, Some(consensus.clone()), self.links)?;
         let settings = ClusterSettings {
-            address: self.address.client,
+            address: self.address.client.clone(),
             is_witness: self.is_witness,
             can_truncate: true,
             fault: None,
         };
-        Ok(Voter { peers, settings })
+        Ok(Voter {
+            peers,
+            consensus,
+            address: self.address,
+            settings,
+        })
     }
 }
 
@@ -254,7 +234,7 @@ fn raft_error(dir: &Path, error: &idem_cluster::Error) -> StartError {
 pub(super) fn reject_cluster_options(options: &Options) -> Result<(), StartError> {
     let given = [
         (options.witness, "witness"),
-        (options.announce.is_some(), "announce"),
+        (options.announce.is_some() && !options.cluster_enabled, "announce"),
     ];
     match given.into_iter().find(|(is_given, _)| *is_given) {
         Some((_, name)) => Err(StartError::usage(format!(
@@ -345,20 +325,4 @@ fn address_and_kind(stored: Option<&Identity>, options: &Options) -> Result<(Nod
         );
     }
     Ok((address, stored.is_witness))
-}
-
-/// These are not errors: a proxy may forward the announced address, and a firewall may protect the port.
-fn warn_about_reach(address: &Address, options: &Options) {
-    if options.bind.is_loopback() && !is_loopback(address) {
-        tracing::warn!(
-            "this node announces {address} but listens only on {}, so other machines cannot reach it. \
-             On a trusted network, add --bind 0.0.0.0 --protected-mode no",
-            options.bind
-        );
-    }
-    if !options.bind.is_loopback() && options.cluster_secret_file.is_none() {
-        tracing::warn!(
-            "the peer port has no secret, so a client that reaches it can act as a node; set cluster-secret-file"
-        );
-    }
 }

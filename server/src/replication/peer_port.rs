@@ -3,6 +3,7 @@
 //! ```text
 //! accept ─▶ TLS ─▶ the secret ─▶ the hello ─┬─▶ a voter's link: the Raft thread
 //!                                           ├─▶ requests for lost results: a task on this thread
+//!                                           ├─▶ another shard: hints from this thread, or a move for the open log
 //!                                           └─▶ a replica's link: the open log, if there is one
 //! ```
 
@@ -14,15 +15,18 @@ use std::time::Duration;
 
 use idem_cluster::Consensus;
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
+use idem_protocol::shard::{MoveId, ShardId, ShardMessage};
 use idem_transport::{AsyncStream, Handshake, PeerAuth, Secrets, Stream, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
 
-use crate::clients::PEER_HANDSHAKES_MAX;
+use crate::clients::{PEER_HANDSHAKES_MAX, SHARD_LINKS_MAX};
 use crate::os::tcp;
 use crate::results::peers::{self, Lookup};
+use crate::shards::{Link, Publisher};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A hello with the longest history has 25 KB.
@@ -37,6 +41,8 @@ pub(crate) enum PeerEvent {
     Link(Box<(Stream, Vec<u8>, Hello)>),
     /// A node has lost a result.
     Lookup(Lookup),
+    /// This shard offers a move on this link.
+    Move(ShardId, MoveId, Box<Stream>),
     /// SIGHUP has removed a secret, so no open link is proven any more.
     SecretRemoved,
 }
@@ -47,7 +53,11 @@ type Subscriber = Box<dyn Fn(PeerEvent) + Send>;
 #[derive(Clone)]
 pub(crate) struct PeerPort {
     pub(crate) auth: PeerAuth,
-    pub(crate) consensus: Consensus,
+    /// `None` on a shard of one node.
+    pub(crate) consensus: Option<Consensus>,
+    pub(crate) hints: Publisher,
+    /// The runtime of the port's thread.
+    pub(crate) runtime: Handle,
     subscriber: Arc<Mutex<Option<Subscriber>>>,
     /// The number of removed secrets. A link is passed on under this lock, so that no removal overtakes it.
     removals: Arc<Mutex<u64>>,
@@ -59,17 +69,19 @@ impl PeerPort {
         bound: tcp::Bound,
         tls: Option<Tls>,
         auth: PeerAuth,
-        consensus: Consensus,
+        consensus: Option<Consensus>,
     ) -> io::Result<PeerPort> {
-        let port = PeerPort {
-            auth,
-            consensus,
-            subscriber: Arc::default(),
-            removals: Arc::default(),
-        };
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
+        let port = PeerPort {
+            auth,
+            consensus,
+            hints: Publisher::default(),
+            runtime: runtime.handle().clone(),
+            subscriber: Arc::default(),
+            removals: Arc::default(),
+        };
         let accepting = port
             .clone()
             .accept(runtime.block_on(async { bound.listen() })?, tls);
@@ -88,7 +100,9 @@ impl PeerPort {
         let mut removals = self.removals();
         if self.auth.set_secrets(secrets) {
             *removals += 1;
-            self.consensus.close_links();
+            self.consensus
+                .as_ref()
+                .inspect(|consensus| consensus.close_links());
             self.report(PeerEvent::SecretRemoved);
         }
     }
@@ -136,6 +150,12 @@ impl PeerPort {
         match hello.kind {
             // The proof may have used the removed secret.
             _ if *removals != removals_before => {}
+            LinkKind::Shard => {
+                let link = Link::new(stream, input[hello_bytes..].to_vec());
+                tokio::spawn(self.clone().serve_shard(link, removals_before));
+            }
+            // The other links belong to one cluster.
+            _ if handshake.is_between_shards() || self.consensus.is_none() => {}
             LinkKind::Repair => {
                 let port = self.clone();
                 let look_up = move |lookup| {
@@ -148,9 +168,9 @@ impl PeerPort {
                 );
             }
             LinkKind::Voter => {
-                _ = stream
-                    .into_std()
-                    .map(|stream| self.consensus.accept(stream, input))
+                if let Some((consensus, stream)) = self.consensus.as_ref().zip(stream.into_std().ok()) {
+                    consensus.accept(stream, input);
+                }
             }
             LinkKind::Replica => {
                 _ = stream
@@ -159,6 +179,24 @@ impl PeerPort {
             }
             LinkKind::Observer => {}
         }
+    }
+
+    async fn serve_shard(self, mut link: Link, removals_before: u64) -> io::Result<()> {
+        match link.receive(HANDSHAKE_TIMEOUT).await? {
+            ShardMessage::Subscribe if self.hints.subscribers() < SHARD_LINKS_MAX => {
+                self.hints
+                    .serve(link, || *self.removals() == removals_before)
+                    .await?;
+            }
+            ShardMessage::Start { source, id } => {
+                let removals = self.removals();
+                if *removals == removals_before {
+                    self.report(PeerEvent::Move(source, id, Box::new(link.into_std()?)));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     fn log_rejection(&self, handshake: &Handshake, source: IpAddr, error: &io::Error) {

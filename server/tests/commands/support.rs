@@ -89,6 +89,7 @@ impl World {
             hash_seed: [1, 2, 3, 4],
             policy: Durability::Always,
             bulk_bytes_max: 16 << 20,
+            is_shard: false,
             #[cfg(feature = "sabotage")]
             sabotage: idem_engine::Sabotage::None,
         });

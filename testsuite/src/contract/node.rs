@@ -107,6 +107,7 @@ fn new_node(start: u64) -> Node {
         hash_seed: [start, 1, 2, 3],
         policy: Durability::Always,
         bulk_bytes_max: 16 << 20,
+        is_shard: false,
         #[cfg(feature = "sabotage")]
         sabotage: idem_engine::Sabotage::None,
     })

@@ -52,6 +52,7 @@ pub struct Handshake {
     peer: Option<(Address, usize)>,
     output: Vec<u8>,
     is_proven: bool,
+    is_between_shards: bool,
 }
 
 impl Handshake {
@@ -78,6 +79,7 @@ impl Handshake {
             input: Vec::new(),
             peer: None,
             is_proven: false,
+            is_between_shards: false,
         })
     }
 
@@ -89,6 +91,11 @@ impl Handshake {
     /// The address that the peer claims. It is proven only when the handshake has ended.
     pub fn peer(&self) -> Option<&Address> {
         self.peer.as_ref().map(|(address, _)| address)
+    }
+
+    /// Whether the dialer has sent no cluster name. The acceptor must then allow only a link between shards.
+    pub fn is_between_shards(&self) -> bool {
+        self.is_between_shards
     }
 
     /// The most bytes that the caller may read now, because the link's first message follows. 0 means that both sides
@@ -133,7 +140,13 @@ impl Handshake {
             return Ok(());
         };
         // Clients would fail only once the node with the wrong name is the primary.
-        if name != self.name {
+        let dialer_name = if self.expected.is_some() {
+            &self.name
+        } else {
+            &name
+        };
+        self.is_between_shards = dialer_name.is_empty();
+        if name != self.name && !self.is_between_shards {
             self.peer = Some((address, self.input.len()));
             return Err(format!(
                 "its cluster-name is {name:?}, and this node's is {:?}",

@@ -56,12 +56,14 @@ impl fmt::Debug for Secrets {
 
 /// A node's credentials for both directions of the peer port. Clones share them.
 #[derive(Clone, Debug)]
-pub struct PeerAuth(Arc<Shared>);
+pub struct PeerAuth {
+    shared: Arc<Shared>,
+    cluster_name: String,
+}
 
 #[derive(Debug)]
 struct Shared {
     address: Address,
-    cluster_name: String,
     secrets: Mutex<Secrets>,
     /// The last reason for each peer whose links fail.
     rejections: Mutex<BTreeMap<String, String>>,
@@ -70,17 +72,28 @@ struct Shared {
 impl PeerAuth {
     /// `address` is the client address that the node announces.
     pub fn new(address: Address, cluster_name: &str, secrets: Secrets) -> PeerAuth {
-        PeerAuth(Arc::new(Shared {
-            address,
+        PeerAuth {
+            shared: Arc::new(Shared {
+                address,
+                secrets: Mutex::new(secrets),
+                rejections: Mutex::default(),
+            }),
             cluster_name: cluster_name.to_owned(),
-            secrets: Mutex::new(secrets),
-            rejections: Mutex::default(),
-        }))
+        }
+    }
+
+    /// The same credentials without the cluster's name. Each shard of a deployment can have its own name.
+    #[must_use]
+    pub fn for_shards(&self) -> PeerAuth {
+        PeerAuth {
+            shared: Arc::clone(&self.shared),
+            cluster_name: String::new(),
+        }
     }
 
     /// Replaces the secrets for new links. Returns true if one was removed; the caller must then close the open links.
     pub fn set_secrets(&self, new: Secrets) -> bool {
-        let old = std::mem::replace(&mut *lock(&self.0.secrets), new.clone());
+        let old = std::mem::replace(&mut *lock(&self.shared.secrets), new.clone());
         old.0.iter().any(|secret| !new.0.contains(secret))
     }
 
@@ -90,9 +103,9 @@ impl PeerAuth {
     /// The system has no random numbers.
     pub fn handshake(&self, peer: Option<&Address>) -> io::Result<Handshake> {
         Handshake::new(
-            &self.0.address,
-            &self.0.cluster_name,
-            &lock(&self.0.secrets),
+            &self.shared.address,
+            &self.cluster_name,
+            &lock(&self.shared.secrets),
             peer,
         )
     }
@@ -101,14 +114,14 @@ impl PeerAuth {
     ///
     /// A peer retries several times a second, in both directions. Its reason counts once until a link works.
     pub fn note_rejection(&self, peer: &str, reason: &str) -> bool {
-        let mut rejections = lock(&self.0.rejections);
+        let mut rejections = lock(&self.shared.rejections);
         (rejections.len() < REJECTIONS_MAX || rejections.contains_key(peer))
             && rejections.insert(peer.to_owned(), reason.to_owned()).as_deref() != Some(reason)
     }
 
     /// A link to `peer` works.
     pub fn note_success(&self, peer: &str) {
-        let mut rejections = lock(&self.0.rejections);
+        let mut rejections = lock(&self.shared.rejections);
         rejections.remove(peer);
         // Strangers must not silence the log for good.
         if rejections.len() >= REJECTIONS_MAX {

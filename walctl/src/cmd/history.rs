@@ -205,6 +205,7 @@ impl KeyTimeline<'_> {
             Record::DeadlinePut { deadline, .. } if deadline.is_none() => "persisted",
             Record::DeadlinePut { .. } => "deadline",
             Record::Delete { reason, .. } if *reason == DeleteReason::Evicted => "evicted",
+            Record::Delete { reason, .. } if *reason == DeleteReason::Moved => "moved",
             Record::Delete { .. } => "deleted",
             Record::FlushDb | Record::FlushAll if before.is_some() => "flushed",
             _ => return None,

@@ -68,19 +68,7 @@ impl<'a> Part<'a> {
     }
 
     pub(crate) fn key(&self) -> Option<&'a [u8]> {
-        match self.record {
-            Record::StringPut { key, .. }
-            | Record::Delete { key, .. }
-            | Record::DeadlinePut { key, .. }
-            | Record::HashPut { key, .. }
-            | Record::HashDelete { key, .. }
-            | Record::IdempotencyPut { key, .. } => Some(key),
-            Record::FlushDb
-            | Record::FlushAll
-            | Record::Transaction { .. }
-            | Record::EpochStart { .. }
-            | Record::Clock => None,
-        }
+        self.record.key()
     }
 
     /// The database, if the record changes exactly one.
@@ -92,7 +80,7 @@ impl<'a> Part<'a> {
         self.single_db() == Some(db) || matches!(self.record, Record::FlushAll)
     }
 
-    /// False for Clock and EpochStart.
+    /// False for Clock, EpochStart and Ownership.
     pub(crate) fn changes_data(&self) -> bool {
         self.changes_db(self.db)
     }

@@ -195,7 +195,7 @@ impl Model {
                     self.keys.insert(at(key), (deadline, Value::String(value)));
                 }
             }
-            Record::EpochStart { .. } | Record::Clock => {}
+            Record::EpochStart { .. } | Record::Ownership { .. } | Record::Clock => {}
         }
     }
 }

@@ -9,6 +9,7 @@ use super::entry::{Content, Entries, EntryRef};
 use super::hash_value::HashValue;
 use super::lazy_free::FlushedDatabase;
 use super::slot::{Slot, upper};
+use super::slot_counts::SlotCounts;
 use super::table::{Ordered, Table};
 use super::wheel::{Moved, Wheel};
 
@@ -19,9 +20,21 @@ pub(super) struct Database {
     wheel: Wheel,
     idem_records: u64,
     idem_pending_records: u64,
+    slot_counts: Option<SlotCounts>,
 }
 
 impl Database {
+    pub(super) fn new(counts_slots: bool) -> Database {
+        Database {
+            slot_counts: counts_slots.then(SlotCounts::new),
+            ..Database::default()
+        }
+    }
+
+    pub(super) fn slot_counts(&self) -> Option<&SlotCounts> {
+        self.slot_counts.as_ref()
+    }
+
     pub(super) fn len(&self) -> u64 {
         count(self.table.len())
     }
@@ -126,6 +139,9 @@ impl Database {
         let entries = &self.entries;
         let Some(slot) = self.table.find_mut(hash, holds_key(entries, hash, key)) else {
             self.table.insert(Slot::new(hash, handle));
+            if let Some(counts) = &mut self.slot_counts {
+                counts.add(key);
+            }
             self.link(handle, deadline, time);
             return None;
         };
@@ -232,6 +248,9 @@ impl Database {
         let (deadline, location) = (entry.deadline_ms(), entry.location());
         self.idem_records -= u64::from(entry.is_idem());
         self.idem_pending_records -= u64::from(entry.is_pending());
+        if let Some(counts) = &mut self.slot_counts {
+            counts.remove(entry.key());
+        }
         if deadline != 0 {
             let moved = self.wheel.remove(deadline, location);
             self.update_location(moved);

@@ -32,6 +32,7 @@ fn probes_allocate_nothing() {
         hash_seed: [1, 2, 3, 4],
         policy: Durability::Always,
         bulk_bytes_max: 16 << 20,
+        is_shard: false,
         #[cfg(feature = "sabotage")]
         sabotage: idem_engine::Sabotage::None,
     });

@@ -1,6 +1,6 @@
-//! `CLUSTER`, `ASKING`, `READONLY` and `READWRITE`. The server replies like Redis with cluster mode disabled.
+//! `CLUSTER`, `ASKING`, `READONLY` and `READWRITE`. Without `cluster-enabled`, they all return Redis's error.
 //!
-//! The subcommands have rows because Redis reports an unknown subcommand or a wrong arity first.
+//! Unsupported subcommands have rows because Redis reports an unknown subcommand or a wrong arity first.
 
 use super::defaults::BASE;
 use crate::command::flags::{Categories, Flags};
@@ -17,18 +17,21 @@ pub(super) const ASKING: CommandSpec = CommandSpec {
     id: CommandId::Asking,
     name: "asking",
     flags: Flags::FAST,
+    summary: "Has no effect, because no shard sends ASK.",
     ..CONNECTION_BASE
 };
 
 pub(super) const READONLY: CommandSpec = CommandSpec {
     id: CommandId::Readonly,
     name: "readonly",
+    summary: "Lets the replica of a shard answer this connection's reads.",
     ..CONNECTION_BASE
 };
 
 pub(super) const READWRITE: CommandSpec = CommandSpec {
     id: CommandId::Readwrite,
     name: "readwrite",
+    summary: "Ends READONLY.",
     ..CONNECTION_BASE
 };
 
@@ -37,7 +40,6 @@ const CONNECTION_BASE: CommandSpec = CommandSpec {
     arity: 1,
     flags: LOADING.with(Flags::FAST),
     categories: Categories::FAST.with(Categories::CONNECTION),
-    summary: "Returns an error: cluster mode is not supported.",
     since: "3.0.0",
     family: "cluster",
     ..BASE
@@ -48,7 +50,7 @@ pub(super) const CLUSTER: CommandSpec = CommandSpec {
     name: "cluster",
     arity: -2,
     categories: Categories::SLOW,
-    summary: "A container for Redis Cluster commands, which all return an error.",
+    summary: "A container for the Redis Cluster commands with which clients find the shards.",
     since: "3.0.0",
     family: "cluster",
     complexity: "Depends on the subcommand.",
@@ -94,15 +96,18 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         "node-id",
         VARIES,
     ),
-    sub(
-        "countkeysinslot",
-        "cluster|countkeysinslot",
-        3,
-        STALE,
-        "3.0.0",
-        "slot",
-        NO_TIPS,
-    ),
+    SubcommandSpec {
+        summary: "Counts the keys of one of this shard's slots.",
+        ..sub(
+            "countkeysinslot",
+            "cluster|countkeysinslot",
+            3,
+            STALE,
+            "3.0.0",
+            "slot",
+            NO_TIPS,
+        )
+    },
     sub(
         "delslots",
         "cluster|delslots",
@@ -157,9 +162,18 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         "slot count",
         VARIES,
     ),
-    sub("help", "cluster|help", 2, LOADING, "5.0.0", "", NO_TIPS),
-    sub("info", "cluster|info", 2, STALE, "3.0.0", "", VARIES),
-    sub("keyslot", "cluster|keyslot", 3, STALE, "3.0.0", "key", NO_TIPS),
+    SubcommandSpec {
+        summary: "Lists the subcommands of CLUSTER.",
+        ..sub("help", "cluster|help", 2, LOADING, "5.0.0", "", NO_TIPS)
+    },
+    SubcommandSpec {
+        summary: "Tells whether any shard serves, and counts the slots.",
+        ..sub("info", "cluster|info", 2, STALE, "3.0.0", "", VARIES)
+    },
+    SubcommandSpec {
+        summary: "Returns the slot of a key.",
+        ..sub("keyslot", "cluster|keyslot", 3, STALE, "3.0.0", "key", NO_TIPS)
+    },
     sub("links", "cluster|links", 2, STALE, "7.0.0", "", VARIES),
     sub(
         "meet",
@@ -170,9 +184,18 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         "ip port [cluster-bus-port]",
         NO_TIPS,
     ),
-    sub("myid", "cluster|myid", 2, STALE, "3.0.0", "", NO_TIPS),
-    sub("myshardid", "cluster|myshardid", 2, STALE, "7.2.0", "", VARIES),
-    sub("nodes", "cluster|nodes", 2, STALE, "3.0.0", "", VARIES),
+    SubcommandSpec {
+        summary: "Returns this node's id.",
+        ..sub("myid", "cluster|myid", 2, STALE, "3.0.0", "", NO_TIPS)
+    },
+    SubcommandSpec {
+        summary: "Returns this shard's id.",
+        ..sub("myshardid", "cluster|myshardid", 2, STALE, "7.2.0", "", VARIES)
+    },
+    SubcommandSpec {
+        summary: "Lists the nodes of all shards, as text.",
+        ..sub("nodes", "cluster|nodes", 2, STALE, "3.0.0", "", VARIES)
+    },
     sub(
         "replicas",
         "cluster|replicas",
@@ -227,7 +250,10 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         "slot <IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE>",
         NO_TIPS,
     ),
-    sub("shards", "cluster|shards", 2, LOADING, "7.0.0", "", VARIES),
+    SubcommandSpec {
+        summary: "Lists the shards with their slots and nodes.",
+        ..sub("shards", "cluster|shards", 2, LOADING, "7.0.0", "", VARIES)
+    },
     sub(
         "slaves",
         "cluster|slaves",
@@ -237,10 +263,13 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         "node-id",
         VARIES,
     ),
-    sub("slots", "cluster|slots", 2, LOADING, "3.0.0", "", VARIES),
+    SubcommandSpec {
+        summary: "Lists the slot ranges with their nodes.",
+        ..sub("slots", "cluster|slots", 2, LOADING, "3.0.0", "", VARIES)
+    },
 ];
 
-/// Builds a subcommand's row. All share one id, because they return the same error.
+/// Builds a subcommand's row. All share one id, and the server tells them apart by name.
 const fn sub(
     name: &'static str,
     full_name: &'static str,
@@ -264,7 +293,7 @@ const fn sub(
         } else {
             Categories::SLOW
         },
-        summary: "Returns an error: cluster mode is not supported.",
+        summary: "Returns an error: idemctl manages the shards.",
         since,
         complexity: "O(1)",
         syntax,

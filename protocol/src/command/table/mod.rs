@@ -16,6 +16,7 @@ mod pubsub;
 mod replication;
 mod scripting;
 mod server;
+mod shards;
 mod string;
 mod transactions;
 
@@ -120,6 +121,7 @@ static TABLE: [CommandSpec; COUNT] = [
     nodes::FAILOVER,
     nodes::NODES,
     nodes::SENTINEL,
+    shards::SHARDS,
     transactions::DISCARD,
     transactions::EXEC,
     transactions::MULTI,

@@ -26,7 +26,7 @@ pub(crate) struct Format {
 }
 
 /// All formats.
-pub(crate) const FORMATS: [Format; 8] = [
+pub(crate) const FORMATS: [Format; 9] = [
     Format {
         file: "idem-record",
         reencode: idem,
@@ -72,6 +72,12 @@ pub(crate) const FORMATS: [Format; 8] = [
     Format {
         file: "link",
         reencode: link,
+        covered: nothing,
+        fix_crcs: no_crc,
+    },
+    Format {
+        file: "shard-link",
+        reencode: |bytes| Some(super::shards::decode(bytes)?.encode()),
         covered: nothing,
         fix_crcs: no_crc,
     },

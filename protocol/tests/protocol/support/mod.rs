@@ -9,6 +9,7 @@ pub(crate) mod formats;
 pub(crate) mod golden;
 pub(crate) mod owned;
 pub(crate) mod records;
+pub(crate) mod shards;
 pub(crate) mod snapshot;
 pub(crate) mod strategies;
 pub(crate) mod values;

@@ -1,6 +1,7 @@
 //! Owned counterparts of the borrowed types, for generating and comparing values.
 
 use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::shard::Ownership;
 use idem_protocol::wal::{DeleteReason, EpochReason, Pairs, Record, Strings, SubRecords};
 use idem_protocol::{Deadline, Epoch, Lsn, NodeId, UnixMs};
 
@@ -79,6 +80,7 @@ pub(crate) enum Owned {
         previous: Epoch,
         reason: EpochReason,
     },
+    Ownership(Vec<u8>),
     Clock,
     IdempotencyPut {
         key: Vec<u8>,
@@ -159,6 +161,7 @@ impl Owned {
                 previous,
                 reason,
             },
+            Record::Ownership { body } => Owned::Ownership(Ownership::decode(body).unwrap().encode()),
             Record::Clock => Owned::Clock,
             Record::IdempotencyPut {
                 key,
@@ -231,6 +234,7 @@ impl Owned {
                 previous: *previous,
                 reason: *reason,
             },
+            Owned::Ownership(body) => Record::Ownership { body },
             Owned::Clock => Record::Clock,
             Owned::IdempotencyPut {
                 key,

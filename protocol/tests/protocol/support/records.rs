@@ -146,5 +146,16 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
             transition(b"order:1", idem(IdemState::Aborted, b"")),
         ),
         ("idempotency-held", 0, transition(b"order:1", idem(HELD, b""))),
+        ("delete-moved", 0, delete(DeleteReason::Moved, b"order:1")),
+        (
+            "ownership-moving",
+            0,
+            Owned::Ownership(super::shards::moving().encode()),
+        ),
+        (
+            "ownership-restored",
+            0,
+            Owned::Ownership(super::shards::restored().encode()),
+        ),
     ]
 }

@@ -75,11 +75,14 @@ pub(super) fn persistence(page: &mut Page, state: &State, node: &Node) {
 
 pub(super) fn keyspace(page: &mut Page, state: &State, node: &Node) {
     let (keyspace, mut total) = (node.keyspace(), 0);
-    for db in (0..=u8::MAX).filter(|db| keyspace.len(*db) > 0) {
-        let keys = keyspace.len(db);
+    for db in (0..=u8::MAX).filter(|db| keyspace.owned_len(*db) > 0) {
+        let keys = keyspace.owned_len(db);
         total += keys;
         page.lazy(format_args!("db{db}"), || {
-            let (expires, ttl_ms) = (keyspace.expires(db), keyspace.ttl_ms_avg(db, state.clock.now()));
+            let (expires, ttl_ms) = (
+                keyspace.expires(db).min(keys),
+                keyspace.ttl_ms_avg(db, state.clock.now()),
+            );
             format!("keys={keys},expires={expires},avg_ttl={ttl_ms}")
         });
     }

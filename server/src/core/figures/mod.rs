@@ -9,6 +9,7 @@
 mod data;
 mod process;
 mod replication;
+mod shards;
 
 use idem_engine::Node;
 
@@ -30,7 +31,7 @@ pub(crate) const SECTIONS: [Section; 14] = [
     ("CPU", process::cpu),
     ("Commandstats", process::commandstats),
     ("Errorstats", process::errorstats),
-    ("Cluster", replication::redis_cluster),
+    ("Cluster", shards::cluster),
     ("Keyspace", data::keyspace),
     ("Idempotency", data::idempotency),
     ("Wal", data::wal),

@@ -22,7 +22,7 @@ pub(super) fn server(page: &mut Page, state: &State, _: &Node) {
     page.field("redis_version", REDIS_VERSION);
     page.field("server_name", SERVER_NAME);
     page.field("idemd_version", env!("CARGO_PKG_VERSION"));
-    page.field("redis_mode", "standalone");
+    page.field("redis_mode", state.config.options().redis_mode());
     page.field("os", procfs::operating_system());
     page.field("arch_bits", usize::BITS);
     page.field("process_id", std::process::id());

@@ -196,10 +196,6 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
     page.field("cluster_waits_for_member", u8::from(overview.waits_for_member()));
 }
 
-pub(super) fn redis_cluster(page: &mut Page, _: &State, _: &Node) {
-    page.field("cluster_enabled", 0);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

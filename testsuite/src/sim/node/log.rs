@@ -144,6 +144,7 @@ pub(in crate::sim) fn empty_node(seed: u64) -> Node {
         hash_seed: [seed, 1, 2, 3],
         policy: Durability::Always,
         bulk_bytes_max: 1 << 20,
+        is_shard: false,
         #[cfg(feature = "sabotage")]
         sabotage: idem_engine::Sabotage::None,
     })

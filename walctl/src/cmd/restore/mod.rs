@@ -11,6 +11,7 @@ use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use idem_cli::text::Time;
+use idem_protocol::wal::Record;
 use idem_protocol::{ClusterId, NodeId};
 use idem_wal::recovery::restore::Origin;
 
@@ -38,7 +39,7 @@ completion. Otherwise the key stays, and gets IOERR (lost_results). A lost resul
 operation cannot run again.
 
 DIR is never changed. NEW appears only when it is complete. It gets the owner and mode of DIR, a new node id, a new \
-cluster id and a higher epoch.
+cluster id and a higher epoch. A restored shard owns no slot until idemctl shards adopt.
 
 Examples:
   walctl restore /var/lib/idemd --into /var/lib/idemd.restored
@@ -76,6 +77,19 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
     let built = state::build(source, args.point.target().unwrap_or(Target::Repair))?;
     let origin = origin(source, &built, args.same_cluster)?;
     let Built { mut state, loss, .. } = built;
+    if let Some(old) = state.keyspace.ownership() {
+        if args.same_cluster {
+            return Err(Error::usage(
+                "--same-cluster: a restored shard needs a new id, because its slots may have moved",
+            ));
+        }
+        let body = &old.restored(origin.cluster, state.lsn).encode();
+        note!(
+            "NEW owns no slot until `idemctl shards adopt NEW --replaces {}`",
+            old.restored_from.unwrap_or(old.shard)
+        );
+        state.keyspace.apply(state.time, 0, &Record::Ownership { body });
+    }
     let Checksum { digest, lost } = results::check_and_repair(source, &mut state)?;
     let lost_results = lost.len();
     progress::finish();

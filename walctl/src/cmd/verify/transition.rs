@@ -1,9 +1,12 @@
 //! Checks that the server could have written an IdempotencyPut in the state before it.
 //!
-//! Other records are not checked, because SET, DEL and EXPIRE may change any key.
+//! Other records are not checked, because SET, DEL and EXPIRE may change any key. Neither are the records that a shard
+//! imports: they are the state of another log.
 
 use idem_protocol::idem::transition::{self, Abort, Complete};
 use idem_protocol::idem::{IdemRecord, IdemState, TTL_MS_CEILING};
+use idem_protocol::shard::Step;
+use idem_protocol::slot::slot;
 use idem_protocol::wal::Record;
 
 use crate::log::Part;
@@ -24,6 +27,13 @@ pub(super) fn check(state: &State, part: &Part<'_>) -> Option<InvalidTransition>
     else {
         return None;
     };
+    let import = state
+        .keyspace
+        .ownership()
+        .and_then(|record| record.move_at(&[Step::Importing]));
+    if import.is_some_and(|import| import.slots.contains(slot(key))) {
+        return None;
+    }
     let invalid = |kind, message| Some(InvalidTransition { kind, message });
     let entry = state.get(part.db, key);
     let stored = entry.and_then(|entry| state.read(part.db, key, entry.reference()?).ok()?.ok());

@@ -1,0 +1,77 @@
+//! A shard's view of its keyspace.
+//!
+//! A shard holds *foreign* keys during a move and after a restore: it does not own their slots. The server checks the
+//! keys that a command names. Commands without keys use the functions here, so that they never see a foreign key.
+
+use std::sync::Arc;
+
+use idem_protocol::shard::{Ownership, SlotSet, Step};
+use idem_protocol::slot::slot;
+
+use super::Keyspace;
+
+impl Keyspace {
+    /// Makes an empty keyspace that of a shard. It then counts the keys of each slot, and hides foreign keys.
+    pub(crate) fn make_shard(&mut self) {
+        assert!(self.databases.is_empty(), "the counts begin with the first key");
+        self.is_shard = true;
+    }
+
+    pub(crate) fn is_shard(&self) -> bool {
+        self.is_shard
+    }
+
+    /// The newest Ownership record.
+    pub fn ownership(&self) -> Option<&Arc<Ownership>> {
+        self.ownership.as_ref()
+    }
+
+    /// The number of a shard's entries in `slots`, including expired ones. It is 0 on other servers.
+    pub fn keys_in(&self, slots: &SlotSet) -> u64 {
+        let counts = self.database(0).and_then(|database| database.slot_counts());
+        counts.map_or(0, |counts| counts.sum(slots))
+    }
+
+    /// [`Keyspace::len`] without the foreign keys.
+    pub fn owned_len(&self, db: u8) -> u64 {
+        match self.ownership() {
+            _ if !self.is_shard => self.len(db),
+            Some(ownership) if db == 0 => self.keys_in(&ownership.owned),
+            _ => 0,
+        }
+    }
+
+    /// The number of foreign keys in all databases.
+    pub fn foreign_len(&self) -> u64 {
+        if self.is_shard {
+            self.total_len() - self.owned_len(0)
+        } else {
+            0
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_foreign(&self, key: &[u8]) -> bool {
+        self.is_shard
+            && self
+                .ownership()
+                .is_none_or(|ownership| !ownership.owned.contains(slot(key)))
+    }
+
+    /// Whether a flush would remove foreign keys that may be the only copy. Before `Received` and `Given`, a flush
+    /// cancels the move instead.
+    pub(crate) fn needs_foreign_keys(&self) -> bool {
+        let open = self.ownership().and_then(|ownership| ownership.open.as_ref());
+        let dispensable = match open.map(|open| (open.step, &open.slots)) {
+            Some((Step::Given | Step::Received, _)) => return true,
+            Some((Step::Importing | Step::Cleaning, slots)) => self.keys_in(slots),
+            Some((Step::Moving, _)) | None => 0,
+        };
+        self.foreign_len() > dispensable
+    }
+
+    /// The number of FlushDb and FlushAll records that were applied.
+    pub fn flushes(&self) -> u64 {
+        self.flushes
+    }
+}

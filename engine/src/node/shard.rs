@@ -1,0 +1,159 @@
+//! The node's part in sharding: it appends ownership records, and exports, imports and removes the keys of a move.
+
+use idem_protocol::shard::{Ownership, SlotSet, Step};
+use idem_protocol::slot::slot;
+use idem_protocol::wal::{DeleteReason, RawRecord, Record};
+use idem_protocol::{Lsn, UnixMs};
+
+use super::Node;
+use crate::log::{Log, Reservation};
+use crate::transfer::{Backlog, Export, KeyBatch, shifted};
+
+/// The partitions that one step of a cleanup examines.
+const CLEANUP_PARTITIONS_MAX: usize = 4;
+/// The keys that one step of a cleanup removes.
+const CLEANUP_KEYS_MAX: usize = 1024;
+
+/// The reason why the node has not appended all records of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotImported {
+    /// Pass the rest again after the next log event or spill.
+    Later,
+    /// The move must be cancelled, for this reason.
+    Refused(&'static str),
+}
+
+impl Node {
+    /// Appends and applies `ownership` with its own lsn. Returns the record's end, or `None` if the log has no room.
+    ///
+    /// The record may take the last bytes of a full log. A move that cannot end would keep its slots down.
+    pub fn append_ownership<L: Log>(
+        &mut self,
+        mut ownership: Ownership,
+        now: UnixMs,
+        log: &mut L,
+    ) -> Option<Lsn> {
+        ownership.lsn = self.appended();
+        let record = Record::Ownership {
+            body: &ownership.encode(),
+        };
+        (log.reserve_essential(record.encoded_len()) == Reservation::Granted)
+            .then(|| self.commit(log, now.max(self.log_time()), 0, &record))
+    }
+
+    /// Begins to copy `slots`, and to track the changes of their keys.
+    pub fn begin_export(&mut self, slots: SlotSet) {
+        self.export = Some(Box::new(Export::new(slots)));
+    }
+
+    /// Forgets the copy.
+    pub fn end_export(&mut self) {
+        self.export = None;
+    }
+
+    /// The remaining work, during a copy.
+    pub fn export_backlog(&self) -> Option<Backlog> {
+        self.export.as_deref().map(Export::backlog)
+    }
+
+    /// The next keys. The batch can be empty although work remains.
+    pub fn export_batch(&mut self, now: UnixMs) -> KeyBatch {
+        let export = self.export.as_deref_mut();
+        export.map_or_else(KeyBatch::default, |export| export.next_batch(&self.keyspace, now))
+    }
+
+    /// Makes a later batch send `key`, because its record has left the result file that the caller has tried to read.
+    pub fn export_again(&mut self, key: &[u8]) {
+        if let Some(export) = &mut self.export {
+            export.queue(key, key.len() as u64);
+        }
+    }
+
+    /// Appends the records at the front of `records` as its own, and removes them from the slice. `sent` is the source's
+    /// time.
+    ///
+    /// # Errors
+    /// The slice begins with the first record that the node has not appended.
+    pub fn import<L: Log>(
+        &mut self,
+        records: &mut &[u8],
+        sent: UnixMs,
+        now: UnixMs,
+        log: &mut L,
+    ) -> Result<(), NotImported> {
+        use NotImported::{Later, Refused};
+        let ownership = self.keyspace.ownership().cloned();
+        let open = ownership
+            .as_deref()
+            .and_then(|ownership| ownership.move_at(&[Step::Importing]));
+        let slots = &open.ok_or(Refused("the target has no open import"))?.slots;
+        let (now, mut scratch) = (now.max(self.log_time()), Vec::new());
+        while !records.is_empty() {
+            let raw = RawRecord::parse(records).map_err(|_| Refused("a record is damaged"))?;
+            let record = raw
+                .decode()
+                .ok()
+                .and_then(|record| shifted(record, sent, now, &mut scratch));
+            let record = record.filter(|record| record.key().is_some_and(|key| slots.contains(slot(key))));
+            let record = record.ok_or(Refused("a record does not belong to the move"))?;
+            if self.is_full() {
+                return Err(Refused("the target has reached maxmemory"));
+            } else if self.spiller.is_paused() {
+                return Err(Refused("the target's disk has no room for more results"));
+            } else if self.spiller.is_behind(&self.keyspace) {
+                return Err(Later);
+            }
+            match log.reserve(record.encoded_len()) {
+                Reservation::Granted => _ = self.commit(log, now, 0, &record),
+                Reservation::Wait => return Err(Later),
+                Reservation::NoSpace => return Err(Refused("the target's log disk is full")),
+            }
+            *records = &records[raw.bytes.len()..];
+        }
+        Ok(())
+    }
+
+    /// Removes some keys of `slots`, from `position` in hash order on. Returns false if the log has no room.
+    ///
+    /// The position starts at 0, and returns to 0 after the last key. [`Keyspace::keys_in`](crate::Keyspace::keys_in) tells
+    /// when the work is done.
+    pub fn remove_keys<L: Log>(
+        &mut self,
+        slots: &SlotSet,
+        position: &mut u64,
+        now: UnixMs,
+        log: &mut L,
+    ) -> bool {
+        let owned = self
+            .keyspace
+            .ownership()
+            .map(|ownership| ownership.owned.within(slots));
+        assert!(
+            owned.is_some_and(|owned| owned.is_empty()),
+            "a cleanup removes only foreign keys"
+        );
+        let (mut keys, mut next) = (Vec::new(), *position);
+        for _ in 0..CLEANUP_PARTITIONS_MAX {
+            let found = self.keyspace.walk(0, next, &mut |entry| {
+                if slots.contains(slot(entry.key())) {
+                    keys.push(entry.key().to_vec());
+                }
+                keys.len() < CLEANUP_KEYS_MAX
+            });
+            next = found.unwrap_or(0);
+            if next == 0 || keys.len() >= CLEANUP_KEYS_MAX {
+                break;
+            }
+        }
+        for key in &keys {
+            let reason = DeleteReason::Moved;
+            let record = Record::Delete { reason, key };
+            if log.reserve(record.encoded_len()) != Reservation::Granted {
+                return false;
+            }
+            self.commit(log, now.max(self.log_time()), 0, &record);
+        }
+        *position = next;
+        true
+    }
+}

@@ -1,0 +1,264 @@
+//! The tasks of a move: the source's and the target's end of its link, and the removal of keys.
+
+use std::io;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use idem_engine::transfer::KeyBatch;
+use idem_engine::{Node, NotImported};
+use idem_protocol::UnixMs;
+use idem_protocol::escape::escape;
+use idem_protocol::shard::{MoveId, ShardId, ShardMessage};
+use idem_shard::{Export, Peer, Shard};
+use idem_transport::AsyncStream;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::task::yield_now;
+use tokio::time::{sleep, timeout};
+
+use super::loads;
+use super::log::ServerLog;
+use super::shards::Job;
+use super::shared::Shared;
+use crate::os::clock::boot_time;
+use crate::results::READS_PER_TURN;
+use crate::shards::Link;
+
+/// A link that is silent for this long is broken. Paused commands have their own, shorter limit.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// A task that waits for the core checks its condition at least this often.
+const RECHECK_EVERY: Duration = Duration::from_millis(100);
+/// Under load, a copy or a cleanup uses at most `1 / SHARE` of the command thread.
+const SHARE: u32 = 8;
+
+/// The state that a task of a move works on.
+struct Parts<'a> {
+    shard: &'a mut Shard,
+    node: &'a mut Node,
+    log: &'a mut ServerLog,
+    time: UnixMs,
+    /// False during a switchover and a shutdown.
+    may_append: bool,
+}
+
+/// Runs `step` on the core.
+fn look<T>(shared: &Shared, step: impl FnOnce(Parts<'_>) -> T) -> T {
+    let core = &mut *shared.core.borrow_mut();
+    let may_append = !core.state.role.is_paused() && core.timers.is_ticking();
+    let sharding = core.state.sharding.as_mut().expect("the task belongs to a shard");
+    step(Parts {
+        shard: &mut sharding.shard,
+        node: &mut core.node,
+        log: &mut core.log,
+        time: core.state.clock.now(),
+        may_append,
+    })
+}
+
+/// Runs `step` on the core, and lets the core loop submit its records and advance the shard.
+fn change<T>(shared: &Shared, step: impl FnOnce(Parts<'_>) -> T) -> T {
+    shared.wake_core();
+    look(shared, step)
+}
+
+/// Waits for the core's next event.
+async fn next_event(shared: &Shared) {
+    let progress = shared
+        .core
+        .borrow()
+        .state
+        .sharding
+        .as_ref()
+        .map(|sharding| Rc::clone(&sharding.progress));
+    progress.expect("the task belongs to a shard").notified().await;
+}
+
+/// Leaves most of the thread to the clients, if there are any.
+#[derive(Default)]
+struct Pace {
+    commands: u64,
+}
+
+impl Pace {
+    async fn rest(&mut self, shared: &Shared, worked: Duration) {
+        yield_now().await;
+        let commands = shared.core.borrow().node.counters().commands;
+        // A progress bar's polls are not load.
+        let is_loaded = commands.abs_diff(std::mem::replace(&mut self.commands, commands)) > 1;
+        if is_loaded {
+            sleep((worked * (SHARE - 1)).min(RECHECK_EVERY)).await;
+        }
+    }
+}
+
+pub(super) async fn run_jobs(shared: Rc<Shared>, mut jobs: UnboundedReceiver<Job>) {
+    while let Some(job) = jobs.recv().await {
+        let own = Rc::clone(&shared);
+        match job {
+            Job::Export(id, target) => shared.tasks.spawn(async move {
+                if let Err(error) = export(&own, id, &target).await {
+                    change(&own, |core| {
+                        core.shard.fail_transfer(id, &format!("{target}: {error}"))
+                    });
+                }
+            }),
+            Job::Import(source, id, stream) => shared.tasks.spawn(async move {
+                if let Ok(stream) = AsyncStream::from_std(*stream) {
+                    serve_import(&own, source, id, Link::new(stream, Vec::new())).await;
+                }
+            }),
+        }
+    }
+}
+
+async fn export(shared: &Shared, id: MoveId, target: &Peer) -> io::Result<()> {
+    let connector = shared
+        .core
+        .borrow()
+        .state
+        .sharding
+        .as_ref()
+        .map(|sharding| sharding.connector.clone());
+    let mut link = connector
+        .expect("the task belongs to a shard")
+        .open(target)
+        .await?;
+    let source = look(shared, |core| core.shard.hint().shard);
+    call(&mut link, &ShardMessage::Start { source, id }).await?;
+    let (mut pace, mut last_sent) = (Pace::default(), Instant::now());
+    loop {
+        let began = Instant::now();
+        let next = look(shared, |core| {
+            core.shard.export(id, core.node, boot_time(), core.time)
+        });
+        // `export` can pause the slots or end the move, and the core must perform the effects.
+        shared.wake_core();
+        let batch = match next {
+            Export::Keys(batch) => batch,
+            Export::End => return call(&mut link, &ShardMessage::End).await,
+            Export::Stop => return Ok(()),
+        };
+        let worked = began.elapsed();
+        // A long pass over other slots' keys must not look like a broken link.
+        if !batch.is_empty() || last_sent.elapsed() >= SILENCE_MAX / 4 {
+            let records = load(shared, batch).await?;
+            let time = look(shared, |core| core.time.max(core.node.log_time()));
+            call(&mut link, &ShardMessage::Keys { time, records }).await?;
+            last_sent = Instant::now();
+        }
+        if look(shared, |core| core.shard.is_export_urgent(core.node)) {
+            yield_now().await;
+        } else {
+            pace.rest(shared, worked).await;
+        }
+    }
+}
+
+async fn call(link: &mut Link, message: &ShardMessage) -> io::Result<()> {
+    link.send(message, SILENCE_MAX).await?;
+    match link.receive(SILENCE_MAX).await? {
+        ShardMessage::Accepted => Ok(()),
+        _ => Err(io::ErrorKind::InvalidData.into()),
+    }
+}
+
+/// Reads the batch's spilled records, and returns all its records.
+async fn load(shared: &Shared, mut batch: KeyBatch) -> io::Result<Vec<u8>> {
+    let mut wanted = std::mem::take(&mut batch.loads);
+    wanted.sort_unstable_by_key(|(load, _)| load.reference);
+    for wanted in wanted.chunks(READS_PER_TURN) {
+        let values = loads::read(shared, wanted.iter().map(|(load, _)| load.clone()).collect()).await;
+        let node = &mut shared.core.borrow_mut().node;
+        for ((load, value), (_, deadline)) in values.into_iter().zip(wanted) {
+            match value {
+                Some(value) => batch.put_string(&load.key, *deadline, &value),
+                None if !node.is_current(&load) => node.export_again(&load.key),
+                None => {
+                    let key = escape(&load.key[..load.key.len().min(256)]);
+                    return Err(io::Error::other(format!(
+                        "the source cannot read the result of the key {key}"
+                    )));
+                }
+            }
+        }
+    }
+    Ok(batch.records)
+}
+
+async fn serve_import(shared: &Shared, source: ShardId, id: MoveId, mut link: Link) {
+    let offered = change(shared, |core| {
+        core.shard.offer(source, id, core.node, boot_time())
+    });
+    let reason = match offered {
+        Err(reason) => reason.to_owned(),
+        Ok(()) => {
+            let Err(error) = import(shared, id, &mut link).await else {
+                return;
+            };
+            change(shared, |core| core.shard.fail_transfer(id, &error.to_string()));
+            error.to_string()
+        }
+    };
+    let _ = link.send(&ShardMessage::Refused(reason), SILENCE_MAX).await;
+}
+
+async fn import(shared: &Shared, id: MoveId, link: &mut Link) -> io::Result<()> {
+    let ready = async {
+        while !look(shared, |core| core.shard.is_ready(id, core.node)).map_err(io::Error::other)? {
+            let _ = timeout(RECHECK_EVERY, next_event(shared)).await;
+        }
+        io::Result::Ok(())
+    };
+    let late =
+        |_| io::Error::other("the target gets no hints from the source, or is still removing old keys");
+    timeout(SILENCE_MAX / 2, ready).await.map_err(late)??;
+    loop {
+        link.send(&ShardMessage::Accepted, SILENCE_MAX).await?;
+        match link.receive(SILENCE_MAX).await? {
+            ShardMessage::Keys { time, records } => append(shared, id, &records, time).await?,
+            ShardMessage::End => {
+                change(shared, |core| core.shard.finish_import(id)).map_err(io::Error::other)?;
+                return link.send(&ShardMessage::Accepted, SILENCE_MAX).await;
+            }
+            _ => return Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+}
+
+async fn append(shared: &Shared, id: MoveId, mut records: &[u8], sent: UnixMs) -> io::Result<()> {
+    loop {
+        let imported = change(shared, |core| match core.may_append {
+            true => core
+                .shard
+                .import(id, &mut records, sent, core.time, core.node, core.log),
+            false => Err(NotImported::Refused(
+                "the target is switching over or shutting down",
+            )),
+        });
+        match imported {
+            Ok(()) => return Ok(()),
+            Err(NotImported::Refused(reason)) => return Err(io::Error::other(reason)),
+            Err(NotImported::Later) => sleep(Duration::from_millis(1)).await,
+        }
+    }
+}
+
+/// Removes the keys of moves, for the whole run.
+pub(super) async fn clean(shared: Rc<Shared>) {
+    let mut pace = Pace::default();
+    loop {
+        let began = Instant::now();
+        let step = look(&shared, |core| {
+            (core.shard.is_cleaning() && core.may_append)
+                .then(|| core.shard.clean(core.node, core.log, core.time))
+        });
+        if step.is_some() {
+            shared.wake_core();
+        }
+        match step {
+            Some(true) => pace.rest(&shared, began.elapsed()).await,
+            // Waiting for the event that this task has just caused would spin.
+            Some(false) => sleep(Duration::from_millis(5)).await,
+            None => next_event(&shared).await,
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Sends this node's hints to its subscribers, and subscribes to other nodes.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use idem_protocol::shard::{Hint, ShardMessage};
+use idem_shard::Peer;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use tokio::time::{sleep, timeout};
+
+use super::link::{Connector, Link};
+
+const HEARTBEAT_EVERY: Duration = Duration::from_millis(500);
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// The delay before a new link. It doubles after each attempt that gets no hint.
+const RETRY_MIN: Duration = Duration::from_millis(25);
+const RETRY_MAX: Duration = Duration::from_millis(400);
+
+/// This node's newest hint, while its log is open. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Publisher(watch::Sender<Option<Hint>>);
+
+impl Publisher {
+    pub(crate) fn subscribers(&self) -> usize {
+        self.0.receiver_count()
+    }
+
+    /// Serves one subscriber while `is_trusted`. A slow one skips hints.
+    pub(crate) async fn serve(&self, mut link: Link, is_trusted: impl Fn() -> bool) -> io::Result<()> {
+        let mut hints = self.0.subscribe();
+        hints.mark_changed();
+        while is_trusted() {
+            let message = match timeout(HEARTBEAT_EVERY, hints.changed()).await {
+                Ok(_) => hints.borrow_and_update().clone().map(ShardMessage::Hint),
+                Err(_) => Some(ShardMessage::Heartbeat),
+            };
+            let Some(message) = message else {
+                let reason = "the node is loading, or runs without cluster-enabled".to_owned();
+                return link.send(&ShardMessage::Refused(reason), SILENCE_MAX).await;
+            };
+            link.send(&message, SILENCE_MAX).await?;
+        }
+        Ok(())
+    }
+}
+
+type Report = Arc<dyn Fn(Peer, Result<Hint, String>) + Send + Sync>;
+
+/// One run's part in the exchange of hints. Dropping it closes all links for hints.
+pub(crate) struct Subscriptions {
+    publisher: Publisher,
+    connector: Connector,
+    runtime: Handle,
+    report: Report,
+    tasks: BTreeMap<Peer, AbortHandle>,
+}
+
+impl Subscriptions {
+    /// `report` gets each hint, and the reason for each link that has failed.
+    pub(crate) fn new(
+        publisher: Publisher,
+        connector: Connector,
+        runtime: Handle,
+        report: Report,
+    ) -> Subscriptions {
+        Subscriptions {
+            publisher,
+            connector,
+            runtime,
+            report,
+            tasks: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn publish(&self, hint: Hint) {
+        self.publisher.0.send_replace(Some(hint));
+    }
+
+    /// Subscribes to exactly `peers`.
+    pub(crate) fn set(&mut self, peers: Vec<Peer>) {
+        let unwanted = self.tasks.extract_if(.., |peer, _| !peers.contains(peer));
+        unwanted.for_each(|(_, task)| task.abort());
+        for peer in peers {
+            self.tasks.entry(peer).or_insert_with_key(|peer| {
+                let task = subscribe(self.connector.clone(), peer.clone(), Arc::clone(&self.report));
+                self.runtime.spawn(task).abort_handle()
+            });
+        }
+    }
+
+    /// Opens every link again, so that each node proves a present secret.
+    pub(crate) fn reconnect(&mut self) {
+        let peers = self.tasks.keys().cloned().collect();
+        self.set(Vec::new());
+        self.set(peers);
+    }
+}
+
+impl Drop for Subscriptions {
+    fn drop(&mut self) {
+        self.set(Vec::new());
+        self.publisher.0.send_replace(None);
+    }
+}
+
+async fn subscribe(connector: Connector, peer: Peer, report: Report) {
+    let mut delay = RETRY_MIN;
+    loop {
+        let listen = async {
+            let mut link = connector.open(&peer).await?;
+            link.send(&ShardMessage::Subscribe, SILENCE_MAX).await?;
+            loop {
+                if let ShardMessage::Hint(hint) = link.receive(SILENCE_MAX).await? {
+                    delay = RETRY_MIN;
+                    report(peer.clone(), Ok(hint));
+                }
+            }
+        };
+        let Err::<Infallible, io::Error>(error) = listen.await;
+        report(peer.clone(), Err(error.to_string()));
+        sleep(delay).await;
+        delay = RETRY_MAX.min(2 * delay);
+    }
+}

@@ -1,0 +1,371 @@
+//! Connects the [`Machine`] to the engine and to time. The server and the simulator both run this type.
+//!
+//! The caller calls [`Shard::advance`] after every event and every other `&mut` method, and then performs the effects.
+
+mod routing;
+mod transfer;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use idem_engine::{Log, Node};
+use idem_protocol::UnixMs;
+use idem_protocol::shard::{Change, Hint, MoveId, Ownership, ShardId, ShardNode, SlotSet, Standing};
+
+use self::routing::Outage;
+pub use self::routing::Route;
+use self::transfer::Copying;
+pub use self::transfer::Export;
+use crate::directory::{Directory, Peer};
+use crate::machine::{Facts, LogState, Machine, Request};
+
+/// A command waits this long for a slot. A longer pause cancels a move, or gives `CLUSTERDOWN`.
+pub const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// An operator's request waits this long for its commit.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The node's state outside the engine.
+#[derive(Clone, Debug)]
+pub struct Inputs {
+    /// A monotonic time.
+    pub now: Duration,
+    /// The server's clock.
+    pub time: UnixMs,
+    /// False while a switchover forbids new records.
+    pub may_append: bool,
+    /// This node's hint, without a record.
+    pub hint: Hint,
+}
+
+/// Work for the caller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Send this hint to every node that has subscribed, and to those that subscribe later.
+    Publish(Hint),
+    /// Subscribe to exactly these nodes, and pass their hints and failures to [`Shard::note_link`].
+    Subscribe(Vec<Peer>),
+    /// Open a link to this node, and run the transfer with [`Shard::export`].
+    Export(MoveId, Peer),
+    /// Run the commands again that got [`Route::Wait`].
+    ResumeClients,
+    /// Reply to this client's [`Request`].
+    Answer(u64, Result<(), String>),
+    /// Log a step.
+    Info(String),
+    /// Log a failed move.
+    Warn(String),
+    /// Log a problem that needs an operator.
+    Error(String),
+}
+
+#[derive(Debug)]
+struct Pending {
+    client: u64,
+    /// `None` once the log has its record.
+    request: Option<Request>,
+    since: Option<Duration>,
+}
+
+/// One node's part in sharding.
+#[derive(Debug)]
+pub struct Shard {
+    machine: Machine,
+    directory: Directory,
+    own: Peer,
+    nodes: Vec<ShardNode>,
+    hint: Hint,
+    /// The machine's view, if the shard belongs to a deployment.
+    view: Option<Ownership>,
+    /// The slots whose commands run now.
+    open_slots: SlotSet,
+    peers: Vec<Peer>,
+    /// The reason why commands wait, apart from a transfer, and its start.
+    outage: Option<(Outage, Duration)>,
+    is_outage_long: bool,
+    copying: Option<Copying>,
+    cleanup_position: u64,
+    last_failure: Option<String>,
+    /// The last line about lost slots.
+    loss: Option<String>,
+    requests: VecDeque<Pending>,
+    /// The machine's inputs have changed since it last had no record to append.
+    is_dirty: bool,
+    effects: VecDeque<Effect>,
+}
+
+impl Shard {
+    /// The state of the node that announces `own`. Its shard id comes with the first [`Inputs`].
+    pub fn new(own: Peer, now: Duration) -> Shard {
+        Shard {
+            machine: Machine::default(),
+            directory: Directory::default(),
+            own,
+            nodes: Vec::new(),
+            hint: Hint::default(),
+            view: None,
+            open_slots: SlotSet::default(),
+            peers: Vec::new(),
+            outage: Some((Outage::Starting, now)),
+            is_outage_long: false,
+            copying: None,
+            cleanup_position: 0,
+            last_failure: None,
+            loss: None,
+            requests: VecDeque::new(),
+            is_dirty: true,
+            effects: VecDeque::new(),
+        }
+    }
+
+    /// The next piece of work.
+    pub fn next_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    /// The decisions.
+    pub fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
+    /// This node's last hint.
+    pub fn hint(&self) -> &Hint {
+        &self.hint
+    }
+
+    /// The data nodes of this shard.
+    pub fn nodes(&self) -> &[ShardNode] {
+        &self.nodes
+    }
+
+    /// The reason why this node's last transfer has failed, if it has.
+    pub fn last_failure(&self) -> Option<&str> {
+        self.last_failure.as_deref()
+    }
+
+    /// Sets the data nodes of this shard.
+    pub fn set_nodes(&mut self, nodes: Vec<ShardNode>) {
+        (self.nodes, self.is_dirty) = (nodes, true);
+    }
+
+    /// Takes a node's hint, or the reason why its link has ended.
+    pub fn note_link(&mut self, peer: &Peer, mut outcome: Result<Hint, String>) {
+        if let Some(hint) = outcome.as_ref().ok().filter(|hint| hint.shard != peer.shard) {
+            outcome = Err(format!("it belongs to the shard {}", hint.shard));
+        }
+        let hint = outcome.as_mut().ok();
+        if let Some(record) = hint
+            .and_then(|hint| hint.record.take())
+            .filter(|record| record.shard == peer.shard)
+        {
+            self.is_dirty |= self.machine.hear(&record);
+        }
+        self.directory.note(peer, outcome);
+    }
+
+    /// Queues an operator's request. [`Effect::Answer`] follows.
+    pub fn request(&mut self, client: u64, request: Request) {
+        self.requests.push_back(Pending {
+            client,
+            request: Some(request),
+            since: None,
+        });
+    }
+
+    /// Appends the records that are due, and updates the routes. Without news, it costs a few comparisons.
+    pub fn advance<L: Log>(&mut self, node: &mut Node, log: &mut L, inputs: Inputs) {
+        if self.own.shard != inputs.hint.shard {
+            (self.own.shard, self.is_dirty) = (inputs.hint.shard, true);
+        }
+        self.observe(node, inputs.time);
+        self.check_transfer(node, inputs.now);
+        self.serve_requests(node, log, &inputs);
+        if self.is_dirty {
+            self.report_loss();
+            // A record that does not fit is tried again after the next event.
+            self.is_dirty = loop {
+                let Some(record) = self.machine.next_record(self.facts(node)) else {
+                    break false;
+                };
+                if !self.append(record, node, log, &inputs) {
+                    break true;
+                }
+            };
+            self.check_transfer(node, inputs.now);
+            self.update_view();
+        }
+        let record = self.machine.announced().cloned();
+        let hint = Hint {
+            record,
+            ..inputs.hint
+        };
+        if hint != self.hint {
+            self.hint = hint.clone();
+            self.effects.push_back(Effect::Publish(hint));
+        }
+        self.check_outage(inputs.now);
+    }
+
+    fn observe(&mut self, node: &Node, time: UnixMs) {
+        self.is_dirty |= self.machine.observe(LogState {
+            record: node.keyspace().ownership(),
+            epoch: (!node.is_replica()).then(|| node.epoch()),
+            appended: node.appended(),
+            committed: node.barrier(time),
+        });
+    }
+
+    fn facts<'a>(&'a self, node: &Node) -> Facts<'a> {
+        facts(self.own.shard, &self.nodes, node)
+    }
+
+    fn append<L: Log>(&mut self, record: Ownership, node: &mut Node, log: &mut L, inputs: &Inputs) -> bool {
+        let before = self.machine.record().cloned();
+        let is_appended = inputs.may_append && node.append_ownership(record, inputs.time, log).is_some();
+        self.observe(node, inputs.time);
+        let line = self.machine.record().filter(|_| is_appended);
+        self.effects.extend(
+            line.and_then(|record| describe(record, before.as_deref()))
+                .map(Effect::Info),
+        );
+        is_appended
+    }
+
+    /// Serves the requests in order. Each is answered when its record is committed.
+    fn serve_requests<L: Log>(&mut self, node: &mut Node, log: &mut L, inputs: &Inputs) {
+        while let Some(mut pending) = self.requests.pop_front() {
+            let since = *pending.since.get_or_insert(inputs.now);
+            let decided = match &pending.request {
+                Some(request) => self.decide(request, node, log, inputs),
+                None => Ok(true),
+            };
+            let result = match decided {
+                Err(reason) => Err(reason),
+                Ok(true) if self.machine.is_committed() => Ok(()),
+                Ok(_) if !self.machine.is_primary() || inputs.now >= since + REQUEST_TIME_MAX => {
+                    Err("the shard has not committed the change in time; it may still take effect".to_owned())
+                }
+                Ok(is_appended) => {
+                    pending.request.take_if(|_| is_appended);
+                    return self.requests.push_front(pending);
+                }
+            };
+            self.effects.push_back(Effect::Answer(pending.client, result));
+        }
+    }
+
+    /// Returns whether the log has the request's effect.
+    fn decide<L: Log>(
+        &mut self,
+        request: &Request,
+        node: &mut Node,
+        log: &mut L,
+        inputs: &Inputs,
+    ) -> Result<bool, String> {
+        let Some(record) = self
+            .machine
+            .request(request, facts(self.own.shard, &self.nodes, node))?
+        else {
+            return Ok(true);
+        };
+        let is_appended = self.append(record, node, log, inputs);
+        if is_appended && matches!(request, Request::Move(..)) {
+            self.begin_export(node);
+        }
+        Ok(is_appended)
+    }
+
+    fn update_view(&mut self) {
+        // A restored shard is not listed, and its layout is that of the backup.
+        let view = self.machine.view(self.own.shard);
+        let view = view.filter(|view| view.layout.shards.contains_key(&view.shard));
+        if view != self.view {
+            self.view = view;
+            self.effects.push_back(Effect::ResumeClients);
+        }
+        let peers = self.wanted_peers();
+        if peers != self.peers {
+            self.directory.retain(&peers);
+            self.peers.clone_from(&peers);
+            self.effects.push_back(Effect::Subscribe(peers));
+        }
+        self.update_open_slots();
+    }
+
+    /// Logs the slots that a hint has taken away. A replica only lags behind its primary's `Given`.
+    fn report_loss(&mut self) {
+        let record = self.machine.record().filter(|_| self.machine.is_primary());
+        let loss = record.and_then(|record| describe_loss(record, &self.machine.view(record.shard)?));
+        if loss != self.loss {
+            self.effects.extend(loss.clone().map(Effect::Error));
+            self.loss = loss;
+        }
+    }
+
+    /// The other data nodes of this shard, and those of the current shards and of the move's partner.
+    fn wanted_peers(&self) -> Vec<Peer> {
+        let mut peers = Vec::from_iter(self.nodes.iter().map(|node| Peer::new(self.own.shard, node)));
+        if let Some(view) = &self.view {
+            let partner = view.open.as_ref().map(|open| open.partner);
+            for id in view.layout.current().map(|(id, _)| id).chain(partner) {
+                let entry = view.layout.shards.get(&id).filter(|_| id != view.shard);
+                peers.extend(
+                    entry
+                        .iter()
+                        .flat_map(|entry| &entry.nodes)
+                        .map(|node| Peer::new(id, node)),
+                );
+            }
+        }
+        peers.retain(|peer| *peer != self.own);
+        peers.sort();
+        peers.dedup();
+        peers
+    }
+}
+
+fn facts<'a>(shard: ShardId, nodes: &'a [ShardNode], node: &Node) -> Facts<'a> {
+    let keyspace = node.keyspace();
+    let open = keyspace.ownership().and_then(|record| record.open.as_ref());
+    Facts {
+        shard,
+        nodes,
+        appended: node.appended(),
+        has_keys: keyspace.len(0) > 0,
+        has_other_databases: (1..=u8::MAX).any(|db| keyspace.len(db) > 0),
+        move_has_keys: open.is_some_and(|open| keyspace.keys_in(&open.slots) > 0),
+    }
+}
+
+/// The log line for a record that this node has appended.
+fn describe(record: &Ownership, before: Option<&Ownership>) -> Option<String> {
+    let (change, owned) = (record.change.name(), record.owned.len());
+    let open = record
+        .open
+        .as_ref()
+        .or(before.and_then(|before| before.open.as_ref()));
+    match (record.change, open) {
+        (Change::Learned, _) => None,
+        (Change::Created | Change::Adopted, _) | (_, None) => Some(format!(
+            "slots {change}: this shard owns {owned} slots ({})",
+            record.owned
+        )),
+        (_, Some(open)) => Some(format!(
+            "move {} with the shard {}: {change}, slots {}",
+            open.id, open.partner, open.slots
+        )),
+    }
+}
+
+fn describe_loss(record: &Ownership, view: &Ownership) -> Option<String> {
+    let lost = record.owned.without(&view.owned);
+    let problem = if view.layout.standing(view.shard) == Some(Standing::Replaced) {
+        "another shard has replaced this one, so it serves no slot".to_owned()
+    } else if !lost.is_empty() {
+        format!("another shard has a higher version of the slots {lost}, so this shard no longer serves them")
+    } else {
+        return None;
+    };
+    Some(format!(
+        "{problem}; it keeps its keys. See \"A shard has lost its slots\" in runbook.md"
+    ))
+}

@@ -1,0 +1,162 @@
+//! Decides where a slot's commands run, and lists the shards for clients.
+
+use std::time::Duration;
+
+use idem_protocol::shard::{MoveId, ShardEntry, ShardId, SlotSet, Step};
+
+use super::transfer::Copying;
+use super::{Effect, PAUSE_MAX, Shard};
+use crate::directory::{NodeRow, ShardRow};
+
+const NO_SLOTS: &str =
+    "CLUSTERDOWN This shard belongs to no deployment yet; see `idemctl shards create` and `adopt`";
+const NO_PRIMARY: &str = "CLUSTERDOWN The slot's shard has no primary; the command was not executed";
+const NOT_TAKEN: &str = "CLUSTERDOWN The slot's new shard has not taken it yet; the command was not executed";
+const NO_OWNER: &str = "CLUSTERDOWN No shard serves the slot; `idemctl status` has the details";
+
+/// The treatment of a command for one slot.
+#[derive(Clone, Debug)]
+pub enum Route {
+    /// This node runs the command.
+    Run,
+    /// The command waits for [`Effect::ResumeClients`], for at most [`PAUSE_MAX`].
+    Wait,
+    /// The command gets `MOVED` with this node, which is never the answering node.
+    Moved(Box<NodeRow>),
+    /// The command gets this error.
+    Down(&'static str),
+}
+
+/// A state that usually ends within milliseconds. Many clients pass `CLUSTERDOWN` to their caller, so commands wait first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outage {
+    /// The node has not tried all other shards since its start. One of them may have adopted its slots meanwhile.
+    Starting,
+    /// The register names this node, but it is not the primary yet.
+    Electing,
+    /// The target has not taken the slots of this `Given` record.
+    HandingOver(MoveId),
+}
+
+impl Shard {
+    /// Decides about a command for `slot`. A replica runs it only if it `is_replica_read`.
+    #[inline]
+    pub fn route(&self, slot: u16, is_replica_read: bool) -> Route {
+        if self.open_slots.contains(slot) {
+            Route::Run
+        } else {
+            self.route_elsewhere(slot, is_replica_read)
+        }
+    }
+
+    fn route_elsewhere(&self, slot: u16, is_replica_read: bool) -> Route {
+        let Some(view) = &self.view else {
+            return Route::Down(NO_SLOTS);
+        };
+        let wait_or = |error| match self.outage {
+            Some(_) if !self.is_outage_long => Route::Wait,
+            _ => Route::Down(error),
+        };
+        let owner = view.layout.slots.get(slot).owner;
+        let is_owned = view.owned.contains(slot);
+        if owner == view.shard && self.machine.is_primary() {
+            let is_given = view
+                .move_at(&[Step::Given])
+                .is_some_and(|open| open.slots.contains(slot));
+            return match (is_owned, is_given) {
+                (true, _) => Route::Wait,
+                (false, true) => wait_or(NOT_TAKEN),
+                (false, false) => Route::Down(NO_OWNER),
+            };
+        } else if is_owned && is_replica_read {
+            return Route::Run;
+        }
+        match self.primary_of(owner) {
+            Some(primary) if primary.is_myself => wait_or(NO_PRIMARY),
+            Some(primary) if !primary.peer.shares_address(&self.own) => Route::Moved(Box::new(primary)),
+            _ => Route::Down(NO_OWNER),
+        }
+    }
+
+    /// The newest known primary of a shard.
+    pub(super) fn primary_of(&self, shard: ShardId) -> Option<NodeRow> {
+        let entry = self.view.as_ref()?.layout.shards.get(&shard)?;
+        self.directory
+            .nodes(shard, entry, (&self.own, &self.hint))
+            .into_iter()
+            .next()
+    }
+
+    /// The current shards, in the order of their first slots. Their slots have no holes. A shard outside a deployment
+    /// lists only itself.
+    pub fn rows(&self) -> Vec<ShardRow> {
+        let row = |id, entry: &_, slots, version| ShardRow {
+            nodes: self.directory.nodes(id, entry, (&self.own, &self.hint)),
+            id,
+            slots,
+            version,
+        };
+        let Some(view) = &self.view else {
+            let entry = ShardEntry::new(self.nodes.clone());
+            let alone = (!self.nodes.is_empty()).then(|| row(self.own.shard, &entry, SlotSet::default(), 0));
+            return alone.into_iter().collect();
+        };
+        let (layout, table) = (&view.layout, &view.layout.slots);
+        // A removed shard still lists itself, because clients look for the flag `myself`.
+        let is_listed = |id| id == view.shard || layout.current().any(|(current, _)| current == id);
+        let mut rows = Vec::from_iter(layout.shards.iter().filter(|(id, _)| is_listed(**id)).map(
+            |(id, entry)| {
+                let slots = table.slots_of(*id);
+                let version = table.version_of(&slots);
+                row(*id, entry, slots, version)
+            },
+        ));
+        rows.sort_by_key(|row| row.slots.iter().next().unwrap_or(u16::MAX));
+        rows
+    }
+
+    /// The slots that this shard owns, unless a hint has taken them away.
+    pub fn owned_slots(&self) -> usize {
+        self.view.as_ref().map_or(0, |view| view.owned.len())
+    }
+
+    pub(super) fn update_open_slots(&mut self) {
+        let is_open = self.machine.is_primary() && !matches!(self.outage, Some((Outage::Starting, _)));
+        // The view can lag behind a record that was just appended.
+        let both = self.machine.record().zip(self.view.as_ref()).filter(|_| is_open);
+        let mut slots = both
+            .map(|(record, view)| record.owned.within(&view.owned))
+            .unwrap_or_default();
+        if self.copying.as_ref().is_some_and(Copying::is_paused)
+            && let Some(open) = self.machine.record().and_then(|record| record.open.as_ref())
+        {
+            slots = slots.without(&open.slots);
+        }
+        if slots != self.open_slots {
+            self.open_slots = slots;
+            self.effects.push_back(Effect::ResumeClients);
+        }
+    }
+
+    pub(super) fn check_outage(&mut self, now: Duration) {
+        let is_long = |since| now >= since + PAUSE_MAX;
+        let given = self.view.as_ref().and_then(|view| view.move_at(&[Step::Given]));
+        let outage = match self.outage {
+            Some((Outage::Starting, since))
+                if !is_long(since) && !self.peers.iter().all(|peer| self.directory.has_tried(peer)) =>
+            {
+                Some(Outage::Starting)
+            }
+            _ if self.machine.is_primary() => given.map(|open| Outage::HandingOver(open.id)),
+            _ => (self.hint.primary == self.hint.node).then_some(Outage::Electing),
+        };
+        if outage != self.outage.map(|(outage, _)| outage) {
+            (self.outage, self.is_outage_long) = (outage.map(|outage| (outage, now)), false);
+            self.update_open_slots();
+            self.effects.push_back(Effect::ResumeClients);
+        } else if !self.is_outage_long && self.outage.is_some_and(|(_, since)| is_long(since)) {
+            self.is_outage_long = true;
+            self.effects.push_back(Effect::ResumeClients);
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Moves the keys of a move, and removes them afterwards. The caller owns the link and the pace.
+
+use std::time::Duration;
+
+use idem_engine::transfer::KeyBatch;
+use idem_engine::{Log, Node, NotImported};
+use idem_protocol::UnixMs;
+use idem_protocol::shard::{MoveId, ShardId, SlotSet, Step};
+
+use super::{Effect, PAUSE_MAX, Shard};
+use crate::machine::{Stage, Transfer};
+
+/// Commands for the moving slots wait while this much must be sent again. Writes can therefore neither outrun the copy
+/// nor fill the memory, and the final pause has little to send.
+const BACKLOG_KEYS_MAX: usize = 4096;
+const BACKLOG_BYTES_MAX: u64 = 4 << 20;
+
+const ENDED: &str = "the target has given up the move after a failover or a flush";
+
+/// The source's next message.
+#[derive(Debug)]
+pub enum Export {
+    /// Send these keys, unless the batch is empty. Ask again after the target has accepted them.
+    Keys(KeyBatch),
+    /// Send `End`, and close the link after its answer.
+    End,
+    /// Close the link.
+    Stop,
+}
+
+/// The part of a transfer that the machine does not know.
+#[derive(Debug)]
+pub(super) struct Copying {
+    id: MoveId,
+    /// The keyspace's count at the start. A flush names no keys, so it would leave the two copies different.
+    flushes: u64,
+    is_source: bool,
+    /// Since this time, commands for the slots wait.
+    paused_since: Option<Duration>,
+}
+
+impl Copying {
+    pub(super) fn is_paused(&self) -> bool {
+        self.paused_since.is_some()
+    }
+}
+
+impl Shard {
+    fn stage(&self, id: MoveId) -> Option<Stage> {
+        self.machine
+            .transfer()
+            .filter(|transfer| transfer.id == id)
+            .map(|transfer| transfer.stage)
+    }
+
+    fn begin_copying(&mut self, id: MoveId, is_source: bool, node: &Node) {
+        self.last_failure = None;
+        self.copying = Some(Copying {
+            id,
+            flushes: node.keyspace().flushes(),
+            is_source,
+            paused_since: None,
+        });
+    }
+
+    /// Begins the copy for the `Moving` record that this node has just appended.
+    pub(super) fn begin_export(&mut self, node: &mut Node) {
+        let open = self.machine.record().and_then(|record| record.open.clone());
+        let open = open.expect("the record has opened a move");
+        self.begin_copying(open.id, true, node);
+        node.begin_export(open.slots);
+        match self.primary_of(open.partner) {
+            Some(target) => self.effects.push_back(Effect::Export(open.id, target.peer)),
+            None => self.fail_transfer(open.id, "the target is unknown"),
+        }
+    }
+
+    /// Ends the transfer of the move `id`, because its link or a read has failed. A target that has all keys continues.
+    pub fn fail_transfer(&mut self, id: MoveId, reason: &str) {
+        if self.stage(id).is_some_and(|stage| stage != Stage::Complete) {
+            self.abandon(id, reason);
+        }
+    }
+
+    fn abandon(&mut self, id: MoveId, reason: &str) {
+        self.machine.abandon_transfer();
+        self.effects.push_back(Effect::Warn(format!(
+            "the move {id} has failed: {reason}; the source keeps its slots"
+        )));
+        (self.last_failure, self.is_dirty) = (Some(reason.to_owned()), true);
+    }
+
+    /// Ends a transfer that cannot continue, and pauses or resumes its slots.
+    pub(super) fn check_transfer(&mut self, node: &mut Node, now: Duration) {
+        let Some(copying) = &self.copying else { return };
+        let (id, was_paused) = (copying.id, copying.is_paused());
+        if self.stage(id).is_some() {
+            if copying.flushes != node.keyspace().flushes() {
+                self.abandon(id, "a client has flushed the keys");
+            } else if copying.paused_since.is_some_and(|since| now >= since + PAUSE_MAX) {
+                self.abandon(id, "the slots were paused for one second");
+            }
+        }
+        let stage = self.stage(id);
+        let is_behind = node
+            .export_backlog()
+            .is_some_and(|backlog| backlog.keys >= BACKLOG_KEYS_MAX || backlog.bytes >= BACKLOG_BYTES_MAX);
+        let is_paused = stage == Some(Stage::Paused) || (stage == Some(Stage::Sending) && is_behind);
+        if self
+            .copying
+            .take_if(|_| stage.is_none())
+            .is_some_and(|ended| ended.is_source)
+        {
+            node.end_export();
+        }
+        if let Some(copying) = &mut self.copying {
+            copying.paused_since = is_paused.then(|| copying.paused_since.unwrap_or(now));
+        }
+        if is_paused != was_paused {
+            self.update_open_slots();
+        }
+    }
+
+    /// The source's next message for the move `id`. Pauses the slots once the pass has visited every key.
+    pub fn export(&mut self, id: MoveId, node: &mut Node, now: Duration, time: UnixMs) -> Export {
+        let is_done = node.export_backlog().is_some_and(|backlog| backlog.is_pass_done);
+        if is_done {
+            self.machine.finish_stage(id, Stage::Sending);
+        }
+        self.check_transfer(node, now);
+        match (self.stage(id), node.export_backlog()) {
+            (Some(Stage::Paused), Some(backlog)) if backlog.keys == 0 => Export::End,
+            (Some(Stage::Sending | Stage::Paused), _) => Export::Keys(node.export_batch(time)),
+            _ => Export::Stop,
+        }
+    }
+
+    /// Whether the source should send its next batch without a delay, because commands wait or soon will.
+    pub fn is_export_urgent(&self, node: &Node) -> bool {
+        node.export_backlog().is_some_and(|backlog| {
+            backlog.is_pass_done
+                || backlog.keys >= BACKLOG_KEYS_MAX / 4
+                || backlog.bytes >= BACKLOG_BYTES_MAX / 4
+        })
+    }
+
+    /// Handles `Start`. The target answers when [`Shard::is_ready`].
+    ///
+    /// # Errors
+    /// The reason for `Refused`.
+    pub fn offer(
+        &mut self,
+        source: ShardId,
+        id: MoveId,
+        node: &mut Node,
+        now: Duration,
+    ) -> Result<(), &'static str> {
+        self.check_transfer(node, now);
+        self.machine.offer(source, id)?;
+        self.begin_copying(id, false, node);
+        self.is_dirty = true;
+        Ok(())
+    }
+
+    /// Whether the target has opened the move `id`, and has removed the leftovers in its slots.
+    ///
+    /// # Errors
+    /// The reason for `Refused`.
+    pub fn is_ready(&mut self, id: MoveId, node: &Node) -> Result<bool, &'static str> {
+        (self.stage(id) == Some(Stage::Offered))
+            .then_some(())
+            .ok_or(ENDED)?;
+        Ok(self.dispensable_slots(node).is_none() && self.machine.finish_stage(id, Stage::Offered))
+    }
+
+    /// Handles `Keys`; see [`Node::import`].
+    pub fn import<L: Log>(
+        &mut self,
+        id: MoveId,
+        records: &mut &[u8],
+        sent: UnixMs,
+        time: UnixMs,
+        node: &mut Node,
+        log: &mut L,
+    ) -> Result<(), NotImported> {
+        if self.stage(id) != Some(Stage::Receiving) || node.is_replica() {
+            return Err(NotImported::Refused(ENDED));
+        }
+        node.import(records, sent, time, log)
+    }
+
+    /// Handles `End`.
+    ///
+    /// # Errors
+    /// The reason for `Refused`.
+    pub fn finish_import(&mut self, id: MoveId) -> Result<(), &'static str> {
+        self.is_dirty = true;
+        self.machine
+            .finish_stage(id, Stage::Receiving)
+            .then_some(())
+            .ok_or(ENDED)
+    }
+
+    /// The slots whose keys the primary must remove now.
+    fn dispensable_slots(&self, node: &Node) -> Option<SlotSet> {
+        let open = node
+            .keyspace()
+            .ownership()?
+            .open
+            .as_ref()
+            .filter(|_| !node.is_replica())?;
+        let is_offered = matches!(
+            self.machine.transfer(),
+            Some(Transfer {
+                stage: Stage::Offered,
+                ..
+            })
+        );
+        let is_due = open.step == Step::Cleaning || (open.step == Step::Importing && is_offered);
+        (is_due && node.keyspace().keys_in(&open.slots) > 0).then(|| open.slots.clone())
+    }
+
+    /// The part of the keyspace that the running copy or cleanup has passed, from 0 to 2^32.
+    pub fn progress(&self, node: &Node) -> u64 {
+        node.export_backlog()
+            .map_or(self.cleanup_position, |backlog| backlog.position)
+            >> 32
+    }
+
+    /// Whether the caller should call [`Shard::clean`].
+    pub fn is_cleaning(&self) -> bool {
+        let open = self.machine.record().and_then(|record| record.open.as_ref());
+        let is_offered = self
+            .machine
+            .transfer()
+            .is_some_and(|transfer| transfer.stage == Stage::Offered);
+        self.machine.is_primary() && open.is_some_and(|open| open.step == Step::Cleaning || is_offered)
+    }
+
+    /// Removes some keys of a move. Returns true if it can continue at once, and false if it must wait for an event.
+    pub fn clean<L: Log>(&mut self, node: &mut Node, log: &mut L, time: UnixMs) -> bool {
+        let slots = self.dispensable_slots(node);
+        let has_room =
+            slots.is_some_and(|slots| node.remove_keys(&slots, &mut self.cleanup_position, time, log));
+        // The last keys can also expire.
+        if self.dispensable_slots(node).is_none() {
+            (self.cleanup_position, self.is_dirty) = (0, true);
+        }
+        has_room
+    }
+}

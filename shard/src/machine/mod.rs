@@ -1,0 +1,255 @@
+//! Decides a shard's next Ownership record.
+//!
+//! The machine has no queue of events. Its caller reports the log and the other shards' records, and appends
+//! [`Machine::next_record`] when it can. A lost, late or repeated hint therefore needs no special case.
+
+mod requests;
+mod steps;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use idem_protocol::shard::{Change, Layout, MoveId, Ownership, ShardId, ShardNode, Standing, Step};
+use idem_protocol::{Epoch, Lsn};
+
+pub use self::requests::Request;
+
+/// The shard's log, as this node has it.
+#[derive(Clone, Copy, Debug)]
+pub struct LogState<'a> {
+    /// The newest record.
+    pub record: Option<&'a Arc<Ownership>>,
+    /// This node's epoch, if it is the primary.
+    pub epoch: Option<Epoch>,
+    /// The end of the log.
+    pub appended: Lsn,
+    /// The barrier.
+    pub committed: Lsn,
+}
+
+/// The facts about the shard that its records do not contain.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Facts<'a> {
+    /// The shard's id.
+    pub shard: ShardId,
+    /// Its data nodes, or none if they are not known yet.
+    pub nodes: &'a [ShardNode],
+    /// The end of the log.
+    pub appended: Lsn,
+    /// Database 0 has keys.
+    pub has_keys: bool,
+    /// Another database has keys.
+    pub has_other_databases: bool,
+    /// The slots of the open move have keys.
+    pub move_has_keys: bool,
+}
+
+/// One primary's progress in a transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Stage {
+    /// The source sends keys, and serves their slots.
+    Sending,
+    /// The source runs no command for the slots.
+    Paused,
+    /// The target waits for the source's `Moving` record, or removes leftovers.
+    Offered,
+    /// The target appends the keys that it receives.
+    Receiving,
+    /// The target has appended all keys.
+    Complete,
+}
+
+/// The copying of one move's keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Transfer {
+    /// The other shard.
+    pub partner: ShardId,
+    /// The move.
+    pub id: MoveId,
+    /// This node's progress.
+    pub stage: Stage,
+}
+
+/// One node's state. A restart begins with the default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Machine {
+    /// The newest record in this node's log.
+    record: Option<Arc<Ownership>>,
+    /// The newest announced record of each shard.
+    heard: BTreeMap<ShardId, Arc<Ownership>>,
+    /// On a primary: its epoch, and the barrier at which `record` counts as committed.
+    lead: Option<(Epoch, Lsn)>,
+    announced: Option<Arc<Ownership>>,
+    transfer: Option<Transfer>,
+}
+
+impl Machine {
+    /// Takes the log's state. Call it after each change of the role, of the record and of the barrier. Returns whether
+    /// the role or the record is new.
+    pub fn observe(&mut self, log: LogState<'_>) -> bool {
+        let is_new_role = self.lead.map(|(epoch, _)| epoch) != log.epoch;
+        let is_new = is_new_role || self.record.as_ref().map(|own| own.lsn) != log.record.map(|new| new.lsn);
+        if is_new {
+            self.record = log.record.cloned();
+            // An inherited record is committed only with the EpochStart. Until then, a failover can still remove it.
+            self.lead = log.epoch.map(|epoch| (epoch, log.appended));
+        }
+        if is_new_role || !self.is_transfer_open() {
+            self.transfer = None;
+        }
+        if self.lead.is_some_and(|(_, end)| log.committed >= end) {
+            self.announced.clone_from(&self.record);
+        }
+        is_new
+    }
+
+    fn is_transfer_open(&self) -> bool {
+        let Some((transfer, record)) = self.transfer.zip(self.record.as_ref()) else {
+            return false;
+        };
+        let step = match transfer.stage {
+            Stage::Sending | Stage::Paused => Step::Moving,
+            Stage::Offered if record.open.is_none() => return true,
+            Stage::Offered | Stage::Receiving | Stage::Complete => Step::Importing,
+        };
+        steps::step_in(record, transfer.partner, transfer.id) == Some(step)
+    }
+
+    /// Takes a record that another node has announced. Returns whether it is news.
+    pub fn hear(&mut self, record: &Arc<Ownership>) -> bool {
+        let is_newer = self
+            .heard
+            .get(&record.shard)
+            .is_none_or(|old| old.lsn < record.lsn);
+        if is_newer {
+            self.heard.insert(record.shard, Arc::clone(record));
+        }
+        is_newer
+    }
+
+    /// Whether this node is the primary.
+    pub fn is_primary(&self) -> bool {
+        self.lead.is_some()
+    }
+
+    /// The newest record in this node's log.
+    pub fn record(&self) -> Option<&Arc<Ownership>> {
+        self.record.as_ref()
+    }
+
+    /// The record for this node's hints.
+    pub fn announced(&self) -> Option<&Arc<Ownership>> {
+        self.announced.as_ref()
+    }
+
+    /// Whether this primary has committed its newest record.
+    pub fn is_committed(&self) -> bool {
+        let lsn = |record: &Option<Arc<Ownership>>| record.as_ref().map(|record| record.lsn);
+        self.is_primary() && lsn(&self.announced) == lsn(&self.record)
+    }
+
+    /// The running transfer.
+    pub fn transfer(&self) -> Option<Transfer> {
+        self.transfer
+    }
+
+    /// The log's record together with the hints. A node without a log, such as a witness, gets the layout of its `shard`.
+    pub fn view(&self, shard: ShardId) -> Option<Ownership> {
+        match &self.record {
+            Some(record) => Some(self.learn(record, None)),
+            None => {
+                let layout = self.heard.get(&shard)?.layout.clone();
+                Some(self.learn(&Ownership::new(shard, Change::Learned, layout), None))
+            }
+        }
+    }
+
+    /// Merges the hints and the operator's layout into `record`.
+    fn learn(&self, record: &Ownership, given: Option<&Layout>) -> Ownership {
+        let mut next = record.clone();
+        given.inspect(|given| next.layout.merge(given));
+        for heard in self.heard.values() {
+            if matches!(
+                next.layout.standing(heard.shard),
+                Some(Standing::Active | Standing::Removed)
+            ) {
+                next.layout.merge(&heard.layout);
+            }
+        }
+        next.owned = match next.layout.standing(next.shard) {
+            Some(Standing::Replaced) => Default::default(),
+            _ => next
+                .owned
+                .without(&next.layout.slots.newer_than(&record.layout.slots)),
+        };
+        next
+    }
+
+    /// The record that a primary should append now.
+    pub fn next_record(&self, facts: Facts<'_>) -> Option<Ownership> {
+        self.successor(self.record.as_ref().filter(|_| self.is_primary())?, None, facts)
+    }
+
+    /// `record` after the hints and one step of its move, if that changes anything.
+    fn successor(&self, record: &Ownership, given: Option<&Layout>, facts: Facts<'_>) -> Option<Ownership> {
+        let mut next = self.learn(record, given);
+        if let Some(entry) = next.layout.shards.get_mut(&next.shard)
+            && !facts.nodes.is_empty()
+            && entry.nodes != facts.nodes
+        {
+            entry.nodes = facts.nodes.to_vec();
+            entry.nodes_version = entry.nodes_version.saturating_add(1);
+        }
+        let change = steps::take_step(&mut next, &self.heard, self.transfer, facts.move_has_keys);
+        (next != *record).then(|| Ownership {
+            lsn: facts.appended,
+            change: change.unwrap_or(Change::Learned),
+            ..next
+        })
+    }
+
+    /// A source has opened a link for the move `id`.
+    ///
+    /// # Errors
+    /// The reason for the source.
+    pub fn offer(&mut self, source: ShardId, id: MoveId) -> Result<(), &'static str> {
+        let record = self.record.as_ref().filter(|_| self.is_primary());
+        let record = record.ok_or("the target is not the primary of a shard")?;
+        if record.layout.standing(record.shard) != Some(Standing::Active) || record.restored_from.is_some() {
+            return Err("the target is removed, or waits for its adoption");
+        } else if record.open.is_some() || self.transfer.is_some() {
+            return Err("the target takes part in another move");
+        }
+        self.transfer = Some(Transfer {
+            partner: source,
+            id,
+            stage: Stage::Offered,
+        });
+        Ok(())
+    }
+
+    /// Advances the transfer of the move `id` from the stage `from`. Returns false if this node is not at that stage.
+    ///
+    /// * After `Sending`, the caller runs no command for the slots. It sends `End` after the last change.
+    /// * `Offered` ends only when the log has `Importing`. The caller must have removed all keys of the slots.
+    /// * After `Receiving`, the log has every key.
+    pub fn finish_stage(&mut self, id: MoveId, from: Stage) -> bool {
+        let has_move = self.record.as_ref().is_some_and(|record| record.open.is_some());
+        let transfer = self
+            .transfer
+            .as_mut()
+            .filter(|own| has_move && (own.id, own.stage) == (id, from));
+        let next = match from {
+            Stage::Sending => Stage::Paused,
+            Stage::Offered => Stage::Receiving,
+            Stage::Receiving => Stage::Complete,
+            Stage::Paused | Stage::Complete => return false,
+        };
+        transfer.map(|transfer| transfer.stage = next).is_some()
+    }
+
+    /// Ends the transfer after a failure. A source then cancels the move, and a target waits for that.
+    pub fn abandon_transfer(&mut self) {
+        self.transfer = None;
+    }
+}

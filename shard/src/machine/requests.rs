@@ -1,0 +1,208 @@
+//! The operator's requests. idemctl can die at any moment, so a repeated request changes nothing or fails.
+
+use idem_protocol::shard::{
+    Change, Layout, Move, MoveId, Ownership, SHARDS_MAX, ShardId, SlotSet, Standing, Step,
+};
+
+use super::steps::acquire;
+use super::{Facts, Machine, Stage, Transfer};
+
+/// One subcommand of SHARDS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    /// Gives a new shard its slots in the layout of a new deployment.
+    Create(Layout),
+    /// Adds, removes or replaces shards. A new shard joins the deployment. No shard gets a slot.
+    Merge(Layout),
+    /// Gives the shard all slots of this replaced shard.
+    Adopt(ShardId),
+    /// Begins to move these slots to this shard.
+    Move(ShardId, SlotSet),
+}
+
+type Decided = Result<Option<Ownership>, String>;
+
+impl Machine {
+    /// The record for a request, or `None` if the log already has its effect. The caller appends the record, or drops it,
+    /// and then calls [`Machine::observe`].
+    ///
+    /// # Errors
+    /// A sentence for the operator.
+    pub fn request(&mut self, request: &Request, facts: Facts<'_>) -> Decided {
+        if !self.is_primary() {
+            return Err("this node is not the primary of its shard".to_owned());
+        }
+        let next = match (request, self.record.clone()) {
+            (Request::Create(layout), None) => create(layout, facts),
+            (Request::Create(layout), Some(record)) => check_repeated_create(layout, &record),
+            (Request::Merge(layout), None) => join(layout, facts),
+            (Request::Merge(layout), Some(record)) => self.merge(layout, &record, facts),
+            (Request::Adopt(dead), Some(record)) => adopt(*dead, self.learn(&record, None), facts),
+            (Request::Move(target, slots), Some(record)) => {
+                self.begin_move(*target, slots, self.learn(&record, None), facts)
+            }
+            (_, None) => Err("this shard belongs to no deployment".to_owned()),
+        }?;
+        let lsn = facts.appended;
+        Ok(next.map(|next| Ownership { lsn, ..next }))
+    }
+
+    fn merge(&self, layout: &Layout, record: &Ownership, facts: Facts<'_>) -> Decided {
+        if layout.deployment != record.layout.deployment {
+            return Err("this shard belongs to another deployment".to_owned());
+        }
+        let next = self.successor(record, Some(layout), facts);
+        let Some(new) = &next else { return Ok(None) };
+        check_size(&new.layout)?;
+        let partner = new
+            .open
+            .as_ref()
+            .filter(|open| open.step != Step::Cleaning)
+            .map(|open| open.partner);
+        for (id, entry) in &new.layout.shards {
+            let is_busy = !new.layout.slots.slots_of(*id).is_empty()
+                || partner.is_some_and(|partner| [partner, new.shard].contains(id));
+            if entry.standing == Standing::Removed
+                && record.layout.standing(*id) == Some(Standing::Active)
+                && is_busy
+            {
+                return Err(format!(
+                    "the shard {id} owns slots or takes part in a move; drain it first"
+                ));
+            }
+        }
+        if layout.standing(new.shard) == Some(Standing::Replaced) {
+            return Err("this shard answers, so it is not dead".to_owned());
+        }
+        Ok(next)
+    }
+
+    fn begin_move(
+        &mut self,
+        target: ShardId,
+        slots: &SlotSet,
+        mut own: Ownership,
+        facts: Facts<'_>,
+    ) -> Decided {
+        let foreign = slots.without(&own.owned);
+        if own.open.is_some() || self.transfer.is_some() {
+            return Err("this shard takes part in another move".to_owned());
+        } else if !foreign.is_empty() {
+            return Err(format!("this shard does not own the slots {foreign}"));
+        } else if target == own.shard || own.layout.standing(target) != Some(Standing::Active) {
+            return Err(format!("{target} is not another active shard of this deployment"));
+        }
+        let id = MoveId {
+            version: own.layout.slots.version_of(slots),
+            lsn: facts.appended,
+        };
+        self.transfer = Some(Transfer {
+            partner: target,
+            id,
+            stage: Stage::Sending,
+        });
+        own.change = Change::Moving;
+        own.open = Some(Move {
+            id,
+            step: Step::Moving,
+            partner: target,
+            slots: slots.clone(),
+        });
+        Ok(Some(own))
+    }
+}
+
+fn check_size(layout: &Layout) -> Result<(), String> {
+    let active = layout
+        .shards
+        .values()
+        .filter(|entry| entry.standing == Standing::Active);
+    if active.count() > SHARDS_MAX {
+        return Err(format!("a deployment has at most {SHARDS_MAX} shards"));
+    }
+    Ok(())
+}
+
+/// Checks that a shard without a record may enter `layout`.
+fn check_new(layout: &Layout, facts: Facts<'_>, may_have_keys: bool) -> Result<(), String> {
+    check_size(layout)?;
+    let problem = if layout.standing(facts.shard) != Some(Standing::Active) {
+        "the layout does not list this shard"
+    } else if facts.has_other_databases {
+        "this shard has keys outside database 0; start it without cluster-enabled, and flush those databases"
+    } else if facts.has_keys && !may_have_keys {
+        "this shard has keys, so it must be the only shard of `idemctl shards create`; add the others afterwards"
+    } else {
+        return Ok(());
+    };
+    Err(problem.to_owned())
+}
+
+fn create(layout: &Layout, facts: Facts<'_>) -> Decided {
+    check_new(layout, facts, layout.shards.len() == 1)?;
+    if layout.slots.version_of(&SlotSet::all()) != 1 {
+        return Err("the layout is not that of a new deployment".to_owned());
+    }
+    Ok(Some(Ownership {
+        owned: layout.slots.slots_of(facts.shard),
+        ..Ownership::new(facts.shard, Change::Created, layout.clone())
+    }))
+}
+
+/// The deployment may have changed since, but a slot that has never moved must have the same owner.
+fn check_repeated_create(layout: &Layout, record: &Ownership) -> Decided {
+    let own = &record.layout;
+    let is_same = own.deployment == layout.deployment
+        && layout.shards.keys().all(|id| own.shards.contains_key(id))
+        && own.slots.ranges().all(|(mut slots, assignment)| {
+            assignment.version > 1 || slots.all(|slot| layout.slots.get(slot) == assignment)
+        });
+    match record.restored_from {
+        Some(old) => Err(format!(
+            "this shard is restored from {old}; use `idemctl shards adopt`"
+        )),
+        None if is_same => Ok(None),
+        None => {
+            Err("this shard already belongs to a deployment that was created from other shards".to_owned())
+        }
+    }
+}
+
+fn join(layout: &Layout, facts: Facts<'_>) -> Decided {
+    check_new(layout, facts, false)?;
+    if !layout.slots.slots_of(facts.shard).is_empty() {
+        return Err("the layout gives this shard slots; repeat `idemctl shards create`".to_owned());
+    }
+    Ok(Some(Ownership::new(facts.shard, Change::Learned, layout.clone())))
+}
+
+/// The operator has first told every living shard that `dead` is replaced, and then merged their layouts into this one.
+/// No living shard can therefore have or get one of these slots.
+fn adopt(dead: ShardId, mut own: Ownership, facts: Facts<'_>) -> Decided {
+    let slots = own.layout.slots.slots_of(dead);
+    let standings = [dead, own.shard].map(|shard| own.layout.standing(shard));
+    if standings != [Some(Standing::Replaced), Some(Standing::Active)] {
+        return Err(format!("{dead} is not replaced, or this shard is not active"));
+    } else if let Some(old) = own.restored_from.filter(|old| *old != dead) {
+        return Err(format!("this shard has the data of {old}, not of {dead}"));
+    } else if slots.is_empty() && own.restored_from.is_none() {
+        return Ok(None);
+    } else if own.open.is_some() || !own.owned.is_empty() {
+        return Err("this shard already owns slots or takes part in a move".to_owned());
+    }
+    let adopted = Move {
+        id: MoveId {
+            version: own.layout.slots.version_of(&slots),
+            lsn: facts.appended,
+        },
+        step: Step::Cleaning,
+        partner: dead,
+        slots,
+    };
+    acquire(&mut own, &adopted, 1);
+    // The backup can have keys of slots that have moved since.
+    let slots = own.owned.complement();
+    own.open = Some(Move { slots, ..adopted });
+    (own.change, own.restored_from) = (Change::Adopted, None);
+    Ok(Some(own))
+}

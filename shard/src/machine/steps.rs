@@ -1,0 +1,102 @@
+//! The steps of a move. Each follows from the shard's own record, its partner's record and the transfer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use idem_protocol::shard::{Assignment, Change, Move, MoveId, Ownership, ShardId, Standing, Step};
+
+use super::{Stage, Transfer};
+
+type Heard = BTreeMap<ShardId, Arc<Ownership>>;
+
+/// The step of `record` in the move `id` with `partner`.
+pub(super) fn step_in(record: &Ownership, partner: ShardId, id: MoveId) -> Option<Step> {
+    let open = record.open.as_ref();
+    open.filter(|open| (open.partner, open.id) == (partner, id))
+        .map(|open| open.step)
+}
+
+/// Changes `own` by the next step, if one is due. `own` includes the hints.
+pub(super) fn take_step(
+    own: &mut Ownership,
+    heard: &Heard,
+    transfer: Option<Transfer>,
+    move_has_keys: bool,
+) -> Option<Change> {
+    // A replaced shard keeps its keys, because the operator may need operations that the backup lacks.
+    if own.layout.standing(own.shard) == Some(Standing::Replaced) {
+        return None;
+    }
+    let Some(open) = own.open.clone() else {
+        return begin_import(own, heard, transfer?);
+    };
+    let partner = heard
+        .get(&open.partner)
+        .filter(|partner| partner.layout.deployment == own.layout.deployment);
+    let partner_step = partner.and_then(|partner| step_in(partner, own.shard, open.id));
+    let stage = transfer.map(|transfer| transfer.stage);
+    let is_partner_replaced = own.layout.standing(open.partner) == Some(Standing::Replaced);
+    let has_new_owner = own.layout.slots.version_of(&open.slots) > open.id.version;
+    // A deposed primary can still announce a record from before the move.
+    let is_cancelled = partner.is_some_and(|source| source.lsn >= open.id.lsn)
+        && !matches!(partner_step, Some(Step::Moving | Step::Given));
+
+    let (step, change) = match open.step {
+        Step::Moving
+            if stage.is_none() || is_partner_replaced || !open.slots.without(&own.owned).is_empty() =>
+        {
+            (None, Change::Cancelled)
+        }
+        Step::Moving if stage == Some(Stage::Paused) && partner_step == Some(Step::Received) => {
+            own.owned = own.owned.without(&open.slots);
+            (Some(Step::Given), Change::Given)
+        }
+        Step::Given if has_new_owner => (Some(Step::Cleaning), Change::Taken),
+        Step::Given if is_partner_replaced => {
+            // The target's backup lacks these keys. The target may have taken the next version before it died.
+            acquire(own, &open, 2);
+            (None, Change::Reclaimed)
+        }
+        Step::Importing | Step::Received if is_cancelled || is_partner_replaced || has_new_owner => {
+            (Some(Step::Cleaning), Change::Discarded)
+        }
+        Step::Importing if stage == Some(Stage::Complete) => (Some(Step::Received), Change::Received),
+        Step::Received if partner_step == Some(Step::Given) => {
+            acquire(own, &open, 1);
+            (None, Change::Owned)
+        }
+        Step::Cleaning if !move_has_keys => (None, Change::Done),
+        _ => return None,
+    };
+    own.open = step.map(|step| Move { step, ..open });
+    Some(change)
+}
+
+/// Accepts an offer once its source has announced the move.
+fn begin_import(own: &mut Ownership, heard: &Heard, offer: Transfer) -> Option<Change> {
+    let source = heard.get(&offer.partner)?;
+    let slots = &source.open.as_ref()?.slots;
+    let is_valid = step_in(source, own.shard, offer.id) == Some(Step::Moving)
+        && source.layout.deployment == own.layout.deployment
+        && own.layout.slots.version_of(slots) == offer.id.version
+        && own.owned.within(slots).is_empty();
+    is_valid.then(|| {
+        own.open = Some(Move {
+            id: offer.id,
+            step: Step::Importing,
+            partner: offer.partner,
+            slots: slots.clone(),
+        });
+        Change::Importing
+    })
+}
+
+/// Makes the shard the owner of the move's slots, `versions` above the move.
+pub(super) fn acquire(own: &mut Ownership, open: &Move, versions: u64) {
+    let assignment = Assignment {
+        owner: own.shard,
+        version: open.id.version.saturating_add(versions),
+    };
+    own.layout.slots.assign(&open.slots, assignment);
+    own.owned = own.owned.with(&open.slots);
+}
