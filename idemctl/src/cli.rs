@@ -47,6 +47,9 @@ pub(crate) enum Command {
     /// Add a node to a cluster, or remove one.
     #[command(subcommand)]
     Nodes(NodesCommand),
+    /// Create shards, and move slots between them.
+    #[command(subcommand)]
+    Shards(cmd::shards::Command),
     /// Serve a read-only web page on loopback, and print its address.
     Console(console::Args),
 }

@@ -10,7 +10,7 @@ use crate::output::shell_word;
 use crate::survey::{self, Survey};
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(15);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The arguments of every command.
 #[derive(Debug, clap::Args)]
@@ -18,6 +18,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) struct Target {
     /// Any node as HOST:PORT, several with commas, or the path of a Unix socket.
     addr: String,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// The flags of every command.
+#[derive(Debug, clap::Args)]
+#[command(about = None, long_about = None)]
+pub(crate) struct Connection {
     /// Give up after this long, such as 90s or 5m. The default is 15s, but no limit for `status --wait` and `nodes add`.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, help_heading = "Connection")]
     timeout: Option<u64>,
@@ -42,7 +50,12 @@ pub(crate) struct Deployment {
 impl Deployment {
     /// Validates the arguments and reads the files. Opens no connection.
     pub(crate) fn new(target: &Target) -> Result<Deployment> {
-        let seeds = target.addr.split(',').map(|address| normalize(address, "ADDR"));
+        Deployment::at(&target.addr, &target.connection)
+    }
+
+    /// Like [`Deployment::new`], for a command that has its ADDR elsewhere.
+    pub(crate) fn at(addr: &str, target: &Connection) -> Result<Deployment> {
+        let seeds = addr.split(',').map(|address| normalize(address, "ADDR"));
         let seeds: Vec<String> = seeds.collect::<Result<_>>()?;
         Ok(Deployment {
             dialer: Dialer::new(&target.connect, &seeds)?,
@@ -51,6 +64,20 @@ impl Deployment {
             flags: flags(&target.connect),
             timeout: target.timeout.map(Duration::from_millis),
         })
+    }
+
+    /// Another shard of this deployment.
+    pub(crate) fn of_shard(&self, seeds: Vec<String>) -> Deployment {
+        Deployment {
+            seeds,
+            known: Vec::new(),
+            ..self.clone()
+        }
+    }
+
+    /// The addresses in ADDR.
+    pub(crate) fn seeds(&self) -> &[String] {
+        &self.seeds
     }
 
     /// The limit for finding a primary and for a change.

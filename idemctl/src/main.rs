@@ -12,7 +12,7 @@
 //! * idemctl is an ordinary client. COMPLETE and ABORT carry the owner token that idemctl has read, so the server
 //!   rejects an answer about an older attempt.
 //! * Keys, results and all text from a server or a program are escaped before they are printed or served.
-//! * The password goes only to the given addresses, to their voters and to their primaries. A replica can announce any
+//! * The password goes only to the given addresses, to their voters, to their primaries and to their shards. A replica can announce any
 //!   address, so idemctl never connects to one that it was not given.
 //! * Data goes to stdout, everything else to stderr.
 //!
@@ -35,6 +35,7 @@ mod operation;
 mod output;
 mod primary;
 mod scan;
+mod shards;
 mod survey;
 
 use std::process::ExitCode;
@@ -90,6 +91,7 @@ async fn run(cli: Cli) -> Result<Exit> {
         Command::Failover(args) => cmd::failover::run(args, out).await,
         Command::Nodes(NodesCommand::Add(args)) => cmd::nodes::add(args, out).await,
         Command::Nodes(NodesCommand::Remove(args)) => cmd::nodes::remove(args, out).await,
+        Command::Shards(command) => cmd::shards::run(command, out).await,
         Command::Console(args) => console::run(args, out).await,
     }
 }

@@ -1,4 +1,4 @@
-//! A connection to the primary that follows a failover.
+//! A connection to the primary that follows a failover, and a redirect to another shard.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use idem_client::redis::{self, Cmd, ErrorKind, FromRedisValue, RedisError, Redis
 use tokio::time::Instant;
 
 use crate::deployment::Deployment;
-use crate::dialer::describe;
+use crate::dialer::{describe, join};
 use crate::exit::{Error, Result};
 use crate::operation::{Operation, idem};
 use crate::survey::Survey;
@@ -98,11 +98,14 @@ impl Primary {
                 Err(error) => error,
             };
             self.session = None;
+            self.address = redirect(&error);
             let failing_for = failing_since.get_or_insert_with(Instant::now).elapsed();
             if !may_end_with_failover(&error) || failing_for >= self.deployment.patience() {
                 return Err(Error::new(format!("{address}: {}", describe(&error))));
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            if self.address.is_none() || failing_for >= RETRY_PAUSE {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
         }
     }
 
@@ -127,5 +130,12 @@ fn may_end_with_failover(error: &RedisError) -> bool {
         || error.is_connection_dropped()
         // The connection has ended within a reply.
         || error.kind() == ErrorKind::Parse
-        || matches!(error.code(), Some("READONLY" | "NOREPLICAS" | "LOADING"))
+        || matches!(error.code(), Some("READONLY" | "NOREPLICAS" | "LOADING" | "MOVED" | "CLUSTERDOWN"))
+}
+
+/// The address in a `MOVED` reply.
+fn redirect(error: &RedisError) -> Option<String> {
+    let detail = error.detail().filter(|_| error.code() == Some("MOVED"))?;
+    let (host, port) = detail.split_once(' ')?.1.rsplit_once(':')?;
+    Some(join(host, port))
 }

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use idem_client::Inspection;
 use idem_client::redis::{self, FromRedisValue, RedisResult, Value};
+use idem_protocol::shard::SlotSet;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
-use crate::exit::Result;
+use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::primary::{Primary, Session};
+use crate::shards::{Roster, State, persist};
 use crate::survey::Info;
 
 /// The entries per step. Other clients wait for one step at a time, and each step costs a round trip.
@@ -52,9 +54,47 @@ impl Found {
 
 /// A cursor is valid only for the process that returned it, so a new connection starts the scan again.
 pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Found> {
-    primary
-        .retry(async |session| scan_once(session, query).await)
-        .await
+    let scan_shard = async |primary: &mut Primary| {
+        primary
+            .retry(async |session| scan_once(session, query).await)
+            .await
+    };
+    let cluster: String = primary.query(0, redis::cmd("INFO").arg("cluster")).await?;
+    if !Info::parse(&cluster).is("cluster_enabled", "1") {
+        return scan_shard(primary).await;
+    }
+    let deployment = &primary.deployment;
+    let mut roster = Roster::find(deployment).await?;
+    // A slot can move from a shard that the scan has not reached to one that it has passed.
+    persist(deployment, async || {
+        roster.wait_for_answers(deployment, &[]).await?;
+        let (mut all, before) = (
+            Found {
+                operations: Vec::new(),
+                total: 0,
+            },
+            roster.clone(),
+        );
+        for shard in before.answering() {
+            let mut primary = Primary::at(deployment.of_shard(shard.addresses()), Some(shard.dialed.clone()));
+            let found = scan_shard(&mut primary).await?;
+            all.operations.extend(found.operations);
+            all.total += found.total;
+            all.keep_nearest(query.limit);
+        }
+        roster.wait_for_answers(deployment, &[]).await?;
+        let owned = |roster: &Roster| Vec::from_iter(roster.answering().map(State::owned));
+        let is_whole = owned(&before).iter().map(SlotSet::len).sum::<usize>() == SlotSet::all().len();
+        Ok(
+            match is_whole && owned(&roster) == owned(&before) && roster.layout.slots == before.layout.slots {
+                true => Ok(all),
+                false => Err(Error::unresolved(
+                    "slots have moved during each scan; repeat it after the rebalance",
+                )),
+            },
+        )
+    })
+    .await
 }
 
 async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Found> {

@@ -5,4 +5,5 @@ pub(crate) mod inspect;
 pub(crate) mod nodes;
 pub(crate) mod pending;
 pub(crate) mod resolve;
+pub(crate) mod shards;
 pub(crate) mod status;

@@ -2,11 +2,12 @@
 
 use std::fmt::{self, Display};
 
-use crate::deployment::{Deployment, Target};
-use crate::exit::{Error, Exit, Result};
-use crate::health::{NodeRow, Problem, Severity, Status};
+use tokio::time::{Instant, sleep};
+
+use crate::deployment::{Deployment, POLL_INTERVAL, Target};
+use crate::exit::{Exit, Result};
+use crate::health::{NodeRow, Problem, Severity, ShardRow, Status};
 use crate::output::{Output, counted, note, size, table};
-use crate::survey::Survey;
 
 const HELP: &str = "\
 The exit code is 2 if a problem is critical or a warning, such as an abandoned operation. A notice does not count. \
@@ -27,53 +28,59 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let mut deployment = Deployment::new(&args.target)?;
-    let judge = |survey: &Survey, arguments: &str| {
-        let mut status = Status::of(survey, arguments);
+    let (began, mut reported) = (Instant::now(), Vec::new());
+    loop {
+        let survey = match args.wait {
+            true => {
+                let left = deployment
+                    .timeout
+                    .map(|limit| limit.saturating_sub(began.elapsed()));
+                deployment.wait_for(left, Ok).await?
+            }
+            false => deployment.reach().await?,
+        };
+        let mut status = Status::of(&survey, &deployment.arguments(&survey));
+        status.add_shards(&survey, &deployment).await;
         status.ignore(|problem| args.nodes_only && problem.kind == "abandoned");
-        status
-    };
-    let survey = if args.wait {
-        wait(&mut deployment, |survey| judge(survey, "")).await?
-    } else {
-        deployment.reach().await?
-    };
-    let status = judge(&survey, &deployment.arguments(&survey));
-    out.print(&status, &status)?;
-    Ok(Exit::fine_if(status.is_healthy()))
-}
-
-/// The first healthy survey, or one more after `--timeout`.
-async fn wait(deployment: &mut Deployment, judge: impl Fn(&Survey) -> Status) -> Result<Survey> {
-    let mut reported = Vec::new();
-    let check = |survey: Survey| {
-        let problems = judge(&survey).problems.into_iter();
-        let mut kinds: Vec<_> = problems
-            .filter(|problem| problem.severity > Severity::Notice)
-            .map(|problem| problem.kind)
-            .collect();
-        kinds.dedup();
-        if kinds.is_empty() {
-            return Ok(survey);
+        if !args.wait
+            || status.is_healthy()
+            || deployment.timeout.is_some_and(|limit| began.elapsed() >= limit)
+        {
+            out.print(&status, &status)?;
+            return Ok(Exit::fine_if(status.is_healthy()));
         }
+        let problems = status
+            .problems
+            .iter()
+            .filter(|problem| problem.severity > Severity::Notice);
+        let mut kinds = Vec::from_iter(problems.map(|problem| problem.kind));
+        kinds.dedup();
         if kinds != reported {
             note(format!("waiting: {}", kinds.join(", ")));
             reported = kinds;
         }
-        Err(Error::unresolved("the deployment is not healthy"))
-    };
-    match deployment.wait_for(deployment.timeout, check).await {
-        Err(error) if error.exit == Exit::Unresolved => Ok(deployment.survey().await?),
-        other => other,
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 impl Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.cluster {
+            _ if !self.shards.is_empty() => write!(
+                f,
+                "{}: {}",
+                counted(self.shards.len() as u64, "shard"),
+                self.health
+            )?,
             Some(name) => write!(f, "Cluster {name}: {}", self.health)?,
             None => write!(f, "Server: {}", self.health)?,
         }
         f.write_str("\n\n")?;
+        if !self.shards.is_empty() {
+            let header = ["SHARD", "PRIMARY", "KEYS", "SLOTS", "RANGES"];
+            table(header, self.shards.iter().map(shard_cells)).try_for_each(|line| writeln!(f, "{line}"))?;
+            writeln!(f)?;
+        }
         let header = ["NODE", "ROLE", "STATE", "LAG", "MEMORY", "DISK FREE", "VERSION"];
         for line in table(header, self.nodes.iter().map(cells)) {
             writeln!(f, "{line}")?;
@@ -93,6 +100,16 @@ impl Display for Status {
             .iter()
             .try_for_each(|problem| write!(f, "\n\n{problem}"))
     }
+}
+
+fn shard_cells(shard: &ShardRow) -> [String; 5] {
+    [
+        shard.id.clone(),
+        shard.primary.clone().unwrap_or("-".into()),
+        shard.keys.map_or("-".into(), |keys| keys.to_string()),
+        shard.slot_count.to_string(),
+        shard.slots.clone(),
+    ]
 }
 
 fn cells(node: &NodeRow) -> [String; 7] {

@@ -55,7 +55,8 @@ impl Api {
     async fn status(&self) -> Result<Value> {
         let mut deployment = self.last.borrow().0.clone();
         let survey = deployment.survey().await?;
-        let status = Status::of(&survey, &deployment.arguments(&survey));
+        let mut status = Status::of(&survey, &deployment.arguments(&survey));
+        status.add_shards(&survey, &deployment).await;
         let value = json!({ "status": status, "counters": survey.primary().map(|(_, info)| counters(info)) });
         self.last.replace((deployment, survey));
         Ok(value)

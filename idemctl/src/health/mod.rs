@@ -1,12 +1,14 @@
 //! Turns a survey into the nodes' rows and a list of problems. `status` prints the result, and the console serves it.
 
 mod problems;
+mod shards;
 #[cfg(test)]
 mod tests;
 
 use serde::Serialize;
 
 pub(crate) use self::problems::{Problem, Severity};
+pub(crate) use self::shards::ShardRow;
 use crate::survey::{Info, Node, Survey};
 
 #[derive(Debug, Serialize)]
@@ -16,6 +18,9 @@ pub(crate) struct Status {
     pub(crate) cluster: Option<String>,
     pub(crate) primary: Option<String>,
     pub(crate) nodes: Vec<NodeRow>,
+    /// With shards, `cluster` and `primary` are those of ADDR, and the other fields cover all shards.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) shards: Vec<ShardRow>,
     /// `None` without a primary.
     pub(crate) operations: Option<Operations>,
     /// The most severe first.
@@ -72,6 +77,7 @@ impl Status {
             cluster: survey.cluster.clone(),
             primary: primary.map(|(node, _)| node.address.clone()),
             nodes,
+            shards: Vec::new(),
             operations: primary.map(|(_, info)| Operations {
                 records: info.number("idem_records"),
                 pending: info.number("idem_pending_records"),
@@ -81,6 +87,13 @@ impl Status {
             }),
             problems,
         }
+    }
+
+    fn add_problems(&mut self, problems: impl IntoIterator<Item = Problem>) {
+        self.problems.extend(problems);
+        self.problems
+            .sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+        self.health = health(&self.problems);
     }
 
     pub(crate) fn ignore(&mut self, is_ignored: impl Fn(&Problem) -> bool) {

@@ -54,7 +54,12 @@ pub(crate) struct Problem {
     pub(crate) commands: Vec<String>,
 }
 
-fn problem(severity: Severity, kind: &'static str, cause: impl Into<String>, next: &str) -> Problem {
+pub(super) fn problem(
+    severity: Severity,
+    kind: &'static str,
+    cause: impl Into<String>,
+    next: &str,
+) -> Problem {
     Problem {
         severity,
         kind,

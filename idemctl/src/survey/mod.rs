@@ -177,6 +177,15 @@ impl Survey {
             .filter_map(|node| Some((node, node.info.as_ref().ok()?)))
     }
 
+    /// If the nodes are a shard: the address of the node that knows the most about it.
+    pub(crate) fn shard_node(&self) -> Option<&str> {
+        let nodes = self.primary().into_iter().chain(self.answering());
+        let mut nodes = nodes.filter(|(node, _)| !node.voter.as_ref().is_some_and(|voter| voter.is_witness));
+        nodes
+            .find(|(_, info)| info.get("shard_id").is_some())
+            .map(|(node, _)| &*node.dialed)
+    }
+
     /// The nodes that act as primaries. Of the nodes of one cluster, only the one with the highest epoch counts.
     pub(crate) fn primaries(&self) -> Vec<(&Node, &Info)> {
         let serving = || self.answering().filter(|(_, info)| info.is_serving());

@@ -1,0 +1,153 @@
+//! `idemctl shards create`, `add` and `remove`.
+
+use std::collections::BTreeSet;
+
+use idem_protocol::shard::{Layout, SHARDS_MAX, Standing};
+
+use super::{entry_of, print_shards, wait_for_links, with_layout};
+use crate::deployment::{Connection, Deployment, Target};
+use crate::dialer::normalize;
+use crate::exit::{Error, Result};
+use crate::output::{Output, counted, note};
+use crate::shards::{Roster, change, wait_for_primary};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct CreateArgs {
+    /// One node of each shard, as HOST:PORT. A shard with keys must be the only one.
+    #[arg(required = true, num_args = 1..=SHARDS_MAX)]
+    addr: Vec<String>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct AddArgs {
+    /// One node of the new shard. Repeat the command after a single node has changed its address.
+    new: String,
+    /// Any node of the deployment.
+    #[arg(long, value_name = "ADDR")]
+    to: String,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RemoveArgs {
+    #[command(flatten)]
+    target: Target,
+    /// The shard's id, at least 8 digits of it, or the address of one of its nodes.
+    #[arg(help_heading = None::<&str>)]
+    shard: String,
+}
+
+pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
+    let deployment = Deployment::at(&args.addr.join(","), &args.connection)?;
+    let mut states = Vec::new();
+    for address in deployment.seeds() {
+        states.push(wait_for_primary(&deployment, std::slice::from_ref(address), None).await?);
+    }
+    let mut seen = BTreeSet::new();
+    for state in &states {
+        let problem = match &state.record {
+            _ if !seen.insert(state.shard) => {
+                "belongs to a shard that is already listed; name one node of each shard"
+            }
+            Some(record) if record.restored_from.is_some() => "is restored; use `idemctl shards adopt`",
+            Some(record) if record.layout.deployment != states[0].shard => {
+                "already belongs to another deployment"
+            }
+            None if state.foreign_keys > 0 && states.len() > 1 => {
+                "has keys, so it must be the only shard here; add the others afterwards"
+            }
+            _ => continue,
+        };
+        return Err(Error::unresolved(format!(
+            "{} {problem}; nothing was changed",
+            state.dialed
+        )));
+    }
+    let layout = Layout::new(
+        states
+            .iter()
+            .map(|state| (state.shard, entry_of(state).nodes))
+            .collect(),
+    );
+    // A shard of an earlier attempt rejects another list, before a new shard has taken slots from it.
+    states.sort_by_key(|state| state.record.is_none());
+    for state in &states {
+        change(&deployment, state, &with_layout("CREATE", &layout)).await?;
+    }
+    let shards = states.into_iter().map(|state| (state.shard, Ok(state))).collect();
+    let mut roster = Roster { layout, shards };
+    wait_for_links(&deployment, &mut roster, &Vec::from_iter(seen)).await?;
+    print_shards(&roster, out)
+}
+
+pub(super) async fn add(args: AddArgs, out: Output) -> Result<()> {
+    let deployment = Deployment::at(&args.to, &args.connection)?;
+    let new = wait_for_primary(&deployment, &[normalize(&args.new, "NEW")?], None).await?;
+    let mut roster = Roster::find(&deployment).await?;
+    let problem = match &new.record {
+        Some(record) if record.restored_from.is_some() => Some("is restored; use `idemctl shards adopt`"),
+        Some(record) if record.layout.deployment != roster.layout.deployment => {
+            Some("belongs to another deployment")
+        }
+        _ if roster.layout.standing(new.shard) == Some(Standing::Replaced) => {
+            Some("was replaced; empty its directories")
+        }
+        _ => None,
+    };
+    if let Some(problem) = problem {
+        return Err(Error::unresolved(format!(
+            "{} {problem}; nothing was changed",
+            new.dialed
+        )));
+    }
+    new.record
+        .as_ref()
+        .inspect(|record| roster.layout.merge(&record.layout));
+    let entry = roster
+        .layout
+        .shards
+        .entry(new.shard)
+        .or_insert_with(|| entry_of(&new));
+    entry.set_standing(Standing::Active);
+    // The new shard comes first, because it refuses if it has keys. A shard that is down learns from the others.
+    let command = with_layout("MERGE", &roster.layout);
+    for state in [&new].into_iter().chain(roster.answering()) {
+        change(&deployment, state, &command).await?;
+    }
+    let id = new.shard;
+    roster.shards.insert(id, Ok(new));
+    wait_for_links(&deployment, &mut roster, &[id]).await?;
+    print_shards(&roster, out)
+}
+
+pub(super) async fn remove(args: RemoveArgs, out: Output) -> Result<()> {
+    let deployment = Deployment::new(&args.target)?;
+    let mut roster = Roster::find(&deployment).await?;
+    let id = roster.named(&args.shard, &[])?;
+    // A shard that is down could know of a slot that has moved to this one.
+    roster.wait_for_answers(&deployment, &[id]).await?;
+    let slots = roster.layout.slots.slots_of(id).len() as u64;
+    if slots > 0 {
+        let slots = counted(slots, "slot");
+        return Err(Error::unresolved(format!(
+            "the shard {id} owns {slots}; run `idemctl shards rebalance ADDR --drain {id}` first"
+        )));
+    }
+    let mut layout = roster.layout.clone();
+    layout
+        .shards
+        .entry(id)
+        .and_modify(|entry| entry.set_standing(Standing::Removed));
+    // The shard itself comes first. It refuses during a move, and accepts no move afterwards.
+    let mut states = Vec::from_iter(roster.answering());
+    states.sort_by_key(|state| state.shard != id);
+    for state in states {
+        change(&deployment, state, &with_layout("MERGE", &layout)).await?;
+    }
+    note(format!("the shard {id} is removed; stop its nodes"));
+    roster.shards.remove(&id);
+    print_shards(&roster, out)
+}

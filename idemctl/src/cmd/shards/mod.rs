@@ -1,0 +1,93 @@
+//! `idemctl shards`. Each command checks before it changes anything, and can be interrupted and repeated.
+
+mod adopt;
+mod members;
+mod rebalance;
+
+use idem_client::redis::{self, Cmd};
+use idem_protocol::shard::{Layout, ShardEntry, ShardId};
+use serde_json::json;
+
+use crate::deployment::Deployment;
+use crate::exit::{Error, Exit, Result};
+use crate::output::{Output, table, to_json};
+use crate::shards::{Roster, State, persist};
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Divide the slots among new shards.
+    Create(members::CreateArgs),
+    /// Introduce a new shard without slots.
+    Add(members::AddArgs),
+    /// Move slots until the shards are even, or one is empty.
+    Rebalance(rebalance::Args),
+    /// Give the slots of a dead shard to a restored or empty one.
+    Adopt(adopt::Args),
+    /// Forget a shard without slots.
+    Remove(members::RemoveArgs),
+}
+
+pub(crate) async fn run(command: Command, out: Output) -> Result<Exit> {
+    match command {
+        Command::Create(args) => members::create(args, out).await,
+        Command::Add(args) => members::add(args, out).await,
+        Command::Rebalance(args) => rebalance::run(args, out).await,
+        Command::Adopt(args) => adopt::run(args, out).await,
+        Command::Remove(args) => members::remove(args, out).await,
+    }
+    .map(|()| Exit::Fine)
+}
+
+/// `SHARDS CREATE` or `SHARDS MERGE`.
+fn with_layout(subcommand: &str, layout: &Layout) -> Cmd {
+    let (mut command, mut bytes) = (redis::cmd("SHARDS"), Vec::new());
+    layout.encode(&mut bytes);
+    command.arg(subcommand).arg(bytes);
+    command
+}
+
+fn entry_of(state: &State) -> ShardEntry {
+    state.entry.clone().expect("a primary knows its nodes")
+}
+
+/// Waits until each shard gets hints from the primaries of the `new` shards, and they from each shard that answers.
+/// A blocked peer port would otherwise show only at the first failover or move.
+async fn wait_for_links(deployment: &Deployment, roster: &mut Roster, new: &[ShardId]) -> Result<()> {
+    persist(deployment, async || {
+        roster.refresh(deployment).await;
+        let pairs = roster
+            .answering()
+            .flat_map(|from| roster.answering().map(move |to| (from, to)));
+        let mut pairs = pairs.filter(|(from, to)| new.contains(&from.shard) || new.contains(&to.shard));
+        let broken = pairs.find_map(|(from, to)| Some((from, to, from.silent.get(&to.shard.to_string())?)));
+        Ok(broken.map_or(Ok(()), |(from, to, reason)| {
+            let (from, to) = (&from.dialed, &to.dialed);
+            Err(Error::unresolved(format!(
+                "the change is made, but {from} gets no hints from {to}: {reason}"
+            )))
+        }))
+    })
+    .await
+}
+
+fn print_shards(roster: &Roster, out: Output) -> Result<()> {
+    let mut rows = Vec::from_iter(roster.shards.iter().map(|(id, state)| {
+        let primary = state.as_ref().ok().map(|state| state.dialed.clone());
+        (id.to_string(), primary, roster.layout.slots.slots_of(*id))
+    }));
+    rows.sort_by_key(|(_, _, slots)| slots.iter().next().unwrap_or(u16::MAX));
+    if out.is_json {
+        return out.lines(rows.iter().map(|(id, primary, slots)| {
+            to_json(&json!({ "shard": id, "primary": primary, "slot_count": slots.len(), "slots": slots.to_string() }))
+        }));
+    }
+    let cells = rows.iter().map(|(id, primary, slots)| {
+        [
+            id.clone(),
+            primary.clone().unwrap_or("-".into()),
+            slots.len().to_string(),
+            slots.to_string(),
+        ]
+    });
+    out.lines(table(["SHARD", "PRIMARY", "SLOTS", "RANGES"], cells))
+}

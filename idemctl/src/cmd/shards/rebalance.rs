@@ -1,0 +1,166 @@
+//! `idemctl shards rebalance`. The shards run each move; idemctl only begins the next one when all of them are idle.
+
+use std::time::Duration;
+
+use idem_client::redis;
+use idem_protocol::shard::{Move, ShardId, Step};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::print_shards;
+use crate::deployment::{Deployment, Target};
+use crate::exit::{Error, Result};
+use crate::output::{Output, counted, note};
+use crate::shards::plan::{self, Planned};
+use crate::shards::{POLL_INTERVAL, Roster, State, send};
+
+/// The command gives up after this many failed attempts at one move.
+const ATTEMPTS_MAX: u32 = 6;
+/// The delay after the first failed attempt. It doubles, so that the attempts outlast a failover.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+const HELP: &str = "\
+The shards serve meanwhile. You can interrupt the command and repeat it; a running move ends without it. --timeout \
+limits the time without progress. Each finished move prints a line.";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    target: Target,
+    /// Move all slots away from this shard, named by its id or an address. Can be repeated.
+    #[arg(long, value_name = "SHARD", help_heading = None::<&str>)]
+    drain: Vec<String>,
+    /// Print the moves, and change nothing.
+    #[arg(long, help_heading = None::<&str>)]
+    dry_run: bool,
+}
+
+pub(super) async fn run(args: Args, out: Output) -> Result<()> {
+    let deployment = Deployment::new(&args.target)?;
+    let mut roster = Roster::find(&deployment).await?;
+    let drained: Vec<ShardId> = args
+        .drain
+        .iter()
+        .map(|name| roster.named(name, &[]))
+        .collect::<Result<_>>()?;
+    let plan = |roster: &Roster| {
+        plan::rebalance(&roster.layout, &drained)
+            .ok_or_else(|| Error::new("--drain must leave at least one shard"))
+    };
+    let moves = plan(&roster)?;
+    let slots = moves.iter().map(|next| next.slots.len() as u64).sum();
+    note(format!(
+        "{} with {}",
+        counted(moves.len() as u64, "move"),
+        counted(slots, "slot")
+    ));
+    if args.dry_run {
+        return moves
+            .iter()
+            .try_for_each(|next| print_move(next, "would move", out));
+    }
+    let style = ProgressStyle::with_template("moving {bar:40} {pos}/{len} slots, {msg}")
+        .expect("the template is valid");
+    let bar = ProgressBar::new(slots)
+        .with_style(style)
+        .with_finish(ProgressFinish::AndClear);
+    let mut failures = 0;
+    wait_until_idle(&deployment, &mut roster, &bar).await?;
+    while let Some(next) = plan(&roster)?.into_iter().next() {
+        let mut command = redis::cmd("SHARDS");
+        command
+            .arg("MOVE")
+            .arg(next.target.to_string())
+            .arg(next.slots.to_string());
+        let source = roster
+            .answering()
+            .find(|state| state.shard == next.source)
+            .map(|state| state.dialed.clone());
+        let sent = send(&deployment, &source.expect("every shard has answered"), &command).await?;
+        wait_until_idle(&deployment, &mut roster, &bar).await?;
+        if next
+            .slots
+            .within(&roster.layout.slots.slots_of(next.source))
+            .is_empty()
+        {
+            failures = 0;
+            bar.inc(next.slots.len() as u64);
+            bar.suspend(|| print_move(&next, "moved", out))?;
+            continue;
+        }
+        let reported = roster
+            .answering()
+            .find(|state| state.shard == next.source)
+            .and_then(|state| state.failure.clone());
+        let reason = sent.err().map(|error| error.to_string()).or(reported);
+        let reason = format!(
+            "the move of {} has failed: {}",
+            next.slots,
+            reason.unwrap_or("the source has failed over".into())
+        );
+        failures += 1;
+        if failures == ATTEMPTS_MAX {
+            return Err(Error::unresolved(format!(
+                "{reason}; the source keeps these slots"
+            )));
+        }
+        bar.suspend(|| note(format!("{reason}; retrying")));
+        sleep(RETRY_DELAY * (1 << (failures - 1))).await;
+        wait_until_idle(&deployment, &mut roster, &bar).await?;
+    }
+    drop(bar);
+    print_shards(&roster, out)
+}
+
+fn print_move(planned: &Planned, verb: &str, out: Output) -> Result<()> {
+    let Planned {
+        source,
+        target,
+        slots,
+    } = planned;
+    let json = json!({
+        "source": source.to_string(), "target": target.to_string(),
+        "slot_count": slots.len(), "slots": slots.to_string(),
+    });
+    out.print(&json, format!("{verb} {slots} from {source} to {target}"))
+}
+
+fn open_move(state: &State) -> Option<&Move> {
+    state.record.as_ref()?.open.as_ref()
+}
+
+/// Waits until every shard answers, and none takes part in a move. Fails after `--timeout` without progress.
+async fn wait_until_idle(deployment: &Deployment, roster: &mut Roster, bar: &ProgressBar) -> Result<()> {
+    let (mut last, mut changed_at) = (Vec::new(), Instant::now());
+    loop {
+        roster.wait_for_answers(deployment, &[]).await?;
+        let busy = Vec::from_iter(
+            roster
+                .answering()
+                .filter_map(|state| Some((state, open_move(state)?))),
+        );
+        let Some((state, open)) = busy.iter().min_by_key(|(_, open)| open.step == Step::Importing) else {
+            return Ok(());
+        };
+        bar.set_message(format!("{} {}%", open.step.name(), (state.progress * 100) >> 32));
+        let now = Vec::from_iter(
+            busy.iter()
+                .map(|(state, open)| (open.id, open.step, state.progress)),
+        );
+        if now != last {
+            (last, changed_at) = (now, Instant::now());
+        } else if changed_at.elapsed() >= deployment.patience() {
+            let silent = busy.iter().flat_map(|(state, _)| state.silent.values());
+            let reasons = String::from_iter(silent.map(|reason| format!("; {reason}")));
+            return Err(Error::unresolved(format!(
+                "the move of {} stays at `{}` on {}{reasons}. It continues without idemctl; run `idemctl status`",
+                open.slots,
+                open.step.name(),
+                state.dialed
+            )));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,228 @@
+//! Finds the primaries of all shards, and reads their ownership records.
+
+pub(crate) mod plan;
+mod state;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use idem_client::redis::Cmd;
+use idem_protocol::shard::{Layout, ShardEntry, ShardId};
+use tokio::time::{Instant, sleep};
+
+pub(crate) use self::state::{State, ask, find_primary};
+use crate::deployment::Deployment;
+use crate::dialer::{describe, is_denied, join};
+use crate::exit::{Error, Result};
+
+/// The server answers a change within five seconds.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The client addresses of a shard's data nodes.
+pub(crate) fn addresses(entry: &ShardEntry) -> Vec<String> {
+    entry
+        .nodes
+        .iter()
+        .map(|node| join(&node.host, node.port))
+        .collect()
+}
+
+/// Repeats `attempt` for at most `--timeout`. `attempt` returns `Ok(Err(_))` to be repeated.
+pub(crate) async fn persist<T>(
+    deployment: &Deployment,
+    mut attempt: impl AsyncFnMut() -> Result<Result<T>>,
+) -> Result<T> {
+    let began = Instant::now();
+    loop {
+        match attempt().await? {
+            Err(_) if began.elapsed() < deployment.patience() => sleep(POLL_INTERVAL).await,
+            result => return result,
+        }
+    }
+}
+
+/// Waits for the primary of the shard that has one of `addresses`.
+pub(crate) async fn wait_for_primary(
+    deployment: &Deployment,
+    addresses: &[String],
+    id: Option<ShardId>,
+) -> Result<State> {
+    persist(deployment, async || {
+        match find_primary(&deployment.dialer, addresses, id).await {
+            Err(no) if no.is_permanent => Err(no.into()),
+            found => Ok(found.map_err(Error::from)),
+        }
+    })
+    .await
+}
+
+/// Sends a change that is safe to repeat, and follows a failover. Returns when the shard has committed it.
+pub(crate) async fn change(deployment: &Deployment, shard: &State, command: &Cmd) -> Result<()> {
+    let mut primary = shard.dialed.clone();
+    persist(deployment, async || {
+        let Err(error) = send(deployment, &primary, command).await? else {
+            return Ok(Ok(()));
+        };
+        primary = wait_for_primary(deployment, &shard.addresses(), Some(shard.shard))
+            .await?
+            .dialed;
+        Ok(Err(error))
+    })
+    .await
+}
+
+/// Sends a change once. The inner error may end with a failover, and the change may have taken effect.
+pub(crate) async fn send(deployment: &Deployment, address: &str, command: &Cmd) -> Result<Result<()>> {
+    let sent = async {
+        command
+            .exec_async(&mut deployment.dialer.connect(address, CHANGE_TIMEOUT).await?)
+            .await
+    };
+    let Err(error) = sent.await else { return Ok(Ok(())) };
+    let text = format!("{address}: {}", describe(&error));
+    let is_refused = error.code() == Some("ERR")
+        && !["not the primary", "in time"]
+            .iter()
+            .any(|words| text.contains(words));
+    match (is_denied(&error), is_refused) {
+        (true, _) => Err(Error::new(text)),
+        (_, true) => Err(Error::unresolved(text)),
+        _ => Ok(Err(Error::unresolved(text))),
+    }
+}
+
+/// The shards of a deployment. The answers come from different moments.
+#[derive(Clone, Debug)]
+pub(crate) struct Roster {
+    /// The merged layouts.
+    pub(crate) layout: Layout,
+    /// The primary of each current shard, or the reason why idemctl has found none.
+    pub(crate) shards: BTreeMap<ShardId, std::result::Result<State, String>>,
+}
+
+impl Roster {
+    /// Begins with the shard at ADDR.
+    pub(crate) async fn find(deployment: &Deployment) -> Result<Roster> {
+        let first = wait_for_primary(deployment, deployment.seeds(), None).await?;
+        let mut roster = Roster::of(first)?;
+        roster.refresh(deployment).await;
+        Ok(roster)
+    }
+
+    /// A roster that has asked only one node.
+    pub(crate) fn of(first: State) -> Result<Roster> {
+        let outside = || {
+            let address = &first.dialed;
+            Error::unresolved(format!(
+                "{address} belongs to no deployment; see `idemctl shards create` and `add`"
+            ))
+        };
+        Ok(Roster {
+            layout: first.record.as_ref().ok_or_else(outside)?.layout.clone(),
+            shards: BTreeMap::from([(first.shard, Ok(first))]),
+        })
+    }
+
+    /// Asks every current shard again, and then those that the answers name.
+    pub(crate) async fn refresh(&mut self, deployment: &Deployment) {
+        let old = std::mem::take(&mut self.shards);
+        loop {
+            let missing = self
+                .layout
+                .current()
+                .filter(|(id, _)| !self.shards.contains_key(id));
+            let answers = join_all(missing.map(async |(id, entry)| {
+                // The operator may reach a node only through a tunnel.
+                let dialed = old
+                    .get(&id)
+                    .and_then(|old| Some(old.as_ref().ok()?.dialed.clone()));
+                let addresses = Vec::from_iter(dialed.into_iter().chain(addresses(entry)));
+                (id, find_primary(&deployment.dialer, &addresses, Some(id)).await)
+            }));
+            let answers = answers.await;
+            if answers.is_empty() {
+                return self
+                    .shards
+                    .retain(|id, _| self.layout.current().any(|(current, _)| current == *id));
+            }
+            for (id, answer) in answers {
+                let state = answer.as_ref().ok().filter(|state| state.is_committed);
+                state
+                    .and_then(|state| state.record.as_ref())
+                    .inspect(|record| self.layout.merge(&record.layout));
+                self.shards.insert(id, answer.map_err(|no| no.to_string()));
+            }
+        }
+    }
+
+    /// The shards that have a primary.
+    pub(crate) fn answering(&self) -> impl Iterator<Item = &State> {
+        self.shards.values().flatten()
+    }
+
+    /// Fails unless each shard has a primary, except for those that `may_be_down`.
+    pub(crate) fn require_answers(&self, may_be_down: &[ShardId]) -> Result<()> {
+        let mut needed = self.shards.iter().filter(|(id, _)| !may_be_down.contains(id));
+        match needed.find_map(|(id, state)| Some((id, state.as_ref().err()?))) {
+            Some((id, reason)) => Err(Error::unresolved(format!(
+                "the shard {id} does not answer: {reason}"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until each shard has a primary whose record is committed, except for those that `may_be_down`.
+    pub(crate) async fn wait_for_answers(
+        &mut self,
+        deployment: &Deployment,
+        may_be_down: &[ShardId],
+    ) -> Result<()> {
+        persist(deployment, async || {
+            self.refresh(deployment).await;
+            let is_committed = self.answering().all(|state| state.is_committed);
+            let late =
+                || Error::unresolved("a shard has not committed its last change; run `idemctl status`");
+            Ok(self
+                .require_answers(may_be_down)
+                .and(is_committed.then_some(()).ok_or_else(late)))
+        })
+        .await
+    }
+
+    /// The shard with this address, or whose id or whose node's id begins with `name`. An address means a current shard.
+    pub(crate) fn named(&self, name: &str, except: &[ShardId]) -> Result<ShardId> {
+        let has_id = |id: String| name.len() >= 8 && (id.starts_with(name) || name.starts_with(&id));
+        let is_named = |id: ShardId, entry: &ShardEntry| {
+            let state = self.shards.get(&id);
+            let dialed = state.and_then(|state| Some(&state.as_ref().ok()?.dialed));
+            let has_address = state.is_some()
+                && addresses(entry)
+                    .iter()
+                    .chain(dialed)
+                    .any(|address| address == name);
+            has_address
+                || has_id(id.to_string())
+                || entry.nodes.iter().any(|node| has_id(node.id.to_string()))
+        };
+        let found = self
+            .layout
+            .shards
+            .iter()
+            .filter(|(id, entry)| !except.contains(id) && is_named(**id, entry));
+        match Vec::from_iter(found)[..] {
+            [(id, _)] => Ok(*id),
+            _ => {
+                let known = self
+                    .layout
+                    .current()
+                    .map(|(id, entry)| format!("{id} ({})", addresses(entry).join(", ")));
+                let known = Vec::from_iter(known).join("; ");
+                Err(Error::new(format!(
+                    "SHARD must be the id or an address of exactly one shard: {known}"
+                )))
+            }
+        }
+    }
+}

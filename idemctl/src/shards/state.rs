@@ -1,0 +1,145 @@
+//! One node's reply to `SHARDS STATE`, and the search for a shard's primary.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use idem_client::redis::{self, ErrorKind, FromRedisValue, RedisResult, Value};
+use idem_protocol::shard::{Layout, Ownership, ShardEntry, ShardId, SlotSet};
+
+use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, is_denied};
+use crate::exit::Error;
+use crate::output::escaped;
+
+#[derive(Clone, Debug)]
+pub(crate) struct State {
+    /// The address that has answered.
+    pub(crate) dialed: String,
+    pub(crate) shard: ShardId,
+    /// The node is the primary, and accepts commands.
+    pub(crate) is_serving: bool,
+    pub(crate) is_committed: bool,
+    /// The shard's data nodes. `None` while its cluster forms.
+    pub(crate) entry: Option<ShardEntry>,
+    pub(crate) record: Option<Ownership>,
+    pub(crate) keys: u64,
+    pub(crate) foreign_keys: u64,
+    /// The part of the keyspace that a copy or a cleanup has passed, from 0 to 2^32.
+    pub(crate) progress: u64,
+    /// The reason why the node's last transfer has failed.
+    pub(crate) failure: Option<String>,
+    /// The shards whose primary the node does not see serving, with the reasons.
+    pub(crate) silent: BTreeMap<String, String>,
+}
+
+impl State {
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        let announced = self.entry.iter().flat_map(super::addresses);
+        [self.dialed.clone()].into_iter().chain(announced).collect()
+    }
+
+    pub(crate) fn owned(&self) -> SlotSet {
+        self.record
+            .as_ref()
+            .map(|record| record.owned.clone())
+            .unwrap_or_default()
+    }
+}
+
+pub(crate) async fn ask(dialer: &Dialer, address: &str) -> RedisResult<State> {
+    let mut connection = dialer.connect(address, CONNECT_TIMEOUT).await?;
+    let fields: BTreeMap<String, Value> = redis::cmd("SHARDS")
+        .arg("STATE")
+        .query_async(&mut connection)
+        .await?;
+    fn field<T: FromRedisValue>(fields: &BTreeMap<String, Value>, name: &str) -> RedisResult<T> {
+        Ok(T::from_redis_value_ref(fields.get(name).unwrap_or(&Value::Nil))?)
+    }
+    let invalid = (
+        ErrorKind::UnexpectedReturnType,
+        "the server has a newer format; upgrade idemctl",
+    );
+    let bytes = |name| field::<Option<Vec<u8>>>(&fields, name);
+    let alone = bytes("alone")?
+        .map(|bytes| Layout::decode(&bytes))
+        .transpose()
+        .map_err(|_| invalid)?;
+    let silent: BTreeMap<String, String> = field(&fields, "silent")?;
+    Ok(State {
+        dialed: address.to_owned(),
+        shard: field::<String>(&fields, "shard")?.parse().map_err(|_| invalid)?,
+        is_serving: field(&fields, "serving")?,
+        is_committed: field(&fields, "committed")?,
+        entry: alone.and_then(|layout| layout.shards.into_values().next()),
+        record: bytes("record")?
+            .map(|bytes| Ownership::decode(&bytes))
+            .transpose()
+            .map_err(|_| invalid)?,
+        keys: field(&fields, "keys")?,
+        foreign_keys: field(&fields, "foreign_keys")?,
+        progress: field(&fields, "progress")?,
+        failure: bytes("failure")?.map(escaped),
+        silent: silent
+            .iter()
+            .map(|(shard, reason)| (escaped(shard), escaped(reason)))
+            .collect(),
+    })
+}
+
+/// No node has answered as the primary.
+#[derive(Debug, Default)]
+pub(crate) struct NoPrimary {
+    /// A node has rejected the login, or is not a shard.
+    pub(crate) is_permanent: bool,
+    reasons: BTreeSet<String>,
+}
+
+impl fmt::Display for NoPrimary {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&Vec::from_iter(self.reasons.iter().map(String::as_str)).join("; "))
+    }
+}
+
+impl From<NoPrimary> for Error {
+    fn from(no: NoPrimary) -> Error {
+        Error::new(format!("found no primary: {no}"))
+    }
+}
+
+/// Asks `addresses` and the nodes that they name at the same time, so that a silent node delays nothing.
+pub(crate) async fn find_primary(
+    dialer: &Dialer,
+    addresses: &[String],
+    id: Option<ShardId>,
+) -> Result<State, NoPrimary> {
+    let (mut asked, mut no) = (BTreeSet::new(), NoPrimary::default());
+    let (mut pending, mut next) = (FuturesUnordered::new(), addresses.to_vec());
+    loop {
+        for address in next.drain(..).filter(|address| asked.insert(address.clone())) {
+            pending.push(async move { (ask(dialer, &address).await, address) });
+        }
+        let Some((answer, address)) = pending.next().await else {
+            return Err(no);
+        };
+        let reason = match answer {
+            Ok(state) if id.is_some_and(|id| id != state.shard) => {
+                format!("it belongs to the shard {}", state.shard)
+            }
+            Ok(state) if state.is_serving && state.entry.is_some() => return Ok(state),
+            Ok(state) => {
+                next = state.addresses();
+                "it does not serve as the primary".to_owned()
+            }
+            Err(error) if error.code() == Some("ERR") => {
+                no.is_permanent = true;
+                "it is not a shard; start it with --cluster-enabled yes".to_owned()
+            }
+            Err(error) => {
+                no.is_permanent |= is_denied(&error);
+                describe(&error)
+            }
+        };
+        no.reasons.insert(format!("{address}: {reason}"));
+    }
+}
