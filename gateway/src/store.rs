@@ -34,6 +34,7 @@ pub(crate) fn open(options: &Options) -> Result<RedisStore, String> {
     }
     let store = match &options.cluster_name {
         Some(name) => RedisStore::open_cluster(name, nodes),
+        None if options.store_shards => RedisStore::open_shards(nodes),
         None => RedisStore::open(nodes.swap_remove(0)),
     };
     store.map_err(|error| format!("--store: {error}"))
@@ -44,7 +45,9 @@ pub(crate) async fn wait_until_usable(store: &RedisStore, options: &Options) {
     let mut logged = String::new();
     while let Err(error) = probe(store, options.retention).await {
         let advice = match error.kind() {
-            ErrorKind::NotWritable if options.cluster_name.is_none() => "; for a cluster, set --cluster-name",
+            ErrorKind::NotWritable if options.cluster_name.is_none() && !options.store_shards => {
+                "; for a cluster, set --cluster-name, and for shards, --store-shards"
+            }
             ErrorKind::InvalidArgument if options.retention > RETENTION_MAX => {
                 "; the server's idem-max-ttl-ms must allow --retention-ms"
             }

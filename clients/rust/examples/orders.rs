@@ -1,4 +1,4 @@
-//! Charges each order once on a cluster. `clients/examples/README.md` describes the input and the environment.
+//! Charges each order once on a cluster or on shards. `clients/examples/README.md` describes the input and the environment.
 
 use std::convert::Infallible;
 use std::env::var;
@@ -11,7 +11,10 @@ use sha2::{Digest, Sha256};
 async fn main() -> Result<(), Box<dyn Error>> {
     let nodes = var("IDEMD_NODES")?;
     let urls = nodes.split(',').map(|node| format!("redis://{node}"));
-    let store = RedisStore::open_cluster(&var("IDEMD_CLUSTER")?, urls)?;
+    let store = match var("IDEMD_SHARDS") {
+        Ok(_) => RedisStore::open_shards(urls)?,
+        Err(_) => RedisStore::open_cluster(&var("IDEMD_CLUSTER")?, urls)?,
+    };
     let once = IdempotentExecutor::builder(store, "payments:").build()?;
     for line in std::io::stdin().lines() {
         let line = line?;

@@ -20,7 +20,7 @@ use crate::connect::address;
 use crate::error::Error;
 
 /// The limit for each connect and each reply. A node may name a primary that has stopped responding.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One node's view of the primary.
@@ -125,7 +125,7 @@ async fn ask(name: &str, node: &Client) -> RedisResult<Primary> {
 }
 
 /// Keeps the database, the credentials and the TLS settings of `node`.
-fn with_address(node: &Client, new_host: String, new_port: u16) -> RedisResult<Client> {
+pub(crate) fn with_address(node: &Client, new_host: String, new_port: u16) -> RedisResult<Client> {
     let info = node.get_connection_info().clone();
     let mut address = info.addr().clone();
     match &mut address {

@@ -48,7 +48,7 @@
 //! A RESP implementation, a connection pool, retries of the work, deletion of results, and lease renewal.
 //!
 //! # Features
-//! An idemd cluster needs no feature; see [`RedisStore::open_cluster`].
+//! An idemd cluster and shards need no feature; see [`RedisStore::open_cluster`] and [`RedisStore::open_shards`].
 //!
 //! `cluster`, `sentinel`, `connection-manager` and `tls` enable the matching features of the `redis` crate. With `tls`,
 //! the application must install a rustls crypto provider, or every call to a `rediss://` URL fails.
@@ -67,6 +67,7 @@ mod memory;
 mod outcome;
 mod owner;
 mod redis_store;
+mod routing;
 mod settler;
 mod store;
 mod validate;

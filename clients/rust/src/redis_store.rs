@@ -65,6 +65,27 @@ impl RedisStore {
         })
     }
 
+    /// Creates a store that sends each key to the primary of its shard. `nodes` are addresses of any nodes, as for
+    /// [`RedisStore::open`]. The user needs `+cluster|slots`.
+    ///
+    /// The store follows `MOVED`. After a failure, it reads the slots again. Only
+    /// [`retry_for`](crate::ExecutorBuilder::retry_for) resends a BEGIN whose reply was lost.
+    ///
+    /// ```
+    /// let store = idem_client::RedisStore::open_shards(["redis://a:6379", "redis://d:6379"])?;
+    /// # Ok::<(), idem_client::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// `nodes` is empty, an address is invalid, or it selects another database than 0.
+    pub fn open_shards(nodes: impl IntoIterator<Item: ServerAddress>) -> Result<RedisStore, Error> {
+        let nodes: Result<Vec<Client>, _> = nodes.into_iter().map(ServerAddress::into_client).collect();
+        Ok(RedisStore {
+            connection: LazyConnection::shards(&nodes?)?,
+            is_cluster: true,
+        })
+    }
+
     /// Creates a store with the address and settings of `client`.
     ///
     /// # Errors

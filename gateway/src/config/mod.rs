@@ -114,8 +114,10 @@ fn check(options: &Options) -> Result<(), &'static str> {
             "--scope header=NAME reads the answer of the auth-url, so it needs --principal auth-url=URL",
         );
     }
-    if options.store.len() > 1 && options.cluster_name.is_none() {
-        return Err("several --store addresses need --cluster-name");
+    if options.store.len() > 1 && options.cluster_name.is_none() && !options.store_shards {
+        return Err("several --store addresses need --cluster-name or --store-shards");
+    } else if options.cluster_name.is_some() && options.store_shards {
+        return Err("--cluster-name and --store-shards exclude each other");
     }
     Ok(())
 }

@@ -32,6 +32,10 @@ pub(crate) struct Options {
     /// The store is the cluster with this name
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster_name: Option<String>,
+    /// The store has shards. Each --store is a node of any shard
+    #[arg(long, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
+          default_missing_value = "yes", value_parser = values::switch)]
+    pub(crate) store_shards: bool,
     /// The name of this deployment. After a change, every request can run again
     #[arg(long, value_name = "NAME")]
     pub(crate) namespace: String,
@@ -78,7 +82,7 @@ pub(crate) struct Options {
     /// A duplicate waits this long for the first request's response before it gets 409
     #[arg(long = "wait-ms", value_name = "MS", default_value = "0", value_parser = milliseconds(0))]
     pub(crate) wait: Duration,
-    /// A request waits this long for the store before it gets 503 [default: 15000 for a cluster, otherwise 0]
+    /// A request waits this long for the store before it gets 503 [default: 15000 for a cluster or shards, otherwise 0]
     #[arg(long = "retry-for-ms", value_name = "MS", value_parser = milliseconds(0))]
     pub(crate) retry_for: Option<Duration>,
     /// The backend has this long for a whole covered response, and for the headers of any other

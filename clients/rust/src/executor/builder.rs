@@ -157,7 +157,7 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
     }
 
     /// Sets how long a call repeats a BEGIN that gets no reply, `READONLY`, `NOREPLICAS`, `MISCONF`, `LOADING` or
-    /// `CLUSTERDOWN`. A failover then delays the call instead of failing it. Default: 15 s for a cluster, otherwise zero.
+    /// `CLUSTERDOWN`. A failover then delays the call instead of failing it. Default: 15 s for a cluster or shards, otherwise zero.
     ///
     /// Unless this is zero, every BEGIN has RETRYABLE. The hold counts from the first BEGIN whose reply was lost.
     pub fn retry_for(mut self, retry_for: Duration) -> Self {

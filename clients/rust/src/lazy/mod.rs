@@ -12,6 +12,9 @@
 //!
 //! The connection always uses RESP3. With RESP2, the `redis` crate does not report the loss of an idle connection.
 
+mod shards;
+
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,6 +35,7 @@ use crate::classify::{NotSent, with_address};
 use crate::connect::{address, open, with_resp3_and_nodelay};
 use crate::discovery::find_primary;
 use crate::error::Error;
+use crate::routing::{Node, Routing};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Long enough for a failover with the default timeouts of the server.
@@ -39,7 +43,7 @@ const CLUSTER_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Long enough for a slow sync.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// A connection to one server, or to the primary of a cluster. It connects on the first command, and again on the first
+/// A connection to one server, to the primary of a cluster, or to shards. It connects on the first command, and again on the first
 /// command after a disconnect.
 ///
 /// Clones share one multiplexed connection per tokio runtime. Commands need a runtime; construction does not. Pub/Sub
@@ -54,6 +58,7 @@ enum Target {
     Server(Box<Client>),
     /// The cluster's name, and at least one node.
     Cluster(String, Vec<Client>),
+    Shards(Arc<Routing>),
 }
 
 impl fmt::Display for Target {
@@ -64,6 +69,7 @@ impl fmt::Display for Target {
                 let nodes = Vec::from_iter(nodes.iter().map(|node| address(node).to_string()));
                 write!(f, "the cluster `{name}` at {}", nodes.join(", "))
             }
+            Target::Shards(routing) => write!(f, "the shards at {}", address(&routing.seeds[0])),
         }
     }
 }
@@ -76,6 +82,8 @@ struct Settings {
     replicas: u8,
     /// One link per runtime. Lost links are removed on the next connect.
     links: Mutex<Vec<(runtime::Id, Link)>>,
+    /// With shards: the connection to each primary.
+    nodes: Mutex<BTreeMap<Node, LazyConnection>>,
 }
 
 /// Owned by the connection's reader task. Marks the link as lost when that task ends, also on runtime shutdown.
@@ -176,6 +184,7 @@ impl LazyConnection {
                 response_timeout,
                 replicas,
                 links: Mutex::default(),
+                nodes: Mutex::default(),
             }),
         }
     }
@@ -273,6 +282,14 @@ impl Settings {
             let client = match target {
                 Target::Server(client) => *client,
                 Target::Cluster(name, nodes) => find_primary(&name, &nodes, limit).await?,
+                // Single commands use the connection of their node.
+                Target::Shards(_) => {
+                    return Err((
+                        ErrorKind::InvalidClientConfig,
+                        "a connection to shards takes no pipeline",
+                    )
+                        .into());
+                }
             };
             let address = Arc::from(address(&client).to_string());
             match open(client, &config, response_timeout, replicas).await {
@@ -338,6 +355,9 @@ fn may_be_demoted(reply: &ServerError) -> bool {
 impl ConnectionLike for LazyConnection {
     fn req_packed_command<'a>(&'a mut self, cmd: &'a Cmd) -> RedisFuture<'a, Value> {
         async move {
+            if let Target::Shards(routing) = &self.shared.target {
+                return self.send_to_shard(routing, cmd).await;
+            }
             let reply = self.send(cmd).await?;
             // Otherwise a planned switchover would reject COMPLETE and leave finished operations pending.
             if let (Target::Cluster(..), Value::ServerError(error)) = (&self.shared.target, &reply)
@@ -370,6 +390,7 @@ impl ConnectionLike for LazyConnection {
         match &self.shared.target {
             Target::Server(client) => database(client),
             Target::Cluster(_, nodes) => database(&nodes[0]),
+            Target::Shards(_) => 0,
         }
     }
 }

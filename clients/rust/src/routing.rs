@@ -1,0 +1,179 @@
+//! The map from slots to the primaries of shards.
+//!
+//! A wrong map costs only a redirect, because a node runs no command for a slot that it does not own.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::select_ok;
+use idem_protocol::slot::SLOT_COUNT;
+use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, RedisResult, Value};
+use tokio::time::{Instant, sleep};
+
+use crate::classify::NotSent;
+use crate::connect::address;
+use crate::discovery::{PROBE_TIMEOUT, with_address};
+
+/// The delay before the next node is asked too. A silent node therefore costs only this long.
+const HEDGE_DELAY: Duration = Duration::from_millis(50);
+/// The shortest time between two reads of the map.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A host and a port.
+pub(crate) type Node = Arc<(String, u16)>;
+
+#[derive(Default)]
+struct Map {
+    /// The primary of each slot, or nothing before the first read.
+    primaries: Vec<Node>,
+    /// The primaries and their replicas.
+    nodes: Vec<Node>,
+    /// The nodes that have failed or redirected since the last read. Only their slots wait for the next one.
+    suspects: BTreeSet<Node>,
+    read_at: Option<Instant>,
+    reads: usize,
+}
+
+pub(crate) struct Routing {
+    /// At least one. The first has the credentials and the TLS settings for all nodes.
+    pub(crate) seeds: Vec<Client>,
+    map: Mutex<Map>,
+}
+
+impl Routing {
+    pub(crate) fn new(seeds: Vec<Client>) -> Routing {
+        Routing {
+            seeds,
+            map: Mutex::default(),
+        }
+    }
+
+    fn map(&self) -> MutexGuard<'_, Map> {
+        self.map.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn client(&self, node: &Node) -> RedisResult<Client> {
+        with_address(&self.seeds[0], node.0.clone(), node.1)
+    }
+
+    /// The next command for one of the node's slots reads the map again.
+    pub(crate) fn suspect(&self, node: &Node) {
+        self.map().suspects.insert(Arc::clone(node));
+    }
+
+    /// Whether the newest map lists the node.
+    pub(crate) fn has(&self, node: &Node) -> bool {
+        self.map().nodes.contains(node)
+    }
+
+    /// The primary of `slot`.
+    ///
+    /// # Errors
+    /// No node has ever sent a map. Nothing was sent.
+    pub(crate) async fn primary(&self, slot: u16) -> RedisResult<Node> {
+        let (known, candidates) = {
+            let mut map = self.map();
+            let known = map.primaries.get(usize::from(slot)).cloned();
+            let is_recent = map.read_at.is_some_and(|at| at.elapsed() < REFRESH_INTERVAL);
+            if let Some(node) = known
+                .as_ref()
+                .filter(|node| is_recent || !map.suspects.contains(*node))
+            {
+                return Ok(Arc::clone(node));
+            }
+            (map.read_at, map.reads) = (Some(Instant::now()), map.reads.wrapping_add(1));
+            (known, self.candidates(&map))
+        };
+        let reads = (0..).zip(candidates).map(|(index, client)| {
+            async move {
+                sleep(HEDGE_DELAY * index).await;
+                read(&client)
+                    .await
+                    .map_err(|error| NotSent::wrap(error, address(&client)))
+            }
+            .boxed()
+        });
+        match select_ok(reads).await {
+            Ok(((primaries, nodes), _)) => {
+                let (mut map, primary) = (self.map(), Arc::clone(&primaries[usize::from(slot)]));
+                (map.primaries, map.nodes, map.suspects) = (primaries, nodes, BTreeSet::new());
+                Ok(primary)
+            }
+            Err(error) => known.ok_or(error),
+        }
+    }
+
+    /// The nodes to ask. A node that is cut off keeps its old map, so each read begins with another node.
+    fn candidates(&self, map: &Map) -> Vec<Client> {
+        let is_listed = |seed: &&Client| {
+            matches!(address(seed), ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. }
+                if map.nodes.iter().any(|node| (&node.0, node.1) == (host, *port)))
+        };
+        let listed = map.nodes.iter().filter_map(|node| self.client(node).ok());
+        let mut clients =
+            Vec::from_iter(listed.chain(self.seeds.iter().filter(|seed| !is_listed(seed)).cloned()));
+        let first = map.reads % clients.len();
+        clients.rotate_left(first);
+        clients
+    }
+}
+
+/// The node in the detail of a `MOVED` reply: `SLOT HOST:PORT`.
+pub(crate) fn redirect(detail: &str) -> Option<Node> {
+    let (host, port) = detail.split_once(' ')?.1.rsplit_once(':')?;
+    Some(Arc::new((host.to_owned(), port.parse().ok()?)))
+}
+
+/// The primary of each slot and all nodes, according to one node.
+async fn read(client: &Client) -> RedisResult<(Vec<Node>, Vec<Node>)> {
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(Some(PROBE_TIMEOUT))
+        .set_response_timeout(Some(PROBE_TIMEOUT));
+    let mut connection = client
+        .get_multiplexed_async_connection_with_config(&config)
+        .await?;
+    let ranges: Vec<Value> = match redis::cmd("CLUSTER")
+        .arg("SLOTS")
+        .query_async(&mut connection)
+        .await
+    {
+        // Independent servers would each admit the same operation.
+        Err(error) if error.code() == Some("ERR") => {
+            return Err((
+                ErrorKind::InvalidClientConfig,
+                "a listed server runs without cluster-enabled",
+            )
+                .into());
+        }
+        ranges => ranges?,
+    };
+    let no_map = || io::Error::other("the node knows no slots; the shards need idemctl shards create").into();
+    parse(&ranges).ok_or_else(no_map)
+}
+
+fn parse(ranges: &[Value]) -> Option<(Vec<Node>, Vec<Node>)> {
+    let (mut primaries, mut nodes) = (Vec::new(), BTreeSet::new());
+    for range in ranges {
+        let [Value::Int(first), Value::Int(last), members @ ..] = range.as_sequence()? else {
+            return None;
+        };
+        let members = members.iter().map(|member| match member.as_sequence()? {
+            [Value::BulkString(host), Value::Int(port), ..] => Some(Arc::new((
+                String::from_utf8(host.clone()).ok()?,
+                u16::try_from(*port).ok()?,
+            ))),
+            _ => None,
+        });
+        let members: Vec<Node> = members.collect::<Option<_>>()?;
+        let end = u16::try_from(*last)
+            .ok()
+            .filter(|last| *last < SLOT_COUNT && i64::from(*last) >= *first)?;
+        (usize::try_from(*first) == Ok(primaries.len())).then_some(())?;
+        primaries.resize(usize::from(end) + 1, Arc::clone(members.first()?));
+        nodes.extend(members);
+    }
+    (primaries.len() == usize::from(SLOT_COUNT)).then(|| (primaries, nodes.into_iter().collect()))
+}
