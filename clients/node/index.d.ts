@@ -1,6 +1,6 @@
 /**
- * `new Redis()` of ioredis, or `createClient()` or `createSentinel()` of node-redis. The package opens its own
- * connection with the client's options, so the client need not be connected.
+ * `new Redis()` or `new Cluster()` of ioredis, or `createClient()`, `createSentinel()` or `createCluster()` of node-redis.
+ * The package opens its own connections with the client's options, so the client need not be connected.
  */
 export interface Client {
   duplicate(): unknown;
@@ -65,7 +65,7 @@ export interface CallOptions<T = unknown> {
 }
 
 export interface BeginOptions {
-  /** How long to repeat BEGIN while the store is unreachable or has no primary. Default: 15 s for a Sentinel client, otherwise 0. */
+  /** How long to repeat BEGIN while the store is unreachable or has no primary. Default: 15 s for a Sentinel or cluster client, otherwise 0. */
   retryForMs?: number;
   /** How long a duplicate waits for the result of a pending operation. Default: 0. */
   waitMs?: number;

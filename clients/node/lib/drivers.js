@@ -4,6 +4,11 @@
 // late BEGIN creates a record that has no worker. A driver therefore never queues, resends or reconnects.
 "use strict";
 
+const { inTime } = require("./timeout.js");
+
+/** The time limit for one node's slot map. */
+const LOOKUP_MS = 1000;
+const SLOTS = 16384;
 /** Makes node-redis return bulk strings (RESP type `$`) as bytes, and turns off its own timeout. */
 const COMMAND_OPTIONS = { typeMapping: { ["$".charCodeAt(0)]: Buffer }, timeout: 0, abortSignal: undefined };
 
@@ -66,7 +71,7 @@ function nodeRedis(template) {
 
 function nodeRedisSentinel(template) {
   const sockets = new AbortController();
-  const options = sentinelOptions(template);
+  const options = optionsOf(template);
   const abortable = (name, { socket, ...defaults } = {}) =>
     options && { [name]: { ...defaults, ...options[name], socket: { ...socket, ...options[name]?.socket, signal: sockets.signal } } };
   const client = template.duplicate({
@@ -84,11 +89,80 @@ function nodeRedisSentinel(template) {
   return nodeRedisDriver(client, sockets, address, (command) => client.sendCommand(false, command, COMMAND_OPTIONS));
 }
 
+/** Returns the arguments of a Router. */
+function ioredisShards(template) {
+  async function readMap(seed) {
+    const cluster = template.duplicate([seed], {
+      lazyConnect: true,
+      enableReadyCheck: false,
+      enableAutoPipelining: false,
+      clusterRetryStrategy: null,
+      shardedSubscribers: false,
+      slotsRefreshTimeout: LOOKUP_MS,
+      redisOptions: { ...template.options.redisOptions, disconnectTimeout: 0 },
+    });
+    const nodes = new Map();
+    cluster.on("+node", (client) => {
+      const { host, port } = client.options;
+      nodes.set(`${host}:${port}`, { address: addressOf({ host, port }), seed: { host, port }, create: () => ioredis(client) });
+    });
+    await readSlots(cluster).finally(() => cluster.disconnect());
+    // ioredis does not know the position of IDEM's key. This replacement returns the slot and sends nothing.
+    cluster.sendCommand = (command) => Object.assign(command, { getKeys: () => command.args }).getSlot();
+    return { nodes: [...nodes.values()], owner: (key, slot = cluster.call("IDEM", key)) => nodes.get(cluster.slots[slot][0]) };
+  }
+  for (const url of template.startupNodes) if (typeof url === "string") checkUrl({ url });
+  return { seeds: template.startupNodes, readMap };
+}
+
+function nodeRedisShards(template) {
+  const { rootNodes, defaults, nodeAddressMap } = optionsOf(template);
+  const duplicate = ({ signal }, overrides) => {
+    const socket = { ...defaults?.socket, reconnectStrategy: false, signal };
+    const own = { socket, disableOfflineQueue: true, pingInterval: undefined, maintNotifications: "disabled" };
+    return template.duplicate({ defaults: { ...defaults, ...own }, nodeAddressMap: undefined, clientSideCache: undefined, ...overrides });
+  };
+  function driver(socket) {
+    const sockets = new AbortController();
+    const node = { ...socket };
+    const connecting = duplicate(sockets).nodeClient(node);
+    const { client } = node;
+    client.unref();
+    const send = (command) => client.sendCommand(command, COMMAND_OPTIONS);
+    return { ...nodeRedisDriver(client, sockets, () => addressOf(socket), send), connect: () => connecting };
+  }
+  async function readMap(seed) {
+    const sockets = new AbortController();
+    const cluster = duplicate(sockets, { rootNodes: [seed], minimizeConnections: true, useReplicas: true });
+    await readSlots(cluster).finally(() => sockets.abort());
+    const nodes = [...cluster.masters, ...cluster.replicas].map((entry) => {
+      const { address, host, port } = entry;
+      const socket = (typeof nodeAddressMap === "function" ? nodeAddressMap(address) : nodeAddressMap?.[address]) ?? { host, port };
+      const node = { address, seed: { socket }, create: () => driver(socket) };
+      // This replacement returns the node and sends nothing.
+      entry.client = { sendCommand: async () => node };
+      return node;
+    });
+    const owner = (key, slot) => (slot === undefined ? cluster.sendCommand(key, false, ["IDEM", key]) : cluster.slots[slot].master.client.sendCommand());
+    return { nodes, owner };
+  }
+  rootNodes.forEach(checkUrl);
+  return { seeds: rootNodes, readMap };
+}
+
+async function readSlots(cluster) {
+  // Only the event names the cause.
+  let failure;
+  cluster.on("error", (error) => (failure ??= error.lastNodeError ?? error));
+  await inTime("slot map", LOOKUP_MS, cluster.connect()).catch((error) => Promise.reject(failure ?? error));
+  if (cluster.slots.filter(Boolean).length < SLOTS) throw new Error("some slots have no owner; run `idemctl shards create`");
+}
+
 /**
- * A Sentinel client has no getter for its options, but `duplicate` passes them to its class's constructor.
+ * A Sentinel or cluster client has no getter for its options, but `duplicate` passes them to its class's constructor.
  * Returns undefined for a version of node-redis that duplicates in another way.
  */
-function sentinelOptions(template) {
+function optionsOf(template) {
   let options;
   const constructor = function (given) {
     options = given;
@@ -119,15 +193,20 @@ function checkUrl({ url = "", path, db } = {}) {
   }
 }
 
-/** `create` returns a new driver. This function imports no library, because a symlinked package cannot resolve one. */
+/**
+ * `create` returns a new driver. A cluster client gives `shards` instead.
+ * This function imports no library, because a symlinked package cannot resolve one.
+ */
 function driverFactory(client) {
   const has = (...methods) => methods.every((name) => typeof client?.[name] === "function");
   checkUrl(client?.options);
-  if (has("duplicate", "callBuffer") && !client.isCluster) return { create: () => ioredis(client), followsCluster: !!client.options.sentinels };
+  if (has("duplicate", "refreshSlotsCache")) return { shards: ioredisShards(client), followsCluster: true };
+  if (has("duplicate", "getSlotMaster")) return { shards: nodeRedisShards(client), followsCluster: true };
+  if (has("duplicate", "callBuffer")) return { create: () => ioredis(client), followsCluster: !!client.options.sentinels };
   if (has("duplicate", "getSentinelNode")) return { create: () => nodeRedisSentinel(client), followsCluster: true };
   if (has("duplicate", "withTypeMapping", "unref")) return { create: () => nodeRedis(client), followsCluster: false };
   throw new TypeError(
-    "unsupported client; pass new Redis() of ioredis, createClient() of node-redis 5 or 6, or createSentinel() of node-redis 6",
+    "unsupported client; pass a Redis or Cluster of ioredis, or createClient(), createCluster() or createSentinel() of node-redis",
   );
 }
 

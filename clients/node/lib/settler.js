@@ -15,7 +15,7 @@ const WAITING_OPERATIONS_MAX = 1024;
 const WAITING_BYTES_MAX = 64 * 1024 * 1024;
 const JOB_OVERHEAD_BYTES = 1024;
 /** These error replies count as no reply. */
-const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "NOAUTH", "IOERR"];
+const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "MOVED", "NOAUTH", "IOERR"];
 /** ABORT is repeated 1, 3 and 10 s after its first reply, because an unanswered BEGIN may still be on its way. */
 const LATE_BEGIN_PAUSES_MS = [1000, 2000, 7000];
 const CLUSTER_RETRY_FOR_MS = 15_000;

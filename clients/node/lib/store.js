@@ -2,14 +2,16 @@
 "use strict";
 
 const { driverFactory } = require("./drivers.js");
-const { TIMED_OUT, within } = require("./timeout.js");
+const { Router } = require("./router.js");
+const { inTime } = require("./timeout.js");
 
 /** The store closes a connection that was unused for this time, so applications need not close it. */
 const UNUSED_MS = 10_000;
+const REDIRECTS_MAX = 5;
 /** After these error replies, another node may be the primary, or only a new connection can log in. */
-const RECONNECT_AFTER = ["READONLY", "NOREPLICAS", "LOADING", "CLUSTERDOWN", "NOAUTH"];
+const RECONNECT_AFTER = ["READONLY", "NOREPLICAS", "LOADING", "CLUSTERDOWN", "MOVED", "NOAUTH"];
 /** After these error replies, a later BEGIN can succeed. */
-const RETRY_AFTER = ["READONLY", "NOREPLICAS", "MISCONF", "LOADING", "CLUSTERDOWN"];
+const RETRY_AFTER = ["READONLY", "NOREPLICAS", "MISCONF", "LOADING", "CLUSTERDOWN", "MOVED"];
 const BEGIN_REPLY_LENGTHS = { acquired: 1, pending: 1, conflict: 1, completed: 2, abandoned: 3 };
 
 class StoreError extends Error {
@@ -30,15 +32,18 @@ class StoreError extends Error {
 }
 
 class Store {
-  #createDriver;
+  /** The only node, unless there is a router. */
+  #node;
+  #router;
   #timeoutMs;
-  /** The connection for new commands. A replaced connection stays open until its commands have ended. */
-  #current;
+  /** Each node's connection for new commands. A replaced connection stays open until its commands have ended. */
+  #current = new Map();
 
   constructor(client, timeoutMs) {
-    const { create, followsCluster } = driverFactory(client);
+    const { create, shards, followsCluster } = driverFactory(client);
     this.followsCluster = followsCluster;
-    this.#createDriver = create;
+    this.#node = { address: "", create };
+    this.#router = shards && new Router(shards);
     this.#timeoutMs = timeoutMs;
   }
 
@@ -60,46 +65,67 @@ class Store {
     return toBoolean("ABORT", await this.send(["IDEM", key, "ABORT", fingerprint, owner]));
   }
 
+  /** Follows MOVED among shards. A node that replies MOVED has not run the command. */
   async send(command) {
-    if (this.#current?.connected && !this.#current.driver.isReady()) this.disconnect();
-    const connection = (this.#current ??= this.#connect());
+    if (!this.#router) return this.#sendTo(this.#node, command);
+    for (let redirects = 0, slot; ; redirects++) {
+      const node = await this.#router.owner(command[1], slot).catch((cause) => {
+        throw new StoreError(cause, { sent: false, address: "no node has sent a slot map" });
+      });
+      try {
+        return await this.#sendTo(node, command);
+      } catch (error) {
+        if (error.reply !== "MOVED" || redirects === REDIRECTS_MAX) throw error;
+        slot = Number(error.cause.message.split(" ")[1]);
+      }
+    }
+  }
+
+  async #sendTo(node, command) {
+    const { address } = node;
+    const open = this.#current.get(address);
+    if (open?.connected && !open.driver.isReady()) this.#disconnect(address);
+    const connection = this.#current.get(address) ?? this.#connect(node);
+    const isCurrent = () => connection === this.#current.get(address);
     connection.commands++;
     let sent = false;
     try {
       await connection.ready;
       sent = true;
-      return await this.#inTime("reply", connection.driver.send(command));
+      return await inTime("reply", this.#timeoutMs, connection.driver.send(command));
     } catch (cause) {
       const error = new StoreError(cause, { sent, address: connection.driver.address() });
-      if (connection === this.#current && (!error.reply || RECONNECT_AFTER.includes(error.reply))) this.disconnect();
+      if (!error.reply || RECONNECT_AFTER.includes(error.reply)) {
+        this.#router?.suspect(node, error.reply === "MOVED");
+        if (isCurrent()) this.#disconnect(address);
+      }
       throw error;
     } finally {
       connection.commands--;
-      if (connection === this.#current) connection.unused.refresh();
+      if (isCurrent()) connection.unused.refresh();
       else closeIfUnused(connection);
     }
   }
 
-  /** Closes the connection after its last command. The next command opens a new one. */
+  /** Closes each connection after its last command. The next command opens a new one. */
   disconnect() {
-    if (!this.#current) return;
-    clearTimeout(this.#current.unused);
-    closeIfUnused(this.#current);
-    this.#current = undefined;
+    for (const address of this.#current.keys()) this.#disconnect(address);
   }
 
-  #connect() {
-    const driver = this.#createDriver();
+  #disconnect(address) {
+    const connection = this.#current.get(address);
+    clearTimeout(connection.unused);
+    closeIfUnused(connection);
+    this.#current.delete(address);
+  }
+
+  #connect({ address, create }) {
+    const driver = create();
     const connection = { driver, commands: 0, connected: false };
-    connection.ready = this.#inTime("connection", driver.connect()).then(() => (connection.connected = true));
-    connection.unused = setTimeout(() => this.disconnect(), UNUSED_MS).unref();
+    connection.ready = inTime("connection", this.#timeoutMs, driver.connect()).then(() => (connection.connected = true));
+    connection.unused = setTimeout(() => this.#disconnect(address), UNUSED_MS).unref();
+    this.#current.set(address, connection);
     return connection;
-  }
-
-  async #inTime(what, promise) {
-    const value = await within(this.#timeoutMs, promise);
-    if (value === TIMED_OUT) throw new Error(`no ${what} within ${this.#timeoutMs} ms`);
-    return value;
   }
 }
 

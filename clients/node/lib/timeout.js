@@ -17,4 +17,11 @@ function within(ms, promise) {
   return Promise.race([promise, timeout]).finally(() => clearTimeout(timer));
 }
 
-module.exports = { TIMED_OUT, within };
+/** Like `within`, but rejects after `ms`. */
+async function inTime(what, ms, promise) {
+  const value = await within(ms, promise);
+  if (value === TIMED_OUT) throw new Error(`no ${what} within ${ms} ms`);
+  return value;
+}
+
+module.exports = { TIMED_OUT, inTime, within };

@@ -3,9 +3,10 @@ import v8 from "node:v8";
 import express, { type Request, type Response } from "express";
 import { Executor, NotCompleted, Unstorable } from "idemd";
 import { idempotency, keepBody } from "idemd/express";
-import { Redis } from "ioredis";
+import { Cluster, Redis } from "ioredis";
 
 const once = new Executor(new Redis(), { prefix: "p:", retryForMs: 1, waitMs: 1, maxRetentionMs: 7_776_000_000 });
+new Executor(new Cluster([]), { prefix: "p:" });
 // @ts-expect-error: The prefix is required.
 new Executor(new Redis(), {});
 

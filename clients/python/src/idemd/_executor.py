@@ -50,13 +50,13 @@ class _BaseExecutor:
         """Checks the options and opens no connection. Durations are seconds or a `timedelta`.
 
         Args:
-            store: A URL, a list with the URLs of a cluster, or a `Store`.
+            store: A URL, a list with the URLs of a cluster, a `RedisCluster` for shards, or a `Store`.
             prefix: Precedes every key. No other executor's prefix may start with it.
             hold: How long the work may take: 60 s by default, at most the retention.
             retention: How long the server keeps the record, from BEGIN.
             max_retention: The upper bound of every retention: at most 90 days. The server's `idem-max-ttl-ms` must
                 allow it too.
-            retry_for: How long a call repeats BEGIN while the store is unavailable: 15 s for a cluster, otherwise 0.
+            retry_for: How long a call repeats BEGIN during an outage: 15 s for a cluster or shards, otherwise 0.
             wait: How long a call asks again while the operation is pending.
             settle_for: How long a call waits for repeats of COMPLETE.
             abort_on_error: Frees the key when the work raises or is cancelled. A retry then runs the work again.

@@ -20,6 +20,7 @@ from typing import TypeAlias
 from . import _validate as validate
 from ._errors import HoldExpiredError, StoreError
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Pending, Resolution, RunAgain
+from ._router import ClusterClient
 from ._runtime import Runtime
 from ._settler import Settlement, Settler
 from ._store import Store
@@ -30,7 +31,7 @@ RECHECKS = (1.0, 2.0, 7.0)
 PAUSES = (0.01, 0.02, 0.04, 0.08, 0.16, 0.25)
 RETRY_FOR_CLUSTER = 15
 
-StoreLike: TypeAlias = Store | str | Sequence[str]
+StoreLike: TypeAlias = Store | str | Sequence[str] | ClusterClient
 Resolver: TypeAlias = Callable[[Abandoned], Awaitable[Resolution[bytes]]]
 
 

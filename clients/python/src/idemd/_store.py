@@ -7,16 +7,18 @@ for its own record. `redis.Redis` also does not report whether a failed command 
 import os
 import re
 import socket
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
+from time import monotonic
 from typing import Any
 
 import redis
 from redis.exceptions import (
     ClusterDownError,
     MasterDownError,
+    MovedError,
     NoPermissionError,
     OutOfMemoryError,
     ReadOnlyError,
@@ -27,35 +29,55 @@ from redis.exceptions import (
 from . import _validate as validate
 from ._errors import StoreError
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending
+from ._router import Address, ClusterClient, Router, client_settings
 
 CONNECT_TIMEOUT = 2.0
 LOOKUP_TIMEOUT = 1.0
+FROZEN_PAUSE = 1.0
+REDIRECTS_MAX = 5
 
 
 class Store:
-    """A server or a cluster. The methods block, send one command, and raise `StoreError`.
+    """A server, a cluster or shards. The methods block, send one command, and raise `StoreError`.
 
     `url` is a redis-py URL, or a list with the URL of each cluster node. `cluster_name` is the nodes' `cluster-name`;
     the store never uses a node with another name. `timeout` limits the wait for a reply.
+    With `shards`, the URLs name some nodes of the shards, and the first URL's login applies to all nodes.
+    A `RedisCluster` also means shards. The store copies its addresses, login and TLS options, and never uses it.
     `options` are arguments for redis-py's connections, such as `password` or `ssl_ca_certs`.
 
     Construction opens no connection. Threads and forked processes can share a store.
     """
 
     def __init__(
-        self, url: str | Sequence[str], *, cluster_name: str = "idem", timeout: validate.Duration = 6, **options: Any
+        self,
+        url: str | Sequence[str] | ClusterClient,
+        *,
+        shards: bool = False,
+        cluster_name: str = "idem",
+        timeout: validate.Duration = 6,
+        **options: Any,
     ) -> None:
-        if not isinstance(url, Sequence) or not url:
-            raise TypeError("expected a URL or a list of URLs; idemd opens its own connections")
+        remap = None
+        if isinstance(url, ClusterClient):
+            shards, settings, remap = True, client_settings(url), url.nodes_manager.address_remap
+        elif isinstance(url, Sequence) and url:
+            settings = [_parse(each) for each in ([url] if isinstance(url, str) else url)]
+        else:
+            raise TypeError("expected a URL, a list of URLs or a RedisCluster; idemd opens its own connections")
         for name in ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile"):
             # redis-py would report a connection error, which callers retry forever.
             if (path := options.get(name)) and not os.access(path, os.R_OK):
                 raise ValueError(f"{name}: cannot read the file {path}")
         self.timeout = validate.seconds("timeout", timeout)
         self._cluster_name = cluster_name
-        self.is_cluster = not isinstance(url, str)
-        self._nodes = [_Node(node, self.timeout, options) for node in ([url] if isinstance(url, str) else url)]
-        self._idle: deque[Any] = deque()
+        self.is_cluster = shards or not isinstance(url, str)
+        self._nodes = [_Node(each, self.timeout, options) for each in settings]
+        seeds = [(each.get("host", "localhost"), each.get("port", 6379)) for each in settings]
+        self._router = Router(seeds, self._nodes[0].lookup_options(), remap) if shards else None
+        # Without shards, the only address is None.
+        self._idle: defaultdict[Address | None, deque[Any]] = defaultdict(deque)
+        self._frozen_until: dict[Address, float] = {}
 
     def begin(
         self,
@@ -96,58 +118,104 @@ class Store:
 
     def close(self) -> None:
         """Closes the idle connections. A later command connects again."""
-        for connection in self._take_idle():
+        for address in list(self._idle):
+            self._close(address)
+
+    def _close(self, address: Address | None) -> None:
+        for connection in self._take_idle(address):
             connection.disconnect()
 
+    def _suspect(self, address: Address | None, redirected: bool = False) -> None:
+        """Makes the node's next command search for the primary."""
+        self._close(address)
+        if self._router and address:
+            self._router.suspect(address, redirected)
+
     def _send(self, key: bytes, action: str, *arguments: bytes | str | int) -> Any:
+        """Follows MOVED among shards. A node that replies MOVED has not run the command."""
+        for _ in range(REDIRECTS_MAX if self._router else 0):
+            try:
+                return self._send_once(key, action, *arguments)
+            except StoreError as error:
+                if not _is_redirect(error.__cause__):
+                    raise
+        return self._send_once(key, action, *arguments)
+
+    def _send_once(self, key: bytes, action: str, *arguments: bytes | str | int) -> Any:
         try:
-            connection = self._connection()
+            address = self._router.owner(key) if self._router else None
+            connection = self._connection(address)
         except StoreError as error:
             raise StoreError(f"{action} was not sent: {error}", unavailable=error.unavailable) from error
         try:
             reply = _request(connection, "IDEM", key, action, *arguments)
         except ResponseError as error:
             # redis-py removes the error code from the text if it has a class for that code.
-            code = str(error).partition(" ")[0]
+            code, moved = str(error).partition(" ")[0], _is_redirect(error)
             demoted = isinstance(error, ReadOnlyError | ClusterDownError) or code in ("NOREPLICAS", "CLUSTERDOWN")
-            unavailable = demoted or code == "MISCONF"
+            unavailable = demoted or moved or code == "MISCONF"
             transient = unavailable or isinstance(error, OutOfMemoryError | MasterDownError) or code == "IOERR"
-            self._idle.append(connection)
-            if demoted or isinstance(error, MasterDownError):
-                self.close()
-            message = f"the server refused {action}: {error}"
+            self._idle[address].append(connection)
+            if demoted or moved or isinstance(error, MasterDownError):
+                self._suspect(address, moved)
+            advice = " (MOVED); for shards, pass shards=True to Store" if moved and not self._router else ""
+            message = f"the server refused {action}: {error}{advice}"
             raise StoreError(message, transient=transient, unavailable=unavailable) from error
         except (redis.AuthenticationError, redis.BusyLoadingError) as error:
             # redis-py counts NOAUTH and LOADING as connection errors, but the command did not run.
             # Only a new connection logs in, or finds another primary.
             connection.disconnect()
+            self._suspect(address)
             message = f"the server refused {action}: {_address(connection)}: {error}"
             raise StoreError(message, unavailable=isinstance(error, redis.BusyLoadingError)) from error
         except (RedisError, OSError) as error:
             # The idle connections lead to the same server, and each would cost another timeout.
             connection.disconnect()
-            self.close()
+            self._suspect(address)
+            if address and isinstance(error, redis.TimeoutError):
+                self._frozen_until[address] = 0
             message = f"{action} got no reply: {_address(connection)}: {error}"
             raise StoreError(message, reply_lost=True, unavailable=True) from error
         except BaseException:
             connection.disconnect()
             raise
-        self._idle.append(connection)
+        self._idle[address].append(connection)
         return reply
 
-    def _take_idle(self) -> Iterator[Any]:
+    def _take_idle(self, address: Address | None) -> Iterator[Any]:
         with suppress(IndexError):
             while True:
-                yield self._idle.pop()
+                yield self._idle[address].pop()
 
-    def _connection(self) -> Any:
-        for connection in self._take_idle():
+    def _connection(self, address: Address | None = None) -> Any:
+        for connection in self._take_idle(address):
             # A forked child must not read its parent's replies. An idle socket is readable after the server closed it.
             with suppress(RedisError, OSError):
                 if connection.pid == os.getpid() and not connection.can_read():
                     return connection
             connection.disconnect()
+        if address:
+            return self._connect_to_shard(address)
         return self._connect_to_primary() if self.is_cluster else self._nodes[0].connect()
+
+    def _connect_to_shard(self, address: Address) -> Any:
+        """After a timeout, only one thread waits for the node. The other threads stay free for the other shards."""
+        host, port = address
+        try:
+            if monotonic() < self._frozen_until.get(address, 0):
+                raise StoreError(f"{host}:{port}: the node has timed out", unavailable=True)
+            if address in self._frozen_until:
+                self._frozen_until[address] = monotonic() + self.timeout
+            connection = self._nodes[0].connect(host=host, port=port)
+        except StoreError as error:
+            self._suspect(address)
+            if isinstance(error.__cause__, redis.TimeoutError):
+                self._frozen_until[address] = monotonic() + FROZEN_PAUSE
+            elif error.__cause__:
+                self._frozen_until.pop(address, None)
+            raise
+        self._frozen_until.pop(address, None)
+        return connection
 
     def _connect_to_primary(self) -> Any:
         nodes, errors = self._nodes, []
@@ -170,8 +238,7 @@ class Store:
 class _Node:
     """The connection settings from one URL."""
 
-    def __init__(self, url: str, timeout: float, options: dict[str, Any]) -> None:
-        parsed = _parse(url)
+    def __init__(self, parsed: dict[str, Any], timeout: float, options: dict[str, Any]) -> None:
         defaults: dict[str, Any] = {"protocol": 2, "socket_connect_timeout": min(timeout, CONNECT_TIMEOUT)}
         self._options = defaults | options | parsed
         self._options["socket_timeout"] = timeout = self._options.get("socket_timeout") or timeout
@@ -192,6 +259,11 @@ class _Node:
             connection.connect()
         return connection
 
+    def lookup_options(self) -> dict[str, Any]:
+        timeouts = {"socket_timeout": LOOKUP_TIMEOUT, "socket_connect_timeout": LOOKUP_TIMEOUT}
+        options = {name: value for name, value in self._options.items() if name not in ("host", "port", "retry")}
+        return options | timeouts | {"connection_class": self._class}
+
     def find_primary(self, name: str, **address: Any) -> dict[str, Any]:
         connection = self.connect(db=0, socket_timeout=LOOKUP_TIMEOUT, socket_connect_timeout=LOOKUP_TIMEOUT, **address)
         try:
@@ -210,6 +282,11 @@ def _parse(url: str) -> dict[str, Any]:
     with suppress(ValueError):
         return dict(redis.connection.parse_url(url))  # type: ignore[no-untyped-call]
     raise ValueError("a store URL is invalid; expected redis[s]://user:password@host:port; percent-encode the password")
+
+
+def _is_redirect(error: BaseException | None) -> bool:
+    # redis-py 5 has no class for MOVED on a plain connection.
+    return isinstance(error, MovedError) or (isinstance(error, ResponseError) and str(error).startswith("MOVED "))
 
 
 def _address(connection: Any) -> str:

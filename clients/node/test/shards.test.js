@@ -1,0 +1,158 @@
+// Shards: routing, moves and failovers.
+import assert from "node:assert/strict";
+import { execFile, execFileSync } from "node:child_process";
+import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { inspect, promisify } from "node:util";
+import express from "express";
+import { Executor } from "idemd";
+import { idempotency } from "idemd/express";
+import { Server, internal, mustNotRun, require, serve, startProxy, treePath, until } from "./support.js";
+
+/** The clients keep the libraries' defaults: offline queues and resends. */
+const CLUSTERS = {
+  ioredis: ({ host, port }, { natMap, ...redisOptions } = {}) =>
+    new (require("ioredis").Cluster)([{ host, port }], { lazyConnect: true, natMap, redisOptions }),
+  "node-redis": ({ host, port }, { natMap, tls, ...login } = {}) =>
+    require("redis").createCluster({
+      rootNodes: [{ url: `redis${tls ? "s" : ""}://${host}:${port}` }],
+      nodeAddressMap: natMap,
+      defaults: { ...login, socket: tls && { tls: true, ...tls } },
+    }),
+};
+// The limits are far above the defaults, because a stalled machine must not fail a test.
+const PATIENT = { retryForMs: 100_000, waitMs: 100_000, commandTimeoutMs: 100_000 };
+const executor = (client, options) => new Executor(client, { prefix: "p:", settleForMs: 100_000, ...PATIENT, ...options });
+
+/** Repeats the command until it succeeds, because a shard may have no primary yet. */
+function shards(...words) {
+  const args = ["shards", ...words.map((word) => word.address ?? word)];
+  const run = () => promisify(execFile)(join(dirname(process.env.IDEMD), "idemctl"), args, { timeout: 60_000 });
+  return until(() => run().catch((error) => console.error(error.message)));
+}
+
+function startShard(t, size) {
+  const nodes = Array.from({ length: size }, () => new Server());
+  const peers = size > 1 ? ["--cluster-nodes", nodes.map(({ address }) => address).join()] : [];
+  t.after(() => nodes.forEach((node) => node.process.kill("SIGKILL")));
+  return Promise.all(nodes.map((node) => node.start(["--cluster-enabled", "yes", ...peers])));
+}
+
+/** Two shards. The first owns the tag `{b}`, and the second owns `{a}`. */
+async function startPair(t) {
+  const pair = [...(await startShard(t, 1)), ...(await startShard(t, 1))];
+  await shards("create", ...pair);
+  return pair;
+}
+
+async function growAndDrainUnderLoad(t) {
+  const [home, [second], [third]] = await Promise.all([3, 1, 1].map((size) => startShard(t, size)));
+  const findPrimary = async (sign = "") => {
+    const infos = await Promise.all(home.map((node) => node.send("INFO").catch(String)));
+    return home[infos.findIndex((info) => info.includes("role:master") && info.includes(sign))];
+  };
+  await until(() => findPrimary("cluster_members:3"));
+  await shards("create", home[0]);
+  const runs = [];
+  const work = (key) => sleep(runs.push(key) % 50, key);
+  const callers = [];
+  for (const client of Object.values(CLUSTERS)) {
+    const once = executor(client(home[0]));
+    const idempotent = idempotency(client(home[0]), { namespace: "n", principal: () => "p", scope: () => "s", responseTimeoutMs: 100_000, ...PATIENT });
+    const post = await serve(t, express().use(idempotent(async (req, res) => res.send(await work(req.get("idempotency-key"))))));
+    callers.push((key) => once.runOnce(key, () => work(key)));
+    callers.push(async (key) => (await post({ key })).text);
+  }
+  let running = true;
+  const answered = Array(8).fill(0);
+  const loops = answered.map(async (_, index) => {
+    for (const call = callers[index % callers.length]; running; answered[index]++) {
+      const key = `${index}-${answered[index]}`;
+      assert.deepEqual(await Promise.all([call(key), call(key)]), [key, key]);
+    }
+  });
+  const progress = (before = [...answered]) => until(() => answered.every((count, index) => count > before[index] + 4));
+  const operate = async () => {
+    await progress();
+    for (const node of [second, third]) await shards("add", node, "--to", home[0]);
+    await shards("rebalance", home[0]);
+    await progress();
+    assert.ok((await second.send("DBSIZE")) > 0 && (await third.send("DBSIZE")) > 0);
+    const victim = await until(() => findPrimary("cluster_members:3"));
+    await victim.stop();
+    await shards("rebalance", second, "--drain", second, "--drain", third);
+    await progress();
+  };
+  await Promise.all([operate(), ...loops].map((task) => task.finally(() => (running = false))));
+  const [total, primary] = [answered.reduce((sum, count) => sum + count), await until(findPrimary)];
+  assert.deepEqual([runs.length, new Set(runs).size, await primary.send("DBSIZE")], [total, total, total]);
+  assert.match(String(await primary.send("INFO")), /idem_pending_records:0\r/);
+}
+
+describe("shards", { concurrency: 3 }, () => {
+  test("callers see no error and no second run through growth, a failover and a drain", growAndDrainUnderLoad);
+
+  test("the router does not ask a failed node for the map", async () => {
+    const nodes = ["cut off", "new"].map((address) => ({ address, seed: address }));
+    const readMap = async (seed) => ({ nodes, owner: () => nodes.find((node) => node.seed === seed) });
+    const router = new (internal("router.js").Router)({ seeds: ["cut off"], readMap });
+    router.suspect(await router.owner("k"), false);
+    await until(async () => (await router.owner("k")).address === "new");
+  });
+
+  for (const [library, client] of Object.entries(CLUSTERS)) {
+    test(`${library}: no command is redirected, and a frozen shard delays only its own keys`, async (t) => {
+      const pair = await startPair(t);
+      const once = executor(client(pair[0]));
+      for (let index = 0; index < 20; index++) assert.equal(await once.runOnce(Buffer.from([200, index]), () => 1), 1);
+      for (const node of pair) assert.doesNotMatch(String(await node.send("INFO", "errorstats")), /MOVED/);
+      assert.equal(await once.runOnce("{}{a}", () => 1), 1);
+      pair[0].process.kill("SIGSTOP");
+      const delayed = once.runOnce("{b}", () => 2);
+      assert.equal(await once.runOnce("{a}", () => 3), 3);
+      pair[0].process.kill("SIGCONT");
+      assert.equal(await delayed, 2);
+    });
+
+    test(`${library}: COMPLETE reaches the new owner`, async (t) => {
+      const [source, target] = await startPair(t);
+      // The first executor gets MOVED. The second finds its node stopped.
+      const [redirected, refused] = [executor(client(source)), executor(client(source))];
+      const outer = await refused.executeOnce("{b}1", async () => {
+        const inner = await redirected.executeOnce("{b}2", () => shards("rebalance", target, "--drain", source).then(() => 2));
+        assert.deepEqual(inner, { outcome: "executed", value: 2, stored: true });
+        return source.stop().then(() => 1);
+      });
+      assert.deepEqual(outer, { outcome: "executed", value: 1, stored: true });
+      assert.deepEqual([await target.state("p:{b}1"), await target.state("p:{b}2")], ["completed", "completed"]);
+    });
+
+    test(`${library}: the library does not resend a lost BEGIN`, async (t) => {
+      const [node] = await startPair(t);
+      const proxy = await startProxy(node);
+      const once = executor(client(node, { natMap: { [node.address]: { host: proxy.host, port: proxy.port } } }), { retryForMs: 0 });
+      await until(() => once.runOnce("{a}", () => 1).catch(() => {}));
+      proxy.faults.BEGIN = "reply";
+      await assert.rejects(once.runOnce("{b}", mustNotRun), { code: "unavailable" });
+      await once.idle();
+      assert.deepEqual([proxy.actions, await node.state("p:{b}")], [["BEGIN", "ABORT"], "missing"]);
+    });
+
+    test(`${library}: the package copies the login and the TLS options`, async (t) => {
+      const [node, dir] = [new Server({ username: "tester", password: "tester" }), mkdtempSync(join(tmpdir(), "site-"))];
+      const [secure, ca, password] = [{ host: node.host, port: node.port + 1000 }, join(dir, "ca.crt"), join(dir, "password")];
+      execFileSync(treePath("testsuite/clients/make-site"), [dir, node.host], { stdio: "pipe" });
+      await node.start(["--cluster-enabled", "yes", "--config", join(dir, "idemd.toml"), "--tls-port", secure.port]);
+      t.after(() => node.stop());
+      writeFileSync(password, "tester");
+      await shards("create", `${secure.host}:${secure.port}`, "--user", "tester", "--password-file", password, "--tls", "--cacert", ca);
+      await node.send("ACL", "SETUSER", "app", "on", ">secret", "~p:*", "+idem", "+info", "+cluster|slots");
+      const run = (password) => executor(client(secure, { username: "app", password, tls: { ca: readFileSync(ca) } })).runOnce("k", () => 1);
+      assert.equal(await run("secret"), 1);
+      await assert.rejects(run("wrong-secret"), (error) => /WRONGPASS/.test(error.message) && !/secret/.test(inspect(error, { depth: null })));
+    });
+  }
+});

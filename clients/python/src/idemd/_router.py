@@ -1,0 +1,111 @@
+"""Finds the primary for a key among shards. redis-py reads the slot map and routes, but it sends no IDEM command.
+
+`RedisCluster` resends commands, so its errors do not show whether a BEGIN ran. The store therefore sends on its own
+connections to each primary.
+"""
+
+import os
+import threading
+from collections.abc import Callable, Sequence
+from enum import IntEnum
+from random import random
+from time import monotonic
+from typing import Any, TypeAlias
+
+import redis
+import redis.asyncio
+from redis.cluster import ClusterNode, NodesManager
+from redis.crc import key_slot
+from redis.exceptions import NoPermissionError, RedisClusterException
+
+from ._errors import StoreError
+
+# While a shard is down, its calls cause at most one lookup in this time.
+LOOKUP_PAUSE = 0.1
+
+Address: TypeAlias = tuple[str, int]
+ClusterClient: TypeAlias = redis.RedisCluster | redis.asyncio.RedisCluster
+
+
+class _Rank(IntEnum):
+    """A lookup asks the nodes in this order. A primary that is cut off still names itself, so it comes last."""
+
+    REDIRECTED = 0
+    KNOWN = 1
+    SEED = 2
+    FAILED = 3
+
+
+class Router:
+    """`options` are arguments for a redis-py connection pool. `remap` is the `address_remap` of `RedisCluster`."""
+
+    def __init__(
+        self, seeds: Sequence[Address], options: dict[str, Any], remap: Callable[[Address], Address] | None
+    ) -> None:
+        self._seeds, self._options, self._remap = seeds, options, remap
+        self._map: Any = None
+        self._errors: list[StoreError] = []
+        self._suspects: dict[Address, _Rank] = {}
+        self._pause_end = 0.0
+        self._locks: dict[int, threading.Lock] = {}
+
+    def owner(self, key: bytes) -> Address:
+        """Only a key of a suspect node waits for a lookup, so a dead shard does not delay the other shards."""
+        if self._needs_lookup(key):
+            # A forked child may have inherited a held lock.
+            with self._locks.setdefault(os.getpid(), threading.Lock()):
+                if self._needs_lookup(key):
+                    self._errors = self._look_up()
+                    self._suspects, self._pause_end = {}, monotonic() + LOOKUP_PAUSE
+        if not self._map:
+            message = f"no node has sent a slot map: {'; '.join(map(str, self._errors))}"
+            raise StoreError(message, unavailable=any(each.unavailable for each in self._errors))
+        return self._route(key)
+
+    def suspect(self, address: Address, redirected: bool) -> None:
+        self._suspects[address] = _Rank.REDIRECTED if redirected else _Rank.FAILED
+
+    def _route(self, key: bytes) -> Address:
+        # `get_node_from_slot` takes a lock, which a forked child may have inherited.
+        node = self._map.slots_cache[key_slot(key)][0]
+        return node.host, node.port
+
+    def _needs_lookup(self, key: bytes) -> bool:
+        rank = self._suspects.get(self._route(key)) if self._map else _Rank.FAILED
+        return rank is _Rank.REDIRECTED or (rank is _Rank.FAILED and monotonic() >= self._pause_end)
+
+    def _look_up(self) -> list[StoreError]:
+        known = [(node.host, node.port) for node in self._map.nodes_cache.values()] if self._map else []
+        ranks = dict.fromkeys(self._seeds, _Rank.SEED) | dict.fromkeys(known, _Rank.KNOWN) | self._suspects
+        errors = []
+        # The order within a rank is random, because a node's map can stay stale.
+        for host, port in sorted(ranks, key=lambda address: ranks[address] + random()):
+            node = ClusterNode(host, port)  # type: ignore[no-untyped-call]
+            try:
+                self._map = NodesManager(
+                    [node], from_url=True, require_full_coverage=True, address_remap=self._remap, **self._options
+                )
+                return []
+            except (RedisClusterException, redis.RedisError, OSError) as error:
+                # redis-py reports every error reply, even NOPERM, as "Cluster mode is not enabled".
+                cause = error.__cause__ or error
+                cause = cause.__context__ if isinstance(cause.__context__, redis.ResponseError) else cause
+                denied = isinstance(cause, redis.AuthenticationError | NoPermissionError)
+                errors.append(StoreError(f"{host}:{port}: {cause}", unavailable=not denied))
+            finally:
+                if node.redis_connection:
+                    node.redis_connection.connection_pool.disconnect()
+        return errors
+
+
+def client_settings(client: Any) -> list[dict[str, Any]]:
+    """Returns the address, login and TLS options of each node that a `RedisCluster` knows."""
+    given = client.get_connection_kwargs()
+    login = ("username", "password", "credential_provider", "client_name")
+    options = {name: given[name] for name in login if given.get(name)}
+    tls_classes = redis.SSLConnection, redis.asyncio.SSLConnection
+    if given.get("ssl") or issubclass(given.get("connection_class", object), tls_classes):
+        options |= {name: value for name, value in given.items() if name.startswith("ssl_")}
+        options["connection_class"] = redis.SSLConnection
+    nodes = [*getattr(client, "startup_nodes", ()), *client.nodes_manager.startup_nodes.values()]
+    return [options | {"host": node.host, "port": int(node.port)} for node in nodes]
