@@ -10,7 +10,8 @@ TimeSpan retention = TimeSpan.FromDays(1), hold = TimeSpan.FromMinutes(1), retry
 
 // The library asks each node for its role, so it needs no cluster name. The disabled commands are probes that idemd does not need.
 var options = ConfigurationOptions.Parse((GetEnvironmentVariable("IDEMD_NODES") ?? "127.0.0.1:6379")
-    + ",abortConnect=false,connectTimeout=1000,asyncTimeout=1000,tiebreaker=,$CLUSTER=,$CONFIG=,$ECHO=,$SELECT=");
+    + ",abortConnect=false,connectTimeout=1000,asyncTimeout=1000,tiebreaker=,$CONFIG=,$ECHO=,$SELECT="
+    + (GetEnvironmentVariable("IDEMD_SHARDS") is null ? ",$CLUSTER=" : ""));
 (options.User, options.Password) = (GetEnvironmentVariable("IDEMD_USER"), GetEnvironmentVariable("IDEMD_PASSWORD"));
 options.BacklogPolicy = BacklogPolicy.FailFast; // A queued command would wait for the old primary.
 using var server = await ConnectionMultiplexer.ConnectAsync(options);
@@ -62,7 +63,7 @@ async Task<RedisResult> Idem(params object[] arguments)
         // The library cancels a command whose connection closes before the write.
         catch (Exception error) when (began.Elapsed < retryFor
             && (error is RedisConnectionException or RedisTimeoutException or TaskCanceledException
-                || Regex.IsMatch(error.Message, "^(READONLY|NOREPLICAS|MISCONF|LOADING) ")))
+                || Regex.IsMatch(error.Message, "^(READONLY|NOREPLICAS|MISCONF|LOADING|CLUSTERDOWN) ")))
         {
             _ = server.ConfigureAsync(); // The library would otherwise reread the roles only once a minute.
         }

@@ -21,14 +21,14 @@ import (
 const retention, hold, retryFor = 24 * time.Hour, time.Minute, 15 * time.Second
 
 var ErrPending, ErrAbandoned, ErrConflict = errors.New("pending"), errors.New("abandoned"), errors.New("conflict")
-var temporary = regexp.MustCompile(`^(READONLY|NOREPLICAS|MISCONF|LOADING) `)
+var temporary = regexp.MustCompile(`^(READONLY|NOREPLICAS|MISCONF|LOADING|CLUSTERDOWN) `)
 
 // The client asks for the primary again after a timeout. Its own retries are off, because send repeats commands.
 var server = redis.NewUniversalClient(&redis.UniversalOptions{
 	Addrs: strings.Split(cmp.Or(os.Getenv("IDEMD_NODES"), "127.0.0.1:6379"), ","), MasterName: os.Getenv("IDEMD_CLUSTER"),
 	Username: os.Getenv("IDEMD_USER"), Password: os.Getenv("IDEMD_PASSWORD"),
 	SentinelUsername: os.Getenv("IDEMD_USER"), SentinelPassword: os.Getenv("IDEMD_PASSWORD"),
-	ReadTimeout: time.Second, MaxRetries: -1, DialerRetries: 1,
+	ReadTimeout: time.Second, MaxRetries: -1, DialerRetries: 1, IsClusterMode: os.Getenv("IDEMD_SHARDS") != "",
 	// A short DialTimeout would end each search for the primary at a silent node. For TLS, use a tls.Dialer here.
 	Dialer: (&net.Dialer{Timeout: time.Second}).DialContext,
 })
@@ -68,6 +68,9 @@ func send(command ...any) *redis.Cmd {
 		isFinal := errors.As(reply.Err(), &rejection) && rejection != redis.Nil && !temporary.MatchString(rejection.Error())
 		if reply.Err() == nil || isFinal || time.Now().After(end) {
 			return reply
+		}
+		if shards, ok := server.(*redis.ClusterClient); ok {
+			shards.ReloadState(context.Background()) // The client would otherwise stay on a primary that replies NOREPLICAS.
 		}
 	}
 }

@@ -8,7 +8,7 @@ import redis.clients.jedis.exceptions.*;
 /** Charges each order once, with Jedis. ../README.md describes the input and the environment. */
 public class JedisExample {
     static final Duration RETENTION = Duration.ofDays(1), HOLD = Duration.ofMinutes(1), RETRY_FOR = Duration.ofSeconds(15);
-    static final String TEMPORARY = "(READONLY|NOREPLICAS|MISCONF|LOADING) .*";
+    static final String TEMPORARY = "(READONLY|NOREPLICAS|MISCONF|LOADING|CLUSTERDOWN) .*";
     static final UnifiedJedis SERVER = connect(System.getenv());
 
     static class Pending extends Exception { Pending() { super("pending"); } }
@@ -21,6 +21,8 @@ public class JedisExample {
             .user(env.get("IDEMD_USER")).password(env.get("IDEMD_PASSWORD")).build();
         var pool = new ConnectionPoolConfig();
         pool.setMaxWait(Duration.ofSeconds(1)); // A thread could otherwise wait forever for the old primary's pool.
+        if (env.containsKey("IDEMD_SHARDS")) return RedisClusterClient.builder().nodes(Set.copyOf(nodes)).maxAttempts(2)
+            .topologyRefreshPeriod(Duration.ofSeconds(1)).clientConfig(config).poolConfig(pool).build();
         var cluster = env.get("IDEMD_CLUSTER");
         if (cluster == null) return RedisClient.builder().hostAndPort(nodes.get(0)).clientConfig(config).poolConfig(pool).build();
         return RedisSentinelClient.builder().masterName(cluster).sentinels(Set.copyOf(nodes)).sentinelClientConfig(config)
@@ -49,10 +51,10 @@ public class JedisExample {
     }
 
     /** Repeats a command through a failover. BEGIN with RETRYABLE and COMPLETE are safe to repeat. */
-    static Object idem(String... arguments) throws InterruptedException {
+    static Object idem(String key, String... arguments) throws InterruptedException {
         for (long began = System.nanoTime(); ; Thread.sleep(100)) {
             try {
-                return SERVER.executeCommand(new CommandArguments("IDEM"::getBytes).addObjects((Object[]) arguments));
+                return SERVER.executeCommand(new CommandArguments("IDEM"::getBytes).key(key).addObjects((Object[]) arguments));
             } catch (JedisException error) {
                 boolean isFinal = error instanceof JedisDataException && !error.getMessage().matches(TEMPORARY);
                 if (isFinal || System.nanoTime() - began > RETRY_FOR.toNanos()) throw error;

@@ -1,8 +1,9 @@
 import static io.lettuce.core.codec.StringCodec.UTF8;
 import io.lettuce.core.*;
-import io.lettuce.core.api.StatefulRedisConnection;
+import io.lettuce.core.api.StatefulConnection;
+import io.lettuce.core.cluster.*;
 import io.lettuce.core.output.ArrayOutput;
-import io.lettuce.core.protocol.CommandArgs;
+import io.lettuce.core.protocol.*;
 import java.security.MessageDigest;
 import java.time.Duration;
 import java.util.*;
@@ -11,17 +12,18 @@ import java.util.concurrent.*;
 /** Charges each order once, with Lettuce. ../README.md describes the input and the environment. */
 public class LettuceExample {
     static final Duration RETENTION = Duration.ofDays(1), HOLD = Duration.ofMinutes(1), RETRY_FOR = Duration.ofSeconds(15);
-    static final String TEMPORARY = "(READONLY|NOREPLICAS|MISCONF|LOADING) .*";
+    static final String TEMPORARY = "(READONLY|NOREPLICAS|MISCONF|LOADING|CLUSTERDOWN) .*";
+    static final boolean IS_SHARDED = System.getenv("IDEMD_SHARDS") != null;
     static final RedisClient CLIENT = RedisClient.create();
-    static StatefulRedisConnection<String, String> shared;
+    static StatefulConnection<String, String> shared;
 
     static class Pending extends Exception { Pending() { super("pending"); } }
     static class Abandoned extends Exception { Abandoned() { super("abandoned"); } }
     static class Conflict extends Exception { Conflict() { super("conflict"); } }
 
-    /** Replaces a failed connection, because Lettuce would stay on a paused primary. */
-    static synchronized StatefulRedisConnection<String, String> connection(Object failed) {
-        if (shared != null && shared != failed) return shared;
+    /** Replaces a failed connection, because Lettuce would stay on a paused primary. With shards, the refresh does that. */
+    static synchronized StatefulConnection<String, String> connection(Object failed) {
+        if (shared != null && (shared != failed || IS_SHARDED)) return shared;
         if (shared != null) shared.closeAsync();
         shared = null;
         var env = System.getenv();
@@ -29,6 +31,12 @@ public class LettuceExample {
             .map(node -> RedisURI.create("redis://" + node + "?timeout=1s")).toList());
         String user = env.getOrDefault("IDEMD_USER", "default"), password = env.get("IDEMD_PASSWORD");
         if (password != null) nodes.forEach(node -> node.setAuthentication(user, password));
+        if (IS_SHARDED) {
+            var shards = RedisClusterClient.create(CLIENT.getResources(), nodes);
+            var refresh = ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(1)).build();
+            shards.setOptions(ClusterClientOptions.builder().topologyRefreshOptions(refresh).build());
+            return shared = shards.connect();
+        }
         if (!env.containsKey("IDEMD_CLUSTER")) return shared = CLIENT.connect(nodes.get(0));
         var cluster = RedisURI.builder().withSentinelMasterId(env.get("IDEMD_CLUSTER")).withAuthentication(nodes.get(0));
         Collections.shuffle(nodes); // Lettuce asks only the first node that it reaches, which may know no primary.
@@ -57,12 +65,15 @@ public class LettuceExample {
     }
 
     /** Repeats a command through a failover. BEGIN with RETRYABLE and COMPLETE are safe to repeat. */
-    static List<Object> idem(String... arguments) throws InterruptedException {
-        StatefulRedisConnection<String, String> used = null;
+    static List<Object> idem(String key, String... arguments) throws InterruptedException {
+        StatefulConnection<String, String> used = null;
         for (long began = System.nanoTime(); ; Thread.sleep(100)) {
             try {
                 used = connection(used);
-                return used.sync().dispatch("IDEM"::getBytes, new ArrayOutput<>(UTF8), new CommandArgs<>(UTF8).addValues(arguments));
+                var command = new AsyncCommand<>(
+                    new Command<>("IDEM"::getBytes, new ArrayOutput<>(UTF8), new CommandArgs<>(UTF8).addKey(key).addValues(arguments)));
+                used.dispatch(command);
+                return LettuceFutures.awaitOrCancel(command, 1, TimeUnit.SECONDS);
             } catch (RedisException | CancellationException error) { // Closing cancels the commands of other threads.
                 Throwable root = error;
                 while (root.getCause() != null) root = root.getCause();
