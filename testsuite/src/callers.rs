@@ -18,6 +18,9 @@ use crate::process::binaries::target_directory;
 use crate::process::kill::{Process, read_lines};
 use crate::wait::{TIMEOUT, wait_until};
 
+/// A JVM can need longer than [`TIMEOUT`] to start on a busy machine.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// A program that charges each order once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Program {
@@ -105,7 +108,8 @@ impl Callers {
                 // The last order may be the twin's, and may still be pending.
                 while !lock(&ledger).is_stopping {
                     writeln!(input, "{order} 20").expect("the program reads");
-                    let mut line = lines.recv_timeout(TIMEOUT).expect("the program answers");
+                    let limit = if order == 0 { START_TIMEOUT } else { TIMEOUT };
+                    let mut line = lines.recv_timeout(limit).expect("the program answers");
                     if let Some(charged) = line.strip_prefix("charged ") {
                         *lock(&ledger).charges.entry(charged.to_owned()).or_default() += 1;
                         line = lines.recv_timeout(TIMEOUT).expect("the program answers");
@@ -139,6 +143,12 @@ impl Callers {
     /// Waits until every process has the results of new orders.
     #[track_caller]
     pub fn wait_for_progress(&self) {
+        // A thread ends after its limit for the first answer.
+        while lock(&self.ledger).results.iter().any(Vec::is_empty)
+            && !self.threads.iter().any(JoinHandle::is_finished)
+        {
+            std::thread::sleep(Duration::from_millis(5));
+        }
         let goal = lock(&self.ledger).receipts.len() + 10;
         wait_until("every caller gets results", || {
             assert!(
@@ -163,9 +173,9 @@ impl Callers {
             .unwrap_or_default()
     }
 
-    /// Stops the load. Asserts that each order was charged once, and that no key is pending on `primary`.
+    /// Stops the load. Asserts that each order was charged once, and that no key is pending on the `primaries`.
     #[track_caller]
-    pub fn check(mut self, primary: &Node) {
+    pub fn check(mut self, primaries: &[&Node]) {
         lock(&self.ledger).is_stopping = true;
         self.threads
             .drain(..)
@@ -174,7 +184,8 @@ impl Callers {
         let ledger = lock(&self.ledger);
         assert_eq!(ledger.charges.iter().find(|(_, count)| **count != 1), None);
         assert_eq!(ledger.charges.len(), ledger.receipts.len());
-        let records = ["idem_records", "idem_pending_records"].map(|field| primary.number(field));
+        let sum = |field| primaries.iter().map(|node| node.number(field)).sum::<u64>();
+        let records = ["idem_records", "idem_pending_records"].map(sum);
         assert_eq!(records, [ledger.receipts.len() as u64, 0]);
     }
 }

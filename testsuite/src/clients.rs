@@ -209,6 +209,6 @@ fn packages() -> PathBuf {
 }
 
 /// The directory of the scripts and manifests.
-fn sources() -> PathBuf {
+pub fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }

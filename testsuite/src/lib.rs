@@ -48,6 +48,7 @@ pub mod oracle;
 pub mod process;
 pub mod require;
 pub mod rng;
+pub mod shards;
 pub mod sim;
 pub mod site;
 mod stall;

@@ -31,6 +31,7 @@ mod restore;
 mod results;
 mod sabotage;
 mod sentinel_writers;
+mod shards;
 mod sim;
 mod smoke;
 mod strace;

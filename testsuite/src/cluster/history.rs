@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use idem_protocol::resp::value::Value;
 
 use crate::nodes::{Node, text};
-use crate::process::Client;
 
 /// Longer than any test, and shorter than the clock differences that the tests use.
 const TTL_MS: u64 = 1_800_000;
@@ -29,7 +28,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub(super) fn command(self, key: u64, owner: u64) -> String {
+    pub(crate) fn command(self, key: u64, owner: u64) -> String {
         match self {
             Action::Begin => format!("IDEM op:{key} BEGIN f {owner} {TTL_MS}"),
             Action::Retry => format!("IDEM op:{key} BEGIN f {owner} {TTL_MS} RETRYABLE"),
@@ -105,7 +104,14 @@ impl History {
     /// Asserts that [`History::violations`] finds nothing, and prints the totals.
     #[track_caller]
     pub fn check(&self, primary: &Node) {
-        let violations = self.violations(primary);
+        let mut client = primary.client();
+        self.check_with(|command| client.ask(command));
+    }
+
+    /// Like [`History::check`]. `ask` sends a command to the owner of its key.
+    #[track_caller]
+    pub fn check_with(&self, ask: impl FnMut(&str) -> Value) {
+        let violations = self.violations_with(ask);
         assert!(
             violations.is_empty(),
             "{} violations, first: {:#?}",
@@ -123,17 +129,25 @@ impl History {
 
     /// One line for each call that contradicts another call or the records on `primary`.
     pub fn violations(&self, primary: &Node) -> Vec<String> {
+        let mut client = primary.client();
+        self.violations_with(|command| client.ask(command))
+    }
+
+    fn violations_with(&self, mut ask: impl FnMut(&str) -> Value) -> Vec<String> {
         let mut by_key = BTreeMap::<u64, Vec<&Call>>::new();
         for call in &self.calls {
             by_key.entry(call.key).or_default().push(call);
         }
-        let (mut client, mut violations) = (primary.client(), Vec::new());
+        let mut violations = Vec::new();
         for (key, calls) in by_key {
-            let record = Record::read(&mut client, key);
+            let record = Record::read(&mut ask, key);
             for call in &calls {
-                for violation in [against_calls(call, &calls), against_record(call, record.as_ref())]
-                    .into_iter()
-                    .flatten()
+                for violation in [
+                    against_calls(call, &calls),
+                    against_record(call, &calls, record.as_ref()),
+                ]
+                .into_iter()
+                .flatten()
                 {
                     violations.push(format!("{violation}: {call:?}; the record is {record:?}"));
                 }
@@ -153,13 +167,13 @@ struct Record {
 }
 
 impl Record {
-    fn read(client: &mut Client, key: u64) -> Option<Record> {
-        let fields = client.ask(&Action::Inspect.command(key, 0));
+    fn read(mut ask: impl FnMut(&str) -> Value, key: u64) -> Option<Record> {
+        let fields = ask(&Action::Inspect.command(key, 0));
         assert_eq!(fields.as_error(), None);
         Some(Record {
             owner: text(fields.entry(b"owner")?),
             deadline_ms: deadline_ms(&fields),
-            replay: text(&client.ask(&Action::Begin.command(key, u64::MAX))),
+            replay: text(&ask(&Action::Begin.command(key, u64::MAX))),
         })
     }
 }
@@ -183,21 +197,32 @@ fn against_calls(call: &Call, same_key: &[&Call]) -> Option<&'static str> {
     }
 }
 
-fn against_record(call: &Call, record: Option<&Record>) -> Option<&'static str> {
+fn against_record(call: &Call, same_key: &[&Call], record: Option<&Record>) -> Option<&'static str> {
     let is_applied = record.is_some_and(|record| match call.action {
         Action::Begin | Action::Retry => record.owner == call.owner.to_string(),
         Action::Inspect => false,
         Action::Complete => record.replay == format!("[completed result-{}]", call.owner),
     });
+    // Another call of the attempt may have written the record, for example after a redirect.
+    let is_repeated = same_key.iter().any(|other| {
+        let is_twin = (other.action == Action::Complete) == (call.action == Action::Complete);
+        other.owner == call.owner && is_twin && other.action != Action::Inspect && !other.was_refused_with("")
+    });
     match (&call.outcome, record) {
         (Outcome::Unknown, _) => None,
         (Outcome::Broken(_), _) => Some("no valid reply"),
-        // The attempt's first BEGIN may have written the record.
-        (Outcome::Refused(_), _) if is_applied && call.action != Action::Retry => Some("refused but applied"),
+        (Outcome::Refused(_), _) if is_applied && !is_repeated => Some("refused but applied"),
         (Outcome::Refused(_), _) => {
-            let is_expected = ["READONLY", "NOREPLICAS", "LOADING", "MISCONF"]
-                .iter()
-                .any(|code| call.was_refused_with(code));
+            let is_expected = [
+                "READONLY",
+                "NOREPLICAS",
+                "LOADING",
+                "MISCONF",
+                "MOVED",
+                "CLUSTERDOWN",
+            ]
+            .iter()
+            .any(|code| call.was_refused_with(code));
             (!is_expected).then_some("unexpected error")
         }
         (Outcome::Acknowledged(_), None) => Some("lost"),

@@ -43,7 +43,7 @@ fn check(name: &'static str) {
     let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(site.with_users(options())));
     let callers = Callers::start(command(&cluster.addresses()), 2);
     cluster.replace_primaries(|| callers.wait_for_progress());
-    callers.check(&cluster[cluster.wait_until_whole()]);
+    callers.check(&[&cluster[cluster.wait_until_whole()]]);
     for node in cluster.nodes.iter().chain([&node]) {
         assert_eq!(node.ask("ACL LOG"), "[]");
     }

@@ -63,7 +63,7 @@ pub fn measure(testbed: &Testbed, options: &Options) -> Vec<CallerGap> {
             });
             cluster.restore(old, failover);
         }
-        callers.check(&cluster[cluster.wait_until_whole()]);
+        callers.check(&[&cluster[cluster.wait_until_whole()]]);
     }
     gaps
 }

@@ -1,0 +1,237 @@
+//! The owner check, the replies that cluster clients read, and the options of a shard.
+
+use idem_protocol::slot::slot;
+use idem_testsuite::cluster::Timeouts;
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::process::Idemd;
+use idem_testsuite::shards::{Shards, key_in};
+use idem_testsuite::wait::wait_until;
+
+#[track_caller]
+fn check(node: &Node, commands: &str, start: &str) {
+    let reply = node.ask(commands);
+    assert!(
+        reply.trim_start_matches('-').starts_with(start),
+        "{commands}: {reply}"
+    );
+}
+
+#[test]
+fn each_node_runs_only_the_commands_of_its_slots() {
+    let shards = Shards::start(&[3, 1], &options());
+    let single = shards[1].primary();
+    check(single, "GET k", "CLUSTERDOWN");
+    assert_eq!(single.ask("CLUSTER SLOTS"), "[]");
+    assert!(single.ask("CLUSTER INFO").contains("cluster_state:fail"));
+    shards.create(&[0, 1]);
+    shards.create(&[0, 1]);
+    assert_eq!(shards.idemctl("shards create @1 @0").code, Some(2));
+
+    let cluster = shards[0].cluster();
+    let index = cluster.settle();
+    let (primary, replica) = (&cluster[index], &cluster[cluster.others(index)[0]]);
+    let (low, high) = (key_in("k", "8191"), key_in("k", "8192"));
+    let moved = |key: &str, node: &Node| format!("MOVED {} {}", slot(key.as_bytes()), node.address);
+    for (node, key) in [(single, &low), (replica, &low)] {
+        wait_until("the hints name the primary", || {
+            node.ask(&format!("GET {key}")).ends_with(&moved(key, primary))
+        });
+    }
+    check(
+        primary,
+        &format!("IDEM {high} BEGIN f o 1000"),
+        &moved(&high, single),
+    );
+    check(primary, &format!("SET {low} v"), "OK");
+    assert_eq!(replica.ask(&format!("READONLY; GET {low}")), "OK; v");
+    for undo in ["READWRITE", "RESET"] {
+        assert!(
+            replica
+                .ask(&format!("READONLY; {undo}; GET {low}"))
+                .ends_with(&moved(&low, primary))
+        );
+    }
+    assert!(
+        replica
+            .ask(&format!("READONLY; DEL {low}"))
+            .ends_with(&moved(&low, primary))
+    );
+
+    let zero = key_in("k", "0");
+    check(primary, &format!("MGET {low} {zero}"), "CROSSSLOT");
+    check(primary, &format!("MSET {{{low}}}a 1 {{{low}}}b 2"), "OK");
+    assert!(
+        primary
+            .ask(&format!("MULTI; DEL {low}; DEL {zero}; EXEC"))
+            .contains("CROSSSLOT")
+    );
+    assert!(
+        primary
+            .ask(&format!("MULTI; DEL {low}; DEL {high}; EXEC"))
+            .contains("MOVED")
+    );
+    assert_eq!(
+        primary.ask(&format!(
+            "GET {low}; DBSIZE; CLUSTER COUNTKEYSINSLOT 8191; SELECT 0"
+        )),
+        "v; :3; :3; OK"
+    );
+    check(primary, "SELECT 1", "ERR SELECT is not allowed");
+    check(
+        single,
+        "REPLICAOF NO ONE",
+        "ERR REPLICAOF is not allowed on a shard",
+    );
+    check(single, "CONFIG SET appendfsync no", "ERR CONFIG SET failed");
+    check(
+        single,
+        "CLUSTER MEET 127.0.0.1 1",
+        "ERR CLUSTER MEET is not supported",
+    );
+    for bad in [
+        "SHARDS MERGE x",
+        "SHARDS ADOPT x",
+        "SHARDS MOVE x 1",
+        &format!("SHARDS MOVE {} 1", shards[0].id()),
+    ] {
+        check(single, bad, "ERR");
+    }
+
+    for node in shards.all.iter().flat_map(|shard| shard.nodes()) {
+        assert_eq!(
+            (node.info("redis_mode"), node.info("cluster_enabled")),
+            ("cluster".into(), "1".into())
+        );
+        let nodes = node.ask("CLUSTER NODES");
+        let own = nodes.lines().find(|line| line.contains("myself")).unwrap();
+        assert!(
+            own.contains(&format!("{} {}@", node.ask("CLUSTER MYID"), node.address)),
+            "{nodes}"
+        );
+    }
+    // Clients reject a map with holes, and ioredis waits while the state is `fail`.
+    single.kill();
+    wait_until("the shard is down", || {
+        primary.ask("CLUSTER INFO").contains("cluster_slots_fail:8192")
+    });
+    assert!(primary.ask("CLUSTER INFO").contains("cluster_state:ok"));
+    assert!(
+        primary
+            .ask("CLUSTER SLOTS")
+            .contains(&format!(":8192 :16383 [127.0.0.1 :{}", single.address.port()))
+    );
+    let status = shards.idemctl("status @0,");
+    assert!(
+        status.code == Some(2) && status.stdout.contains("shard-down"),
+        "{status:?}"
+    );
+}
+
+#[test]
+fn a_directory_with_data_becomes_the_only_shard_and_stays_one() {
+    let mut shards = Shards::start(&[1, 1], &options());
+    let node = &mut shards[0].nodes_mut()[0];
+    let (plain, sharded) = (options().port(node.address.port()), node.options.clone());
+    let restart = |node: &mut Node, options, commands| {
+        node.stop();
+        node.options = options;
+        node.start();
+        node.ask(commands)
+    };
+    restart(node, plain.clone(), "SET a 1; SET b 2; SELECT 1; SET c 3");
+    assert!(restart(node, sharded.clone(), "DBSIZE; KEYS *; FLUSHALL").starts_with(":0; []; -ERR"));
+    assert!(
+        shards
+            .idemctl("shards create @0")
+            .stderr
+            .contains("outside database 0")
+    );
+    let node = &mut shards[0].nodes_mut()[0];
+    restart(node, plain.clone(), "SELECT 1; FLUSHDB");
+    restart(node, sharded, "PING");
+    assert!(
+        shards
+            .idemctl("shards create @1 @0")
+            .stderr
+            .contains("must be the only shard")
+    );
+    shards.create(&[0]);
+    assert_eq!(shards[0].primary().ask("GET a; DBSIZE; SAVE"), "1; :2; OK");
+
+    // The record is in the snapshot, and then only there.
+    let node = &mut shards[0].nodes_mut()[0];
+    assert_eq!(restart(node, node.options.clone(), "GET b"), "2");
+    node.stop();
+    let failure = Idemd::try_start(&node.data, &plain).err().unwrap();
+    assert!(
+        failure.code() == 2 && failure.stderr.contains("--cluster-enabled yes"),
+        "{}",
+        failure.stderr
+    );
+}
+
+#[test]
+fn a_transaction_is_checked_again_after_a_move() {
+    let shards = Shards::created(&[1, 1], &options());
+    let (key, other) = (key_in("k", "5"), key_in("k", "6"));
+    let (mut queued, mut watching) = (shards[0].primary().client(), shards[0].primary().client());
+    queued.ask("MULTI");
+    queued.ask(&format!("SET {key} v"));
+    watching.ask(&format!("WATCH {key}"));
+    watching.ask("MULTI");
+    watching.ask(&format!("SET {other} v"));
+    shards.move_slots(0, 1, "5");
+    assert!(queued.ask("EXEC").as_error().unwrap().starts_with("MOVED 5 "));
+    watching.ask("EXEC");
+    assert_eq!(
+        shards
+            .all
+            .iter()
+            .map(|shard| shard.primary().ask("DBSIZE"))
+            .collect::<String>(),
+        ":0:0"
+    );
+}
+
+#[test]
+fn idemctl_finds_and_resolves_operations_on_every_shard() {
+    let shards = Shards::created(&[1, 1], &options());
+    let keys = [key_in("k", "0-8191"), key_in("k", "8192-16383")];
+    let mut router = shards.router();
+    for key in &keys {
+        let begin = format!("IDEM {key} BEGIN f dead 600000 HOLD 1");
+        wait_until("the hold has ended", || {
+            router.ask(&begin).starts_with("[abandoned")
+        });
+    }
+    let pending = shards.run("pending @0 --abandoned --json");
+    assert!(
+        keys.iter().all(|key| pending.contains(&format!("\"{key}\""))),
+        "{pending}"
+    );
+    let status: serde_json::Value = serde_json::from_str(&shards.idemctl("status @0 --json").stdout).unwrap();
+    assert_eq!(status["operations"]["pending"], 2);
+    assert_eq!(
+        (&status["shards"][1]["slots"], &status["shards"][1]["keys"]),
+        (&"8192-16383".into(), &1.into())
+    );
+    for key in &keys {
+        assert!(shards.run(&format!("inspect @0 {key}")).contains("abandoned"));
+        shards.run(&format!("resolve @0 {key} --abort"));
+    }
+    assert_eq!(shards.run("pending @1 --json"), "");
+}
+
+#[test]
+fn a_primary_without_members_gives_clients_no_map() {
+    let shards = Shards::created(&[3], &options());
+    let cluster = shards[0].cluster();
+    let primary = cluster.settle();
+    cluster.kill_together(cluster.others(primary));
+    Timeouts::QUICK.set_on(&cluster[primary]);
+    wait_until("the primary has noticed", || {
+        cluster[primary]
+            .try_ask("CLUSTER SLOTS")
+            .is_some_and(|reply| reply.starts_with("-CLUSTERDOWN"))
+    });
+}

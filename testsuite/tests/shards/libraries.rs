@@ -1,0 +1,173 @@
+//! Stock cluster clients against three shards.
+
+use std::process::Command;
+use std::time::Duration;
+
+use idem_testsuite::callers::{Callers, Program};
+use idem_testsuite::clients::{Library, sources};
+use idem_testsuite::cluster::Timeouts;
+use idem_testsuite::nodes::options;
+use idem_testsuite::process::{binaries, program};
+use idem_testsuite::require::skip;
+use idem_testsuite::shards::{Shard, Shards};
+use idem_testsuite::site::Site;
+use idem_testsuite::wait::wait_until;
+
+/// The rules that `docs/guides/clients.md` adds to the user `payments`.
+const RULES: &str =
+    "+cluster|slots +cluster|shards +cluster|nodes +cluster|info +cluster|myid +command +readonly +readwrite";
+
+#[test]
+fn redis_cli() {
+    let command = Command::new(sources().join("shards.sh"));
+    check(
+        "redis-cli",
+        program::missing("redis-cli").map_or(Ok(command), Err),
+    );
+}
+
+#[test]
+fn redis_py() {
+    check("redis-py", script(Library::RedisPy, "shards.py"));
+}
+
+#[test]
+fn ioredis() {
+    check("ioredis", script(Library::Ioredis, "shards.mjs"));
+}
+
+#[test]
+fn node_redis() {
+    check("node-redis", script(Library::NodeRedis, "shards.mjs"));
+}
+
+#[test]
+fn redis_rs() {
+    check("redis-rs", Ok(Command::new(binaries::example("redis_rs_shards"))));
+}
+
+#[test]
+fn go_redis() {
+    check("go-redis", Program::Example("go-redis").command(&[]));
+}
+
+#[test]
+fn jedis() {
+    check("jedis", Program::Example("jedis").command(&[]));
+}
+
+#[test]
+fn lettuce() {
+    check("lettuce", Program::Example("lettuce").command(&[]));
+}
+
+/// Each program prints `FIRST LAST PORT` for each primary, once for each parser and protocol.
+#[test]
+fn each_parser_reads_the_slot_map_in_resp2_and_resp3() {
+    let shards = Shards::created(&[3, 1, 1], &Timeouts::PATIENT.add_to(options()));
+    wait_for_one_map(&shards);
+    let port = |shard: &Shard| shard.primary().address.port();
+    let ranges = shards
+        .all
+        .iter()
+        .map(|shard| format!("{} {}\n", shard.record().owned, port(shard)));
+    let expected = String::from_iter(ranges).replace('-', " ");
+
+    let (mut go, mut java) = (Command::new("go"), Command::new("java"));
+    go.current_dir(sources().join("../../clients/examples/go"));
+    go.arg("run").arg(sources().join("maps/maps.go"));
+    java.env("CLASSPATH", binaries::target_directory().join("examples/java/*"));
+    java.arg("-XX:TieredStopAtLevel=1")
+        .arg(sources().join("maps/Maps.java"));
+    for (parsers, command) in [
+        (3, script(Library::RedisPy, "maps/maps.py")),
+        (2, script(Library::Ioredis, "maps/maps.cjs")),
+        (2, Program::Example("go-redis").command(&[]).map(|_| go)),
+        (4, Program::Example("jedis").command(&[]).map(|_| java)),
+    ] {
+        match command {
+            Ok(mut command) => {
+                command.env("PORT", port(&shards[0]).to_string());
+                // Go and Java first compile their program.
+                let output = program::run_for(&mut command, b"", Duration::from_secs(150));
+                assert_eq!(
+                    output.stdout,
+                    expected.repeat(2 * parsers),
+                    "{command:?}: {}",
+                    output.stderr
+                );
+            }
+            Err(reason) => skip("shards-parsers", &reason),
+        }
+    }
+}
+
+fn script(library: Library, file: &str) -> Result<Command, String> {
+    let mut command = library.missing().map_or_else(|| Ok(library.interpreter()), Err)?;
+    command.arg(sources().join(file)).arg(format!("{library:?}"));
+    Ok(command)
+}
+
+fn wait_for_one_map(shards: &Shards) {
+    wait_until("all nodes know all primaries", || {
+        let mut nodes = shards.all.iter().flat_map(Shard::nodes);
+        nodes.all(|node| node.ask("CLUSTER INFO").contains("cluster_slots_ok:16384"))
+    });
+}
+
+/// Two processes send the same orders, while a primary dies and slots move away from a shard and back.
+fn check(name: &str, command: Result<Command, String>) {
+    let mut command = match command {
+        Ok(command) => command,
+        Err(reason) => return skip(&format!("shards-{name}"), &reason),
+    };
+    let site = Site::create();
+    let mut shards = Shards::start(&[3, 1, 1], &Timeouts::PATIENT.add_to(site.with_users(options())));
+    let password = site.dir.path().join("password");
+    std::fs::write(&password, "CHANGE-operator").unwrap();
+    shards.flags = format!("--user operator --password-file {}", password.display());
+    shards.create(&[0, 1, 2]);
+    wait_for_one_map(&shards);
+    let nodes = || {
+        shards
+            .all
+            .iter()
+            .flat_map(Shard::nodes)
+            .filter(|node| node.is_running())
+    };
+    nodes().for_each(|node| assert_eq!(node.ask(&format!("ACL SETUSER payments {RULES}")), "OK"));
+
+    let addresses = Vec::from_iter(shards.all.iter().map(Shard::addresses));
+    command
+        .env("IDEMD_NODES", addresses.join(","))
+        .env("IDEMD_SHARDS", "yes");
+    command
+        .env("IDEMD_USER", "payments")
+        .env("IDEMD_PASSWORD", "CHANGE-payments");
+    let callers = Callers::start(command, 2);
+    let redirects = || Vec::from_iter(nodes().map(|node| node.try_info("errorstat_MOVED")));
+    let wait_for_direct_routes = || {
+        wait_until("the callers get results without a redirect", || {
+            let before = redirects();
+            callers.wait_for_progress();
+            // redis-cli keeps no map.
+            name == "redis-cli" || redirects() == before
+        });
+    };
+    wait_for_direct_routes();
+
+    let cluster = shards[0].cluster();
+    let old = cluster.wait_until_whole();
+    assert_eq!(cluster[old].ask("ACL LOG"), "[]");
+    cluster[old].kill();
+    cluster.allow_failover(old);
+    wait_for_direct_routes();
+    for drained in [&[2][..], &[]] {
+        shards.rebalance(drained);
+        wait_for_direct_routes();
+    }
+
+    shards.assert_one_owner();
+    callers.check(&Vec::from_iter(shards.all.iter().map(Shard::primary)));
+    nodes().for_each(|node| assert_eq!(node.ask("ACL LOG"), "[]"));
+}
