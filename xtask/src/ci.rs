@@ -1,10 +1,10 @@
-//! `cargo xtask ci`: runs `.ci/run` locally. The long tier raises the iteration counts and checks the packages.
+//! `cargo xtask ci`: runs `.ci/run` locally. The long tier raises the iteration counts and checks the packages and the Helm chart.
 
 use std::process::Command;
 
 use clap::ValueEnum;
 
-use crate::binaries::{build_command, workspace};
+use crate::binaries::{build, build_command, workspace};
 use crate::failure::Failure;
 use crate::{demo, package};
 
@@ -41,6 +41,9 @@ pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
     run_script(".ci/run", |command| command.envs(unset.copied()))?;
     // `.ci/run` gives the demo the binaries of the tests. This run also checks its own build.
     demo::run()?;
+    let [idemd] = build(&[], &["idem-server", "idemctl", "idem-gateway"], ["idemd"])?;
+    let programs = idemd.parent().expect("a program is in a directory");
+    run_script("packaging/helm/check", |command| command.arg(programs))?;
     let artifacts = package::run(&package::Options::default())?;
     run_script("packaging/check/run", |command| command.args(artifacts))
 }

@@ -1,0 +1,103 @@
+{{- $name := include "idemd.name" . }}
+{{- $isReplicated := eq (int .Values.nodesPerShard) 3 }}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {{- include "idemd.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  # The nodes must resolve each other to become ready.
+  publishNotReadyAddresses: true
+  selector: {{- include "idemd.labels" . | nindent 4 }}
+    app.kubernetes.io/component: server
+  ports:
+    - {name: client, port: 6379}
+    - {name: peer, port: 16379}
+    - {name: metrics, port: 9379}
+
+{{- range $shard := until (int .Values.shards) }}
+{{- $labels := printf "%s\napp.kubernetes.io/component: server\nshard: '%d'" (include "idemd.labels" $) $shard | fromYaml | toJson }}
+{{- $own := dict "dir" "/data/idemd" "bind" "0.0.0.0" "port" 6379 "metrics-port" 9379 "users-file" "/secrets/users.acl" }}
+{{- if or $isReplicated $.Values.clusterEnabled }}
+  {{- $own = merge $own (dict "announce" (include "idemd.address" (list $ "$(POD)")) "cluster-secret-file" "/secrets/cluster.secret") }}
+{{- end }}
+{{- if $isReplicated }}
+  {{- $own = merge $own (dict "cluster-nodes" (include "idemd.nodes" (list $ $shard)) "cluster-name" (printf "%s-%d" $name $shard)) }}
+{{- end }}
+{{- if $.Values.clusterEnabled }}
+  {{- $own = set $own "cluster-enabled" true }}
+{{- end }}
+{{- if $.Values.tlsSecret }}
+  {{- $own = merge (dict "port" "off" "tls-port" 6379 "tls-replication" true) $own }}
+  {{- $own = merge $own (dict "tls-cert-file" "/secrets/tls.crt" "tls-key-file" "/secrets/tls.key" "tls-ca-cert-file" "/secrets/ca.crt") }}
+{{- end }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}-{{ $shard }}
+  labels: {{ $labels }}
+spec:
+  serviceName: {{ $name }}
+  replicas: {{ $.Values.nodesPerShard }}
+  # No node is ready alone, so all nodes start together. An update still restarts one node at a time.
+  podManagementPolicy: Parallel
+  minReadySeconds: {{ $.Values.minReadySeconds }}
+  persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
+  selector:
+    matchLabels: {{ $labels }}
+  template:
+    metadata:
+      labels: {{ $labels }}
+      annotations:
+        # A change of the users restarts the nodes.
+        checksum/users: {{ toJson $.Values.users | sha256sum | quote }}
+    spec:
+      {{- include "idemd.pod" (list $ "users.acl" "cluster.secret" "operator.password") | nindent 6 }}
+      # The switchover and the last sync have timeouts of 39 seconds in total.
+      terminationGracePeriodSeconds: 60
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {{ $labels }}}}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm: {topologyKey: topology.kubernetes.io/zone, labelSelector: {matchLabels: {{ $labels }}}}
+      containers:
+        - name: idemd
+          command: [/usr/bin/idemd]
+          args: {{- include "idemd.flags" (list $own $.Values.options) | trim | nindent 12 }}
+          env:
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+          ports:
+            - {name: client, containerPort: 6379}
+            - {name: peer, containerPort: 16379}
+            - {name: metrics, containerPort: 9379}
+          resources: {{ toJson $.Values.resources }}
+          {{- /* A replica is ready only as a member, so a rolling update keeps a quorum. */}}
+          {{- include "idemd.probes" $ | nindent 10 }}
+          {{- include "idemd.container" $ | nindent 10 }}
+            - {name: data, mountPath: /data}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $.Values.storage.className }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ $.Values.storage.size }}}
+{{- if $isReplicated }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}-{{ $shard }}
+  labels: {{ $labels }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{ $labels }}
+{{- end }}
+{{- end }}
