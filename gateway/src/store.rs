@@ -23,6 +23,11 @@ pub(crate) fn open(options: &Options) -> Result<RedisStore, String> {
             client_key,
         }),
     };
+    let password = options
+        .store_password_file
+        .as_deref()
+        .map(read_password)
+        .transpose()?;
     let mut nodes = Vec::new();
     for url in &options.store {
         let mut client = url.into_client().map_err(|error| format!("--store: {error}"))?;
@@ -30,7 +35,13 @@ pub(crate) fn open(options: &Options) -> Result<RedisStore, String> {
             client = Client::build_with_tls(client.get_connection_info().clone(), certificates.clone())
                 .map_err(|error| format!("--store needs rediss:// and valid certificate files: {error}"))?;
         }
-        nodes.push(client.get_connection_info().clone());
+        let node = client.get_connection_info().clone();
+        let login = password
+            .iter()
+            .fold(node.redis_settings().clone(), |login, password| {
+                login.set_password(password)
+            });
+        nodes.push(node.set_redis_settings(login));
     }
     let store = match &options.cluster_name {
         Some(name) => RedisStore::open_cluster(name, nodes),
@@ -38,6 +49,13 @@ pub(crate) fn open(options: &Options) -> Result<RedisStore, String> {
         None => RedisStore::open(nodes.swap_remove(0)),
     };
     store.map_err(|error| format!("--store: {error}"))
+}
+
+fn read_password(path: &Path) -> Result<String, String> {
+    let text = std::fs::read_to_string(path).map_err(in_file(path))?;
+    let line = text.lines().next().filter(|line| !line.is_empty());
+    line.map(str::to_owned)
+        .ok_or_else(|| format!("{}: the first line has no password", path.display()))
 }
 
 /// Returns once the store accepts the layer's commands. Logs each new reason why it does not.

@@ -26,9 +26,12 @@ pub(crate) struct Options {
     /// The backend: http://HOST:PORT or https://HOST:PORT
     #[arg(long, value_name = "URL", value_parser = values::origin)]
     pub(crate) upstream: Uri,
-    /// The idemd server: redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS. Repeat it for each node of a cluster. Other local users can read flags, so put a password into the file
+    /// The idemd server: redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS. Repeat it for each node of a cluster. Other local users can read flags, so put a password into a file
     #[arg(long, value_name = "URL", required = true)]
     pub(crate) store: Vec<String>,
+    /// The first line of this file is the password for each --store
+    #[arg(long, value_name = "FILE")]
+    pub(crate) store_password_file: Option<PathBuf>,
     /// The store is the cluster with this name
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster_name: Option<String>,

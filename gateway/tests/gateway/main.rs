@@ -9,6 +9,7 @@ mod http2;
 mod kills;
 mod outcomes;
 mod process;
+mod shards;
 mod streams;
 mod support;
 mod tls;
