@@ -23,7 +23,7 @@ pub(crate) async fn cluster_with_primary(deployment: &mut Deployment) -> Result<
     }
     if !survey.require_primary()?.1.is_cluster_node() {
         return Err(Error::new(
-            "the server is not a cluster node; outside a cluster, use REPLICAOF",
+            "the server is not a cluster node; outside a cluster, use REPLICAOF. With shards, ADDR must be a node of the shard in question",
         ));
     }
     Ok(survey)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use idem_client::Inspection;
 use idem_client::redis::{self, FromRedisValue, RedisResult, Value};
-use idem_protocol::shard::SlotSet;
+use idem_protocol::shard::{ShardId, SlotSet};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
 use crate::exit::{Error, Result};
@@ -32,17 +32,26 @@ pub(crate) struct Query<'a> {
     pub(crate) shows_progress: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Found {
     /// The operations with the nearest deadlines, in that order.
     pub(crate) operations: Vec<Operation>,
     /// All matches, including those beyond the limit.
     pub(crate) total: u64,
+    /// The reason why the scan lacks a shard.
+    pub(crate) gap: Option<String>,
 }
 
 impl Found {
     pub(crate) fn is_complete(&self) -> bool {
         self.operations.len() as u64 == self.total
+    }
+
+    /// Fails if the scan lacks a shard. A command calls this after it has handled the other shards.
+    pub(crate) fn check_gap(&self) -> Result<()> {
+        self.gap.as_ref().map_or(Ok(()), |gap| {
+            Err(Error::unresolved(format!("the result is incomplete: {gap}")))
+        })
     }
 
     fn keep_nearest(&mut self, limit: usize) {
@@ -67,11 +76,18 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
     let mut roster = Roster::find(deployment).await?;
     // A slot can move from a shard that the scan has not reached to one that it has passed.
     persist(deployment, async || {
-        roster.wait_for_answers(deployment, &[]).await?;
+        let has_no_slots = |id: &ShardId| roster.layout.slots.slots_of(*id).is_empty();
+        let empty = Vec::from_iter(roster.shards.keys().copied().filter(has_no_slots));
+        // The deadlines of the other shards keep running, so one that is down must not stop the scan.
+        let gap = roster
+            .wait_for_answers(deployment, &empty)
+            .await
+            .err()
+            .map(|error| error.to_string());
         let (mut all, before) = (
             Found {
-                operations: Vec::new(),
-                total: 0,
+                gap,
+                ..Found::default()
             },
             roster.clone(),
         );
@@ -82,7 +98,10 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
             all.total += found.total;
             all.keep_nearest(query.limit);
         }
-        roster.wait_for_answers(deployment, &[]).await?;
+        if all.gap.is_some() {
+            return Ok(Ok(all));
+        }
+        roster.wait_for_answers(deployment, &empty).await?;
         let owned = |roster: &Roster| Vec::from_iter(roster.answering().map(State::owned));
         let is_whole = owned(&before).iter().map(SlotSet::len).sum::<usize>() == SlotSet::all().len();
         Ok(
@@ -111,13 +130,7 @@ async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Foun
         .with_style(style)
         .with_finish(ProgressFinish::AndClear);
     bar.set_length(databases.iter().map(|(_, keys)| keys).sum());
-    let (mut found, mut keys_done) = (
-        Found {
-            operations: Vec::new(),
-            total: 0,
-        },
-        0,
-    );
+    let (mut found, mut keys_done) = (Found::default(), 0);
     for (db, keys) in databases {
         let mut cursor = 0;
         loop {

@@ -142,16 +142,17 @@ def slot_set(ranges, what):
     return rows
 
 
-def layout():
+def layout(other_standing=1):
     rows = raw(CLUSTER, "deployment id") + u32(3, "slot table: range count")
     for first, owner, version in [(0, CLUSTER, 1), (8192, OTHER_SHARD, 1), (16383, CLUSTER, 2)]:
         rows += u16(first, f"first slot {first}") + raw(owner, "its owner") + u64(version, "its version")
     rows += u32(2, "shard count")
     for shard, standing, versions, node, host in [
         (CLUSTER, 0, (1, 1), NODE_A, b"a.example"),
-        (OTHER_SHARD, 1, (2, 3), NODE_B, b"::1"),
+        (OTHER_SHARD, other_standing, (2, 3), NODE_B, b"::1"),
     ]:
-        rows += raw(shard, "shard id") + u8(standing, "standing: " + ["active", "removed"][standing])
+        rows += raw(shard, "shard id") + u8(standing, "standing: " + ["active", "removed", "replaced"][standing])
+        rows += raw(CLUSTER, "its successor") if standing == 2 else []
         rows += u32(versions[0], "version of the standing") + u32(versions[1], "version of the nodes")
         rows += u32(1, "node count") + raw(node, "node id") + string(host, "host")
         rows += u16(6379, "client port") + u16(16379, "peer port")
@@ -163,7 +164,7 @@ MOVING = raw(CLUSTER, "shard id") + u64(5000, "lsn of the record") + u8(2, "chan
 MOVING += slot_set([(0, 8191), (16383, 16383)], "owned") + u8(1, "a move is open") + MOVE_ID + u8(0, "step: moving")
 MOVING += raw(OTHER_SHARD, "partner") + slot_set([(0, 99), (16383, 16383)], "move") + u8(0, "not restored") + layout()
 RESTORED = raw(bytes(range(0xE0, 0xF0)), "shard id") + u64(7000, "lsn of the record") + u8(12, "change: restored")
-RESTORED += slot_set([], "owned") + u8(0, "no move is open") + u8(1, "restored") + raw(CLUSTER, "from this shard") + layout()
+RESTORED += slot_set([], "owned") + u8(0, "no move is open") + u8(1, "restored") + raw(CLUSTER, "from this shard") + layout(2)
 
 PENDING = idem(0, FINGERPRINT, OWNER)
 COMPLETED = idem(1, FINGERPRINT, OWNER, b"paid\r\n\x00\xff")
@@ -404,7 +405,7 @@ def shard_links():
     sender += u64(7, "epoch")
     key = record(0, 0, 1, "StringPut", 0, string_put(b"k", 0, b"v"))
     return [
-        message(1, "subscribe", []),
+        message(1, "subscribe", u8(1, "from another shard") + raw(OTHER_SHARD, "the expected shard")),
         message(2, "hint", sender + raw(NODE_A, "primary") + u8(1, "serving") + u8(1, "a record follows") + MOVING),
         message(2, "hint-of-replica", sender + raw(NODE_B, "primary") + u8(0, "not serving") + u8(0, "no record")),
         message(3, "heartbeat", []),

@@ -22,6 +22,16 @@ pub fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
+/// Copies every file under `dir` to the same place under `into`.
+pub fn copy(dir: &Path, into: &Path) {
+    for (path, bytes) in tree(dir) {
+        let copy = into.join(path.strip_prefix(dir).expect("the file is in the directory"));
+        fs::create_dir_all(copy.parent().expect("a file is in a directory"))
+            .and_then(|()| fs::write(copy, bytes))
+            .expect("a directory of the test is writable");
+    }
+}
+
 /// Puts `dir` back into the state that [`tree`] returned for it, without empty directories.
 pub fn restore(dir: &Path, files: &BTreeMap<PathBuf, Vec<u8>>) {
     fs::remove_dir_all(dir).expect("a directory of the test is writable");

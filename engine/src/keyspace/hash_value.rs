@@ -194,7 +194,7 @@ impl HashValue {
     }
 
     /// Bytes that this value owns on the heap.
-    pub(super) fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match &self.0 {
             Fields::Small { bytes, .. } => allocated_size(bytes.capacity()),
             Fields::Large(large) => size_of::<Large>() + large.fields.memory_bytes() + large.field_bytes,

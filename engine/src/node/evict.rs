@@ -152,7 +152,11 @@ impl Node {
             *samples_left -= left;
             self.keyspace.sample(db, at, &mut |entry| {
                 left = left.saturating_sub(1);
-                if limit.is_evictable(&entry) && !is_command_key(call, db, entry.key()) {
+                // A move would complete an evicted hash with only its remaining fields.
+                if limit.is_evictable(&entry)
+                    && !is_command_key(call, db, entry.key())
+                    && !self.keyspace.is_foreign(entry.key())
+                {
                     candidates -= 1;
                     let rank = limit.rank(&entry);
                     if best.is_none_or(|(lowest, _)| rank < lowest) {

@@ -78,7 +78,7 @@ pub struct Backlog {
     pub is_pass_done: bool,
     /// The keys that must be sent again.
     pub keys: usize,
-    /// The size of their last records.
+    /// Their approximate size.
     pub bytes: u64,
     /// The position of the pass in hash order, or the maximum after it.
     pub position: u64,
@@ -90,7 +90,7 @@ pub(crate) struct Export {
     slots: SlotSet,
     /// The pass has visited every key below this position in hash order.
     position: Option<u64>,
-    /// The keys that the target may have in an older state, with the size of their last record.
+    /// The keys that the target may have in an older state, with their approximate size.
     changed: BTreeMap<Box<[u8]>, u64>,
     changed_bytes: u64,
     /// The large hashes that the pass has found, and the one that has changed. Each has the position of its next field.
@@ -132,7 +132,13 @@ impl Export {
                 .position
                 .is_none_or(|position| keyspace.position_of_key(key) < position)
         {
-            self.queue(key, record.encoded_len());
+            // A small change, such as a new deadline, makes the source send the whole value again.
+            let value_bytes = keyspace.get(0, key).map_or(0, |entry| match entry.value() {
+                ValueRef::String(value) => value.len() as u64,
+                ValueRef::Spilled(reference) => reference.value_bytes.into(),
+                ValueRef::Hash(hash) => hash.heap_bytes() as u64,
+            });
+            self.queue(key, record.encoded_len().max(value_bytes));
         }
     }
 

@@ -73,5 +73,6 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     } else if !out.is_json {
         note(total);
     }
+    found.check_gap()?;
     Ok(Exit::fine_if(found.is_complete()))
 }

@@ -56,8 +56,9 @@ impl Api {
         let mut deployment = self.last.borrow().0.clone();
         let survey = deployment.survey().await?;
         let mut status = Status::of(&survey, &deployment.arguments(&survey));
-        status.add_shards(&survey, &deployment).await;
-        let value = json!({ "status": status, "counters": survey.primary().map(|(_, info)| counters(info)) });
+        let others = status.add_shards(&survey, &deployment).await;
+        let primaries = Vec::from_iter(survey.primary().map(|(_, info)| info).into_iter().chain(&others));
+        let value = json!({ "status": status, "counters": counters(&primaries) });
         self.last.replace((deployment, survey));
         Ok(value)
     }
@@ -92,7 +93,7 @@ impl Api {
                 "deadline_ms": operation.record.deadline_ms,
             })
         });
-        Ok(json!({ "total": found.total, "operations": operations.collect::<Vec<_>>() }))
+        Ok(json!({ "total": found.total, "gap": found.gap, "operations": operations.collect::<Vec<_>>() }))
     }
 
     async fn key(&self, query: &str) -> Result<Value> {
@@ -119,19 +120,20 @@ impl Api {
     }
 }
 
-/// The totals from which the page computes its charts. `process` changes when they restart.
-fn counters(info: &Info) -> Value {
-    json!({
-        "process": info.get("run_id"),
-        "now_ms": info.now_ms(),
-        "idem_acquired": info.number("idem_acquired"),
-        "idem_replayed": info.number("idem_replayed"),
-        "idem_pending": info.number("idem_pending"),
-        "idem_conflict": info.number("idem_conflict"),
-        "idem_abandoned": info.number("idem_abandoned"),
-        "wal_syncs": info.number("wal_syncs"),
-        "wal_sync_usec_total": info.number("wal_sync_usec_total"),
-    })
+/// The totals of all primaries, from which the page computes its charts. `process` changes when they restart.
+fn counters(primaries: &[&Info]) -> Option<Value> {
+    let sum = |number: fn(&Info) -> u64| primaries.iter().map(|info| number(info)).sum::<u64>();
+    Some(json!({
+        "process": String::from_iter(primaries.iter().filter_map(|info| info.get("run_id"))),
+        "now_ms": primaries.first()?.now_ms(),
+        "idem_acquired": sum(|info| info.number("idem_acquired")),
+        "idem_replayed": sum(|info| info.number("idem_replayed")),
+        "idem_pending": sum(|info| info.number("idem_pending")),
+        "idem_conflict": sum(|info| info.number("idem_conflict")),
+        "idem_abandoned": sum(|info| info.number("idem_abandoned")),
+        "wal_syncs": sum(|info| info.number("wal_syncs")),
+        "wal_sync_usec_total": sum(|info| info.number("wal_sync_usec_total")),
+    }))
 }
 
 /// Each way to resolve an abandoned operation, after its condition.

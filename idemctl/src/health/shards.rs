@@ -1,16 +1,17 @@
 //! The status of a sharded deployment: that of each shard, and the check that each slot has exactly one owner.
 
 use futures_util::future::join_all;
-use idem_protocol::shard::{SlotSet, Step};
+use idem_protocol::shard::{ShardId, SlotSet, Step};
 use serde::Serialize;
 
 use super::Severity::{Critical, Notice, Warning};
 use super::problems::problem;
-use super::{Problem, Status};
+use super::{NodeRow, Problem, Status};
 use crate::deployment::Deployment;
+use crate::dialer::describe;
 use crate::output::counted;
 use crate::shards::{Roster, addresses, ask};
-use crate::survey::Survey;
+use crate::survey::{Info, Survey};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct ShardRow {
@@ -24,59 +25,52 @@ pub(crate) struct ShardRow {
 }
 
 impl Status {
-    /// If `survey` is that of a shard, adds all other shards.
-    pub(crate) async fn add_shards(&mut self, survey: &Survey, deployment: &Deployment) {
+    /// If `survey` is that of a shard, adds all other shards. Returns the INFO of their primaries.
+    pub(crate) async fn add_shards(&mut self, survey: &Survey, deployment: &Deployment) -> Vec<Info> {
         let Some(address) = survey.shard_node() else {
-            return;
+            return Vec::new();
         };
-        // The survey's problems explain a node that does not answer.
-        let Ok(first) = ask(&deployment.dialer, address).await else {
-            return;
-        };
-        let (own, is_restored) = (
-            first.shard,
-            first
-                .record
-                .as_ref()
-                .is_some_and(|record| record.restored_from.is_some()),
-        );
-        let Some(mut roster) = Roster::of(first).ok().filter(|_| !is_restored) else {
-            let next = if is_restored {
-                "Run `idemctl shards adopt`."
-            } else {
-                "Run `idemctl shards create`, `add` or `adopt`."
-            };
-            let cause = "This shard belongs to no deployment, so it replies CLUSTERDOWN.";
-            return self.add_problems([problem(Critical, "no-slots", cause, next)]);
+        let (own, mut roster) = match find_roster(deployment, address).await {
+            Ok(found) => found,
+            Err(problem) => {
+                self.add_problems([problem]);
+                return Vec::new();
+            }
         };
         roster.refresh(deployment).await;
-        let others = roster
-            .layout
-            .current()
-            .filter(|(id, _)| *id != own)
-            .map(async |(id, entry)| {
-                let mut shard = deployment.of_shard(addresses(entry));
-                // An empty shard can have the address of a dead one.
-                let is_own = |survey: &Survey| {
-                    survey
-                        .answering()
-                        .any(|(_, info)| info.is("shard_id", &id.to_string()))
-                };
-                let survey = shard.survey().await.ok().filter(is_own)?;
-                Some(Status::of(&survey, &shard.arguments(&survey)))
-            });
-        for other in join_all(others).await.into_iter().flatten() {
-            self.nodes.extend(other.nodes);
-            self.add_problems(other.problems);
-            if let (Some(sum), Some(more)) = (&mut self.operations, other.operations) {
-                sum.records += more.records;
-                sum.pending += more.pending;
-                sum.abandoned += more.abandoned;
-                sum.nearest_deadline_ms = sum
-                    .nearest_deadline_ms
-                    .into_iter()
-                    .chain(more.nearest_deadline_ms)
-                    .min();
+        self.locate_problems();
+        let others = roster.layout.current().filter(|(id, _)| *id != own);
+        let surveys = join_all(others.map(async |(id, entry)| {
+            let mut shard = deployment.of_shard(addresses(entry));
+            // An empty shard can have the address of a dead one.
+            let is_own = |survey: &Survey| {
+                survey
+                    .answering()
+                    .any(|(_, info)| info.is("shard_id", &id.to_string()))
+            };
+            let survey = shard
+                .survey()
+                .await
+                .ok()
+                .filter(is_own)
+                .ok_or_else(|| addresses(entry))?;
+            Ok((Status::of(&survey, &shard.arguments(&survey)), survey))
+        }));
+        let mut primaries = Vec::new();
+        for outcome in surveys.await {
+            match outcome {
+                Ok((other, survey)) => {
+                    primaries.extend(survey.primary().map(|(_, info)| info.clone()));
+                    self.absorb(other);
+                }
+                Err::<_, Vec<String>>(addresses) => {
+                    self.nodes.extend(addresses.into_iter().map(|address| NodeRow {
+                        address,
+                        role: "unknown",
+                        state: "shard-down".to_owned(),
+                        ..NodeRow::default()
+                    }))
+                }
             }
         }
         // The answers come from different moments, so a move between two of them can look like a wrong owner.
@@ -105,7 +99,80 @@ impl Status {
                 slots: slots.to_string(),
                 keys: state.as_ref().ok().map(|state| state.keys),
             }));
+        primaries
     }
+
+    /// Names the shard in each problem that names no node.
+    fn locate_problems(&mut self) {
+        let place = self
+            .primary
+            .as_ref()
+            .or(self.nodes.first().map(|node| &node.address));
+        for problem in self
+            .problems
+            .iter_mut()
+            .filter(|problem| problem.nodes.is_empty())
+        {
+            problem.cause += &place
+                .map(|place| format!(" This is the shard at {place}."))
+                .unwrap_or_default();
+        }
+    }
+
+    fn absorb(&mut self, mut other: Status) {
+        other.locate_problems();
+        self.nodes.extend(other.nodes);
+        self.add_problems(other.problems);
+        if let (Some(sum), Some(more)) = (&mut self.operations, other.operations) {
+            sum.records += more.records;
+            sum.pending += more.pending;
+            sum.abandoned += more.abandoned;
+            sum.nearest_deadline_ms = sum
+                .nearest_deadline_ms
+                .into_iter()
+                .chain(more.nearest_deadline_ms)
+                .min();
+        }
+    }
+}
+
+/// The shard at `address` and its deployment, or the reason why that shard cannot speak for a deployment.
+async fn find_roster(deployment: &Deployment, address: &str) -> Result<(ShardId, Roster), Problem> {
+    let first = ask(&deployment.dialer, address).await.map_err(|error| {
+        let cause = format!("{address} does not list the other shards: {}.", describe(&error));
+        problem(
+            Warning,
+            "shards-unknown",
+            cause,
+            "The user needs the rule `+shards|state`.",
+        )
+    })?;
+    let (own, outside) = (
+        first.shard,
+        "This shard belongs to no deployment, so it replies CLUSTERDOWN.",
+    );
+    let (kind, cause, next) = match &first.record {
+        None => (
+            "no-slots",
+            outside,
+            "Run `idemctl shards create`, `add` or `adopt`.",
+        ),
+        Some(record) if record.restored_from.is_some() => {
+            ("no-slots", outside, "Run `idemctl shards adopt`.")
+        }
+        Some(record) if record.layout.successor(own).is_some() => (
+            "replaced",
+            "Another shard has replaced this one.",
+            "Stop its nodes. See \"A shard has lost its slots\" in runbook.md.",
+        ),
+        Some(record) if record.layout.current().all(|(id, _)| id != own) => (
+            "removed",
+            "This shard was removed from its deployment.",
+            "Stop its nodes, and give clients and idemctl the address of another shard.",
+        ),
+        Some(_) => return Ok((own, Roster::of(first).expect("the shard has a record"))),
+    };
+    Err(problem(Critical, kind, cause, next))
 }
 
 fn ownership_problems(roster: &Roster) -> Vec<Problem> {
@@ -150,7 +217,12 @@ fn shard_problems(roster: &Roster) -> Vec<Problem> {
                     "The shard {id} has {} and no primary: {reason}.",
                     counted(slots, "slot")
                 );
-                let next = "Start its nodes. If it is lost for good, see \"A shard is lost\" in runbook.md.";
+                let next = match slots {
+                    0 => "Start its nodes, or run `idemctl shards remove`.",
+                    _ => {
+                        "Start its nodes. If it is lost, a new shard needs `idemctl shards adopt`; see \"A shard is lost\" in runbook.md."
+                    }
+                };
                 problems.push(problem(
                     if slots > 0 { Critical } else { Warning },
                     "shard-down",
@@ -164,34 +236,29 @@ fn shard_problems(roster: &Roster) -> Vec<Problem> {
             .answering()
             .filter_map(|other| state.silent.get(&other.shard.to_string()));
         problems.extend(silent.map(|reason| {
-            let cause = format!("{} gets no hints from {reason}.", state.dialed);
+            let cause = format!("{} has no link to {reason}.", state.dialed);
             problem(
                 Warning,
-                "no-hints",
+                "shard-link",
                 cause,
                 "Check the peer port, cluster-secret-file and the certificates.",
             )
         }));
-        problems.extend(
-            state
-                .record
-                .as_ref()
-                .and_then(|record| record.open.as_ref())
-                .map(|open| {
-                    let cause = format!(
-                        "The shard {id} is at `{}` in the move of the slots {}.",
-                        open.step.name(),
-                        open.slots
-                    );
-                    let is_stuck =
-                        open.step == Step::Given && state.silent.contains_key(&open.partner.to_string());
-                    let next = format!(
-                        "The move ends by itself while the shard {} is in reach.",
-                        open.partner
-                    );
-                    problem(if is_stuck { Critical } else { Notice }, "moving", cause, &next)
-                }),
-        );
+        problems.extend(state.open_move().map(|open| {
+            let (step, partner) = (open.step.name(), open.partner);
+            let cause = format!(
+                "The shard {id} is at `{step}` in the move of the slots {}.",
+                open.slots
+            );
+            let is_in_reach = roster.answering().any(|other| other.shard == partner)
+                && !state.silent.contains_key(&partner.to_string());
+            let next = match open.step {
+                Step::Cleaning => "The move ends by itself while the shard has disk space.".to_owned(),
+                _ => format!("The move ends by itself while the shard {partner} is in reach."),
+            };
+            let is_stuck = open.step == Step::Given && !is_in_reach;
+            problem(if is_stuck { Critical } else { Notice }, "moving", cause, &next)
+        }));
     }
     problems
 }

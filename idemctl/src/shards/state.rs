@@ -6,7 +6,7 @@ use std::fmt;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use idem_client::redis::{self, ErrorKind, FromRedisValue, RedisResult, Value};
-use idem_protocol::shard::{Layout, Ownership, ShardEntry, ShardId, SlotSet};
+use idem_protocol::shard::{Layout, Move, Ownership, ShardEntry, ShardId, SlotSet};
 
 use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, is_denied};
 use crate::exit::Error;
@@ -29,6 +29,8 @@ pub(crate) struct State {
     pub(crate) progress: u64,
     /// The reason why the node's last transfer has failed.
     pub(crate) failure: Option<String>,
+    /// Another shard that a deployment expects at this address.
+    pub(crate) predecessor: Option<ShardId>,
     /// The shards whose primary the node does not see serving, with the reasons.
     pub(crate) silent: BTreeMap<String, String>,
 }
@@ -37,6 +39,10 @@ impl State {
     pub(crate) fn addresses(&self) -> Vec<String> {
         let announced = self.entry.iter().flat_map(super::addresses);
         [self.dialed.clone()].into_iter().chain(announced).collect()
+    }
+
+    pub(crate) fn open_move(&self) -> Option<&Move> {
+        self.record.as_ref()?.open.as_ref()
     }
 
     pub(crate) fn owned(&self) -> SlotSet {
@@ -79,6 +85,7 @@ pub(crate) async fn ask(dialer: &Dialer, address: &str) -> RedisResult<State> {
         keys: field(&fields, "keys")?,
         foreign_keys: field(&fields, "foreign_keys")?,
         progress: field(&fields, "progress")?,
+        predecessor: field::<Option<String>>(&fields, "predecessor")?.and_then(|id| id.parse().ok()),
         failure: bytes("failure")?.map(escaped),
         silent: silent
             .iter()

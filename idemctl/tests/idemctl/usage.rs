@@ -131,7 +131,7 @@ fn idemctl_never_connects_to_an_address_that_a_replica_announces() {
 #[test]
 fn the_server_has_every_info_field_that_idemctl_reads() {
     let site = Site::create();
-    let mut cluster = Cluster::three(&site.options());
+    let mut cluster = Cluster::three(&site.options().option("cluster-enabled", "yes"));
     let mut fields: String = cluster.nodes.iter().map(|node| node.ask("INFO")).collect();
     cluster.kill_together(0..3);
     cluster[0].start();

@@ -30,19 +30,25 @@ pub enum Standing {
     Active,
     /// The operator has removed the shard, and may add it again.
     Removed,
-    /// The operator has declared the shard dead. This is final: the other shards ignore its records.
-    Replaced,
+    /// The operator has declared the shard dead, and has named this successor. This is final: the other shards ignore
+    /// its records.
+    Replaced(ShardId),
 }
 
 impl Standing {
-    const ALL: [Standing; 3] = [Standing::Active, Standing::Removed, Standing::Replaced];
+    fn successor(self) -> Option<ShardId> {
+        match self {
+            Standing::Replaced(successor) => Some(successor),
+            Standing::Active | Standing::Removed => None,
+        }
+    }
 
     /// The name that tools print.
     pub const fn name(self) -> &'static str {
         match self {
             Standing::Active => "active",
             Standing::Removed => "removed",
-            Standing::Replaced => "replaced",
+            Standing::Replaced(_) => "replaced",
         }
     }
 }
@@ -71,21 +77,15 @@ impl ShardEntry {
         }
     }
 
-    /// Changes the standing, so that the change wins a merge. A replaced shard stays replaced.
+    /// Changes the standing, so that the change wins a merge. A replaced shard keeps its successor.
     pub fn set_standing(&mut self, standing: Standing) {
-        if ![standing, Standing::Replaced].contains(&self.standing) {
+        if standing != self.standing && self.standing.successor().is_none() {
             (self.standing, self.standing_version) = (standing, self.standing_version.saturating_add(1));
         }
     }
 
     fn merge(&mut self, other: &ShardEntry) {
-        let rank = |entry: &ShardEntry| {
-            (
-                entry.standing == Standing::Replaced,
-                entry.standing_version,
-                entry.standing,
-            )
-        };
+        let rank = |entry: &ShardEntry| (entry.standing.successor(), entry.standing_version, entry.standing);
         if rank(other) > rank(self) {
             (self.standing, self.standing_version) = (other.standing, other.standing_version);
         }
@@ -128,6 +128,18 @@ impl Layout {
         self.shards.get(&shard).map(|entry| entry.standing)
     }
 
+    /// The shard that has replaced `shard`.
+    pub fn successor(&self, shard: ShardId) -> Option<ShardId> {
+        self.standing(shard)?.successor()
+    }
+
+    /// The last shard in the chain of successors, or `shard` itself. A successor can die before or after its adoption.
+    pub fn heir(&self, shard: ShardId) -> ShardId {
+        // The bound ends a circle, which only a forged layout has.
+        let chain = std::iter::successors(Some(shard), |id| self.successor(*id));
+        chain.take(self.shards.len() + 1).last().unwrap_or(shard)
+    }
+
     /// The shards that are active or own a slot.
     pub fn current(&self) -> impl Iterator<Item = (ShardId, &ShardEntry)> {
         let is_owner = |id| self.slots.ranges().any(|(_, assignment)| assignment.owner == id);
@@ -154,7 +166,12 @@ impl Layout {
         put_count(out, self.shards.len());
         for (id, entry) in &self.shards {
             out.extend_from_slice(&id.0);
-            out.push(entry.standing as u8);
+            out.push(match entry.standing {
+                Standing::Active => 0,
+                Standing::Removed => 1,
+                Standing::Replaced(_) => 2,
+            });
+            out.extend(entry.standing.successor().iter().flat_map(|id| id.0));
             out.extend_from_slice(&entry.standing_version.to_le_bytes());
             out.extend_from_slice(&entry.nodes_version.to_le_bytes());
             put_count(out, entry.nodes.len());
@@ -177,7 +194,13 @@ impl Layout {
         let entries = read_list(cursor, |cursor| {
             let id = read_id(cursor)?;
             let entry = ShardEntry {
-                standing: read_variant(cursor, &Standing::ALL)?,
+                standing: match read_variant(
+                    cursor,
+                    &[Some(Standing::Active), Some(Standing::Removed), None],
+                )? {
+                    Some(standing) => standing,
+                    None => Standing::Replaced(read_id(cursor)?),
+                },
                 standing_version: cursor.u32()?,
                 nodes_version: cursor.u32()?,
                 nodes: read_list(cursor, read_node)?,

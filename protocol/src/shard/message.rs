@@ -38,8 +38,8 @@ pub struct Hint {
 /// One message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShardMessage {
-    /// Type 1: asks for hints.
-    Subscribe,
+    /// Type 1: asks for hints. A node of another shard names the shard that it expects at this address.
+    Subscribe(Option<ShardId>),
     /// Type 2.
     Hint(Hint),
     /// Type 3: the last hint still holds.
@@ -69,6 +69,8 @@ pub enum ShardMessage {
 impl ShardMessage {
     /// The limit for type and body: a record of 512 MiB, after a batch of smaller ones.
     const BYTES_MAX: u64 = (512 + 64) << 20;
+    /// The limit for the records of `Keys`.
+    pub const RECORDS_BYTES_MAX: u64 = Self::BYTES_MAX - 9;
 
     /// Encodes the message with its length.
     ///
@@ -77,7 +79,10 @@ impl ShardMessage {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![0; FRAME_PREFIX_BYTES];
         match self {
-            ShardMessage::Subscribe => out.push(1),
+            ShardMessage::Subscribe(expected) => {
+                out.extend([1, expected.is_some().into()]);
+                out.extend(expected.iter().flat_map(|id| id.0));
+            }
             ShardMessage::Hint(hint) => {
                 out.push(2);
                 out.extend(hint.shard.0.into_iter().chain(hint.node.0));
@@ -128,7 +133,7 @@ impl ShardMessage {
     pub fn decode(bytes: &[u8]) -> Result<ShardMessage, ShardError> {
         read_all(bytes, |cursor| {
             Ok(match cursor.u8()? {
-                1 => ShardMessage::Subscribe,
+                1 => ShardMessage::Subscribe(read_option(cursor, read_id)?),
                 2 => ShardMessage::Hint(Hint {
                     shard: read_id(cursor)?,
                     node: cursor.node()?,

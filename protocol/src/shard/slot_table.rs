@@ -16,6 +16,13 @@ pub struct Assignment {
     pub version: u64,
 }
 
+impl Assignment {
+    /// Only an operator's mistake gives two shards one version. The higher id then wins, so that one of them stops.
+    fn outranks(self, other: Assignment) -> bool {
+        (self.version, self.owner) > (other.version, other.owner)
+    }
+}
+
 /// One [`Assignment`] for each of the 16,384 slots. The table has no holes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SlotTable {
@@ -98,7 +105,7 @@ impl SlotTable {
     pub fn merge(&mut self, other: &SlotTable) {
         *self = self.rebuilt(other.starts.iter().map(|(first, _)| *first), |slot| {
             let (own, other) = (self.get(slot), other.get(slot));
-            if other.version > own.version { other } else { own }
+            if other.outranks(own) { other } else { own }
         });
     }
 
@@ -106,7 +113,7 @@ impl SlotTable {
     pub fn newer_than(&self, older: &SlotTable) -> SlotSet {
         let marked = self.rebuilt(older.starts.iter().map(|(first, _)| *first), |slot| Assignment {
             owner: ShardId::default(),
-            version: (self.get(slot).version > older.get(slot).version).into(),
+            version: self.get(slot).outranks(older.get(slot)).into(),
         });
         marked.select(|mark| mark.version == 1)
     }

@@ -21,17 +21,17 @@ fn sets() -> impl Strategy<Value = SlotSet> {
     })
 }
 
-/// One version has one owner, as in a real deployment.
-fn assignment(version: u8) -> Assignment {
+/// Two ranks share each version.
+fn assignment(rank: u8) -> Assignment {
     Assignment {
-        owner: ClusterId([version % 2; 16]),
-        version: version.into(),
+        owner: ClusterId([rank % 2; 16]),
+        version: (rank / 2).into(),
     }
 }
 
 fn layouts() -> impl Strategy<Value = Layout> {
-    let changes = prop::collection::vec((sets(), 2..6_u8), 0..3);
-    (changes, 0..4_usize, any::<bool>()).prop_map(|(changes, flips, is_replaced)| {
+    let changes = prop::collection::vec((sets(), 4..10_u8), 0..3);
+    (changes, 0..4_usize, prop::option::of(0..2_u8)).prop_map(|(changes, flips, successor)| {
         let mut layout = Layout::new([0, 1].map(|byte| (ClusterId([byte; 16]), Vec::new())).to_vec());
         for (slots, version) in changes {
             layout.slots.assign(&slots, assignment(version));
@@ -42,7 +42,7 @@ fn layouts() -> impl Strategy<Value = Layout> {
             .cycle()
             .take(flips);
         standings
-            .chain(is_replaced.then_some(Standing::Replaced))
+            .chain(successor.map(|byte| Standing::Replaced(ClusterId([byte; 16]))))
             .for_each(|next| entry.set_standing(next));
         layout
             .shards
@@ -80,7 +80,7 @@ proptest! {
         for slot in 0..SLOT_COUNT {
             prop_assert_eq!(assigned.get(slot), if slots.contains(slot) { assignment(9) } else { a.get(slot) });
             prop_assert_eq!(both.get(slot).version, a.get(slot).version.max(b.get(slot).version));
-            prop_assert_eq!(newer.contains(slot), b.get(slot).version > a.get(slot).version);
+            prop_assert_eq!(newer.contains(slot), both.get(slot) != a.get(slot));
         }
         prop_assert_eq!(a.version_of(&slots), slots.iter().map(|slot| a.get(slot).version).max().unwrap_or(0));
     }
@@ -90,7 +90,7 @@ proptest! {
         let all = merged(merged(a.clone(), &b), &c);
         prop_assert_eq!(&all, &merged(c.clone(), &merged(b.clone(), &a)));
         prop_assert_eq!(&all, &merged(all.clone(), &b));
-        let is_replaced = |layout: &Layout| layout.standing(ClusterId([9; 16])) == Some(Standing::Replaced);
+        let is_replaced = |layout: &Layout| layout.successor(ClusterId([9; 16])).is_some();
         prop_assert_eq!(is_replaced(&all), [&a, &b, &c].into_iter().any(is_replaced));
         let foreign = Layout { deployment: ClusterId([7; 16]), ..b };
         prop_assert_eq!(&a, &merged(a.clone(), &foreign));

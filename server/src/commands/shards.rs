@@ -4,15 +4,16 @@ use idem_engine::{Node, Request};
 use idem_protocol::command::SubcommandId;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::shard::{Layout, ShardId};
-use idem_shard::{NodeRow, Request as ShardRequest, Shard};
+use idem_shard::{NodeRow, Request as ShardRequest};
 
 use super::context::Context;
 use super::reply::{CommandResult, int, text};
 use crate::core::ServerAction;
+use crate::core::shards::Sharding;
 
 /// A change encodes no reply. The connection replies when the shard has committed it.
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node: &Node) -> CommandResult<'a> {
-    let shard = &context.sharding()?.shard;
+    let sharding = context.sharding()?;
     let word = |index| str::from_utf8(request.arg(index)).unwrap_or_default();
     let layout =
         || Layout::decode(request.arg(2)).map_err(|error| format!("ERR the layout is invalid: {error}"));
@@ -24,13 +25,14 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
         Some(SubcommandId::ShardsMove) => {
             ShardRequest::Move(id()?, word(3).parse().map_err(|error| format!("ERR {error}"))?)
         }
-        _ => return Ok(state(shard, node)),
+        _ => return Ok(state(sharding, node)),
     };
     context.defer(ServerAction::ChangeShard(change));
     Ok(Reply::Frames(Vec::new()))
 }
 
-fn state<'a>(shard: &Shard, node: &Node) -> Reply<'a> {
+fn state<'a>(sharding: &Sharding, node: &Node) -> Reply<'a> {
+    let shard = &sharding.shard;
     let (hint, keyspace, machine) = (shard.hint(), node.keyspace(), shard.machine());
     let alone = (!shard.nodes().is_empty()).then(|| {
         let mut bytes = Vec::new();
@@ -66,6 +68,10 @@ fn state<'a>(shard: &Shard, node: &Node) -> Reply<'a> {
         ("foreign_keys", int(keyspace.foreign_len())),
         ("progress", int(shard.progress(node))),
         ("failure", shard.last_failure().map_or(Reply::Null, text)),
+        (
+            "predecessor",
+            sharding.subscriptions.predecessor().map_or(Reply::Null, text),
+        ),
         ("silent", Reply::Map(silent.collect())),
     ];
     Reply::Map(

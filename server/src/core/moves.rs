@@ -174,12 +174,19 @@ async fn load(shared: &Shared, mut batch: KeyBatch) -> io::Result<Vec<u8>> {
                 None if !node.is_current(&load) => node.export_again(&load.key),
                 None => {
                     let key = escape(&load.key[..load.key.len().min(256)]);
-                    return Err(io::Error::other(format!(
-                        "the source cannot read the result of the key {key}"
-                    )));
+                    // The reason reaches monitoring users, who must not see keys.
+                    tracing::error!("a move cannot read the result of the key {key}");
+                    return Err(io::Error::other(
+                        "the source cannot read a result; its log names the key",
+                    ));
                 }
             }
         }
+    }
+    if batch.records.len() as u64 > ShardMessage::RECORDS_BYTES_MAX {
+        return Err(io::Error::other(
+            "a key with its value exceeds 512 MiB; a hash counts its key twice",
+        ));
     }
     Ok(batch.records)
 }
@@ -208,12 +215,15 @@ async fn import(shared: &Shared, id: MoveId, link: &mut Link) -> io::Result<()> 
         }
         io::Result::Ok(())
     };
-    let late =
-        |_| io::Error::other("the target gets no hints from the source, or is still removing old keys");
+    let late = |_| {
+        io::Error::other(
+            "the target has no link to the peer port of the source, or is still removing old keys",
+        )
+    };
     timeout(SILENCE_MAX / 2, ready).await.map_err(late)??;
     loop {
         link.send(&ShardMessage::Accepted, SILENCE_MAX).await?;
-        match link.receive(SILENCE_MAX).await? {
+        match link.receive_up_to(u64::MAX, SILENCE_MAX).await? {
             ShardMessage::Keys { time, records } => append(shared, id, &records, time).await?,
             ShardMessage::End => {
                 change(shared, |core| core.shard.finish_import(id)).map_err(io::Error::other)?;

@@ -34,7 +34,7 @@ pub(crate) struct Ports {
 pub(crate) struct Sharding {
     pub(crate) shard: Shard,
     pub(crate) ports: Ports,
-    subscriptions: Subscriptions,
+    pub(crate) subscriptions: Subscriptions,
     pub(super) connector: Connector,
     jobs: UnboundedSender<Job>,
     /// Wakes the tasks that wait for a cleanup, after each event.
@@ -186,7 +186,7 @@ impl Serving<'_> {
         while let Some(effect) = sharding.shard.next_effect() {
             match effect {
                 Effect::Publish(hint) => sharding.subscriptions.publish(hint),
-                Effect::Subscribe(peers) => sharding.subscriptions.set(peers),
+                Effect::Subscribe(peers) => sharding.subscriptions.set(peers, sharding.shard.hint().shard),
                 Effect::Export(id, target) => _ = sharding.jobs.send(Job::Export(id, target)),
                 Effect::ResumeClients => state.clients.waits.wake(Wait::Pause),
                 Effect::Answer(client, result) => state.clients.finish_background(client, result),

@@ -183,9 +183,9 @@ impl PeerPort {
 
     async fn serve_shard(self, mut link: Link, removals_before: u64) -> io::Result<()> {
         match link.receive(HANDSHAKE_TIMEOUT).await? {
-            ShardMessage::Subscribe if self.hints.subscribers() < SHARD_LINKS_MAX => {
+            ShardMessage::Subscribe(expected) if self.hints.subscribers() < SHARD_LINKS_MAX => {
                 self.hints
-                    .serve(link, || *self.removals() == removals_before)
+                    .serve(link, expected, || *self.removals() == removals_before)
                     .await?;
             }
             ShardMessage::Start { source, id } => {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use idem_protocol::shard::{Hint, ShardMessage};
+use idem_protocol::shard::{Hint, ShardId, ShardMessage};
 use idem_shard::Peer;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -23,16 +23,32 @@ const RETRY_MAX: Duration = Duration::from_millis(400);
 
 /// This node's newest hint, while its log is open. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct Publisher(watch::Sender<Option<Hint>>);
+pub(crate) struct Publisher {
+    hint: watch::Sender<Option<Hint>>,
+    /// The shards that subscribers expect here. An entry counts while its link lasts.
+    expected: Arc<Mutex<Vec<Weak<ShardId>>>>,
+}
 
 impl Publisher {
     pub(crate) fn subscribers(&self) -> usize {
-        self.0.receiver_count()
+        self.hint.receiver_count()
+    }
+
+    fn expected(&self) -> MutexGuard<'_, Vec<Weak<ShardId>>> {
+        let mut expected = self.expected.lock().unwrap_or_else(PoisonError::into_inner);
+        expected.retain(|id| id.strong_count() > 0);
+        expected
     }
 
     /// Serves one subscriber while `is_trusted`. A slow one skips hints.
-    pub(crate) async fn serve(&self, mut link: Link, is_trusted: impl Fn() -> bool) -> io::Result<()> {
-        let mut hints = self.0.subscribe();
+    pub(crate) async fn serve(
+        &self,
+        mut link: Link,
+        expected: Option<ShardId>,
+        is_trusted: impl Fn() -> bool,
+    ) -> io::Result<()> {
+        let (mut hints, expected) = (self.hint.subscribe(), expected.map(Arc::new));
+        self.expected().extend(expected.as_ref().map(Arc::downgrade));
         hints.mark_changed();
         while is_trusted() {
             let message = match timeout(HEARTBEAT_EVERY, hints.changed()).await {
@@ -78,16 +94,37 @@ impl Subscriptions {
     }
 
     pub(crate) fn publish(&self, hint: Hint) {
-        self.publisher.0.send_replace(Some(hint));
+        self.publisher.hint.send_replace(Some(hint));
+    }
+
+    /// Another shard that a subscriber expects at this node's address. That shard has probably lost its directory.
+    pub(crate) fn predecessor(&self) -> Option<ShardId> {
+        let own = self.own_shard()?;
+        self.publisher
+            .expected()
+            .iter()
+            .filter_map(|id| Some(*id.upgrade()?))
+            .find(|id| *id != own)
+    }
+
+    fn own_shard(&self) -> Option<ShardId> {
+        self.publisher.hint.borrow().as_ref().map(|hint| hint.shard)
     }
 
     /// Subscribes to exactly `peers`.
-    pub(crate) fn set(&mut self, peers: Vec<Peer>) {
+    pub(crate) fn set(&mut self, peers: Vec<Peer>, own: ShardId) {
         let unwanted = self.tasks.extract_if(.., |peer, _| !peers.contains(peer));
         unwanted.for_each(|(_, task)| task.abort());
         for peer in peers {
             self.tasks.entry(peer).or_insert_with_key(|peer| {
-                let task = subscribe(self.connector.clone(), peer.clone(), Arc::clone(&self.report));
+                // The id of a node's own shard changes while its cluster forms.
+                let expected = Some(peer.shard).filter(|shard| *shard != own);
+                let task = subscribe(
+                    self.connector.clone(),
+                    peer.clone(),
+                    expected,
+                    Arc::clone(&self.report),
+                );
                 self.runtime.spawn(task).abort_handle()
             });
         }
@@ -95,25 +132,28 @@ impl Subscriptions {
 
     /// Opens every link again, so that each node proves a present secret.
     pub(crate) fn reconnect(&mut self) {
-        let peers = self.tasks.keys().cloned().collect();
-        self.set(Vec::new());
-        self.set(peers);
+        let (peers, own) = (
+            self.tasks.keys().cloned().collect(),
+            self.own_shard().unwrap_or_default(),
+        );
+        self.set(Vec::new(), own);
+        self.set(peers, own);
     }
 }
 
 impl Drop for Subscriptions {
     fn drop(&mut self) {
-        self.set(Vec::new());
-        self.publisher.0.send_replace(None);
+        self.tasks.values().for_each(AbortHandle::abort);
+        self.publisher.hint.send_replace(None);
     }
 }
 
-async fn subscribe(connector: Connector, peer: Peer, report: Report) {
+async fn subscribe(connector: Connector, peer: Peer, expected: Option<ShardId>, report: Report) {
     let mut delay = RETRY_MIN;
     loop {
         let listen = async {
             let mut link = connector.open(&peer).await?;
-            link.send(&ShardMessage::Subscribe, SILENCE_MAX).await?;
+            link.send(&ShardMessage::Subscribe(expected), SILENCE_MAX).await?;
             loop {
                 if let ShardMessage::Hint(hint) = link.receive(SILENCE_MAX).await? {
                     delay = RETRY_MIN;

@@ -13,6 +13,8 @@ use tokio::time::timeout;
 
 /// The limit for each step of opening a link.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// A hint with 16,384 ranges has half a MiB. The rest is for the entries of former shards.
+const HINT_BYTES_MAX: u64 = 4 << 20;
 
 /// Opens links to other shards.
 #[derive(Clone)]
@@ -85,13 +87,24 @@ impl Link {
         within(limit, self.stream.write_all(&message.encode())).await
     }
 
-    /// Fails if no whole message has arrived after `limit`. `Refused` becomes an error.
+    /// Receives any message except `Keys`.
     pub(crate) async fn receive(&mut self, limit: Duration) -> io::Result<ShardMessage> {
+        self.receive_up_to(HINT_BYTES_MAX, limit).await
+    }
+
+    /// Fails if no whole message has arrived after `limit`. `Refused` becomes an error.
+    pub(crate) async fn receive_up_to(
+        &mut self,
+        bytes_max: u64,
+        limit: Duration,
+    ) -> io::Result<ShardMessage> {
         let read = async {
             let mut reader = AsyncReadExt::chain(&mut self.input, &mut self.stream);
             let (mut prefix, mut bytes) = ([0; FRAME_PREFIX_BYTES], Vec::new());
             reader.read_exact(&mut prefix).await?;
-            let length = ShardMessage::length(prefix).ok_or(ErrorKind::InvalidData)?;
+            let length = ShardMessage::length(prefix)
+                .filter(|length| *length <= bytes_max)
+                .ok_or(ErrorKind::InvalidData)?;
             let count = reader.take(length).read_to_end(&mut bytes).await?;
             (count as u64 == length)
                 .then_some(bytes)

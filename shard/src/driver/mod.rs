@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use idem_engine::{Log, Node};
 use idem_protocol::UnixMs;
-use idem_protocol::shard::{Change, Hint, MoveId, Ownership, ShardId, ShardNode, SlotSet, Standing};
+use idem_protocol::shard::{Change, Hint, MoveId, Ownership, ShardId, ShardNode, SlotSet, Step};
 
 use self::routing::Outage;
 pub use self::routing::Route;
@@ -206,6 +206,10 @@ impl Shard {
     }
 
     fn observe(&mut self, node: &Node, time: UnixMs) {
+        // A former primary redirects the commands that have waited.
+        if self.machine.is_primary() && node.is_replica() {
+            self.effects.push_back(Effect::ResumeClients);
+        }
         self.is_dirty |= self.machine.observe(LogState {
             record: node.keyspace().ownership(),
             epoch: (!node.is_replica()).then(|| node.epoch()),
@@ -358,10 +362,22 @@ fn describe(record: &Ownership, before: Option<&Ownership>) -> Option<String> {
 
 fn describe_loss(record: &Ownership, view: &Ownership) -> Option<String> {
     let lost = record.owned.without(&view.owned);
-    let problem = if view.layout.standing(view.shard) == Some(Standing::Replaced) {
+    let given = view
+        .move_at(&[Step::Given])
+        .map(|open| open.slots.clone())
+        .unwrap_or_default();
+    let forgotten = view
+        .layout
+        .slots
+        .slots_of(view.shard)
+        .without(&view.owned)
+        .without(&given);
+    let problem = if view.layout.successor(view.shard).is_some() {
         "another shard has replaced this one, so it serves no slot".to_owned()
     } else if !lost.is_empty() {
         format!("another shard has a higher version of the slots {lost}, so this shard no longer serves them")
+    } else if !forgotten.is_empty() {
+        format!("this shard has once taken the slots {forgotten}, but its log lacks that record")
     } else {
         return None;
     };

@@ -8,8 +8,7 @@ use super::transfer::Copying;
 use super::{Effect, PAUSE_MAX, Shard};
 use crate::directory::{NodeRow, ShardRow};
 
-const NO_SLOTS: &str =
-    "CLUSTERDOWN This shard belongs to no deployment yet; see `idemctl shards create` and `adopt`";
+const NO_SLOTS: &str = "CLUSTERDOWN This shard belongs to no deployment yet; see `idemctl shards --help`";
 const NO_PRIMARY: &str = "CLUSTERDOWN The slot's shard has no primary; the command was not executed";
 const NOT_TAKEN: &str = "CLUSTERDOWN The slot's new shard has not taken it yet; the command was not executed";
 const NO_OWNER: &str = "CLUSTERDOWN No shard serves the slot; `idemctl status` has the details";

@@ -177,7 +177,7 @@ impl Machine {
             }
         }
         next.owned = match next.layout.standing(next.shard) {
-            Some(Standing::Replaced) => Default::default(),
+            Some(Standing::Replaced(_)) => Default::default(),
             _ => next
                 .owned
                 .without(&next.layout.slots.newer_than(&record.layout.slots)),

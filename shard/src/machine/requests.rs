@@ -14,7 +14,7 @@ pub enum Request {
     Create(Layout),
     /// Adds, removes or replaces shards. A new shard joins the deployment. No shard gets a slot.
     Merge(Layout),
-    /// Gives the shard all slots of this replaced shard.
+    /// Gives the shard all slots of this replaced shard, and of its predecessors.
     Adopt(ShardId),
     /// Begins to move these slots to this shard.
     Move(ShardId, SlotSet),
@@ -51,6 +51,14 @@ impl Machine {
         if layout.deployment != record.layout.deployment {
             return Err("this shard belongs to another deployment".to_owned());
         }
+        // idemctl asks the shards in the order of their ids, so the first one decides between two adoptions.
+        for id in layout.shards.keys() {
+            if let Some((known, given)) = record.layout.successor(*id).zip(layout.successor(*id))
+                && known != given
+            {
+                return Err(format!("the shard {known} has already replaced {id}"));
+            }
+        }
         let next = self.successor(record, Some(layout), facts);
         let Some(new) = &next else { return Ok(None) };
         check_size(&new.layout)?;
@@ -71,7 +79,7 @@ impl Machine {
                 ));
             }
         }
-        if layout.standing(new.shard) == Some(Standing::Replaced) {
+        if layout.successor(new.shard).is_some() {
             return Err("this shard answers, so it is not dead".to_owned());
         }
         Ok(next)
@@ -179,11 +187,14 @@ fn join(layout: &Layout, facts: Facts<'_>) -> Decided {
 /// The operator has first told every living shard that `dead` is replaced, and then merged their layouts into this one.
 /// No living shard can therefore have or get one of these slots.
 fn adopt(dead: ShardId, mut own: Ownership, facts: Facts<'_>) -> Decided {
-    let slots = own.layout.slots.slots_of(dead);
-    let standings = [dead, own.shard].map(|shard| own.layout.standing(shard));
-    if standings != [Some(Standing::Replaced), Some(Standing::Active)] {
-        return Err(format!("{dead} is not replaced, or this shard is not active"));
-    } else if let Some(old) = own.restored_from.filter(|old| *old != dead) {
+    let is_inherited = |shard| shard != own.shard && own.layout.heir(shard) == own.shard;
+    let slots = own
+        .layout
+        .slots
+        .select(|assignment| is_inherited(assignment.owner));
+    if !is_inherited(dead) || own.layout.standing(own.shard) != Some(Standing::Active) {
+        return Err(format!("this shard is not the active successor of {dead}"));
+    } else if let Some(old) = own.restored_from.filter(|old| !is_inherited(*old)) {
         return Err(format!("this shard has the data of {old}, not of {dead}"));
     } else if slots.is_empty() && own.restored_from.is_none() {
         return Ok(None);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use idem_protocol::shard::{Assignment, Change, Move, MoveId, Ownership, ShardId, Standing, Step};
+use idem_protocol::shard::{Assignment, Change, Move, MoveId, Ownership, ShardId, Step};
 
 use super::{Stage, Transfer};
 
@@ -24,7 +24,7 @@ pub(super) fn take_step(
     move_has_keys: bool,
 ) -> Option<Change> {
     // A replaced shard keeps its keys, because the operator may need operations that the backup lacks.
-    if own.layout.standing(own.shard) == Some(Standing::Replaced) {
+    if own.layout.successor(own.shard).is_some() {
         return None;
     }
     let Some(open) = own.open.clone() else {
@@ -35,7 +35,7 @@ pub(super) fn take_step(
         .filter(|partner| partner.layout.deployment == own.layout.deployment);
     let partner_step = partner.and_then(|partner| step_in(partner, own.shard, open.id));
     let stage = transfer.map(|transfer| transfer.stage);
-    let is_partner_replaced = own.layout.standing(open.partner) == Some(Standing::Replaced);
+    let is_partner_replaced = own.layout.successor(open.partner).is_some();
     let has_new_owner = own.layout.slots.version_of(&open.slots) > open.id.version;
     // A deposed primary can still announce a record from before the move.
     let is_cancelled = partner.is_some_and(|source| source.lsn >= open.id.lsn)
@@ -56,6 +56,18 @@ pub(super) fn take_step(
             // The target's backup lacks these keys. The target may have taken the next version before it died.
             acquire(own, &open, 2);
             (None, Change::Reclaimed)
+        }
+        // The shard runs on an old copy of its directory, and has once taken these slots. The operator may need the keys.
+        Step::Importing | Step::Received
+            if !own
+                .layout
+                .slots
+                .slots_of(own.shard)
+                .within(&open.slots)
+                .is_empty()
+                && has_new_owner =>
+        {
+            return None;
         }
         Step::Importing | Step::Received if is_cancelled || is_partner_replaced || has_new_owner => {
             (Some(Step::Cleaning), Change::Discarded)

@@ -16,6 +16,7 @@ mod router;
 use std::net::SocketAddr;
 use std::ops::{Index, IndexMut};
 use std::process::Command;
+use std::time::Duration;
 
 use idem_protocol::shard::{Ownership, ShardId, SlotSet};
 use idem_protocol::slot::slot;
@@ -219,7 +220,8 @@ impl Shards {
 
     /// Runs [`Shards::command`].
     pub fn idemctl(&self, arguments: &str) -> Output {
-        program::run(&mut self.command(arguments), b"")
+        // A rebalance runs many moves, and repeats those that a busy machine cancels.
+        program::run_for(&mut self.command(arguments), b"", Duration::from_secs(180))
     }
 
     /// Runs [`Shards::command`], and asserts exit code 0. Returns stdout.
@@ -290,15 +292,20 @@ impl Shards {
                 .filter(|shard| shard.nodes().iter().any(Node::is_running)),
         );
         let mut records = Vec::new();
-        wait_until("the shards are idle, and have one slot table", || {
-            records = running.iter().map(|shard| shard.record()).collect();
-            records
-                .iter()
-                .all(|record| record.open.is_none() && record.layout.slots == records[0].layout.slots)
-        });
-        for (shard, record) in running.iter().zip(&records) {
+        wait_until(
+            "the shards are idle, have one slot table, and have no foreign key",
+            || {
+                records = running.iter().map(|shard| shard.record()).collect();
+                records
+                    .iter()
+                    .all(|record| record.open.is_none() && record.layout.slots == records[0].layout.slots)
+                    && running
+                        .iter()
+                        .all(|shard| shard.primary().number("shard_foreign_keys") == 0)
+            },
+        );
+        for record in &records {
             assert_eq!(record.owned, record.layout.slots.slots_of(record.shard));
-            assert_eq!(shard.primary().number("shard_foreign_keys"), 0);
         }
         assert_eq!(
             records.iter().map(|record| record.owned.len()).sum::<usize>(),

@@ -1,12 +1,14 @@
 //! Backup and restore: a new shard gets the slots of a dead one, and the dead one never serves them again.
 
 use std::path::Path;
+use std::process::Command;
 
-use idem_protocol::shard::Change;
+use idem_protocol::shard::{Change, Standing};
 use idem_testsuite::nodes::options;
-use idem_testsuite::shards::{Shard, Shards, key_in};
+use idem_testsuite::process::program;
+use idem_testsuite::shards::{Gate, Shard, Shards, key_in};
 use idem_testsuite::wait::wait_until;
-use idem_testsuite::walctl;
+use idem_testsuite::{files, walctl};
 
 use super::{announces, gated, move_until_held};
 
@@ -66,6 +68,32 @@ fn a_restored_shard_gets_only_the_slots_that_have_not_moved_since() {
     });
     assert!(returned.ask(&format!("GET {kept}")).starts_with("-MOVED"));
     assert_eq!(returned.number("shard_foreign_keys"), 1);
+    assert!(shards.idemctl("status @0").stdout.contains("critical: replaced"));
+}
+
+#[test]
+fn one_backup_serves_twice_and_adopt_names_the_slots_that_it_lacks() {
+    let mut shards = Shards::created(&[1, 1], &options());
+    let (key, data) = (key_in("k", "1"), shards[0].nodes()[0].data.clone());
+    shards[0].primary().ask(&format!("SET {key} v"));
+    restore(&mut shards, &data);
+    restore(&mut shards, &data);
+    shards.move_slots(1, 0, "9000-9009");
+    for (old, new) in [(0, 2), (2, 3)] {
+        let dead = shards[old].id();
+        shards[old].primary().kill();
+        wait_until("the dead shard is down", || {
+            shards[1].primary().number("shard_slots_down") > 0
+        });
+        shards[new].start();
+        let output = shards.idemctl(&format!("shards adopt @{new} --replaces {dead} --to @1"));
+        assert!(
+            output.code == Some(0) && output.stderr.contains("no data for the slots 9000-9009,"),
+            "{output:?}"
+        );
+        shards.assert_one_owner();
+        assert_eq!(shards[new].primary().ask(&format!("GET {key}")), "v");
+    }
 }
 
 #[test]
@@ -84,11 +112,15 @@ fn a_whole_deployment_is_restored() {
     }
     assert!(
         shards
-            .idemctl("shards adopt @2 --timeout 1s")
+            .idemctl("shards adopt @2 --all-lost --timeout 1s")
             .stderr
             .contains("does not answer")
     );
-    shards.run("shards adopt @2 @3");
+    // The backups may not know a living shard, so only the operator can say that none exists.
+    for refused in ["shards adopt @2 @3", "shards adopt @2 @3 --to @2"] {
+        assert!(shards.idemctl(refused).stderr.contains("--to"));
+    }
+    shards.run("shards adopt @2 @3 --all-lost");
     for key in keys {
         assert_eq!(
             shards.router().ask(&format!("IDEM {key} BEGIN f x 1000")),
@@ -115,7 +147,121 @@ fn the_source_keeps_the_keys_of_a_target_that_died_at_the_hand_over() {
     wait_until("the dead shard is down", || {
         shards[0].primary().number("shard_slots_down") > 0
     });
+    wait_until("the new node knows that it is expected", || {
+        shards[1]
+            .primary()
+            .ask("SHARDS STATE")
+            .contains(&dead.to_string())
+    });
+    assert!(
+        shards
+            .idemctl("shards create @1")
+            .stderr
+            .contains("the address of a lost shard")
+    );
     shards.run(&format!("shards adopt @1 --replaces {dead} --to @0"));
     assert_eq!(shards[0].primary().ask(&format!("GET {key}")), "v");
     shards.stop_and_verify();
+}
+
+#[test]
+fn only_one_of_two_concurrent_adoptions_succeeds() {
+    let mut shards = Shards::start(&[1; 5], &options());
+    shards.create(&[0, 1, 2]);
+    let dead = shards[2].id();
+    shards[2].primary().kill();
+    wait_until("the dead shard is down", || {
+        (0..2).all(|index| shards[index].primary().number("shard_slots_down") > 0)
+    });
+    let commands = [0, 1].map(|index| {
+        shards.command(&format!(
+            "shards adopt @{} --replaces {dead} --to @{index}",
+            3 + index
+        ))
+    });
+    let [first, second] = race(commands);
+    assert_ne!(first, second);
+    shards.all.remove(if first { 4 } else { 3 });
+    shards.assert_one_owner();
+}
+
+#[test]
+fn only_one_of_two_concurrent_creations_succeeds() {
+    let shards = Shards::start(&[1, 1], &options());
+    let [first, second] =
+        race(["shards create @0 @1", "shards create @1 @0"].map(|arguments| shards.command(arguments)));
+    assert_ne!(first, second);
+    shards.assert_one_owner();
+}
+
+/// Runs both commands at once, and returns which have succeeded.
+fn race(commands: [Command; 2]) -> [bool; 2] {
+    let runs = commands
+        .map(|mut command| std::thread::spawn(move || program::run(&mut command, b"").code == Some(0)));
+    runs.map(|run| run.join().unwrap())
+}
+
+#[test]
+fn a_copy_of_a_living_shard_cannot_join() {
+    let mut shards = Shards::created(&[1, 1], &options());
+    let copy = Shard::new(1, &options(), None);
+    shards[1].primary().stop();
+    files::copy(&shards[1].nodes()[0].data, &copy.nodes()[0].data);
+    shards.all.push(copy);
+    shards.all.iter_mut().for_each(Shard::start);
+    assert!(
+        shards
+            .idemctl("shards add @2 --to @0")
+            .stderr
+            .contains("a copy of another shard")
+    );
+    // The same directory at a new address is welcome.
+    shards.all.remove(1).primary().kill();
+    shards.add(1);
+    shards.move_slots(0, 1, "0");
+}
+
+#[test]
+fn the_target_of_a_hand_over_cannot_be_removed() {
+    let gate = Gate::default();
+    let shards = Shards::of([0; 3].map(|_| Shard::new(1, &options(), Some(&gate))));
+    shards.create(&[0, 2]);
+    shards.add(1);
+    let target = shards[1].id();
+    gate.hold(|message| announces(message, Change::Given));
+    move_until_held(&shards, &gate, "0");
+    shards[1].primary().kill();
+    assert!(
+        shards
+            .idemctl(&format!("shards remove @2 {target}"))
+            .stderr
+            .contains("takes part in the move")
+    );
+    assert_eq!(shards[2].record().layout.standing(target), Some(Standing::Active));
+    assert!(shards.idemctl("status @2").stdout.contains("critical: moving"));
+}
+
+#[test]
+fn an_old_copy_from_a_hand_over_keeps_its_keys() {
+    let (mut shards, gate) = gated([1, 1]);
+    shards[0].primary().ask(&format!("SET {} v", key_in("k", "0")));
+    gate.hold(|message| announces(message, Change::Given));
+    move_until_held(&shards, &gate, "0");
+    shards[1].primary().kill();
+    let (data, old) = (
+        shards[1].nodes()[0].data.clone(),
+        files::tree(&shards[1].nodes()[0].data),
+    );
+    gate.release();
+    shards[1].start();
+    shards.assert_one_owner();
+    shards[1].primary().kill();
+    files::restore(&data, &old);
+    shards[1].start();
+    let target = shards[1].primary();
+    wait_until("the old copy knows", || {
+        target.server().stderr().contains("its log lacks that record")
+    });
+    assert_eq!(target.number("shard_foreign_keys"), 1);
+    assert!(shards.idemctl("status @0").stdout.contains("no-owner"));
 }

@@ -1,10 +1,11 @@
 //! The owner check, the replies that cluster clients read, and the options of a shard.
 
 use idem_protocol::slot::slot;
-use idem_testsuite::cluster::Timeouts;
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::process::Idemd;
-use idem_testsuite::shards::{Shards, key_in};
+use idem_testsuite::cluster::{Cluster, Timeouts, WITNESS};
+use idem_testsuite::nodes::{Node, options, text};
+use idem_testsuite::process::{Client, Idemd, program};
+use idem_testsuite::shards::{Shard, Shards, key_in};
+use idem_testsuite::site::Site;
 use idem_testsuite::wait::wait_until;
 
 #[track_caller]
@@ -220,6 +221,42 @@ fn idemctl_finds_and_resolves_operations_on_every_shard() {
         shards.run(&format!("resolve @0 {key} --abort"));
     }
     assert_eq!(shards.run("pending @1 --json"), "");
+
+    let begin = format!("IDEM {} BEGIN f dead 600000 HOLD 1", keys[0]);
+    wait_until("the hold has ended", || {
+        router.ask(&begin).starts_with("[abandoned")
+    });
+    shards[1].primary().kill();
+    for command in ["pending @0", "resolve @0 --prefix k --keep 1h"] {
+        let output = shards.idemctl(&format!("{command} --timeout 2s"));
+        let is_partial = output.stdout.contains(&keys[0]) && output.stderr.contains("incomplete");
+        assert!(output.code == Some(2) && is_partial, "{output:?}");
+    }
+}
+
+#[test]
+fn the_users_of_the_manual_see_all_shards() {
+    let site = Site::create();
+    let shards = Shards::start(&[1, 1], &site.with_users(options()));
+    let idemctl = |user: &str, arguments: &str| {
+        let mut command = shards.command(&format!("{arguments} --user {user}"));
+        program::run(command.env("REDISCLI_AUTH", format!("CHANGE-{user}")), b"")
+    };
+    assert_eq!(idemctl("operator", "shards create @0 @1").code, Some(0));
+    let key = key_in("payments:", "16383");
+    shards[1].primary().ask(&format!(
+        "IDEM {key} BEGIN f o 600000; IDEM {key} COMPLETE f o receipt"
+    ));
+    let inspected = idemctl("payments", &format!("inspect @0 {key}"));
+    assert!(inspected.stdout.contains("completed"), "{inspected:?}");
+    shards[1].primary().kill();
+    for (user, kind) in [("monitoring", "shard-down"), ("payments", "shards-unknown")] {
+        let status = idemctl(user, "status @0");
+        assert!(
+            status.code == Some(2) && status.stdout.contains(kind),
+            "{status:?}"
+        );
+    }
 }
 
 #[test]
@@ -234,4 +271,85 @@ fn a_primary_without_members_gives_clients_no_map() {
             .try_ask("CLUSTER SLOTS")
             .is_some_and(|reply| reply.starts_with("-CLUSTERDOWN"))
     });
+}
+
+/// A client must get the port of the protocol that it speaks.
+#[test]
+fn redirects_and_maps_have_the_clients_kind_of_port() {
+    let site = Site::create();
+    let both = options().identity(&site.identity).option("tls-port", "0");
+    let shards = Shards::of([&both, &both].map(|options| Shard::new(1, options, None)));
+    let secure = |index: usize| shards[index].primary().server().ready().tls.unwrap();
+    let (secure, plain) = ([0, 1].map(secure), shards[1].primary().address);
+    shards.create(&[0, 1]);
+    let tls = Client::connect_with(secure[0], Some(&site.identity.tls())).unwrap();
+    for (mut client, own, other) in [
+        (tls, secure[1], plain),
+        (shards[0].primary().client(), plain, secure[1]),
+    ] {
+        let command = format!("GET {}", key_in("k", "16383"));
+        wait_until("the redirect has the right port", || {
+            text(&client.ask(&command)) == format!("-MOVED 16383 {own}")
+        });
+        let [slots, nodes] = ["CLUSTER SLOTS", "CLUSTER NODES"].map(|command| text(&client.ask(command)));
+        assert!(
+            slots.contains(&format!(":{} ", own.port())) && !slots.contains(&format!(":{} ", other.port())),
+            "{slots}"
+        );
+        assert!(nodes.contains(&format!(" {own}@")), "{nodes}");
+        let map = text(&client.ask("CLUSTER SHARDS"));
+        assert!(
+            map.contains(&format!(" port :{} ", plain.port()))
+                && map.contains(&format!("tls-port :{} ", secure[1].port())),
+            "{map}"
+        );
+    }
+}
+
+#[test]
+fn a_witness_redirects_and_is_in_no_map() {
+    let sharded = options().option("cluster-enabled", "yes");
+    let three = Shard::Three(Box::new(Cluster::of(Cluster::nodes(&sharded)).witness()));
+    let shards = Shards::of([three, Shard::new(1, &options(), None)]);
+    let witness = &shards[0].nodes()[WITNESS];
+    shards.run(&format!("shards create {} @1", witness.address));
+    shards.move_slots(1, 0, "16383");
+    for (slot, owner) in [("0", 0), ("16383", 0), ("16382", 1)] {
+        wait_until("the witness redirects", || {
+            witness.ask(&format!("GET {}", key_in("k", slot)))
+                == format!("-MOVED {slot} {}", shards[owner].primary().address)
+        });
+    }
+    assert!(
+        !witness
+            .ask("CLUSTER SLOTS")
+            .contains(&format!(":{} ", witness.address.port()))
+    );
+    shards.run(&format!("status {} --wait", witness.address));
+}
+
+#[test]
+fn a_shard_with_another_secret_gets_no_key() {
+    let [one, other] = [Site::create(), Site::create()];
+    std::fs::write(&other.secret_file, "the secret of another site\n").unwrap();
+    let shards = Shards::of([&one, &other].map(|site| {
+        Shard::new(
+            1,
+            &options().option("cluster-secret-file", &site.secret_file),
+            None,
+        )
+    }));
+    shards.create(&[0]);
+    assert_eq!(shards[0].primary().ask("SET k v"), "OK");
+    let added = shards.idemctl("shards add @1 --to @0");
+    assert!(
+        added.code != Some(0) && added.stderr.contains("secret"),
+        "{added:?}"
+    );
+    shards[0]
+        .primary()
+        .ask(&format!("SHARDS MOVE {} 0-16383", shards[1].id()));
+    wait_until("the move has failed", || shards[0].record().open.is_none());
+    assert_eq!(shards[0].primary().ask("GET k"), "v");
+    assert_eq!(shards[1].primary().number("shard_foreign_keys"), 0);
 }

@@ -53,7 +53,7 @@ fn at_every_step(counts: [usize; 2], fault: impl Fn(&mut Shards, &Gate)) {
         load.advance();
         shards.move_slots(0, 1, &slots);
         assert_eq!(
-            shards[1].primary().ask(&format!("GET {}", key_in("own", &slots))),
+            shards.router().ask(&format!("GET {}", key_in("own", &slots))),
             "v"
         );
     }
@@ -139,7 +139,9 @@ fn a_cancelled_move_does_not_touch_the_next_one() {
     move_until_held(&shards, &gate, "0");
     // These commands wait until the pause has cancelled the move.
     assert_eq!(source.ask(&format!("DEL {gone}; SET {kept} new")), ":1; OK");
-    assert!(source.server().stderr().contains("paused for one second"));
+    wait_until("the source logs the reason", || {
+        source.server().stderr().contains("paused for one second")
+    });
     wait_until("the target has removed the first copy", || {
         shards[1].record().open.is_none()
     });
@@ -185,11 +187,13 @@ fn an_unreadable_result_cancels_the_move() {
     }
     shards.begin_move(0, 1, "0");
     shards.assert_one_owner();
-    assert!(
+    assert!(source.ask("SHARDS STATE").contains("cannot read a result"));
+    wait_until("the log names the key", || {
         source
-            .ask("SHARDS STATE")
-            .contains(&format!("cannot read the result of the key {key}"))
-    );
+            .server()
+            .stderr()
+            .contains(&format!("the result of the key {key}"))
+    });
     assert!(
         source
             .ask(&format!("IDEM {key} BEGIN f x 1000"))

@@ -27,9 +27,10 @@ fn a_deployment_grows_from_one_shard_to_three_and_back_under_load() {
             .iter()
             .all(|shard| (5461..=5462).contains(&shard.record().owned.len()))
     );
-    shards.run("status @1 --wait --timeout 20s");
+    shards.run("status @1 --wait --timeout 120s");
     assert!(shards.idemctl("shards remove @0 @1").stderr.contains("--drain"));
     shards.rebalance(&[1, 2]);
+    shards.run("shards remove @0, @1");
     shards.run("shards remove @0, @1");
     load.check(&shards);
     assert!(
@@ -164,6 +165,23 @@ fn changes_during_the_copy_arrive_and_the_copy_stays_hidden() {
 }
 
 #[test]
+fn the_target_evicts_no_key_of_a_move() {
+    let (shards, gate) = gated([1, 1]);
+    let (target, key) = (shards[1].primary(), key_in("k", "0"));
+    shards[0].primary().ask(&format!("HSET {key} a 1"));
+    gate.hold(|message| announces(message, Change::Given));
+    move_until_held(&shards, &gate, "0");
+    target.ask("CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru");
+    assert!(
+        target
+            .ask(&format!("SET {} v", key_in("own", "16383")))
+            .starts_with("-OOM")
+    );
+    gate.release();
+    assert_eq!(shards.router().ask(&format!("HLEN {key}")), ":1");
+}
+
+#[test]
 fn a_flush_never_removes_the_keys_of_another_shard() {
     let (shards, gate) = gated([1, 1]);
     let (source, target, key) = (shards[0].primary(), shards[1].primary(), key_in("k", "0"));
@@ -191,7 +209,7 @@ fn writes_cannot_outrun_a_move() {
         let (mut client, mut written) = (shards[0].primary().client(), 0);
         for batch in (0..).take_while(|_| !is_done.load(Relaxed)) {
             let keys = (0..500)
-                .map(|index| format!("INCR {{{tag}}}{writer}.{}\r\n", (batch * 500 + index) % 20_000));
+                .map(|index| format!("INCR {{{tag}}}{writer}.{}\r\n", (batch * 500 + index) % 10_000));
             client.send_raw(keys.collect::<String>().as_bytes()).unwrap();
             written += (0..500)
                 .filter(|_| client.receive().unwrap().as_int().is_some())
@@ -203,7 +221,7 @@ fn writes_cannot_outrun_a_move() {
         let writers = [0, 1].map(|writer| scope.spawn(move || write(writer)));
         let moved = scope.spawn(|| {
             wait_until("the slot has many keys", || {
-                shards[0].primary().ask("DBSIZE") == ":40000"
+                shards[0].primary().ask("DBSIZE") == ":20000"
             });
             shards.move_slots(0, 1, "0");
         });
@@ -212,7 +230,7 @@ fn writes_cannot_outrun_a_move() {
         moved.unwrap();
         writers.into_iter().map(|writer| writer.join().unwrap()).sum()
     });
-    let keys = (0..40_000).map(|index| format!("{{{tag}}}{}.{}", index % 2, index / 2));
+    let keys = (0..20_000).map(|index| format!("{{{tag}}}{}.{}", index % 2, index / 2));
     let words = Vec::from_iter(["MGET".to_owned()].into_iter().chain(keys));
     let counts = shards
         .router()

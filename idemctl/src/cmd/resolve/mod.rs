@@ -307,6 +307,7 @@ async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
         "{} with this prefix{counts}{rest}",
         counted(found.total, "abandoned operation")
     ));
+    found.check_gap()?;
     Ok(Exit::fine_if(unresolved == 0))
 }
 

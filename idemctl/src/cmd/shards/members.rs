@@ -2,14 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use idem_protocol::shard::{Layout, SHARDS_MAX, Standing};
+use idem_protocol::shard::{Layout, SHARDS_MAX, Standing, Step};
 
-use super::{entry_of, print_shards, wait_for_links, with_layout};
+use super::{advise_adoption, entry_of, print_shards, wait_for_links, with_layout};
 use crate::deployment::{Connection, Deployment, Target};
 use crate::dialer::normalize;
 use crate::exit::{Error, Result};
 use crate::output::{Output, counted, note};
-use crate::shards::{Roster, change, wait_for_primary};
+use crate::shards::{Roster, addresses, change, wait_for_primary};
+
+/// The other shards still redirect to that address, so a new deployment there would grant their keys again.
+const HAS_PREDECESSOR: &str =
+    "has the address of a lost shard of a running deployment; use `idemctl shards adopt` there";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CreateArgs {
@@ -56,6 +60,7 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
             Some(record) if record.layout.deployment != states[0].shard => {
                 "already belongs to another deployment"
             }
+            None if state.predecessor.is_some() => HAS_PREDECESSOR,
             None if state.foreign_keys > 0 && states.len() > 1 => {
                 "has keys, so it must be the only shard here; add the others afterwards"
             }
@@ -72,8 +77,8 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
             .map(|state| (state.shard, entry_of(state).nodes))
             .collect(),
     );
-    // A shard of an earlier attempt rejects another list, before a new shard has taken slots from it.
-    states.sort_by_key(|state| state.record.is_none());
+    // The first shard rejects the list of an earlier or a concurrent attempt, before another shard has taken slots from it.
+    states.sort_by_key(|state| (state.record.is_none(), state.shard));
     for state in &states {
         change(&deployment, state, &with_layout("CREATE", &layout)).await?;
     }
@@ -90,10 +95,20 @@ pub(super) async fn add(args: AddArgs, out: Output) -> Result<()> {
     let problem = match &new.record {
         Some(record) if record.restored_from.is_some() => Some("is restored; use `idemctl shards adopt`"),
         Some(record) if record.layout.deployment != roster.layout.deployment => {
-            Some("belongs to another deployment")
+            Some("belongs to another deployment; to use it here, empty its directories")
         }
-        _ if roster.layout.standing(new.shard) == Some(Standing::Replaced) => {
-            Some("was replaced; empty its directories")
+        _ if roster.layout.successor(new.shard).is_some() => Some("was replaced; empty its directories"),
+        _ if new
+            .predecessor
+            .is_some_and(|id| roster.layout.standing(id).is_none()) =>
+        {
+            Some(HAS_PREDECESSOR)
+        }
+        _ if roster
+            .answering()
+            .any(|state| state.shard == new.shard && state.entry != new.entry) =>
+        {
+            Some("runs on a copy of another shard's directory; stop it, and empty its directory")
         }
         _ => None,
     };
@@ -126,14 +141,34 @@ pub(super) async fn add(args: AddArgs, out: Output) -> Result<()> {
 pub(super) async fn remove(args: RemoveArgs, out: Output) -> Result<()> {
     let deployment = Deployment::new(&args.target)?;
     let mut roster = Roster::find(&deployment).await?;
-    let id = roster.named(&args.shard, &[])?;
+    // An earlier run may have removed the shard at this address.
+    let mut entries = roster.layout.shards.iter();
+    let removed = entries
+        .find(|(_, entry)| entry.standing == Standing::Removed && addresses(entry).contains(&args.shard));
+    let id = roster
+        .named(&args.shard, &[])
+        .or_else(|error| removed.map(|(id, _)| *id).ok_or(error))?;
     // A shard that is down could know of a slot that has moved to this one.
-    roster.wait_for_answers(&deployment, &[id]).await?;
+    roster
+        .wait_for_answers(&deployment, &[id])
+        .await
+        .map_err(advise_adoption)?;
+    // A shard without slots can be the only way forward for a move.
+    if let Some(open) = roster.answering().find_map(|state| {
+        state
+            .open_move()
+            .filter(|open| open.partner == id && open.step != Step::Cleaning)
+    }) {
+        return Err(Error::unresolved(format!(
+            "the shard {id} takes part in the move of {}; wait for its end, or run `idemctl shards adopt` if the shard is lost",
+            open.slots
+        )));
+    }
     let slots = roster.layout.slots.slots_of(id).len() as u64;
     if slots > 0 {
         let slots = counted(slots, "slot");
         return Err(Error::unresolved(format!(
-            "the shard {id} owns {slots}; run `idemctl shards rebalance ADDR --drain {id}` first"
+            "the shard {id} owns {slots}; run `idemctl shards rebalance ADDR --drain {id}` first, or `idemctl shards adopt` if it is lost"
         )));
     }
     let mut layout = roster.layout.clone();

@@ -46,6 +46,13 @@ fn with_layout(subcommand: &str, layout: &Layout) -> Cmd {
     command
 }
 
+/// Adds the way out to an error about a shard that does not answer.
+fn advise_adoption(error: Error) -> Error {
+    Error::unresolved(format!(
+        "{error}. If it is lost, name a restored or empty successor for every lost shard in one `idemctl shards adopt`"
+    ))
+}
+
 fn entry_of(state: &State) -> ShardEntry {
     state.entry.clone().expect("a primary knows its nodes")
 }
@@ -63,7 +70,7 @@ async fn wait_for_links(deployment: &Deployment, roster: &mut Roster, new: &[Sha
         Ok(broken.map_or(Ok(()), |(from, to, reason)| {
             let (from, to) = (&from.dialed, &to.dialed);
             Err(Error::unresolved(format!(
-                "the change is made, but {from} gets no hints from {to}: {reason}"
+                "the change is made, but {from} has no link to {to}: {reason}"
             )))
         }))
     })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use idem_client::redis;
-use idem_protocol::shard::{Move, ShardId, Step};
+use idem_protocol::shard::{ShardId, Step};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -13,7 +13,7 @@ use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Result};
 use crate::output::{Output, counted, note};
 use crate::shards::plan::{self, Planned};
-use crate::shards::{POLL_INTERVAL, Roster, State, send};
+use crate::shards::{POLL_INTERVAL, Roster, send};
 
 /// The command gives up after this many failed attempts at one move.
 const ATTEMPTS_MAX: u32 = 6;
@@ -78,7 +78,15 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
             .answering()
             .find(|state| state.shard == next.source)
             .map(|state| state.dialed.clone());
-        let sent = send(&deployment, &source.expect("every shard has answered"), &command).await?;
+        // Another rebalance can make the source refuse, so a refusal counts as a failed attempt.
+        let sent = send(&deployment, &source.expect("every shard has answered"), &command).await;
+        let sent = sent.or_else(|error| {
+            if error.to_string().contains("another move") {
+                Ok(Err(error))
+            } else {
+                Err(error)
+            }
+        })?;
         wait_until_idle(&deployment, &mut roster, &bar).await?;
         if next
             .slots
@@ -111,6 +119,9 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
         wait_until_idle(&deployment, &mut roster, &bar).await?;
     }
     drop(bar);
+    if slots > 0 {
+        note("back up all shards now, because an older backup lacks the keys that its shard has received");
+    }
     print_shards(&roster, out)
 }
 
@@ -127,10 +138,6 @@ fn print_move(planned: &Planned, verb: &str, out: Output) -> Result<()> {
     out.print(&json, format!("{verb} {slots} from {source} to {target}"))
 }
 
-fn open_move(state: &State) -> Option<&Move> {
-    state.record.as_ref()?.open.as_ref()
-}
-
 /// Waits until every shard answers, and none takes part in a move. Fails after `--timeout` without progress.
 async fn wait_until_idle(deployment: &Deployment, roster: &mut Roster, bar: &ProgressBar) -> Result<()> {
     let (mut last, mut changed_at) = (Vec::new(), Instant::now());
@@ -139,7 +146,7 @@ async fn wait_until_idle(deployment: &Deployment, roster: &mut Roster, bar: &Pro
         let busy = Vec::from_iter(
             roster
                 .answering()
-                .filter_map(|state| Some((state, open_move(state)?))),
+                .filter_map(|state| Some((state, state.open_move()?))),
         );
         let Some((state, open)) = busy.iter().min_by_key(|(_, open)| open.step == Step::Importing) else {
             return Ok(());

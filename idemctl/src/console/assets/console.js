@@ -77,13 +77,13 @@ function drawSummary(tone, headline, detail) {
   if (byId("icon").href !== href) byId("icon").href = href;
 }
 
-function drawStatus({ health, cluster, primary, nodes, operations, problems }) {
+function drawStatus({ health, cluster, primary, nodes, shards = [], operations, problems }) {
   const urgent = problems.filter((problem) => problem.severity !== "notice");
   const tone = { healthy: "fine", degraded: "warning", critical: "critical" }[health];
   const headline = !primary ? "No primary" : urgent.length ? `${counted(urgent.length, "problem")} to fix` : "All is well";
   const fine = nodes.filter((node) => node.state === "ok").length;
-  setText(byId("cluster"), cluster ?? "");
-  drawSummary(tone, headline, `${fine} of ${counted(nodes.length, "node")} ok. ${primary ? `${primary} is the primary.` : ""}`);
+  setText(byId("cluster"), shards.length ? counted(shards.length, "shard") : (cluster ?? ""));
+  drawSummary(tone, headline, `${fine} of ${counted(nodes.length, "node")} ok. ${primary && !shards.length ? `${primary} is the primary.` : ""}`);
 
   const abandonedTone = problems.find((problem) => problem.kind === "abandoned")?.severity;
   draw(byId("figures"), [operations, abandonedTone], () =>
@@ -94,6 +94,14 @@ function drawStatus({ health, cluster, primary, nodes, operations, problems }) {
     ]);
   drawProblems(problems);
   draw(byId("nodes"), nodes, () => nodes.map((node) => nodeCard(node, urgent)));
+  byId("shards-section").hidden = shards.length === 0;
+  draw(byId("shards"), shards, () => shards.map(shardCard));
+}
+
+function shardCard({ id, primary, slot_count, keys }) {
+  return element("li", { class: "card", "data-tone": primary ? "fine" : "critical" },
+    element("div", { class: "title" }, element("h3", { class: "mono" }, id.slice(0, 8)), element("span", { class: "dot" }, primary ? "ok" : "down")),
+    element("dl", {}, pair("Primary", primary ?? "–"), pair("Slots", whole(slot_count)), pair("Keys", keys == null ? "–" : whole(keys))));
 }
 
 function drawProblems(problems) {
@@ -153,7 +161,7 @@ async function refreshList(operations) {
 }
 
 function drawList() {
-  const { operations = [], total = 0, error } = list.found ?? { error: "Searching…" };
+  const { operations = [], total = 0, error, gap } = list.found ?? { error: "Searching…" };
   const body = byId("abandoned").tBodies[0];
   const focused = body.contains(document.activeElement) ? document.activeElement.textContent : null;
   byId("abandoned").hidden = operations.length === 0;
@@ -167,7 +175,7 @@ function drawList() {
     left.dataset.tone = deadline_ms - counters.now_ms < TIME_LEFT_MS_MIN ? "critical" : "";
   });
   const rest = total > operations.length ? `These are the ${operations.length} of ${whole(total)} that expire first.` : "";
-  setText(byId("abandoned-note"), error ?? rest);
+  setText(byId("abandoned-note"), error ?? (gap ? `The list is incomplete: ${gap}` : rest));
   setText(byId("abandoned-title"), total > 1 ? `${whole(total)} abandoned operations` : "Abandoned operations");
   byId("abandoned-section").hidden = !total && !error;
 }

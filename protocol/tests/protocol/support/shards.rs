@@ -72,7 +72,13 @@ pub(crate) fn moving() -> Ownership {
 }
 
 pub(crate) fn restored() -> Ownership {
-    moving().restored(id(0xe0), Lsn::new(7000))
+    let mut restored = moving().restored(id(0xe0), Lsn::new(7000));
+    restored
+        .layout
+        .shards
+        .entry(id(0xd0))
+        .and_modify(|entry| entry.standing = Standing::Replaced(id(0xc0)));
+    restored
 }
 
 pub(crate) fn messages() -> Vec<(&'static str, ShardMessage)> {
@@ -94,7 +100,7 @@ pub(crate) fn messages() -> Vec<(&'static str, ShardMessage)> {
     };
     let records = string_put(b"k", 0, b"v").encode(Lsn::ZERO, UnixMs::ZERO, 0);
     vec![
-        ("subscribe", ShardMessage::Subscribe),
+        ("subscribe", ShardMessage::Subscribe(Some(id(0xd0)))),
         ("hint", ShardMessage::Hint(hint)),
         ("hint-of-replica", ShardMessage::Hint(of_replica)),
         ("heartbeat", ShardMessage::Heartbeat),

@@ -85,7 +85,7 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
         }
         let body = &old.restored(origin.cluster, state.lsn).encode();
         note!(
-            "NEW owns no slot until `idemctl shards adopt NEW --replaces {}`",
+            "the restored shard owns no slot; start it, and run `idemctl shards adopt ITS_ADDR --replaces {} --to LIVING_SHARD`",
             old.restored_from.unwrap_or(old.shard)
         );
         state.keyspace.apply(state.time, 0, &Record::Ownership { body });
