@@ -10,20 +10,34 @@ use idem_testsuite::sim::{Coverage, Rule, Run};
 /// The search after a known seed that no longer fails. Some violations need hundreds of seeds.
 const SEARCH_SEEDS: u64 = 3000;
 
-#[test]
-fn no_seed_breaks_an_invariant() {
+fn run_seeds(seeds: u64, has_shards: bool) -> Coverage {
     let (first, mut coverage) = (rng::seed(0), Coverage::default());
-    let seeds = if is_long() { 10_000 } else { 80 };
     for offset in 0..seeds {
         let run = Run {
             seed: first.wrapping_add(offset),
             without: None,
+            has_shards,
         };
         if let Err(violation) = run.simulate(&mut coverage, None) {
             panic!("{violation}\nrepeat with: {run}");
         }
     }
     println!("{coverage:?}");
+    coverage
+}
+
+#[test]
+fn no_seed_breaks_an_invariant_of_two_shards() {
+    let seeds = if is_long() { 2000 } else { 30 };
+    let coverage = run_seeds(seeds, true);
+    assert!(coverage.moves > seeds && coverage.cancelled_moves > seeds && coverage.paused_requests > seeds);
+    assert!(coverage.inherited_moves > seeds / 20);
+}
+
+#[test]
+fn no_seed_breaks_an_invariant() {
+    let seeds = if is_long() { 10_000 } else { 80 };
+    let coverage = run_seeds(seeds, false);
     let rare = [
         coverage.deposed_requests,
         coverage.truncations,
@@ -47,7 +61,11 @@ fn no_seed_breaks_an_invariant() {
 fn the_same_seed_gives_the_same_trace() {
     let trace = |seed| {
         let mut lines = Vec::new();
-        let run = Run { seed, without: None };
+        let run = Run {
+            seed,
+            without: None,
+            has_shards: seed == 3,
+        };
         let result = run.simulate(
             &mut Coverage::default(),
             Some(&mut |line| lines.push(line.to_owned())),
@@ -81,6 +99,8 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
         Rule::ConfirmReads => (111, "no_stale_read"),
         Rule::CompareFailovers => (1075, LOSS),
         Rule::DiscardOldCopy => (132, LOSS),
+        Rule::PauseSlots => (0, "at_most_one_acquired"),
+        Rule::ShiftDeadlines => (1, "at_most_one_acquired"),
     }
 }
 
@@ -92,6 +112,7 @@ fn each_rule_is_necessary() {
             let run = Run {
                 seed,
                 without: Some(rule),
+                has_shards: rule.needs_shards(),
             };
             run.simulate(&mut Coverage::default(), None)
                 .is_err_and(|found| found.invariant == invariant)

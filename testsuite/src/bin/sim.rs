@@ -19,6 +19,9 @@ struct Flags {
     /// Switch this rule off. Some seed must then fail.
     #[arg(long, value_name = "RULE")]
     without: Option<Rule>,
+    /// Run two clusters as shards, and move slots between them.
+    #[arg(long)]
+    shards: bool,
     /// Print the faults, register changes, links and replies.
     #[arg(long)]
     trace: bool,
@@ -33,6 +36,7 @@ fn main() -> ExitCode {
         let run = Run {
             seed,
             without: flags.without,
+            has_shards: flags.shards || flags.without.is_some_and(Rule::needs_shards),
         };
         let mut trace = print;
         if let Err(violation) = run.simulate(&mut coverage, flags.trace.then_some(&mut trace)) {

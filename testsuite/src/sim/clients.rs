@@ -110,15 +110,16 @@ pub(super) struct Clients {
     completions: Vec<Command>,
     /// The time at which the newest successful BEGIN was sent.
     pub(super) acquired_sent_at: u64,
+    /// Every command acquires a new key, because a phase measures the time until a write succeeds.
+    pub(super) only_writes: bool,
 }
 
 impl Clients {
-    /// With `only_new`, the command acquires a new key.
-    pub(super) fn next_command(&mut self, rng: &mut Rng, only_new: bool) -> Command {
-        if !only_new && !self.completions.is_empty() && rng.chance(25) {
+    pub(super) fn next_command(&mut self, rng: &mut Rng) -> Command {
+        if !self.only_writes && !self.completions.is_empty() && rng.chance(25) {
             return self.completions.swap_remove(rng.index(self.completions.len()));
         }
-        let (action, key) = if only_new || rng.chance(40) {
+        let (action, key) = if self.only_writes || rng.chance(40) {
             self.keys += 1;
             (Action::Begin, self.keys)
         } else {
@@ -128,6 +129,15 @@ impl Clients {
                 self.keys.saturating_sub(rng.below(range)),
             )
         };
+        self.command(action, key)
+    }
+
+    /// An INSPECT for each key so far.
+    pub(super) fn inspections(&mut self) -> Vec<Command> {
+        Vec::from_iter((0..=self.keys).map(|key| self.command(Action::Inspect, key)))
+    }
+
+    fn command(&mut self, action: Action, key: u64) -> Command {
         self.owners += 1;
         Command {
             action,

@@ -46,6 +46,14 @@ pub struct Coverage {
     pub wipes: u64,
     /// Runs that needed FAILOVER FORCE, because the only surviving member had restarted.
     pub forced_failovers: u64,
+    /// Moves whose target has taken the slots.
+    pub moves: u64,
+    /// Moves that their source has cancelled.
+    pub cancelled_moves: u64,
+    /// Primaries that have inherited a move between `Received` and `Owned`.
+    pub inherited_moves: u64,
+    /// Requests that have waited for their slot.
+    pub paused_requests: u64,
 }
 
 /// An actor checks its own deadlines, so an extra wake-up is harmless.
@@ -62,6 +70,8 @@ pub(super) struct Env<'a> {
     pub(super) rng: Rng,
     pub(super) mix: Mix,
     pub(super) without: Option<Rule>,
+    /// The cluster's index, if it is a shard.
+    pub(super) shard: Option<usize>,
     pub(super) network: Network,
     /// All committed states of Raft, oldest first. Voter `n` runs on machine `n`.
     pub(super) topologies: Vec<Topology>,
@@ -76,16 +86,20 @@ impl<'a> Env<'a> {
     pub(super) fn new(
         seed: u64,
         without: Option<Rule>,
+        shard: Option<usize>,
         coverage: &'a mut Coverage,
         trace: Option<&'a mut dyn FnMut(&str)>,
     ) -> Self {
-        let mut rng = Rng::new(seed).part(0);
-        let mix = Mix::draw(&mut rng);
+        let mut rng = Rng::new(seed).part(shard.unwrap_or(0) as u64);
+        let mut mix = Mix::draw(&mut rng);
+        // The pause of a move is short, and requests must fall into it.
+        mix.request_gap_ms /= if shard.is_some() { 4 } else { 1 };
         let mut env = Env {
             now: 0,
             rng,
             mix,
             without,
+            shard,
             network: Network::default(),
             topologies: Vec::new(),
             replaced_logs: BTreeMap::new(),
@@ -123,8 +137,17 @@ impl<'a> Env<'a> {
     /// Wakes `actor` after `low..=high` milliseconds, and returns that time.
     pub(super) fn wake_in(&mut self, actor: Actor, low: u64, high: u64) -> u64 {
         let at = self.now + self.rng.between(low, high);
-        self.agenda.push(Reverse((at, actor)));
+        self.wake_at(actor, at);
         at
+    }
+
+    pub(super) fn wake_at(&mut self, actor: Actor, at: u64) {
+        self.agenda.push(Reverse((at, actor)));
+    }
+
+    /// The time of the next wake-up.
+    pub(super) fn next_at(&self) -> u64 {
+        self.agenda.peek().expect("the timers never end").0.0
     }
 
     /// Advances the time to the next wake-up.

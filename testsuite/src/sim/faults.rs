@@ -174,9 +174,14 @@ impl Faults {
             && self.kinds.contains(&Fault::Wipe)
             && env.rng.chance(50);
         if self.is_wipe_due || env.rng.chance(env.mix.noise.follow_up_percent) {
-            let longest = env.rng.pick(&[10, 100, 400]);
-            self.next_at = env.wake_in(Actor::Faults, 0, longest);
+            self.follow_up(env);
         }
+    }
+
+    /// Lets the next fault strike very soon.
+    pub(super) fn follow_up(&mut self, env: &mut Env<'_>) {
+        let longest = env.rng.pick(&[10, 100, 400]);
+        self.next_at = env.wake_in(Actor::Faults, 0, longest);
     }
 
     /// `is_changing` says that a proposal is under way.

@@ -11,11 +11,14 @@
 //! completely. Finally one fault begins and stays, and the cluster must take writes again. Each seed also chooses its
 //! own kinds of faults and its own latencies, because a uniform mix hides the bugs that need one fault several times.
 //!
+//! A run with shards has two such clusters. `deployment` describes it.
+//!
 //! # Real code
 //!
 //! The server's decisions: `RoleMachine` with the failover rules, `Recopy`, and the checks of `Register`. The engine's `Node`
 //! and the server's `Clock`. The log's batch, writer, reader, control file, recovery and rewind on a simulated disk.
-//! Spilling, result files, snapshots and retention. The replication codec, `Feeder`, `Follower` and `Inbox`.
+//! Spilling, result files, snapshots and retention. The replication codec, `Feeder`, `Follower` and `Inbox`. `Shard`, with the engine's
+//! export, import and removal of keys.
 //!
 //! # Not simulated
 //!
@@ -32,6 +35,7 @@
 //! roles of REPLICAOF.
 
 mod clients;
+mod deployment;
 mod env;
 mod faults;
 mod invariants;
@@ -41,11 +45,14 @@ mod network;
 mod node;
 mod register;
 mod rule;
+mod wire;
 mod world;
 
+use std::cell::RefCell;
 use std::fmt;
 
 pub use env::Coverage;
+use env::Env;
 pub use invariants::Violation;
 pub use rule::Rule;
 
@@ -56,6 +63,8 @@ pub struct Run {
     pub seed: u64,
     /// The rule that is switched off.
     pub without: Option<Rule>,
+    /// Two clusters run as shards, and an operator moves slots between them.
+    pub has_shards: bool,
 }
 
 impl Run {
@@ -66,8 +75,40 @@ impl Run {
         trace: Option<&mut dyn FnMut(&str)>,
     ) -> Result<(), Violation> {
         let _reporter = PanicReporter(self);
-        let env = env::Env::new(self.seed, self.without, coverage, trace.map(|trace| trace as _));
-        world::World::new(env).run()
+        if !self.has_shards {
+            return world::World::new(Env::new(
+                self.seed,
+                self.without,
+                None,
+                coverage,
+                trace.map(|trace| trace as _),
+            ))
+            .run();
+        }
+        let trace = trace.map(RefCell::new);
+        let [mut first, mut second] = ["A", "B"].map(|shard| {
+            let trace = trace.as_ref()?;
+            Some(move |line: &str| trace.borrow_mut()(&format!("{shard} {line}")))
+        });
+        // The shards are alike, so the events of one are enough.
+        let uncounted = &mut Coverage::default();
+        let envs = [
+            Env::new(
+                self.seed,
+                self.without,
+                Some(0),
+                coverage,
+                first.as_mut().map(|trace| trace as _),
+            ),
+            Env::new(
+                self.seed,
+                self.without,
+                Some(1),
+                uncounted,
+                second.as_mut().map(|trace| trace as _),
+            ),
+        ];
+        deployment::Deployment::new(envs).run()
     }
 }
 
@@ -78,6 +119,7 @@ impl fmt::Display for Run {
             "cargo run -p idem-testsuite --bin sim -- --trace --seed {}",
             self.seed
         )?;
+        f.write_str(if self.has_shards { " --shards" } else { "" })?;
         self.without.map_or(Ok(()), |rule| write!(f, " --without {rule}"))
     }
 }

@@ -44,9 +44,18 @@ pub enum Rule {
     CompareFailovers,
     /// A node discards a whole copy from a replaced primary.
     DiscardOldCopy,
+    /// A source runs no command for its slots while it sends the last keys.
+    PauseSlots,
+    /// A target translates deadlines to its own clock.
+    ShiftDeadlines,
 }
 
 impl Rule {
+    /// Whether only a run with shards uses the rule.
+    pub fn needs_shards(self) -> bool {
+        matches!(self, Rule::PauseSlots | Rule::ShiftDeadlines)
+    }
+
     /// The switch in the product. The simulator itself breaks the other rules.
     pub(super) fn fault(self) -> Option<Fault> {
         Some(match self {

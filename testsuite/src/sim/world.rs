@@ -7,20 +7,25 @@ use idem_protocol::ClusterId;
 use super::clients::Clients;
 use super::env::{Actor, Env};
 use super::faults::{Faults, inject_lasting};
-use super::invariants::{Checker, Violation, liveness, named, state_equals_replay};
+use super::invariants::{Acquisitions, Checker, Violation, liveness, named, state_equals_replay};
 use super::machine::Machine;
 use super::mix::{HEALED_AT, MACHINES, Noise, address, name};
 use super::register::Raft;
 
+/// The clients, and the check of their replies. Two shards have the same ones.
+#[derive(Default)]
+pub(super) struct Callers {
+    pub(super) clients: Clients,
+    pub(super) acquisitions: Acquisitions,
+}
+
+/// One cluster.
 pub(super) struct World<'a> {
-    env: Env<'a>,
-    machines: Vec<Machine>,
+    pub(super) env: Env<'a>,
+    pub(super) machines: Vec<Machine>,
     raft: Raft,
-    clients: Clients,
     faults: Faults,
-    checker: Checker,
-    /// The last phase measures the time until a write succeeds, so its clients only write.
-    only_writes: bool,
+    pub(super) checker: Checker,
 }
 
 impl<'a> World<'a> {
@@ -46,34 +51,20 @@ impl<'a> World<'a> {
             env,
             machines,
             raft: Raft::default(),
-            clients: Clients::default(),
             checker: Checker::default(),
-            only_writes: false,
         }
     }
 
     pub(super) fn run(mut self) -> Result<(), Violation> {
-        self.run_until(HEALED_AT, |_| false)?;
-        self.env.note(format_args!("all faults have ended"));
-        self.env.mix.noise = Noise::default();
-        self.machines
-            .iter()
-            .for_each(|machine| machine.disk.crash_after(u64::MAX));
-        let is_recovered = |world: &Self| {
-            world.clients.acquired_sent_at > HEALED_AT + liveness::SETTLE_MS
-                && world.raft.has_leader()
-                && !world.raft.is_changing(&world.env)
-                && liveness::is_complete(world.env.topology(), &world.machines)
+        let callers = &mut Callers::default();
+        self.run_until(callers, HEALED_AT, |_, _| false)?;
+        self.heal();
+        let is_recovered = |world: &Self, clients: &Clients| {
+            clients.acquired_sent_at > HEALED_AT + liveness::SETTLE_MS && world.is_complete()
         };
-        let mut has_recovered = self.run_until(HEALED_AT + liveness::RECOVERY_MS, is_recovered)?;
-        if !has_recovered
-            && let Some(index) = liveness::needs_force(self.env.topology(), &self.machines)
-            && let Some(process) = &mut self.machines[index].process
-        {
-            self.env.coverage.forced_failovers += 1;
-            process.change = Some(Change::Force);
-            has_recovered = self.run_until(self.env.now + liveness::RECOVERY_MS, is_recovered)?;
-        }
+        let has_recovered = self.run_until(callers, HEALED_AT + liveness::RECOVERY_MS, is_recovered)?
+            || (self.force_failover()
+                && self.run_until(callers, self.env.now + liveness::RECOVERY_MS, is_recovered)?);
         liveness::require(
             has_recovered,
             "the cluster did not recover after the faults had ended",
@@ -84,7 +75,7 @@ impl<'a> World<'a> {
             return Ok(());
         }
 
-        self.only_writes = true;
+        callers.clients.only_writes = true;
         // A node counts as unhealthy for ten seconds after a fault of its disk.
         let is_healthy = |machine: &Machine| {
             machine
@@ -92,17 +83,49 @@ impl<'a> World<'a> {
                 .as_ref()
                 .is_some_and(|process| process.overview().status().is_healthy)
         };
-        self.run_until(self.env.now + 11_000, |world| {
+        self.run_until(callers, self.env.now + 11_000, |world, _| {
             world.machines.iter().all(is_healthy)
         })?;
-        self.run_until(self.env.now + liveness::SETTLE_MS, |_| false)?;
+        self.run_until(callers, self.env.now + liveness::SETTLE_MS, |_, _| false)?;
         let (fault, began) = (inject_lasting(&mut self.env, &mut self.machines), self.env.now);
         let limit_ms = super::faults::outage_limit_ms(fault);
-        let has_written = self.run_until(began + limit_ms, |world| world.clients.acquired_sent_at > began)?;
+        let has_written = self.run_until(callers, began + limit_ms, |_, clients| {
+            clients.acquired_sent_at > began
+        })?;
         liveness::require(
             has_written,
             &format!("no write succeeded within {limit_ms} ms of a single {fault:?}"),
         )?;
+        self.check_disks()
+    }
+
+    /// Ends the faults that have no deadline.
+    pub(super) fn heal(&mut self) {
+        self.env.note(format_args!("all faults have ended"));
+        self.env.mix.noise = Noise::default();
+        self.machines
+            .iter()
+            .for_each(|machine| machine.disk.crash_after(u64::MAX));
+    }
+
+    /// Whether the cluster has recovered from all faults.
+    pub(super) fn is_complete(&self) -> bool {
+        self.raft.has_leader()
+            && !self.raft.is_changing(&self.env)
+            && liveness::is_complete(self.env.topology(), &self.machines)
+    }
+
+    /// Sends FAILOVER FORCE, if the cluster waits for it.
+    pub(super) fn force_failover(&mut self) -> bool {
+        let index = liveness::needs_force(self.env.topology(), &self.machines);
+        let process = index.and_then(|index| self.machines[index].process.as_mut());
+        self.env.coverage.forced_failovers += u64::from(process.is_some());
+        process
+            .map(|process| process.change = Some(Change::Force))
+            .is_some()
+    }
+
+    pub(super) fn check_disks(&mut self) -> Result<(), Violation> {
         let check = |machine| state_equals_replay::on_disk(&mut self.env, machine);
         named(
             "state_equals_replay",
@@ -111,31 +134,41 @@ impl<'a> World<'a> {
     }
 
     /// Returns false if `deadline` comes first.
-    fn run_until(&mut self, deadline: u64, is_done: impl Fn(&Self) -> bool) -> Result<bool, Violation> {
+    fn run_until(
+        &mut self,
+        callers: &mut Callers,
+        deadline: u64,
+        is_done: impl Fn(&Self, &Clients) -> bool,
+    ) -> Result<bool, Violation> {
         while self.env.now < deadline {
-            let topologies = self.env.topologies.len();
-            match self.env.advance() {
-                Actor::Machine(index) => self.step_machine(index)?,
-                Actor::Register => self.raft.step(&mut self.env, &self.machines),
-                Actor::Clients => self.send_request(),
-                Actor::Faults => {
-                    let is_changing = self.raft.is_changing(&self.env);
-                    self.faults.step(&mut self.env, &mut self.machines, is_changing);
-                }
-            }
-            if self.env.topologies.len() > topologies {
-                self.faults.topology_changed(&mut self.env, &self.machines);
-            }
-            self.checker
-                .check_cluster(&self.env.topology().register, &self.machines)?;
-            if is_done(self) {
+            self.step(callers)?;
+            if is_done(self, &callers.clients) {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    fn step_machine(&mut self, index: usize) -> Result<(), Violation> {
+    /// Runs the next actor, and checks the cluster.
+    pub(super) fn step(&mut self, callers: &mut Callers) -> Result<(), Violation> {
+        let topologies = self.env.topologies.len();
+        match self.env.advance() {
+            Actor::Machine(index) => self.step_machine(index, callers)?,
+            Actor::Register => self.raft.step(&mut self.env, &self.machines),
+            Actor::Clients => self.send_request(callers),
+            Actor::Faults => {
+                let is_changing = self.raft.is_changing(&self.env);
+                self.faults.step(&mut self.env, &mut self.machines, is_changing);
+            }
+        }
+        if self.env.topologies.len() > topologies {
+            self.faults.topology_changed(&mut self.env, &self.machines);
+        }
+        self.checker
+            .check_cluster(&self.env.topology().register, &self.machines)
+    }
+
+    fn step_machine(&mut self, index: usize, callers: &mut Callers) -> Result<(), Violation> {
         let env = &mut self.env;
         let was_down = self.machines[index].process.is_none();
         let result = self.machines[index].step(env);
@@ -165,8 +198,22 @@ impl<'a> World<'a> {
                     ),
                 );
                 env.coverage.replies += 1;
-                self.checker.check_reply(&reply, &process.log, env.now)?;
-                self.clients.receive(reply);
+                self.checker.check_reply(&reply, &process.log)?;
+                named(
+                    "at_most_one_acquired",
+                    callers.acquisitions.check(&reply, env.now),
+                )?;
+                callers.clients.receive(reply);
+            }
+            if let Some(lsn) = process
+                .sharding
+                .as_mut()
+                .and_then(|sharding| sharding.announced.take())
+            {
+                self.checker.check_announcement(lsn, process)?;
+                if env.rng.chance(env.mix.noise.follow_up_percent / 3) {
+                    self.faults.follow_up(env);
+                }
             }
         }
         if !machine.disk.is_crashed() {
@@ -190,12 +237,12 @@ impl<'a> World<'a> {
     }
 
     /// Every node that acts as a primary has clients, also a paused or replaced one.
-    fn send_request(&mut self) {
+    fn send_request(&mut self, callers: &mut Callers) {
         let env = &mut self.env;
         env.wake_in(
             Actor::Clients,
             1,
-            if self.only_writes {
+            if callers.clients.only_writes {
                 50
             } else {
                 env.mix.request_gap_ms
@@ -207,8 +254,10 @@ impl<'a> World<'a> {
                 .as_mut()
                 .filter(|process| !process.engine.is_replica() && !process.is_full())
             {
-                let command = self.clients.next_command(&mut env.rng, self.only_writes);
-                process.requests.push_back(self.checker.request(command, env.now));
+                let command = callers.clients.next_command(&mut env.rng);
+                process
+                    .requests
+                    .push_back(self.checker.request(command, &callers.acquisitions, env.now));
                 env.wake_in(Actor::Machine(index), 0, 0);
             }
         }

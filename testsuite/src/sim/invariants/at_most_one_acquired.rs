@@ -1,7 +1,7 @@
 //! At most one client receives `acquired` per key and lifetime.
 //!
 //! This check reads no log, and measures lifetimes in true time. It alone notices a new primary that keeps every record
-//! but expires it by its own wall clock.
+//! but expires it by its own wall clock, and a key that a move has lost.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use crate::sim::clients::{Answer, Reply, SHORT_TTL_MS};
 const CLOCK_ERROR_MS: u64 = 1250;
 
 #[derive(Default)]
-pub(super) struct Acquisitions {
+pub(in crate::sim) struct Acquisitions {
     pub(super) lasting: History,
     /// For each expiring key, the time at which its last successful BEGIN was sent.
     expiring: BTreeMap<String, u64>,
 }
 
 impl Acquisitions {
-    pub(super) fn check(&mut self, reply: &Reply, now: u64) -> Result<(), String> {
+    pub(in crate::sim) fn check(&mut self, reply: &Reply, now: u64) -> Result<(), String> {
         let (request, command) = (&reply.request, &reply.request.command);
         if command.expires {
             if reply.answer == Answer::Acquired
@@ -42,6 +42,9 @@ impl Acquisitions {
             } => Observation::Pending,
             Answer::Completed { owner } | Answer::Found { owner, .. } => {
                 Observation::Completed(owner.clone().into_bytes())
+            }
+            Answer::Absent if request.stage.begun => {
+                return Err(format!("{} was begun, and then absent", command.key));
             }
             Answer::Absent => return Ok(()),
         };

@@ -3,13 +3,17 @@
 //! A deadline in a second record would pass all comparisons of logs. A failover between the two records would still
 //! leave a key that never expires.
 
-use idem_protocol::wal::{RawRecord, Record};
+use idem_protocol::wal::{DeleteReason, RawRecord, Record};
 
 use crate::sim::clients::{Answer, Reply};
 
 pub(super) fn in_record(raw: &RawRecord<'_>, record: &Record<'_>) -> Result<(), String> {
     match record {
-        Record::EpochStart { .. } | Record::Clock => Ok(()),
+        Record::EpochStart { .. } | Record::Clock | Record::Ownership { .. } => Ok(()),
+        Record::Delete {
+            reason: DeleteReason::Moved,
+            ..
+        } => Ok(()),
         Record::IdempotencyPut { deadline, .. } if deadline.is_some() => Ok(()),
         _ => Err(format!("lsn {} holds {record:?}", raw.lsn)),
     }

@@ -8,6 +8,7 @@ pub(super) mod liveness;
 mod log_order;
 mod no_stale_read;
 mod nothing_lost_on_failover;
+pub(super) mod one_owner;
 mod owner_and_deadline_preserved;
 mod replica_is_prefix;
 mod reply_reveals_only_durable;
@@ -16,8 +17,11 @@ pub(super) mod state_equals_replay;
 
 use idem_cluster::register::Register;
 use idem_engine::Session;
+use idem_protocol::Lsn;
+use idem_protocol::shard::Ownership;
 use idem_protocol::wal::scan;
 
+pub(super) use self::at_most_one_acquired::Acquisitions;
 use super::clients::{Command, Reply, Request};
 use super::machine::Machine;
 use super::mix::MACHINES;
@@ -41,7 +45,6 @@ pub(super) fn named(invariant: &'static str, result: Result<(), String>) -> Resu
 #[derive(Default)]
 pub(super) struct Checker {
     revealed: revealed::Revealed,
-    acquisitions: at_most_one_acquired::Acquisitions,
     records: epochs_never_fork_silently::Records,
     /// The checked part of each running process's log.
     cursors: [log_order::Cursor; MACHINES],
@@ -50,11 +53,11 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    pub(super) fn request(&self, command: Command, now: u64) -> Request {
+    pub(super) fn request(&self, command: Command, acquisitions: &Acquisitions, now: u64) -> Request {
         Request {
             session: Session::default(),
             sent_at: now,
-            stage: self.acquisitions.lasting.before(&command.key),
+            stage: acquisitions.lasting.before(&command.key),
             known_versions: self.revealed.versions(&command.key).len(),
             command,
         }
@@ -85,14 +88,31 @@ impl Checker {
         Ok(())
     }
 
-    /// Checks a reply as it leaves the primary with `log`.
-    pub(super) fn check_reply(&mut self, reply: &Reply, log: &SimLog, now: u64) -> Result<(), Violation> {
-        let prefix = log.prefix(reply.depends_on);
+    /// The newest Ownership record that a reply or a hint has revealed.
+    pub(super) fn ownership(&self) -> Option<&Ownership> {
+        self.revealed.ownership.as_ref()
+    }
+
+    fn reveal(&mut self, prefix: &[u8], epoch: u64) -> Result<(), Violation> {
         named(
             "nothing_lost_on_failover",
             nothing_lost_on_failover::in_reply(&self.revealed, prefix),
         )?;
-        self.revealed.extend(prefix, reply.epoch);
+        self.revealed.extend(prefix, epoch);
+        Ok(())
+    }
+
+    /// A hint reveals its record to the other shard, as a reply does to a client.
+    pub(super) fn check_announcement(&mut self, lsn: Lsn, primary: &Process) -> Result<(), Violation> {
+        let log = &primary.log;
+        let record = scan::records(&log.bytes[log.prefix(lsn).len()..]).next();
+        let (_, raw) = record.expect("the primary has appended the record");
+        self.reveal(log.prefix(raw.end()), primary.engine.epoch().number)
+    }
+
+    /// Checks a reply as it leaves the primary with `log`.
+    pub(super) fn check_reply(&mut self, reply: &Reply, log: &SimLog) -> Result<(), Violation> {
+        self.reveal(log.prefix(reply.depends_on), reply.epoch)?;
         let versions = self.revealed.versions(&reply.request.command.key);
         named(
             "reply_reveals_only_durable",
@@ -103,8 +123,7 @@ impl Checker {
         named(
             "owner_and_deadline_preserved",
             owner_and_deadline_preserved::check(reply, versions),
-        )?;
-        named("at_most_one_acquired", self.acquisitions.check(reply, now))
+        )
     }
 
     /// Runs after every event. `register` is the true one.

@@ -11,7 +11,7 @@ pub(super) fn check(reply: &Reply, versions: &[Version]) -> Result<(), String> {
         let terms = Some((&version.owner, version.deadline_ms));
         if !version.is_completed {
             begun = terms;
-        } else if begun.take() != terms {
+        } else if begun.take() != terms && !version.is_imported {
             return Err(format!(
                 "{} has the records {versions:?}",
                 reply.request.command.key

@@ -4,17 +4,23 @@ use std::collections::BTreeMap;
 
 use idem_protocol::Lsn;
 use idem_protocol::idem::IdemState;
+use idem_protocol::shard::{Ownership, Step};
+use idem_protocol::slot::slot;
 use idem_protocol::wal::{Record, scan};
 
 use crate::sim::clients::{Answer, Reply};
 
 /// One record of a key.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Version {
     pub(super) end: Lsn,
     pub(super) owner: String,
     pub(super) is_completed: bool,
     pub(super) deadline_ms: u64,
+    /// The record is a copy from another shard.
+    pub(super) is_imported: bool,
+    /// A move has removed the key.
+    is_removed: bool,
 }
 
 impl Version {
@@ -22,6 +28,7 @@ impl Version {
     pub(super) fn explains(&self, reply: &Reply) -> bool {
         let command = &reply.request.command;
         match &reply.answer {
+            answer if self.is_removed => *answer == Answer::Absent,
             Answer::Acquired => !self.is_completed && self.owner == command.owner,
             Answer::Pending => !self.is_completed,
             Answer::Completed { owner } => self.is_completed && self.owner == *owner,
@@ -40,6 +47,7 @@ pub(super) struct Revealed {
     pub(super) log: Vec<u8>,
     /// The length that the primary of each epoch has revealed.
     pub(super) lengths: BTreeMap<u64, usize>,
+    pub(super) ownership: Option<Ownership>,
     keys: BTreeMap<Vec<u8>, Vec<Version>>,
 }
 
@@ -54,19 +62,42 @@ impl Revealed {
         let new = prefix.get(self.log.len()..).unwrap_or_default();
         self.log.extend_from_slice(new);
         for (_, raw) in scan::records(new) {
-            if let Ok(Record::IdempotencyPut {
-                key,
-                deadline,
-                record,
-            }) = raw.decode()
-            {
-                self.keys.entry(key.to_vec()).or_default().push(Version {
-                    end: raw.end(),
-                    owner: String::from_utf8_lossy(record.owner).into_owned(),
-                    is_completed: record.state == IdemState::Completed,
-                    deadline_ms: deadline.get(),
-                });
-            }
+            let end = raw.end();
+            let (key, version) = match raw.decode() {
+                Ok(Record::IdempotencyPut {
+                    key,
+                    deadline,
+                    record,
+                }) => {
+                    let import = self
+                        .ownership
+                        .as_ref()
+                        .and_then(|own| own.move_at(&[Step::Importing]));
+                    let version = Version {
+                        end,
+                        owner: String::from_utf8_lossy(record.owner).into_owned(),
+                        is_completed: record.state == IdemState::Completed,
+                        deadline_ms: deadline.get(),
+                        is_imported: import.is_some_and(|open| open.slots.contains(slot(key))),
+                        is_removed: false,
+                    };
+                    (key, version)
+                }
+                Ok(Record::Delete { key, .. }) => (
+                    key,
+                    Version {
+                        end,
+                        is_removed: true,
+                        ..Version::default()
+                    },
+                ),
+                Ok(Record::Ownership { body }) => {
+                    self.ownership = Ownership::decode(body).ok();
+                    continue;
+                }
+                _ => continue,
+            };
+            self.keys.entry(key.to_vec()).or_default().push(version);
         }
     }
 }

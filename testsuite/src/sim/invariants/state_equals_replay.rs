@@ -42,7 +42,7 @@ pub(in crate::sim) fn on_disk(env: &mut Env<'_>, machine: &mut Machine) -> Resul
 }
 
 fn has_state(node: &Node, disk: &SimDisk, log: &[u8]) -> bool {
-    let mut expected = empty_node(0);
+    let mut expected = empty_node(0, false);
     for (_, raw) in scan::records(log) {
         let record = raw.decode().expect("an engine has applied the record");
         expected.recover(raw.end(), raw.time, raw.db, &record);

@@ -30,6 +30,13 @@ impl Process {
                     return;
                 }
             }
+            if self
+                .sharding
+                .as_mut()
+                .is_some_and(|sharding| sharding.diverts(env, &mut self.requests))
+            {
+                continue;
+            }
             let request = self.requests.front_mut().expect("the loop has checked it");
             let depends_on = match self.engine.execute(
                 &mut request.session,

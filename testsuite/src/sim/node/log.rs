@@ -121,7 +121,7 @@ pub(in crate::sim) struct Replay {
 impl Replay {
     pub(in crate::sim) fn read(env: &mut Env<'_>, disk: &SimDisk) -> DiskResult<(Replay, LogReport)> {
         let mut replay = Replay {
-            node: empty_node(env.rng.next()),
+            node: empty_node(env.rng.next(), env.shard.is_some()),
             bytes: Vec::new(),
         };
         let options = VerifyOptions {
@@ -138,13 +138,13 @@ impl Replay {
 }
 
 /// `seed` names the result files.
-pub(in crate::sim) fn empty_node(seed: u64) -> Node {
+pub(in crate::sim) fn empty_node(seed: u64, is_shard: bool) -> Node {
     Node::new(NodeConfig {
         databases: 1,
         hash_seed: [seed, 1, 2, 3],
         policy: Durability::Always,
         bulk_bytes_max: 1 << 20,
-        is_shard: false,
+        is_shard,
         #[cfg(feature = "sabotage")]
         sabotage: idem_engine::Sabotage::None,
     })

@@ -6,9 +6,11 @@ mod commands;
 mod copy;
 mod effects;
 pub(super) mod log;
+mod moves;
 mod receiver;
 pub(super) mod recopy;
 mod sender;
+pub(super) mod sharding;
 mod store;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -28,6 +30,7 @@ use idem_wal::storage::sim::SimDisk;
 use self::log::{DiskResult, SimLog};
 use self::receiver::Receiver;
 use self::sender::Sender;
+use self::sharding::Sharding;
 use self::store::Store;
 use super::clients::{Reply, Request};
 use super::env::{Actor, Env};
@@ -81,6 +84,7 @@ pub(super) struct Process {
     pub(super) released: VecDeque<Reply>,
     pub(super) proposal: Option<Register>,
     pub(super) restart: Option<Restart>,
+    pub(super) sharding: Option<Sharding>,
     role: RoleMachine,
     machine: usize,
     id: NodeId,
@@ -141,6 +145,7 @@ impl Process {
             released: VecDeque::new(),
             proposal: None,
             restart: None,
+            sharding: env.shard.map(|shard| Sharding::new(env, shard, machine)),
             role: RoleMachine::new(&control, Some(settings), boot)?,
             machine,
             id: control.node,
@@ -180,6 +185,7 @@ impl Process {
             }
             self.work(env)?;
         }
+        self.step_shard(env)?;
         self.run_requests(env);
         if has_disk && self.disk_at.take_if(|at| *at <= env.now).is_some() {
             self.finish_disk_work(env)?;
@@ -254,6 +260,9 @@ impl Process {
 
     fn learn(&mut self, env: &mut Env<'_>, topology_index: usize) -> DiskResult {
         self.topology_index = topology_index;
+        if let Some(sharding) = &mut self.sharding {
+            sharding.learn(&env.topologies[topology_index]);
+        }
         self.drive(env, Event::Topology(env.topologies[topology_index].clone()))
     }
 
@@ -261,6 +270,7 @@ impl Process {
     fn work(&mut self, env: &mut Env<'_>) -> DiskResult {
         self.apply_inbox()?;
         self.drive(env, Event::Tick)?;
+        self.advance_shard(env);
         self.run_senders(env)?;
         self.run_receiver(env)?;
         self.release_replies(env);

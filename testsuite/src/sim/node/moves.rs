@@ -1,0 +1,232 @@
+//! The two ends of a move's link, and the removal of keys. Each does one step per turn, so commands fall between them.
+
+use idem_engine::NotImported;
+use idem_engine::transfer::KeyBatch;
+use idem_protocol::UnixMs;
+use idem_protocol::shard::{MoveId, ShardMessage};
+use idem_shard::Export;
+use idem_wal::results::ResultReader;
+
+use super::Process;
+use super::log::DiskResult;
+use super::sharding::{SILENCE_MS, Sharding};
+use crate::sim::env::{Actor, Env};
+use crate::sim::rule::Rule;
+use crate::sim::wire::{NodeIndex, Packet};
+
+/// One end of a link. `Refused` also stands for a closed connection.
+pub(super) struct Link<T> {
+    number: u64,
+    other: NodeIndex,
+    id: MoveId,
+    fails_at: u64,
+    /// The next `Accepted` is the last message.
+    is_ending: bool,
+    /// `None` while this end waits for a message.
+    next: Option<T>,
+}
+
+pub(super) type Exporter = Link<Sending>;
+pub(super) type Importer = Link<Receiving>;
+
+pub(super) enum Sending {
+    Ask,
+    Load(KeyBatch),
+}
+
+pub(super) enum Receiving {
+    Prepare,
+    Append(UnixMs, Vec<u8>),
+    Finish,
+}
+
+impl<T> Link<T> {
+    fn send(&mut self, env: &Env<'_>, outbox: &mut Vec<(NodeIndex, Packet)>, message: ShardMessage) {
+        self.fails_at = env.now + SILENCE_MS;
+        outbox.push((self.other, Packet::Move(self.number, message)));
+    }
+}
+
+impl Sharding {
+    pub(super) fn open_export(&mut self, env: &mut Env<'_>, id: MoveId, other: NodeIndex) {
+        let link = Link {
+            number: env.rng.next(),
+            other,
+            id,
+            fails_at: 0,
+            is_ending: false,
+            next: None,
+        };
+        let source = self.shard.hint().shard;
+        self.exporter
+            .insert(link)
+            .send(env, &mut self.outbox, ShardMessage::Start { source, id });
+    }
+
+    fn close<T>(&mut self, env: &Env<'_>, mut link: Link<T>, reason: &str) {
+        self.shard.fail_transfer(link.id, reason);
+        link.send(env, &mut self.outbox, ShardMessage::Refused(reason.to_owned()));
+    }
+}
+
+impl Process {
+    pub(super) fn receive_on_move_link(
+        &mut self,
+        env: &Env<'_>,
+        other: NodeIndex,
+        number: u64,
+        message: ShardMessage,
+    ) {
+        let sharding = self.sharding.as_mut().expect("the node belongs to a shard");
+        let exporter = sharding.exporter.as_mut().filter(|link| link.number == number);
+        let importer = sharding.importer.as_mut().filter(|link| link.number == number);
+        let refuse = |reason: &str| {
+            (
+                other,
+                Packet::Move(number, ShardMessage::Refused(reason.to_owned())),
+            )
+        };
+        match (message, exporter, importer) {
+            (ShardMessage::Start { source, id }, ..) => {
+                match sharding
+                    .shard
+                    .offer(source, id, &mut self.engine, env.boot_time())
+                {
+                    Ok(()) => {
+                        let (fails_at, next) = (env.now + SILENCE_MS, Some(Receiving::Prepare));
+                        sharding.importer = Some(Link {
+                            number,
+                            other,
+                            id,
+                            fails_at,
+                            is_ending: false,
+                            next,
+                        });
+                    }
+                    Err(reason) => sharding.outbox.push(refuse(reason)),
+                }
+            }
+            (ShardMessage::Accepted, Some(link), _) if link.is_ending => sharding.exporter = None,
+            (ShardMessage::Accepted, Some(link), _) => link.next = Some(Sending::Ask),
+            (ShardMessage::Keys { time, records }, _, Some(link)) => {
+                link.next = Some(Receiving::Append(time, records))
+            }
+            (ShardMessage::End, _, Some(link)) => link.next = Some(Receiving::Finish),
+            (ShardMessage::Refused(reason), ..) => {
+                let exported = sharding
+                    .exporter
+                    .take_if(|link| link.number == number)
+                    .map(|link| link.id);
+                let imported = sharding
+                    .importer
+                    .take_if(|link| link.number == number)
+                    .map(|link| link.id);
+                exported
+                    .or(imported)
+                    .inspect(|id| sharding.shard.fail_transfer(*id, &reason));
+            }
+            (ShardMessage::Accepted, ..) => {}
+            _ => sharding.outbox.push(refuse("closed")),
+        }
+    }
+
+    pub(super) fn step_moves(&mut self, env: &mut Env<'_>) -> DiskResult {
+        let mut sharding = self.sharding.take().expect("the node belongs to a shard");
+        if let Some(link) = sharding.exporter.take_if(|link| env.now >= link.fails_at) {
+            sharding.close(env, link, "timed out");
+        }
+        if let Some(link) = sharding.importer.take_if(|link| env.now >= link.fails_at) {
+            sharding.close(env, link, "timed out");
+        }
+        let result = self.step_export(env, &mut sharding);
+        self.step_import(env, &mut sharding);
+        if sharding.shard.is_cleaning() && self.may_append() && env.rng.chance(30) {
+            let time = self.time(env);
+            sharding.shard.clean(&mut self.engine, &mut self.log, time);
+        }
+        if sharding.exporter.as_ref().is_some_and(|link| link.next.is_some()) {
+            env.wake_in(Actor::Machine(self.machine), 1, 30);
+        }
+        self.sharding = Some(sharding);
+        result
+    }
+
+    fn step_export(&mut self, env: &mut Env<'_>, sharding: &mut Sharding) -> DiskResult {
+        let (Some(link), time) = (&mut sharding.exporter, self.time(env)) else {
+            return Ok(());
+        };
+        match link.next.take() {
+            Some(Sending::Ask) => {
+                match sharding
+                    .shard
+                    .export(link.id, &mut self.engine, env.boot_time(), time)
+                {
+                    Export::Keys(batch) => link.next = Some(Sending::Load(batch)),
+                    Export::End => {
+                        link.send(env, &mut sharding.outbox, ShardMessage::End);
+                        link.is_ending = true;
+                    }
+                    Export::Stop => sharding.exporter = None,
+                }
+            }
+            Some(Sending::Load(batch)) => {
+                let (records, time) = (self.load(batch)?, time.max(self.engine.log_time()));
+                link.send(env, &mut sharding.outbox, ShardMessage::Keys { time, records });
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn load(&mut self, mut batch: KeyBatch) -> DiskResult<Vec<u8>> {
+        for (load, deadline) in std::mem::take(&mut batch.loads) {
+            match ResultReader::new(self.log.storage.clone()).read(load.db, &load.key, load.reference) {
+                Ok(value) => batch.put_string(&load.key, deadline, &value),
+                Err(_) if !self.engine.is_current(&load) => self.engine.export_again(&load.key),
+                Err(error) => return Err(format!("cannot read a result: {error}").into()),
+            }
+        }
+        Ok(batch.records)
+    }
+
+    fn step_import(&mut self, env: &Env<'_>, sharding: &mut Sharding) {
+        let (Some(link), shard, time) = (&mut sharding.importer, &mut sharding.shard, self.time(env)) else {
+            return;
+        };
+        let is_done = match &mut link.next {
+            None => return,
+            Some(Receiving::Prepare) => shard.is_ready(link.id, &self.engine),
+            Some(Receiving::Append(..)) if !self.may_append() => Err("switching over"),
+            Some(Receiving::Append(sent, records)) => {
+                let (mut rest, sent) = (
+                    &records[..],
+                    if env.lacks(Rule::ShiftDeadlines) {
+                        time
+                    } else {
+                        *sent
+                    },
+                );
+                match shard.import(link.id, &mut rest, sent, time, &mut self.engine, &mut self.log) {
+                    Ok(()) => Ok(true),
+                    Err(NotImported::Refused(reason)) => Err(reason),
+                    Err(NotImported::Later) => {
+                        *records = rest.to_vec();
+                        Ok(false)
+                    }
+                }
+            }
+            Some(Receiving::Finish) => shard.finish_import(link.id).map(|()| true),
+        };
+        match is_done {
+            Ok(true) => {
+                link.next = None;
+                link.send(env, &mut sharding.outbox, ShardMessage::Accepted);
+            }
+            Ok(false) => {}
+            Err(reason) => {
+                let link = sharding.importer.take().expect("the link has failed");
+                sharding.close(env, link, reason);
+            }
+        }
+    }
+}
