@@ -52,6 +52,7 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
         "a half-open link",
         "a full replica disk",
         "### Cluster",
+        "### Shards",
         "Quick run",
     ] {
         assert!(report.contains(part), "no `{part}` in\n{report}");

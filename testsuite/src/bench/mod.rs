@@ -43,6 +43,7 @@ mod results;
 pub mod scripts;
 pub mod selfcheck;
 pub mod server;
+pub mod shards;
 mod throttle;
 pub mod wire;
 
@@ -50,6 +51,8 @@ pub use failure::Failure;
 pub use options::Options;
 pub use results::Results;
 use server::{System, Testbed};
+
+use crate::require::is_installed;
 
 /// Runs the benchmark. Calls `after_round` with the results so far, so that an interrupted run still has a report.
 pub fn run(
@@ -67,6 +70,11 @@ pub fn run(
     let has_gateway = options.only.part("gateway") && gateway::has_nginx();
     if options.only.part("gateway") && !has_gateway {
         eprintln!("skipping the part gateway: nginx is missing; on Debian and Ubuntu: apt-get install nginx");
+    }
+    let counts_instructions =
+        options.only.part("shards") && options.may_use_valgrind && is_installed("valgrind");
+    if options.only.part("shards") && !counts_instructions {
+        eprintln!("skipping the instructions of the part shards: they need valgrind, and no --quick");
     }
     if let Some(cores) = testbed.cores {
         pin::pin_to(cores.generator)?;
@@ -97,6 +105,16 @@ pub fn run(
             results
                 .cluster_rates
                 .extend(cluster::rates::round(testbed, options, round)?);
+        }
+        if options.only.part("shards") {
+            results
+                .moves
+                .extend(shards::moves::round(testbed, options, round)?);
+        }
+        if counts_instructions {
+            results
+                .instructions
+                .push(shards::instructions::round(testbed, options, round)?);
         }
         if has_gateway {
             results.proxyings.push(gateway::round(testbed, options, round)?);

@@ -8,13 +8,14 @@ use super::wire::Phase;
 use crate::process::Policy;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 21] = [
+const WORDS: [(&str, Kind); 22] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
     ("snapshot", Kind::Part),
     ("replication", Kind::Part),
     ("cluster", Kind::Part),
+    ("shards", Kind::Part),
     ("gateway", Kind::Part),
     ("clients", Kind::Part),
     ("capacity", Kind::Part),
@@ -60,7 +61,7 @@ impl Filter {
         Ok(Filter(chosen))
     }
 
-    /// Whether the part `rates`, `latency`, `insert`, `snapshot`, `replication`, `cluster` or `gateway` is selected.
+    /// Whether the part `rates`, `latency`, `insert`, `snapshot`, `replication`, `cluster`, `shards` or `gateway` is selected.
     pub fn part(&self, word: &str) -> bool {
         self.has(Kind::Part, word)
     }

@@ -9,7 +9,7 @@ use super::only::Filter;
 pub struct Options {
     /// The number of rounds; at least one.
     pub rounds: usize,
-    /// Pending records for memory, pauses, recovery, snapshots and full copies.
+    /// Pending records for memory, pauses, recovery, snapshots, full copies and moves.
     pub records: u64,
     /// Completed operations for the parts `capacity` and `abandoned`.
     pub operations: u64,
@@ -27,6 +27,8 @@ pub struct Options {
     pub fault_repetitions: usize,
     /// The part `outages` runs this many of the outages at most.
     pub outages: usize,
+    /// Whether the part `shards` counts instructions. A debug build under valgrind takes minutes.
+    pub may_use_valgrind: bool,
     /// The selected parts.
     pub only: Filter,
 }

@@ -10,6 +10,7 @@ use super::latency::Latency;
 use super::million::{Insert, Snapshot};
 use super::rates::Run;
 use super::replication::Replication;
+use super::shards::moves::Move;
 
 /// Everything that was measured.
 #[derive(Clone, Debug, Default)]
@@ -36,4 +37,8 @@ pub struct Results {
     pub capacities: Vec<Capacity>,
     /// Part `abandoned`, by size.
     pub searches: Vec<Search>,
+    /// Part `shards`: moves.
+    pub moves: Vec<Move>,
+    /// Part `shards`: the instructions per operation of each round.
+    pub instructions: Vec<[f64; 3]>,
 }

@@ -166,6 +166,13 @@ impl Field {
     }
 }
 
+/// The slot of the key of operation `number`.
+pub(super) fn key_slot(number: u64) -> u16 {
+    let mut key = *b"order:..............";
+    Field::Key.update(number, &mut key);
+    idem_protocol::slot::slot(&key)
+}
+
 /// Encoded bytes, and the offsets of the fields that vary.
 #[derive(Clone, Debug)]
 pub struct Template {

@@ -33,7 +33,7 @@ struct Flags {
     /// Number of rounds; the report shows medians.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Number of pending records for the parts insert, snapshot and replication.
+    /// Number of pending records for the parts insert, snapshot, replication and shards.
     #[arg(long, default_value_t = 1_000_000)]
     records: u64,
     /// Number of completed operations for the parts capacity and abandoned.
@@ -45,7 +45,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, gateway, clients, capacity, abandoned, outages; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, capacity, abandoned, outages; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -149,6 +149,7 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
         wait_for_idle: !flags.quick,
         fault_repetitions: if flags.quick { 1 } else { 9 },
         outages: if flags.quick { 2 } else { usize::MAX },
+        may_use_valgrind: !flags.quick,
         only: flags.only.clone(),
     };
     let arguments: Vec<String> = std::env::args().skip(1).collect();

@@ -21,7 +21,7 @@ use rustix::event::{Timespec, epoll};
 use super::convert::{to_f64, to_u64};
 use super::failure::Failure;
 use super::pin::thread_cpu;
-use super::wire::{Checker, Dialect, Phase, RESULT_BYTES, Template};
+use super::wire::{Checker, Dialect, Phase, RESULT_BYTES, Template, key_slot};
 
 /// The run fails when no reply arrives for this long.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -76,6 +76,13 @@ pub enum Numbers {
     },
     /// The numbers below this one, each once, in an order that defeats read-ahead.
     Scattered(u64),
+    /// Numbers whose keys are in a range of slots. They are above those of `From(0)` if it ends before `first`.
+    InSlots {
+        /// The operations of earlier runs.
+        first: u64,
+        /// The first and the last slot; at least a sixteenth of all.
+        slots: (u16, u16),
+    },
 }
 
 impl Numbers {
@@ -85,6 +92,12 @@ impl Numbers {
             Numbers::Cycle { first, count } => first + index % count,
             // The factor is a prime, so it generates all remainders.
             Numbers::Scattered(count) => index % count * 2_654_435_761 % count,
+            Numbers::InSlots { first, slots } => {
+                let mut block = (0..4096).map(|offset| (first + index) * 4096 + offset);
+                block
+                    .find(|number| (slots.0..=slots.1).contains(&key_slot(*number)))
+                    .expect("the range is wide")
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ mod numbers;
 mod parts;
 pub mod phases;
 mod replication;
+mod shards;
 mod table;
 pub mod targets;
 
@@ -47,6 +48,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         gateway::render(&results.proxyings),
         capacity::render(&results.capacities),
         abandoned::render(&results.searches),
+        shards::render(&results.moves, &results.instructions),
     ]
     .concat()
 }

@@ -81,6 +81,9 @@ pub fn all(results: &Results) -> Vec<Target> {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::abandoned::targets(largest));
     }
+    if !results.moves.is_empty() {
+        targets.extend(super::shards::targets(&results.moves, &results.instructions));
+    }
     targets
 }
 
