@@ -224,6 +224,22 @@ groups:
           summary: "{{ $labels.job }} had more than three elections in 15 minutes."
           description: Look for slow syncs, packet loss or restarts, and raise failover-timeout-ms if the pauses are normal.
 
+      - alert: IdemSlotsDown
+        expr: max by (job) (idem_shard_slots_down) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} sees no primary for {{ $value }} slots."
+          description: Run idemctl status. If it shows every shard as healthy, check the peer ports and secrets between the shards.
+
+      - alert: IdemForeignKeys
+        expr: max by (job) (idem_shard_foreign_keys) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has kept keys without their slots for an hour."
+          description: Run idemctl status. A move may wait for a shard that is down, or the shard has lost its slots; see the runbook.
+
       - alert: IdemAccessDenied
         expr: rate(idem_acl_denials_total[5m]) > 0.1
         for: 5m

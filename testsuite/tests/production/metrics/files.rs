@@ -9,10 +9,11 @@ use idem_testsuite::certificates::Authority;
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::docs::check_table;
 use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::shards::Shards;
 use idem_testsuite::testdir::TestDir;
 use serde_json::{Value, json};
 
-use super::probe::{Probe, parse, with_certificate};
+use super::probe::{Probe, options, parse, with_certificate};
 
 const ALERTS: &str = include_str!("../../../../packaging/monitoring/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../../packaging/monitoring/dashboard.json");
@@ -102,7 +103,9 @@ fn the_files_name_only_what_a_cluster_exports() {
     let primary = &cluster[cluster.settle()];
     primary.ask("IDEM k BEGIN f o 600000 HOLD 1");
     primary.wait_for("idem_abandoned_records", "1");
-    let pages = cluster.nodes.each_ref().map(|node| Probe::of(node).text());
+    let shards = Shards::created(&[1], &options());
+    let nodes = cluster.nodes.iter().chain(shards[0].nodes());
+    let pages = Vec::from_iter(nodes.map(|node| Probe::of(node).text()));
     let series: BTreeSet<String> = pages.iter().flat_map(|page| parse(page).into_keys()).collect();
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
     assert!(targets(&dashboard).count() > 30);
