@@ -26,6 +26,7 @@ mod redis_cases;
 mod redis_random;
 mod redis_table;
 mod reference;
+mod releases;
 mod replication;
 mod restore;
 mod results;

@@ -92,6 +92,13 @@ impl IdemdOptions {
         }
     }
 
+    /// Runs another executable.
+    #[must_use]
+    pub fn binary(mut self, binary: impl Into<PathBuf>) -> Self {
+        self.binary = binary.into();
+        self
+    }
+
     /// Uses a fixed port, so that clients can reconnect after a restart.
     #[must_use]
     pub fn port(mut self, port: u16) -> Self {

@@ -3,6 +3,7 @@
 use idem_testsuite::cluster::{Cluster, Writers};
 use idem_testsuite::ledger::Ledger;
 use idem_testsuite::nodes::Node;
+use idem_testsuite::process::binaries;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
 
@@ -86,16 +87,22 @@ fn a_lost_primary_is_replaced_at_another_address_under_load() {
     cluster.stop_and_compare();
 }
 
+/// `IDEM_PREVIOUS_IDEMD` names the server of the previous release. The restart is then an upgrade.
 #[test]
 fn a_rolling_restart_loses_nothing() {
-    let mut cluster = Cluster::three(&quick());
+    let previous = std::env::var_os("IDEM_PREVIOUS_IDEMD").unwrap_or_else(|| binaries::idemd().into());
+    let mut cluster = Cluster::three(&quick().binary(previous));
     let writers = Writers::start(&cluster);
     for index in 0..3 {
         // The last primary gets SIGTERM without a switchover.
         cluster.switch_to(2);
         cluster[index].stop();
+        cluster[index].options = cluster[index].options.clone().binary(binaries::idemd());
         cluster[index].start();
         cluster.wait_until_whole();
+        writers.advance();
+        // The other nodes must also follow the new version.
+        cluster.switch_to(index);
         writers.advance();
     }
     writers.finish(&cluster);
