@@ -1,7 +1,7 @@
 //! Collects pending operations with IDEMSCAN.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use idem_client::Inspection;
 use idem_client::redis::{self, FromRedisValue, RedisResult, Value};
@@ -11,13 +11,15 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::primary::{Primary, Session};
-use crate::shards::{Roster, State, persist};
+use crate::shards::{POLL_INTERVAL, Roster};
 use crate::survey::Info;
 
 /// The entries per step. Other clients wait for one step at a time, and each step costs a round trip.
 const STEP_ENTRIES: u32 = 2500;
 /// Escaping can double a prefix, and the server accepts patterns of 1024 bytes.
 const PATTERN_PREFIX_BYTES_MAX: usize = 500;
+/// A scan waits this long for a shard without a primary. A failover takes less.
+const SHARD_PATIENCE: Duration = Duration::from_secs(4);
 /// The progress bar appears after this long, and only on a terminal.
 const BAR_DELAY: Duration = Duration::from_millis(500);
 
@@ -72,15 +74,16 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
     if !Info::parse(&cluster).is("cluster_enabled", "1") {
         return scan_shard(primary).await;
     }
-    let deployment = &primary.deployment;
-    let mut roster = Roster::find(deployment).await?;
-    // A slot can move from a shard that the scan has not reached to one that it has passed.
-    persist(deployment, async || {
+    let mut roster = Roster::find(&primary.deployment).await?;
+    // The deadlines of the other shards keep running, so one that is down must not stop the scan.
+    let mut deployment = primary.deployment.clone();
+    deployment.timeout = Some(deployment.patience().min(SHARD_PATIENCE));
+    let began = Instant::now();
+    loop {
         let has_no_slots = |id: &ShardId| roster.layout.slots.slots_of(*id).is_empty();
         let empty = Vec::from_iter(roster.shards.keys().copied().filter(has_no_slots));
-        // The deadlines of the other shards keep running, so one that is down must not stop the scan.
         let gap = roster
-            .wait_for_answers(deployment, &empty)
+            .wait_for_answers(&deployment, &empty)
             .await
             .err()
             .map(|error| error.to_string());
@@ -93,27 +96,34 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
         );
         for shard in before.answering() {
             let mut primary = Primary::at(deployment.of_shard(shard.addresses()), Some(shard.dialed.clone()));
-            let found = scan_shard(&mut primary).await?;
-            all.operations.extend(found.operations);
-            all.total += found.total;
-            all.keep_nearest(query.limit);
+            match scan_shard(&mut primary).await {
+                Ok(found) => {
+                    all.operations.extend(found.operations);
+                    all.total += found.total;
+                    all.keep_nearest(query.limit);
+                }
+                Err(error) => all.gap = Some(error.to_string()),
+            }
         }
         if all.gap.is_some() {
-            return Ok(Ok(all));
+            return Ok(all);
         }
-        roster.wait_for_answers(deployment, &empty).await?;
-        let owned = |roster: &Roster| Vec::from_iter(roster.answering().map(State::owned));
-        let is_whole = owned(&before).iter().map(SlotSet::len).sum::<usize>() == SlotSet::all().len();
-        Ok(
-            match is_whole && owned(&roster) == owned(&before) && roster.layout.slots == before.layout.slots {
-                true => Ok(all),
-                false => Err(Error::unresolved(
-                    "slots have moved during each scan; repeat it after the rebalance",
-                )),
-            },
-        )
-    })
-    .await
+        // A slot can move from a shard that the scan has not reached to one that it has passed.
+        roster.refresh(&deployment).await;
+        let owned = |roster: &Roster| {
+            roster
+                .answering()
+                .fold(SlotSet::default(), |all, state| all.with(&state.owned()))
+        };
+        let moved = roster.layout.slots.newer_than(&before.layout.slots);
+        let doubtful = owned(&before).within(&owned(&roster)).complement().with(&moved);
+        if doubtful.is_empty() || began.elapsed() >= primary.deployment.patience() {
+            all.gap =
+                (!doubtful.is_empty()).then(|| format!("the slots {doubtful} are moving, or have no owner"));
+            return Ok(all);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Found> {

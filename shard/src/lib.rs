@@ -11,6 +11,7 @@
 //! ```
 //!
 //! A source that cannot continue before `Given` commits `Cancelled`. The target reacts with `Discarded` and `Done`.
+//! After `Given`, the source takes its slots back only if an operator replaces the target: it commits `Reclaimed`.
 //!
 //! [`Machine`] has these decisions, and a test searches all their orders. [`Shard`] connects it to the engine.
 //!
@@ -25,7 +26,8 @@
 //! 1. A shard serves a slot only if its own log says so. A hint can take a slot away, but cannot give one.
 //! 2. A node announces a record only when it has committed the record as the primary.
 //! 3. The source appends `Given` only while it pauses the slots, and only after the target's `Received`.
-//! 4. The target discards an import only after a later record of its source, or when the source is replaced.
+//! 4. The target discards an import only after a later record of its source, a higher version of the slots, or the
+//!    replacement of the source.
 //! 5. A shard takes part in one move at a time, including its cleanup.
 //!
 //! # Deliberately absent

@@ -84,20 +84,13 @@ impl Status {
                 .into_iter()
                 .chain(shard_problems(&roster)),
         );
-        let mut rows = Vec::from_iter(
-            roster
-                .shards
-                .iter()
-                .map(|(id, state)| (id, state, roster.layout.slots.slots_of(*id))),
-        );
-        rows.sort_by_key(|(_, _, slots)| slots.iter().next().unwrap_or(u16::MAX));
         self.shards
-            .extend(rows.into_iter().map(|(id, state, slots)| ShardRow {
+            .extend(roster.rows().into_iter().map(|(id, state, slots)| ShardRow {
                 id: id.to_string(),
-                primary: state.as_ref().ok().map(|state| state.dialed.clone()),
+                primary: state.map(|state| state.dialed.clone()),
                 slot_count: slots.len(),
                 slots: slots.to_string(),
-                keys: state.as_ref().ok().map(|state| state.keys),
+                keys: state.map(|state| state.keys),
             }));
         primaries
     }
@@ -218,6 +211,9 @@ fn shard_problems(roster: &Roster) -> Vec<Problem> {
                     counted(slots, "slot")
                 );
                 let next = match slots {
+                    _ if roster.layout.successor(*id).is_some() => {
+                        "Its adoption was interrupted. Repeat `idemctl shards adopt`."
+                    }
                     0 => "Start its nodes, or run `idemctl shards remove`.",
                     _ => {
                         "Start its nodes. If it is lost, a new shard needs `idemctl shards adopt`; see \"A shard is lost\" in runbook.md."
@@ -244,7 +240,12 @@ fn shard_problems(roster: &Roster) -> Vec<Problem> {
                 "Check the peer port, cluster-secret-file and the certificates.",
             )
         }));
-        problems.extend(state.open_move().map(|open| {
+        // The problem `no-owner` explains the move of an old copy.
+        let is_old_copy = state
+            .record
+            .as_ref()
+            .is_some_and(|record| !record.forgotten().is_empty());
+        problems.extend(state.open_move().filter(|_| !is_old_copy).map(|open| {
             let (step, partner) = (open.step.name(), open.partner);
             let cause = format!(
                 "The shard {id} is at `{step}` in the move of the slots {}.",

@@ -1,5 +1,6 @@
 //! Finds the primaries of all shards, and reads their ownership records.
 
+pub(crate) mod adoption;
 pub(crate) mod plan;
 mod state;
 
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use idem_client::redis::Cmd;
-use idem_protocol::shard::{Layout, ShardEntry, ShardId};
+use idem_protocol::shard::{Layout, ShardEntry, ShardId, SlotSet, refusal};
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::state::{State, ask, find_primary};
@@ -73,7 +74,7 @@ pub(crate) async fn change(deployment: &Deployment, shard: &State, command: &Cmd
     .await
 }
 
-/// Sends a change once. The inner error may end with a failover, and the change may have taken effect.
+/// Sends a change once. The inner error may end with a failover or a move, and the change may have taken effect.
 pub(crate) async fn send(deployment: &Deployment, address: &str, command: &Cmd) -> Result<Result<()>> {
     let sent = async {
         command
@@ -83,9 +84,8 @@ pub(crate) async fn send(deployment: &Deployment, address: &str, command: &Cmd) 
     let Err(error) = sent.await else { return Ok(Ok(())) };
     let text = format!("{address}: {}", describe(&error));
     let is_refused = error.code() == Some("ERR")
-        && !["not the primary", "in time"]
-            .iter()
-            .any(|words| text.contains(words));
+        && ![refusal::NOT_PRIMARY, refusal::UNCOMMITTED, refusal::BUSY]
+            .contains(&error.detail().unwrap_or_default());
     match (is_denied(&error), is_refused) {
         (true, _) => Err(Error::new(text)),
         (_, true) => Err(Error::unresolved(text)),
@@ -162,9 +162,22 @@ impl Roster {
         self.shards.values().flatten()
     }
 
-    /// Fails unless each shard has a primary, except for those that `may_be_down`.
+    /// Each shard with its primary and its slots, in the order of the slots.
+    pub(crate) fn rows(&self) -> Vec<(ShardId, Option<&State>, SlotSet)> {
+        let shards = self.shards.iter();
+        let mut rows = Vec::from_iter(
+            shards.map(|(id, state)| (*id, state.as_ref().ok(), self.layout.slots.slots_of(*id))),
+        );
+        rows.sort_by_key(|(_, _, slots)| slots.iter().next().unwrap_or(u16::MAX));
+        rows
+    }
+
+    /// Fails unless each shard has a primary, except for replaced ones and those that `may_be_down`.
     pub(crate) fn require_answers(&self, may_be_down: &[ShardId]) -> Result<()> {
-        let mut needed = self.shards.iter().filter(|(id, _)| !may_be_down.contains(id));
+        let mut needed = self
+            .shards
+            .iter()
+            .filter(|(id, _)| !may_be_down.contains(id) && self.layout.successor(**id).is_none());
         match needed.find_map(|(id, state)| Some((id, state.as_ref().err()?))) {
             Some((id, reason)) => Err(Error::unresolved(format!(
                 "the shard {id} does not answer: {reason}"
@@ -191,18 +204,18 @@ impl Roster {
         .await
     }
 
-    /// The shard with this address, or whose id or whose node's id begins with `name`. An address means a current shard.
+    /// The shard with this address, or whose id or whose node's id begins with `name`. Current shards take precedence.
     pub(crate) fn named(&self, name: &str, except: &[ShardId]) -> Result<ShardId> {
         let has_id = |id: String| name.len() >= 8 && (id.starts_with(name) || name.starts_with(&id));
         let is_named = |id: ShardId, entry: &ShardEntry| {
-            let state = self.shards.get(&id);
-            let dialed = state.and_then(|state| Some(&state.as_ref().ok()?.dialed));
-            let has_address = state.is_some()
-                && addresses(entry)
-                    .iter()
-                    .chain(dialed)
-                    .any(|address| address == name);
-            has_address
+            let dialed = self
+                .shards
+                .get(&id)
+                .and_then(|state| Some(&state.as_ref().ok()?.dialed));
+            addresses(entry)
+                .iter()
+                .chain(dialed)
+                .any(|address| address == name)
                 || has_id(id.to_string())
                 || entry.nodes.iter().any(|node| has_id(node.id.to_string()))
         };
@@ -211,8 +224,11 @@ impl Roster {
             .shards
             .iter()
             .filter(|(id, entry)| !except.contains(id) && is_named(**id, entry));
-        match Vec::from_iter(found)[..] {
-            [(id, _)] => Ok(*id),
+        let (current, former): (Vec<_>, _) = found
+            .map(|(id, _)| *id)
+            .partition(|id| self.shards.contains_key(id));
+        match (&current[..], &former[..]) {
+            ([id], _) | ([], [id]) => Ok(*id),
             _ => {
                 let known = self
                     .layout

@@ -12,7 +12,7 @@ use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, is_denied};
 use crate::exit::Error;
 use crate::output::escaped;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct State {
     /// The address that has answered.
     pub(crate) dialed: String,
@@ -39,6 +39,15 @@ impl State {
     pub(crate) fn addresses(&self) -> Vec<String> {
         let announced = self.entry.iter().flat_map(super::addresses);
         [self.dialed.clone()].into_iter().chain(announced).collect()
+    }
+
+    /// The entry of a primary's shard.
+    pub(crate) fn own_entry(&self) -> ShardEntry {
+        self.entry.clone().expect("a primary knows its nodes")
+    }
+
+    pub(crate) fn restored_from(&self) -> Option<ShardId> {
+        self.record.as_ref()?.restored_from
     }
 
     pub(crate) fn open_move(&self) -> Option<&Move> {

@@ -134,7 +134,7 @@ impl Layout {
     }
 
     /// The last shard in the chain of successors, or `shard` itself. A successor can die before or after its adoption.
-    pub fn heir(&self, shard: ShardId) -> ShardId {
+    pub fn last_successor(&self, shard: ShardId) -> ShardId {
         // The bound ends a circle, which only a forged layout has.
         let chain = std::iter::successors(Some(shard), |id| self.successor(*id));
         chain.take(self.shards.len() + 1).last().unwrap_or(shard)

@@ -174,6 +174,14 @@ impl Ownership {
         }
     }
 
+    /// The slots that the layout gives to the shard, although its log has never taken them. Only an old copy of a
+    /// directory has any, after it has heard from the other shards.
+    pub fn forgotten(&self) -> SlotSet {
+        let given = self.move_at(&[Step::Given]).map(|open| open.slots.clone());
+        let assigned = self.layout.slots.slots_of(self.shard);
+        assigned.without(&self.owned).without(&given.unwrap_or_default())
+    }
+
     /// The open move, if it is at one of `steps`.
     pub fn move_at(&self, steps: &[Step]) -> Option<&Move> {
         self.open.as_ref().filter(|open| steps.contains(&open.step))

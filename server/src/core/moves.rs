@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::loads;
 use super::log::ServerLog;
-use super::shards::Job;
+use super::shards::{Job, may_append};
 use super::shared::Shared;
 use crate::os::clock::boot_time;
 use crate::results::READS_PER_TURN;
@@ -36,14 +36,13 @@ struct Parts<'a> {
     node: &'a mut Node,
     log: &'a mut ServerLog,
     time: UnixMs,
-    /// False during a switchover and a shutdown.
     may_append: bool,
 }
 
 /// Runs `step` on the core.
 fn look<T>(shared: &Shared, step: impl FnOnce(Parts<'_>) -> T) -> T {
     let core = &mut *shared.core.borrow_mut();
-    let may_append = !core.state.role.is_paused() && core.timers.is_ticking();
+    let may_append = may_append(&core.state.role, &core.timers);
     let sharding = core.state.sharding.as_mut().expect("the task belongs to a shard");
     step(Parts {
         shard: &mut sharding.shard,

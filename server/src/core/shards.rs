@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use idem_cluster::role::RoleMachine;
 use idem_protocol::shard::{Hint, MoveId, ShardId, ShardNode};
 use idem_shard::{Effect, Inputs, Peer, Request, Shard};
 use idem_transport::{NodeAddress, Stream};
@@ -11,6 +12,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::events::{Event, Serving};
 use super::shared::Shared;
+use super::timers::Timers;
 use super::{Ending, moves};
 use crate::clients::Wait;
 use crate::os::clock::boot_time;
@@ -78,6 +80,11 @@ pub(crate) fn start(shared: &Rc<Shared>, ports: Ports) {
     }));
     serving.note_shard_nodes();
     serving.advance_shard();
+}
+
+/// False during a switchover and a shutdown. Ticks stop when the log begins to close.
+pub(super) fn may_append(role: &RoleMachine, timers: &Timers) -> bool {
+    !role.is_paused() && timers.is_ticking()
 }
 
 fn node_at(id: idem_protocol::NodeId, address: &NodeAddress) -> ShardNode {
@@ -178,8 +185,7 @@ impl Serving<'_> {
         let inputs = Inputs {
             now,
             time: state.clock.at(now),
-            // Ticks stop when the log begins to close.
-            may_append: !state.role.is_paused() && self.timers.is_ticking(),
+            may_append: may_append(&state.role, self.timers),
             hint,
         };
         sharding.shard.advance(self.node, self.log, inputs);

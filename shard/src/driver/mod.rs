@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use idem_engine::{Log, Node};
 use idem_protocol::UnixMs;
-use idem_protocol::shard::{Change, Hint, MoveId, Ownership, ShardId, ShardNode, SlotSet, Step};
+use idem_protocol::shard::{Change, Hint, MoveId, Ownership, ShardId, ShardNode, SlotSet, refusal};
 
 use self::routing::Outage;
 pub use self::routing::Route;
@@ -246,7 +246,7 @@ impl Shard {
                 Err(reason) => Err(reason),
                 Ok(true) if self.machine.is_committed() => Ok(()),
                 Ok(_) if !self.machine.is_primary() || inputs.now >= since + REQUEST_TIME_MAX => {
-                    Err("the shard has not committed the change in time; it may still take effect".to_owned())
+                    Err(refusal::UNCOMMITTED.to_owned())
                 }
                 Ok(is_appended) => {
                     pending.request.take_if(|_| is_appended);
@@ -362,16 +362,7 @@ fn describe(record: &Ownership, before: Option<&Ownership>) -> Option<String> {
 
 fn describe_loss(record: &Ownership, view: &Ownership) -> Option<String> {
     let lost = record.owned.without(&view.owned);
-    let given = view
-        .move_at(&[Step::Given])
-        .map(|open| open.slots.clone())
-        .unwrap_or_default();
-    let forgotten = view
-        .layout
-        .slots
-        .slots_of(view.shard)
-        .without(&view.owned)
-        .without(&given);
+    let forgotten = view.forgotten();
     let problem = if view.layout.successor(view.shard).is_some() {
         "another shard has replaced this one, so it serves no slot".to_owned()
     } else if !lost.is_empty() {

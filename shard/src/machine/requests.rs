@@ -1,7 +1,7 @@
 //! The operator's requests. idemctl can die at any moment, so a repeated request changes nothing or fails.
 
 use idem_protocol::shard::{
-    Change, Layout, Move, MoveId, Ownership, SHARDS_MAX, ShardId, SlotSet, Standing, Step,
+    Change, Layout, Move, MoveId, Ownership, SHARDS_MAX, ShardId, SlotSet, Standing, Step, refusal,
 };
 
 use super::steps::acquire;
@@ -30,7 +30,7 @@ impl Machine {
     /// A sentence for the operator.
     pub fn request(&mut self, request: &Request, facts: Facts<'_>) -> Decided {
         if !self.is_primary() {
-            return Err("this node is not the primary of its shard".to_owned());
+            return Err(refusal::NOT_PRIMARY.to_owned());
         }
         let next = match (request, self.record.clone()) {
             (Request::Create(layout), None) => create(layout, facts),
@@ -94,7 +94,7 @@ impl Machine {
     ) -> Decided {
         let foreign = slots.without(&own.owned);
         if own.open.is_some() || self.transfer.is_some() {
-            return Err("this shard takes part in another move".to_owned());
+            return Err(refusal::BUSY.to_owned());
         } else if !foreign.is_empty() {
             return Err(format!("this shard does not own the slots {foreign}"));
         } else if target == own.shard || own.layout.standing(target) != Some(Standing::Active) {
@@ -187,7 +187,7 @@ fn join(layout: &Layout, facts: Facts<'_>) -> Decided {
 /// The operator has first told every living shard that `dead` is replaced, and then merged their layouts into this one.
 /// No living shard can therefore have or get one of these slots.
 fn adopt(dead: ShardId, mut own: Ownership, facts: Facts<'_>) -> Decided {
-    let is_inherited = |shard| shard != own.shard && own.layout.heir(shard) == own.shard;
+    let is_inherited = |shard| shard != own.shard && own.layout.last_successor(shard) == own.shard;
     let slots = own
         .layout
         .slots
@@ -201,19 +201,18 @@ fn adopt(dead: ShardId, mut own: Ownership, facts: Facts<'_>) -> Decided {
     } else if own.open.is_some() || !own.owned.is_empty() {
         return Err("this shard already owns slots or takes part in a move".to_owned());
     }
-    let adopted = Move {
+    let version = own.layout.slots.version_of(&slots);
+    acquire(&mut own, &slots, version.saturating_add(1));
+    // The backup can have keys of slots that have moved since.
+    own.open = Some(Move {
         id: MoveId {
-            version: own.layout.slots.version_of(&slots),
+            version,
             lsn: facts.appended,
         },
         step: Step::Cleaning,
         partner: dead,
-        slots,
-    };
-    acquire(&mut own, &adopted, 1);
-    // The backup can have keys of slots that have moved since.
-    let slots = own.owned.complement();
-    own.open = Some(Move { slots, ..adopted });
+        slots: own.owned.complement(),
+    });
     (own.change, own.restored_from) = (Change::Adopted, None);
     Ok(Some(own))
 }

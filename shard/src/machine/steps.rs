@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use idem_protocol::shard::{Assignment, Change, Move, MoveId, Ownership, ShardId, Step};
+use idem_protocol::shard::{Assignment, Change, Move, MoveId, Ownership, ShardId, SlotSet, Standing, Step};
 
 use super::{Stage, Transfer};
 
@@ -37,13 +37,15 @@ pub(super) fn take_step(
     let stage = transfer.map(|transfer| transfer.stage);
     let is_partner_replaced = own.layout.successor(open.partner).is_some();
     let has_new_owner = own.layout.slots.version_of(&open.slots) > open.id.version;
+    let is_old_copy = has_new_owner && !own.forgotten().within(&open.slots).is_empty();
+    let is_partner_active = own.layout.standing(open.partner) == Some(Standing::Active);
     // A deposed primary can still announce a record from before the move.
     let is_cancelled = partner.is_some_and(|source| source.lsn >= open.id.lsn)
         && !matches!(partner_step, Some(Step::Moving | Step::Given));
 
     let (step, change) = match open.step {
         Step::Moving
-            if stage.is_none() || is_partner_replaced || !open.slots.without(&own.owned).is_empty() =>
+            if stage.is_none() || !is_partner_active || !open.slots.without(&own.owned).is_empty() =>
         {
             (None, Change::Cancelled)
         }
@@ -54,27 +56,17 @@ pub(super) fn take_step(
         Step::Given if has_new_owner => (Some(Step::Cleaning), Change::Taken),
         Step::Given if is_partner_replaced => {
             // The target's backup lacks these keys. The target may have taken the next version before it died.
-            acquire(own, &open, 2);
+            acquire(own, &open.slots, open.id.version.saturating_add(2));
             (None, Change::Reclaimed)
         }
-        // The shard runs on an old copy of its directory, and has once taken these slots. The operator may need the keys.
-        Step::Importing | Step::Received
-            if !own
-                .layout
-                .slots
-                .slots_of(own.shard)
-                .within(&open.slots)
-                .is_empty()
-                && has_new_owner =>
-        {
-            return None;
-        }
+        // The operator may need the keys.
+        Step::Importing | Step::Received if is_old_copy => return None,
         Step::Importing | Step::Received if is_cancelled || is_partner_replaced || has_new_owner => {
             (Some(Step::Cleaning), Change::Discarded)
         }
         Step::Importing if stage == Some(Stage::Complete) => (Some(Step::Received), Change::Received),
         Step::Received if partner_step == Some(Step::Given) => {
-            acquire(own, &open, 1);
+            acquire(own, &open.slots, open.id.version.saturating_add(1));
             (None, Change::Owned)
         }
         Step::Cleaning if !move_has_keys => (None, Change::Done),
@@ -89,6 +81,7 @@ fn begin_import(own: &mut Ownership, heard: &Heard, offer: Transfer) -> Option<C
     let source = heard.get(&offer.partner)?;
     let slots = &source.open.as_ref()?.slots;
     let is_valid = step_in(source, own.shard, offer.id) == Some(Step::Moving)
+        && own.layout.standing(own.shard) == Some(Standing::Active)
         && source.layout.deployment == own.layout.deployment
         && own.layout.slots.version_of(slots) == offer.id.version
         && own.owned.within(slots).is_empty();
@@ -103,12 +96,14 @@ fn begin_import(own: &mut Ownership, heard: &Heard, offer: Transfer) -> Option<C
     })
 }
 
-/// Makes the shard the owner of the move's slots, `versions` above the move.
-pub(super) fn acquire(own: &mut Ownership, open: &Move, versions: u64) {
-    let assignment = Assignment {
-        owner: own.shard,
-        version: open.id.version.saturating_add(versions),
-    };
-    own.layout.slots.assign(&open.slots, assignment);
-    own.owned = own.owned.with(&open.slots);
+/// Makes the shard the owner of `slots`.
+pub(super) fn acquire(own: &mut Ownership, slots: &SlotSet, version: u64) {
+    own.layout.slots.assign(
+        slots,
+        Assignment {
+            owner: own.shard,
+            version,
+        },
+    );
+    own.owned = own.owned.with(slots);
 }

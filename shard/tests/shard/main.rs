@@ -2,4 +2,5 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
+mod operator;
 mod search;

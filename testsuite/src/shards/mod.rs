@@ -16,7 +16,7 @@ mod router;
 use std::net::SocketAddr;
 use std::ops::{Index, IndexMut};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use idem_protocol::shard::{Ownership, ShardId, SlotSet};
 use idem_protocol::slot::slot;
@@ -28,7 +28,7 @@ use crate::cluster::Cluster;
 use crate::nodes::Node;
 use crate::process::program::{self, Output};
 use crate::process::{IdemdOptions, binaries};
-use crate::wait::wait_until;
+use crate::wait::{TIMEOUT, wait_until};
 use crate::walctl;
 
 /// A key that begins with `prefix`, in one of `slots`.
@@ -272,14 +272,18 @@ impl Shards {
                 .iter()
                 .all(|index| self[*index].record().open.is_none())
         };
-        for _ in 0..5 {
+        let began = Instant::now();
+        loop {
             wait_until("both shards are idle", is_idle);
             if set.without(&self[target].record().owned).is_empty() {
                 return;
             }
+            assert!(
+                began.elapsed() < 3 * TIMEOUT,
+                "the slots {slots} have not moved; the source's log has the reasons"
+            );
             self.begin_move(source, target, slots);
         }
-        panic!("the slots {slots} have not moved");
     }
 
     /// Waits until the running shards are idle and agree. Asserts that each slot has exactly one owner, and that no shard

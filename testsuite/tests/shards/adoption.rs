@@ -2,9 +2,10 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Instant;
 
-use idem_protocol::shard::{Change, Standing};
-use idem_testsuite::nodes::options;
+use idem_protocol::shard::{Change, ShardMessage, Standing};
+use idem_testsuite::nodes::{options, text};
 use idem_testsuite::process::program;
 use idem_testsuite::shards::{Gate, Shard, Shards, key_in};
 use idem_testsuite::wait::wait_until;
@@ -53,6 +54,7 @@ fn a_restored_shard_gets_only_the_slots_that_have_not_moved_since() {
     });
     shards.run(&adopt);
     shards.run(&adopt);
+    shards.run("shards adopt @2 --replaces @0 --to @1");
     shards.assert_one_owner();
     let mut router = shards.router();
     assert_eq!(
@@ -60,7 +62,7 @@ fn a_restored_shard_gets_only_the_slots_that_have_not_moved_since() {
         ["old", "new"]
     );
 
-    // The dead shard's machine returns. Its first command waits for the hints.
+    // The dead shard's machine returns.
     shards[0].start();
     let returned = shards[0].primary();
     wait_until("the old shard knows", || {
@@ -181,8 +183,9 @@ fn only_one_of_two_concurrent_adoptions_succeeds() {
     });
     let [first, second] = race(commands);
     assert_ne!(first, second);
-    shards.all.remove(if first { 4 } else { 3 });
+    let loser = shards.all.remove(if first { 4 } else { 3 });
     shards.assert_one_owner();
+    assert_eq!(shards[0].record().layout.standing(loser.id()), None);
 }
 
 #[test]
@@ -264,4 +267,47 @@ fn an_old_copy_from_a_hand_over_keeps_its_keys() {
     });
     assert_eq!(target.number("shard_foreign_keys"), 1);
     assert!(shards.idemctl("status @0").stdout.contains("no-owner"));
+}
+
+/// Another shard may have adopted the slots meanwhile.
+#[test]
+fn a_start_serves_no_slot_before_it_has_tried_the_other_shards() {
+    let (mut shards, gate) = gated([1, 1]);
+    shards[0].primary().kill();
+    gate.hold(|message| matches!(message, ShardMessage::Hint(_)));
+    let began = Instant::now();
+    shards[0].start();
+    let command = format!("SET {} v", key_in("k", "0"));
+    wait_until("the shard serves", || shards[0].primary().ask(&command) == "OK");
+    assert!(began.elapsed() >= idem_shard::PAUSE_MAX);
+}
+
+#[test]
+fn a_successor_that_dies_within_its_adoption_is_replaced() {
+    let shards = Shards::start(&[1; 4], &options());
+    shards.create(&[0, 1]);
+    shards.add(2);
+    let (dead, successor, mut layout) = (shards[1].id(), shards[2].id(), shards[0].record().layout);
+    [1, 2]
+        .into_iter()
+        .for_each(|index| shards[index].primary().kill());
+    layout
+        .shards
+        .get_mut(&dead)
+        .unwrap()
+        .set_standing(Standing::Replaced(successor));
+    let mut bytes = Vec::new();
+    layout.encode(&mut bytes);
+    let merged = shards[0].primary().client().call(&[b"SHARDS", b"MERGE", &bytes]);
+    assert_eq!(text(&merged.unwrap()), "OK");
+    wait_until("the successor is down", || {
+        shards[0]
+            .primary()
+            .ask("CLUSTER NODES")
+            .matches("disconnected")
+            .count()
+            == 2
+    });
+    shards.run(&format!("shards adopt @3 --replaces {successor} --to @0"));
+    shards.assert_one_owner();
 }

@@ -341,14 +341,12 @@ fn a_shard_with_another_secret_gets_no_key() {
     }));
     shards.create(&[0]);
     assert_eq!(shards[0].primary().ask("SET k v"), "OK");
-    let added = shards.idemctl("shards add @1 --to @0");
-    assert!(
-        added.code != Some(0) && added.stderr.contains("secret"),
-        "{added:?}"
-    );
-    shards[0]
-        .primary()
-        .ask(&format!("SHARDS MOVE {} 0-16383", shards[1].id()));
+    wait_until("idemctl names the secret", || {
+        let added = shards.idemctl("shards add @1 --to @0 --timeout 1s");
+        assert_ne!(added.code, Some(0));
+        added.stderr.contains("secret")
+    });
+    shards.begin_move(0, 1, "0-16383");
     wait_until("the move has failed", || shards[0].record().open.is_none());
     assert_eq!(shards[0].primary().ask("GET k"), "v");
     assert_eq!(shards[1].primary().number("shard_foreign_keys"), 0);

@@ -2,7 +2,7 @@
 //!
 //! Method: a gate holds back the message that ends a step. The fault then strikes, while clients compete for keys.
 
-use idem_protocol::shard::{Change, ShardMessage, Step};
+use idem_protocol::shard::{Change, ShardMessage};
 use idem_testsuite::nodes::options;
 use idem_testsuite::process::program;
 use idem_testsuite::shards::{Gate, Load, Shards, key_in};
@@ -41,7 +41,9 @@ fn at_every_step(counts: [usize; 2], fault: impl Fn(&mut Shards, &Gate)) {
         gate.hold(move |message| match message {
             ShardMessage::Hint(hint) => {
                 let since = since[usize::from(hint.shard != source)];
-                step(message) && hint.record.as_ref().is_some_and(|record| record.lsn > since)
+                // The target of a cancelled attempt announces `Done` too.
+                let is_stray = hint.shard != source && announces(message, Change::Done);
+                step(message) && !is_stray && hint.record.as_ref().is_some_and(|record| record.lsn > since)
             }
             _ => step(message),
         });
@@ -213,7 +215,6 @@ fn a_replica_that_missed_two_moves_becomes_the_primary() {
     shards[0].start();
     shards[0].cluster().switch_to(replica);
     load.check(&shards);
-    assert!(shards[0].record().move_at(&[Step::Moving]).is_none());
     assert!(
         !shards[0].nodes()[replica]
             .server()

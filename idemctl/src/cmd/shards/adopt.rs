@@ -6,13 +6,14 @@
 
 use futures_util::future::join_all;
 use idem_client::redis;
-use idem_protocol::shard::{ShardId, SlotSet, Standing};
+use idem_protocol::shard::ShardId;
 
-use super::{advise_adoption, entry_of, print_shards, wait_for_links, with_layout};
+use super::{advise_adoption, print_shards, wait_for_links, with_layout};
 use crate::deployment::{Connection, Deployment};
 use crate::dialer::normalize;
 use crate::exit::{Error, Result};
 use crate::output::{Output, note};
+use crate::shards::adoption::{self, Pair};
 use crate::shards::{Roster, State, addresses, ask, change, wait_for_primary};
 
 const HELP: &str = "\
@@ -56,7 +57,7 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
     let mut roster = Roster::find(&deployment).await?;
     // A backup lacks the shards that were added later.
     let first = wait_for_primary(&deployment, deployment.seeds(), None).await?;
-    if !args.all_lost && first.record.is_some_and(|record| record.restored_from.is_some()) {
+    if !args.all_lost && first.restored_from().is_some() {
         return Err(Error::new(
             "--to must name a living shard, and not a restored one; without any, pass --all-lost",
         ));
@@ -73,8 +74,13 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
     }
     roster.refresh(&deployment).await;
     let new_ids = Vec::from_iter(news.iter().map(|new| new.shard));
-    let pairs = pair(&args, &news, &roster, &new_ids)?;
-    let dead = Vec::from_iter(pairs.iter().map(|(_, dead)| *dead));
+    let mut candidates = Vec::new();
+    for (index, new) in news.iter().enumerate() {
+        let named = args.replaces.get(index).map(|name| roster.named(name, &new_ids));
+        candidates.push((new, named.transpose()?));
+    }
+    let plan = |roster: &Roster| adoption::plan(&roster.layout, &candidates).map_err(Error::unresolved);
+    let dead = Vec::from_iter(plan(&roster)?.0.iter().map(|pair| pair.dead));
     for id in &dead {
         check_dead(&deployment, &roster, *id, &news).await?;
     }
@@ -83,30 +89,24 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
         .await
         .map_err(advise_adoption)?;
 
-    for (new, dead) in &pairs {
-        let layout = &mut roster.layout;
-        warn_of_missing_slots(
-            new,
-            &layout
-                .slots
-                .select(|assignment| layout.heir(assignment.owner) == *dead),
-        );
-        let entry = layout.shards.entry(new.shard).or_insert_with(|| entry_of(new));
-        entry.set_standing(Standing::Active);
-        layout
-            .shards
-            .entry(*dead)
-            .and_modify(|entry| entry.set_standing(Standing::Replaced(new.shard)));
+    // The new answers can name another successor.
+    let (pairs, layout) = plan(&roster)?;
+    for Pair { new, missing, .. } in pairs.iter().filter(|pair| !pair.missing.is_empty()) {
+        note(format!(
+            "warning: {} has no data for the slots {missing}, so all their operations can run again",
+            new.dialed
+        ));
     }
     // The first living shard refuses a second successor, before a new shard has changed.
     for state in roster.answering().chain(&news) {
-        change(&deployment, state, &with_layout("MERGE", &roster.layout)).await?;
+        change(&deployment, state, &with_layout("MERGE", &layout)).await?;
     }
+    roster.layout = layout;
     roster
         .shards
         .extend(news.iter().map(|new| (new.shard, Ok(new.clone()))));
-    roster.wait_for_answers(&deployment, &dead).await?;
-    for (new, dead) in &pairs {
+    roster.wait_for_answers(&deployment, &[]).await?;
+    for Pair { new, dead, .. } in &pairs {
         change(&deployment, new, &with_layout("MERGE", &roster.layout)).await?;
         change(
             &deployment,
@@ -118,78 +118,6 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
     wait_for_links(&deployment, &mut roster, &new_ids).await?;
     note("begin a new backup of each new shard");
     print_shards(&roster, out)
-}
-
-/// A backup has no key of the slots that its shard has received later, not even older keys.
-fn warn_of_missing_slots(new: &State, slots: &SlotSet) {
-    let backup = new
-        .record
-        .as_ref()
-        .and_then(|record| Some(record.layout.slots.slots_of(record.restored_from?)));
-    let missing = slots.without(&backup.unwrap_or_default());
-    if !missing.is_empty() {
-        note(format!(
-            "warning: {} has no data for the slots {missing}, so all their operations can run again",
-            new.dialed
-        ));
-    }
-}
-
-/// Each new shard with its dead one. Omits a shard that an earlier run has finished.
-fn pair<'a>(
-    args: &Args,
-    news: &'a [State],
-    roster: &Roster,
-    new_ids: &[ShardId],
-) -> Result<Vec<(&'a State, ShardId)>> {
-    let mut pairs: Vec<(&State, ShardId)> = Vec::new();
-    for (index, new) in news.iter().enumerate() {
-        let restored_from = new.record.as_ref().and_then(|record| record.restored_from);
-        let named = args
-            .replaces
-            .get(index)
-            .map(|name| roster.named(name, new_ids))
-            .transpose()?;
-        let has_slots = !new.owned().is_empty();
-        let (layout, dead) = (&roster.layout, named.or(restored_from));
-        let rival = dead
-            .map(|dead| (dead, layout.heir(dead)))
-            .filter(|(dead, heir)| ![*dead, new.shard].contains(heir));
-        let problem = match dead {
-            _ if layout.successor(new.shard).is_some() => "is replaced itself".to_owned(),
-            _ if let Some((dead, heir)) = rival => {
-                format!(
-                    "is too late: {heir} has replaced {dead}. If that shard is lost too, name it with --replaces"
-                )
-            }
-            None if has_slots => continue,
-            None => "is not restored; name the dead shard with --replaces".to_owned(),
-            Some(dead) if has_slots && !roster.shards.contains_key(&dead) => continue,
-            Some(_) if has_slots => "already owns slots".to_owned(),
-            Some(_) if new.record.is_none() && new.foreign_keys > 0 => {
-                "has keys, but not from a shard".to_owned()
-            }
-            Some(dead) if restored_from.is_some_and(|old| layout.heir(old) != layout.heir(dead)) => {
-                format!("does not have the data of {dead} or of its predecessors")
-            }
-            Some(dead)
-                if pairs
-                    .iter()
-                    .any(|(other, taken)| *taken == dead || other.shard == new.shard) =>
-            {
-                "repeats a shard of an earlier argument".to_owned()
-            }
-            Some(dead) => {
-                pairs.push((new, dead));
-                continue;
-            }
-        };
-        return Err(Error::unresolved(format!(
-            "{} {problem}; nothing was changed",
-            new.dialed
-        )));
-    }
-    Ok(pairs)
 }
 
 /// A node that only lacks a majority, or is loading, can serve again at any moment.

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use idem_protocol::shard::{Layout, SHARDS_MAX, Standing, Step};
 
-use super::{advise_adoption, entry_of, print_shards, wait_for_links, with_layout};
+use super::{advise_adoption, print_shards, wait_for_links, with_layout};
 use crate::deployment::{Connection, Deployment, Target};
 use crate::dialer::normalize;
 use crate::exit::{Error, Result};
 use crate::output::{Output, counted, note};
-use crate::shards::{Roster, addresses, change, wait_for_primary};
+use crate::shards::{Roster, change, wait_for_primary};
 
 /// The other shards still redirect to that address, so a new deployment there would grant their keys again.
 const HAS_PREDECESSOR: &str =
@@ -74,7 +74,7 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
     let layout = Layout::new(
         states
             .iter()
-            .map(|state| (state.shard, entry_of(state).nodes))
+            .map(|state| (state.shard, state.own_entry().nodes))
             .collect(),
     );
     // The first shard rejects the list of an earlier or a concurrent attempt, before another shard has taken slots from it.
@@ -125,7 +125,7 @@ pub(super) async fn add(args: AddArgs, out: Output) -> Result<()> {
         .layout
         .shards
         .entry(new.shard)
-        .or_insert_with(|| entry_of(&new));
+        .or_insert_with(|| new.own_entry());
     entry.set_standing(Standing::Active);
     // The new shard comes first, because it refuses if it has keys. A shard that is down learns from the others.
     let command = with_layout("MERGE", &roster.layout);
@@ -141,13 +141,7 @@ pub(super) async fn add(args: AddArgs, out: Output) -> Result<()> {
 pub(super) async fn remove(args: RemoveArgs, out: Output) -> Result<()> {
     let deployment = Deployment::new(&args.target)?;
     let mut roster = Roster::find(&deployment).await?;
-    // An earlier run may have removed the shard at this address.
-    let mut entries = roster.layout.shards.iter();
-    let removed = entries
-        .find(|(_, entry)| entry.standing == Standing::Removed && addresses(entry).contains(&args.shard));
-    let id = roster
-        .named(&args.shard, &[])
-        .or_else(|error| removed.map(|(id, _)| *id).ok_or(error))?;
+    let id = roster.named(&args.shard, &[])?;
     // A shard that is down could know of a slot that has moved to this one.
     roster
         .wait_for_answers(&deployment, &[id])

@@ -5,23 +5,23 @@ mod members;
 mod rebalance;
 
 use idem_client::redis::{self, Cmd};
-use idem_protocol::shard::{Layout, ShardEntry, ShardId};
+use idem_protocol::shard::{Layout, ShardId};
 use serde_json::json;
 
 use crate::deployment::Deployment;
 use crate::exit::{Error, Exit, Result};
 use crate::output::{Output, table, to_json};
-use crate::shards::{Roster, State, persist};
+use crate::shards::{Roster, persist};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Divide the slots among new shards.
     Create(members::CreateArgs),
-    /// Introduce a new shard without slots.
+    /// Introduce a new shard without slots to the deployment at --to.
     Add(members::AddArgs),
     /// Move slots until the shards are even, or one is empty.
     Rebalance(rebalance::Args),
-    /// Give the slots of a dead shard to a restored or empty one.
+    /// Give the slots of a dead shard to a restored or empty one; needs --to or --all-lost.
     Adopt(adopt::Args),
     /// Forget a shard without slots.
     Remove(members::RemoveArgs),
@@ -53,10 +53,6 @@ fn advise_adoption(error: Error) -> Error {
     ))
 }
 
-fn entry_of(state: &State) -> ShardEntry {
-    state.entry.clone().expect("a primary knows its nodes")
-}
-
 /// Waits until each shard gets hints from the primaries of the `new` shards, and they from each shard that answers.
 /// A blocked peer port would otherwise show only at the first failover or move.
 async fn wait_for_links(deployment: &Deployment, roster: &mut Roster, new: &[ShardId]) -> Result<()> {
@@ -78,11 +74,10 @@ async fn wait_for_links(deployment: &Deployment, roster: &mut Roster, new: &[Sha
 }
 
 fn print_shards(roster: &Roster, out: Output) -> Result<()> {
-    let mut rows = Vec::from_iter(roster.shards.iter().map(|(id, state)| {
-        let primary = state.as_ref().ok().map(|state| state.dialed.clone());
-        (id.to_string(), primary, roster.layout.slots.slots_of(*id))
-    }));
-    rows.sort_by_key(|(_, _, slots)| slots.iter().next().unwrap_or(u16::MAX));
+    let rows = roster.rows().into_iter();
+    let rows = Vec::from_iter(
+        rows.map(|(id, state, slots)| (id.to_string(), state.map(|state| state.dialed.clone()), slots)),
+    );
     if out.is_json {
         return out.lines(rows.iter().map(|(id, primary, slots)| {
             to_json(&json!({ "shard": id, "primary": primary, "slot_count": slots.len(), "slots": slots.to_string() }))

@@ -78,15 +78,13 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
             .answering()
             .find(|state| state.shard == next.source)
             .map(|state| state.dialed.clone());
-        // Another rebalance can make the source refuse, so a refusal counts as a failed attempt.
-        let sent = send(&deployment, &source.expect("every shard has answered"), &command).await;
-        let sent = sent.or_else(|error| {
-            if error.to_string().contains("another move") {
-                Ok(Err(error))
-            } else {
-                Err(error)
-            }
+        let source = source.ok_or_else(|| {
+            Error::unresolved(format!(
+                "the shard {} is replaced; repeat `idemctl shards adopt`",
+                next.source
+            ))
         })?;
+        let sent = send(&deployment, &source, &command).await?;
         wait_until_idle(&deployment, &mut roster, &bar).await?;
         if next
             .slots

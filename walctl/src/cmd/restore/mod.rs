@@ -88,6 +88,9 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
             "the restored shard owns no slot; start it, and run `idemctl shards adopt ITS_ADDR --replaces {} --to LIVING_SHARD`",
             old.restored_from.unwrap_or(old.shard)
         );
+        if !old.forgotten().is_empty() {
+            note!("this old copy may lack all keys of the slots {}", old.forgotten());
+        }
         state.keyspace.apply(state.time, 0, &Record::Ownership { body });
     }
     let Checksum { digest, lost } = results::check_and_repair(source, &mut state)?;
