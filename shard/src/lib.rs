@@ -41,5 +41,5 @@ mod driver;
 mod machine;
 
 pub use directory::{NodeRow, Peer, ShardRow};
-pub use driver::{Effect, Export, Inputs, PAUSE_MAX, Route, Shard};
+pub use driver::{Effect, Inputs, NextMessage, PAUSE_MAX, Route, Shard};
 pub use machine::{Facts, LogState, Machine, Request, Stage, Transfer};

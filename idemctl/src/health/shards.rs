@@ -228,10 +228,10 @@ fn shard_problems(roster: &Roster) -> Vec<Problem> {
                 continue;
             }
         };
-        let silent = roster
+        let unreachable = roster
             .answering()
-            .filter_map(|other| state.silent.get(&other.shard.to_string()));
-        problems.extend(silent.map(|reason| {
+            .filter_map(|other| state.unreachable.get(&other.shard.to_string()));
+        problems.extend(unreachable.map(|reason| {
             let cause = format!("{} has no link to {reason}.", state.dialed);
             problem(
                 Warning,
@@ -252,7 +252,7 @@ fn shard_problems(roster: &Roster) -> Vec<Problem> {
                 open.slots
             );
             let is_in_reach = roster.answering().any(|other| other.shard == partner)
-                && !state.silent.contains_key(&partner.to_string());
+                && !state.unreachable.contains_key(&partner.to_string());
             let next = match open.step {
                 Step::Cleaning => "The move ends by itself while the shard has disk space.".to_owned(),
                 _ => format!("The move ends by itself while the shard {partner} is in reach."),

@@ -2,15 +2,15 @@
 
 use idem_protocol::shard::{Layout, ShardId, SlotSet, Standing};
 
-use super::state::State;
+use super::state::ShardState;
 
 /// A restored or empty shard, and the dead shard that the operator has named for it.
-pub(crate) type Candidate<'a> = (&'a State, Option<ShardId>);
+pub(crate) type Candidate<'a> = (&'a ShardState, Option<ShardId>);
 
 /// One adoption that is not finished.
 #[derive(Debug)]
 pub(crate) struct Pair<'a> {
-    pub(crate) new: &'a State,
+    pub(crate) new: &'a ShardState,
     pub(crate) dead: ShardId,
     /// The slots that the backup has never owned. It lacks even their older keys.
     pub(crate) missing: SlotSet,
@@ -55,7 +55,7 @@ pub(crate) fn plan<'a>(
 }
 
 /// The shard that `new` must replace, or `None` if an earlier run has finished that.
-fn dead_shard(layout: &Layout, new: &State, named: Option<ShardId>) -> Result<Option<ShardId>, String> {
+fn dead_shard(layout: &Layout, new: &ShardState, named: Option<ShardId>) -> Result<Option<ShardId>, String> {
     let (restored_from, has_slots) = (new.restored_from(), !new.owned().is_empty());
     if layout.successor(new.shard).is_some() {
         return Err("is replaced itself".to_owned());
@@ -90,7 +90,7 @@ mod tests {
     use idem_protocol::ClusterId;
     use idem_protocol::shard::{Change, Layout, Ownership, ShardEntry, ShardId, Standing};
 
-    use super::{State, plan};
+    use super::{ShardState, plan};
 
     fn id(byte: u8) -> ShardId {
         ClusterId([byte; 16])
@@ -101,14 +101,14 @@ mod tests {
         Layout::new(vec![(id(1), Vec::new()), (id(2), Vec::new())])
     }
 
-    fn new(shard: u8, restored_from: Option<u8>) -> State {
+    fn new(shard: u8, restored_from: Option<u8>) -> ShardState {
         let backup =
             |old| Ownership::new(id(old), Change::Created, layout()).restored(id(shard), Default::default());
-        State {
+        ShardState {
             shard: id(shard),
             entry: Some(ShardEntry::new(Vec::new())),
             record: restored_from.map(backup),
-            ..State::default()
+            ..ShardState::default()
         }
     }
 

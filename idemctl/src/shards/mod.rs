@@ -12,7 +12,7 @@ use idem_client::redis::Cmd;
 use idem_protocol::shard::{Layout, ShardEntry, ShardId, SlotSet, refusal};
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::state::{State, ask, find_primary};
+pub(crate) use self::state::{ShardState, ask, find_primary};
 use crate::deployment::Deployment;
 use crate::dialer::{describe, is_denied, join};
 use crate::exit::{Error, Result};
@@ -31,7 +31,7 @@ pub(crate) fn addresses(entry: &ShardEntry) -> Vec<String> {
 }
 
 /// Repeats `attempt` for at most `--timeout`. `attempt` returns `Ok(Err(_))` to be repeated.
-pub(crate) async fn persist<T>(
+pub(crate) async fn retry<T>(
     deployment: &Deployment,
     mut attempt: impl AsyncFnMut() -> Result<Result<T>>,
 ) -> Result<T> {
@@ -49,8 +49,8 @@ pub(crate) async fn wait_for_primary(
     deployment: &Deployment,
     addresses: &[String],
     id: Option<ShardId>,
-) -> Result<State> {
-    persist(deployment, async || {
+) -> Result<ShardState> {
+    retry(deployment, async || {
         match find_primary(&deployment.dialer, addresses, id).await {
             Err(no) if no.is_permanent => Err(no.into()),
             found => Ok(found.map_err(Error::from)),
@@ -60,9 +60,9 @@ pub(crate) async fn wait_for_primary(
 }
 
 /// Sends a change that is safe to repeat, and follows a failover. Returns when the shard has committed it.
-pub(crate) async fn change(deployment: &Deployment, shard: &State, command: &Cmd) -> Result<()> {
+pub(crate) async fn change(deployment: &Deployment, shard: &ShardState, command: &Cmd) -> Result<()> {
     let mut primary = shard.dialed.clone();
-    persist(deployment, async || {
+    retry(deployment, async || {
         let Err(error) = send(deployment, &primary, command).await? else {
             return Ok(Ok(()));
         };
@@ -99,7 +99,7 @@ pub(crate) struct Roster {
     /// The merged layouts.
     pub(crate) layout: Layout,
     /// The primary of each current shard, or the reason why idemctl has found none.
-    pub(crate) shards: BTreeMap<ShardId, std::result::Result<State, String>>,
+    pub(crate) shards: BTreeMap<ShardId, std::result::Result<ShardState, String>>,
 }
 
 impl Roster {
@@ -112,7 +112,7 @@ impl Roster {
     }
 
     /// A roster that has asked only one node.
-    pub(crate) fn of(first: State) -> Result<Roster> {
+    pub(crate) fn of(first: ShardState) -> Result<Roster> {
         let outside = || {
             let address = &first.dialed;
             Error::unresolved(format!(
@@ -158,12 +158,12 @@ impl Roster {
     }
 
     /// The shards that have a primary.
-    pub(crate) fn answering(&self) -> impl Iterator<Item = &State> {
+    pub(crate) fn answering(&self) -> impl Iterator<Item = &ShardState> {
         self.shards.values().flatten()
     }
 
     /// Each shard with its primary and its slots, in the order of the slots.
-    pub(crate) fn rows(&self) -> Vec<(ShardId, Option<&State>, SlotSet)> {
+    pub(crate) fn rows(&self) -> Vec<(ShardId, Option<&ShardState>, SlotSet)> {
         let shards = self.shards.iter();
         let mut rows = Vec::from_iter(
             shards.map(|(id, state)| (*id, state.as_ref().ok(), self.layout.slots.slots_of(*id))),
@@ -192,7 +192,7 @@ impl Roster {
         deployment: &Deployment,
         may_be_down: &[ShardId],
     ) -> Result<()> {
-        persist(deployment, async || {
+        retry(deployment, async || {
             self.refresh(deployment).await;
             let is_committed = self.answering().all(|state| state.is_committed);
             let late =

@@ -13,7 +13,7 @@ use crate::exit::Error;
 use crate::output::escaped;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct State {
+pub(crate) struct ShardState {
     /// The address that has answered.
     pub(crate) dialed: String,
     pub(crate) shard: ShardId,
@@ -30,12 +30,12 @@ pub(crate) struct State {
     /// The reason why the node's last transfer has failed.
     pub(crate) failure: Option<String>,
     /// Another shard that a deployment expects at this address.
-    pub(crate) predecessor: Option<ShardId>,
+    pub(crate) expected_shard: Option<ShardId>,
     /// The shards whose primary the node does not see serving, with the reasons.
-    pub(crate) silent: BTreeMap<String, String>,
+    pub(crate) unreachable: BTreeMap<String, String>,
 }
 
-impl State {
+impl ShardState {
     pub(crate) fn addresses(&self) -> Vec<String> {
         let announced = self.entry.iter().flat_map(super::addresses);
         [self.dialed.clone()].into_iter().chain(announced).collect()
@@ -62,7 +62,7 @@ impl State {
     }
 }
 
-pub(crate) async fn ask(dialer: &Dialer, address: &str) -> RedisResult<State> {
+pub(crate) async fn ask(dialer: &Dialer, address: &str) -> RedisResult<ShardState> {
     let mut connection = dialer.connect(address, CONNECT_TIMEOUT).await?;
     let fields: BTreeMap<String, Value> = redis::cmd("SHARDS")
         .arg("STATE")
@@ -80,8 +80,8 @@ pub(crate) async fn ask(dialer: &Dialer, address: &str) -> RedisResult<State> {
         .map(|bytes| Layout::decode(&bytes))
         .transpose()
         .map_err(|_| invalid)?;
-    let silent: BTreeMap<String, String> = field(&fields, "silent")?;
-    Ok(State {
+    let unreachable: BTreeMap<String, String> = field(&fields, "unreachable")?;
+    Ok(ShardState {
         dialed: address.to_owned(),
         shard: field::<String>(&fields, "shard")?.parse().map_err(|_| invalid)?,
         is_serving: field(&fields, "serving")?,
@@ -94,9 +94,9 @@ pub(crate) async fn ask(dialer: &Dialer, address: &str) -> RedisResult<State> {
         keys: field(&fields, "keys")?,
         foreign_keys: field(&fields, "foreign_keys")?,
         progress: field(&fields, "progress")?,
-        predecessor: field::<Option<String>>(&fields, "predecessor")?.and_then(|id| id.parse().ok()),
+        expected_shard: field::<Option<String>>(&fields, "expected_shard")?.and_then(|id| id.parse().ok()),
         failure: bytes("failure")?.map(escaped),
-        silent: silent
+        unreachable: unreachable
             .iter()
             .map(|(shard, reason)| (escaped(shard), escaped(reason)))
             .collect(),
@@ -128,7 +128,7 @@ pub(crate) async fn find_primary(
     dialer: &Dialer,
     addresses: &[String],
     id: Option<ShardId>,
-) -> Result<State, NoPrimary> {
+) -> Result<ShardState, NoPrimary> {
     let (mut asked, mut no) = (BTreeSet::new(), NoPrimary::default());
     let (mut pending, mut next) = (FuturesUnordered::new(), addresses.to_vec());
     loop {

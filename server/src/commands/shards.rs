@@ -39,7 +39,7 @@ fn state<'a>(sharding: &Sharding, node: &Node) -> Reply<'a> {
         Layout::new(vec![(hint.shard, shard.nodes().to_vec())]).encode(&mut bytes);
         Reply::Owned(bytes)
     });
-    let silent = shard
+    let unreachable = shard
         .rows()
         .into_iter()
         .filter(|row| !row.nodes[0].is_serving)
@@ -69,10 +69,10 @@ fn state<'a>(sharding: &Sharding, node: &Node) -> Reply<'a> {
         ("progress", int(shard.progress(node))),
         ("failure", shard.last_failure().map_or(Reply::Null, text)),
         (
-            "predecessor",
-            sharding.subscriptions.predecessor().map_or(Reply::Null, text),
+            "expected_shard",
+            sharding.subscriptions.expected_shard().map_or(Reply::Null, text),
         ),
-        ("silent", Reply::Map(silent.collect())),
+        ("unreachable", Reply::Map(unreachable.collect())),
     ];
     Reply::Map(
         fields

@@ -9,7 +9,7 @@ use idem_engine::{Node, NotImported};
 use idem_protocol::UnixMs;
 use idem_protocol::escape::escape;
 use idem_protocol::shard::{MoveId, ShardId, ShardMessage};
-use idem_shard::{Export, Peer, Shard};
+use idem_shard::{NextMessage, Peer, Shard};
 use idem_transport::AsyncStream;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::yield_now;
@@ -40,7 +40,7 @@ struct Parts<'a> {
 }
 
 /// Runs `step` on the core.
-fn look<T>(shared: &Shared, step: impl FnOnce(Parts<'_>) -> T) -> T {
+fn with_core<T>(shared: &Shared, step: impl FnOnce(Parts<'_>) -> T) -> T {
     let core = &mut *shared.core.borrow_mut();
     let may_append = may_append(&core.state.role, &core.timers);
     let sharding = core.state.sharding.as_mut().expect("the task belongs to a shard");
@@ -54,9 +54,9 @@ fn look<T>(shared: &Shared, step: impl FnOnce(Parts<'_>) -> T) -> T {
 }
 
 /// Runs `step` on the core, and lets the core loop submit its records and advance the shard.
-fn change<T>(shared: &Shared, step: impl FnOnce(Parts<'_>) -> T) -> T {
+fn with_core_and_wake<T>(shared: &Shared, step: impl FnOnce(Parts<'_>) -> T) -> T {
     shared.wake_core();
-    look(shared, step)
+    with_core(shared, step)
 }
 
 /// Waits for the core's next event.
@@ -95,7 +95,7 @@ pub(super) async fn run_jobs(shared: Rc<Shared>, mut jobs: UnboundedReceiver<Job
         match job {
             Job::Export(id, target) => shared.tasks.spawn(async move {
                 if let Err(error) = export(&own, id, &target).await {
-                    change(&own, |core| {
+                    with_core_and_wake(&own, |core| {
                         core.shard.fail_transfer(id, &format!("{target}: {error}"))
                     });
                 }
@@ -121,30 +121,30 @@ async fn export(shared: &Shared, id: MoveId, target: &Peer) -> io::Result<()> {
         .expect("the task belongs to a shard")
         .open(target)
         .await?;
-    let source = look(shared, |core| core.shard.hint().shard);
+    let source = with_core(shared, |core| core.shard.hint().shard);
     call(&mut link, &ShardMessage::Start { source, id }).await?;
     let (mut pace, mut last_sent) = (Pace::default(), Instant::now());
     loop {
         let began = Instant::now();
-        let next = look(shared, |core| {
+        let next = with_core(shared, |core| {
             core.shard.export(id, core.node, boot_time(), core.time)
         });
         // `export` can pause the slots or end the move, and the core must perform the effects.
         shared.wake_core();
         let batch = match next {
-            Export::Keys(batch) => batch,
-            Export::End => return call(&mut link, &ShardMessage::End).await,
-            Export::Stop => return Ok(()),
+            NextMessage::Keys(batch) => batch,
+            NextMessage::End => return call(&mut link, &ShardMessage::End).await,
+            NextMessage::Stop => return Ok(()),
         };
         let worked = began.elapsed();
         // A long pass over other slots' keys must not look like a broken link.
         if !batch.is_empty() || last_sent.elapsed() >= SILENCE_MAX / 4 {
             let records = load(shared, batch).await?;
-            let time = look(shared, |core| core.time.max(core.node.log_time()));
+            let time = with_core(shared, |core| core.time.max(core.node.log_time()));
             call(&mut link, &ShardMessage::Keys { time, records }).await?;
             last_sent = Instant::now();
         }
-        if look(shared, |core| core.shard.is_export_urgent(core.node)) {
+        if with_core(shared, |core| core.shard.is_export_urgent(core.node)) {
             yield_now().await;
         } else {
             pace.rest(shared, worked).await;
@@ -191,7 +191,7 @@ async fn load(shared: &Shared, mut batch: KeyBatch) -> io::Result<Vec<u8>> {
 }
 
 async fn serve_import(shared: &Shared, source: ShardId, id: MoveId, mut link: Link) {
-    let offered = change(shared, |core| {
+    let offered = with_core_and_wake(shared, |core| {
         core.shard.offer(source, id, core.node, boot_time())
     });
     let reason = match offered {
@@ -200,7 +200,7 @@ async fn serve_import(shared: &Shared, source: ShardId, id: MoveId, mut link: Li
             let Err(error) = import(shared, id, &mut link).await else {
                 return;
             };
-            change(shared, |core| core.shard.fail_transfer(id, &error.to_string()));
+            with_core_and_wake(shared, |core| core.shard.fail_transfer(id, &error.to_string()));
             error.to_string()
         }
     };
@@ -209,7 +209,7 @@ async fn serve_import(shared: &Shared, source: ShardId, id: MoveId, mut link: Li
 
 async fn import(shared: &Shared, id: MoveId, link: &mut Link) -> io::Result<()> {
     let ready = async {
-        while !look(shared, |core| core.shard.is_ready(id, core.node)).map_err(io::Error::other)? {
+        while !with_core(shared, |core| core.shard.is_ready(id, core.node)).map_err(io::Error::other)? {
             let _ = timeout(RECHECK_EVERY, next_event(shared)).await;
         }
         io::Result::Ok(())
@@ -225,7 +225,7 @@ async fn import(shared: &Shared, id: MoveId, link: &mut Link) -> io::Result<()> 
         match link.receive_up_to(u64::MAX, SILENCE_MAX).await? {
             ShardMessage::Keys { time, records } => append(shared, id, &records, time).await?,
             ShardMessage::End => {
-                change(shared, |core| core.shard.finish_import(id)).map_err(io::Error::other)?;
+                with_core_and_wake(shared, |core| core.shard.finish_import(id)).map_err(io::Error::other)?;
                 return link.send(&ShardMessage::Accepted, SILENCE_MAX).await;
             }
             _ => return Err(io::ErrorKind::InvalidData.into()),
@@ -235,7 +235,7 @@ async fn import(shared: &Shared, id: MoveId, link: &mut Link) -> io::Result<()> 
 
 async fn append(shared: &Shared, id: MoveId, mut records: &[u8], sent: UnixMs) -> io::Result<()> {
     loop {
-        let imported = change(shared, |core| match core.may_append {
+        let imported = with_core_and_wake(shared, |core| match core.may_append {
             true => core
                 .shard
                 .import(id, &mut records, sent, core.time, core.node, core.log),
@@ -256,7 +256,7 @@ pub(super) async fn clean(shared: Rc<Shared>) {
     let mut pace = Pace::default();
     loop {
         let began = Instant::now();
-        let step = look(&shared, |core| {
+        let step = with_core(&shared, |core| {
             (core.shard.is_cleaning() && core.may_append)
                 .then(|| core.shard.clean(core.node, core.log, core.time))
         });

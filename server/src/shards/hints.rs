@@ -98,7 +98,7 @@ impl Subscriptions {
     }
 
     /// Another shard that a subscriber expects at this node's address. That shard has probably lost its directory.
-    pub(crate) fn predecessor(&self) -> Option<ShardId> {
+    pub(crate) fn expected_shard(&self) -> Option<ShardId> {
         let own = self.own_shard()?;
         self.publisher
             .expected()

@@ -15,7 +15,7 @@ use idem_protocol::shard::{Change, Hint, MoveId, Ownership, ShardId, ShardNode, 
 use self::routing::Outage;
 pub use self::routing::Route;
 use self::transfer::Copying;
-pub use self::transfer::Export;
+pub use self::transfer::NextMessage;
 use crate::directory::{Directory, Peer};
 use crate::machine::{Facts, LogState, Machine, Request};
 

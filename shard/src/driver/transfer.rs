@@ -19,7 +19,7 @@ const ENDED: &str = "the target has given up the move after a failover or a flus
 
 /// The source's next message.
 #[derive(Debug)]
-pub enum Export {
+pub enum NextMessage {
     /// Send these keys, unless the batch is empty. Ask again after the target has accepted them.
     Keys(KeyBatch),
     /// Send `End`, and close the link after its answer.
@@ -122,16 +122,16 @@ impl Shard {
     }
 
     /// The source's next message for the move `id`. Pauses the slots once the pass has visited every key.
-    pub fn export(&mut self, id: MoveId, node: &mut Node, now: Duration, time: UnixMs) -> Export {
+    pub fn export(&mut self, id: MoveId, node: &mut Node, now: Duration, time: UnixMs) -> NextMessage {
         let is_done = node.export_backlog().is_some_and(|backlog| backlog.is_pass_done);
         if is_done {
             self.machine.finish_stage(id, Stage::Sending);
         }
         self.check_transfer(node, now);
         match (self.stage(id), node.export_backlog()) {
-            (Some(Stage::Paused), Some(backlog)) if backlog.keys == 0 => Export::End,
-            (Some(Stage::Sending | Stage::Paused), _) => Export::Keys(node.export_batch(time)),
-            _ => Export::Stop,
+            (Some(Stage::Paused), Some(backlog)) if backlog.keys == 0 => NextMessage::End,
+            (Some(Stage::Sending | Stage::Paused), _) => NextMessage::Keys(node.export_batch(time)),
+            _ => NextMessage::Stop,
         }
     }
 

@@ -14,7 +14,7 @@ use crate::dialer::normalize;
 use crate::exit::{Error, Result};
 use crate::output::{Output, note};
 use crate::shards::adoption::{self, Pair};
-use crate::shards::{Roster, State, addresses, ask, change, wait_for_primary};
+use crate::shards::{Roster, ShardState, addresses, ask, change, wait_for_primary};
 
 const HELP: &str = "\
 Operations that the dead shard recorded after its backup can run again. With an empty shard, all of its operations can.
@@ -121,8 +121,13 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
 }
 
 /// A node that only lacks a majority, or is loading, can serve again at any moment.
-async fn check_dead(deployment: &Deployment, roster: &Roster, dead: ShardId, news: &[State]) -> Result<()> {
-    let reused = Vec::from_iter(news.iter().flat_map(State::addresses));
+async fn check_dead(
+    deployment: &Deployment,
+    roster: &Roster,
+    dead: ShardId,
+    news: &[ShardState],
+) -> Result<()> {
+    let reused = Vec::from_iter(news.iter().flat_map(ShardState::addresses));
     let nodes = addresses(&roster.layout.shards[&dead])
         .into_iter()
         .filter(|address| !reused.contains(address));
@@ -133,12 +138,12 @@ async fn check_dead(deployment: &Deployment, roster: &Roster, dead: ShardId, new
         }),
     );
     let by_idemctl = answers.await.into_iter().flatten().next();
-    let sees_it = |state: &&State| {
+    let sees_it = |state: &&ShardState| {
         let knows_it = state
             .record
             .as_ref()
             .is_some_and(|record| record.layout.current().any(|(id, _)| id == dead));
-        knows_it && !state.silent.contains_key(&dead.to_string())
+        knows_it && !state.unreachable.contains_key(&dead.to_string())
     };
     let by_shard = roster
         .answering()

@@ -12,7 +12,7 @@ use crate::output::{Output, counted, note};
 use crate::shards::{Roster, change, wait_for_primary};
 
 /// The other shards still redirect to that address, so a new deployment there would grant their keys again.
-const HAS_PREDECESSOR: &str =
+const IS_EXPECTED: &str =
     "has the address of a lost shard of a running deployment; use `idemctl shards adopt` there";
 
 #[derive(Debug, clap::Args)]
@@ -60,7 +60,7 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
             Some(record) if record.layout.deployment != states[0].shard => {
                 "already belongs to another deployment"
             }
-            None if state.predecessor.is_some() => HAS_PREDECESSOR,
+            None if state.expected_shard.is_some() => IS_EXPECTED,
             None if state.foreign_keys > 0 && states.len() > 1 => {
                 "has keys, so it must be the only shard here; add the others afterwards"
             }
@@ -99,10 +99,10 @@ pub(super) async fn add(args: AddArgs, out: Output) -> Result<()> {
         }
         _ if roster.layout.successor(new.shard).is_some() => Some("was replaced; empty its directories"),
         _ if new
-            .predecessor
+            .expected_shard
             .is_some_and(|id| roster.layout.standing(id).is_none()) =>
         {
-            Some(HAS_PREDECESSOR)
+            Some(IS_EXPECTED)
         }
         _ if roster
             .answering()

@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::deployment::Deployment;
 use crate::exit::{Error, Exit, Result};
 use crate::output::{Output, table, to_json};
-use crate::shards::{Roster, persist};
+use crate::shards::{Roster, retry};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -56,13 +56,14 @@ fn advise_adoption(error: Error) -> Error {
 /// Waits until each shard gets hints from the primaries of the `new` shards, and they from each shard that answers.
 /// A blocked peer port would otherwise show only at the first failover or move.
 async fn wait_for_links(deployment: &Deployment, roster: &mut Roster, new: &[ShardId]) -> Result<()> {
-    persist(deployment, async || {
+    retry(deployment, async || {
         roster.refresh(deployment).await;
         let pairs = roster
             .answering()
             .flat_map(|from| roster.answering().map(move |to| (from, to)));
         let mut pairs = pairs.filter(|(from, to)| new.contains(&from.shard) || new.contains(&to.shard));
-        let broken = pairs.find_map(|(from, to)| Some((from, to, from.silent.get(&to.shard.to_string())?)));
+        let broken =
+            pairs.find_map(|(from, to)| Some((from, to, from.unreachable.get(&to.shard.to_string())?)));
         Ok(broken.map_or(Ok(()), |(from, to, reason)| {
             let (from, to) = (&from.dialed, &to.dialed);
             Err(Error::unresolved(format!(

@@ -157,8 +157,8 @@ async fn wait_until_idle(deployment: &Deployment, roster: &mut Roster, bar: &Pro
         if now != last {
             (last, changed_at) = (now, Instant::now());
         } else if changed_at.elapsed() >= deployment.patience() {
-            let silent = busy.iter().flat_map(|(state, _)| state.silent.values());
-            let reasons = String::from_iter(silent.map(|reason| format!("; {reason}")));
+            let unreachable = busy.iter().flat_map(|(state, _)| state.unreachable.values());
+            let reasons = String::from_iter(unreachable.map(|reason| format!("; {reason}")));
             return Err(Error::unresolved(format!(
                 "the move of {} stays at `{}` on {}{reasons}. It continues without idemctl; run `idemctl status`",
                 open.slots,

@@ -4,7 +4,7 @@ use idem_engine::NotImported;
 use idem_engine::transfer::KeyBatch;
 use idem_protocol::UnixMs;
 use idem_protocol::shard::{MoveId, ShardMessage};
-use idem_shard::Export;
+use idem_shard::NextMessage;
 use idem_wal::results::ResultReader;
 
 use super::Process;
@@ -161,12 +161,12 @@ impl Process {
                     .shard
                     .export(link.id, &mut self.engine, env.boot_time(), time)
                 {
-                    Export::Keys(batch) => link.next = Some(Sending::Load(batch)),
-                    Export::End => {
+                    NextMessage::Keys(batch) => link.next = Some(Sending::Load(batch)),
+                    NextMessage::End => {
                         link.send(env, &mut sharding.outbox, ShardMessage::End);
                         link.is_ending = true;
                     }
-                    Export::Stop => sharding.exporter = None,
+                    NextMessage::Stop => sharding.exporter = None,
                 }
             }
             Some(Sending::Load(batch)) => {
