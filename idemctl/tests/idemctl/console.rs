@@ -11,6 +11,8 @@ use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::process::kill::Process;
 use idem_testsuite::process::program;
 use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::shards::{Shards, key_in};
+use idem_testsuite::wait::wait_until;
 
 use crate::support::{IDEMCTL, abandon};
 
@@ -135,4 +137,37 @@ fn the_page_follows_a_cluster_in_chromium() {
         "{}",
         output.stderr
     );
+}
+
+#[test]
+fn the_console_covers_all_shards() {
+    let shards = Shards::created(&[1, 1], &options());
+    let keys = [key_in("k", "0"), key_in("k", "16383")];
+    for (index, key) in keys.iter().enumerate() {
+        abandon(shards[index].primary(), [key.as_str()]);
+    }
+    let (_process, url) = start(shards[0].primary());
+    let (host, token) = url["http://".len()..].split_once('/').unwrap();
+    let get = |path: &str| {
+        let (mut stream, mut response) = (TcpStream::connect(host).unwrap(), String::new());
+        write!(
+            stream,
+            "GET /{token}api/{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
+        )
+        .unwrap();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    };
+    wait_until("the figures have both shards", || {
+        get("status").contains("\"idem_acquired\":2")
+    });
+    wait_until("the list has both shards", || {
+        get("abandoned").contains("\"total\":2")
+    });
+    assert!(get(&format!("key?key={}", keys[1])).contains("\"state\":\"abandoned\""));
+    shards[1].primary().kill();
+    wait_until("the list names its gap", || {
+        let list = get("abandoned");
+        list.contains(&keys[0]) && list.contains("does not answer")
+    });
 }
