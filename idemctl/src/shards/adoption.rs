@@ -60,7 +60,9 @@ fn dead_shard(layout: &Layout, new: &ShardState, named: Option<ShardId>) -> Resu
     if layout.successor(new.shard).is_some() {
         return Err("is replaced itself".to_owned());
     }
-    let Some(dead) = named.or(restored_from) else {
+    let mut owners = layout.slots.ranges().map(|(_, assignment)| assignment.owner);
+    let unfinished = owners.find(|owner| *owner != new.shard && layout.last_successor(*owner) == new.shard);
+    let Some(dead) = named.or(restored_from).or(unfinished) else {
         return if has_slots {
             Ok(None)
         } else {
@@ -74,10 +76,10 @@ fn dead_shard(layout: &Layout, new: &ShardState, named: Option<ShardId>) -> Resu
         ))
     } else if has_slots {
         (last == new.shard)
-            .then_some(None)
+            .then_some(unfinished)
             .ok_or("already owns slots".to_owned())
     } else if new.record.is_none() && new.foreign_keys > 0 {
-        Err("has keys, but not from a shard".to_owned())
+        Err("has keys from before `idemctl shards create`, so it can only begin a new deployment".to_owned())
     } else if restored_from.is_some_and(|old| layout.last_successor(old) != last) {
         Err(format!("does not have the data of {dead} or of its predecessors"))
     } else {

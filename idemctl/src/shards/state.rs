@@ -29,7 +29,7 @@ pub(crate) struct ShardState {
     pub(crate) progress: u64,
     /// The reason why the node's last transfer has failed.
     pub(crate) failure: Option<String>,
-    /// Another shard that a deployment expects at this address.
+    /// The shard that other shards expect at this address.
     pub(crate) expected_shard: Option<ShardId>,
     /// The shards whose primary the node does not see serving, with the reasons.
     pub(crate) unreachable: BTreeMap<String, String>,

@@ -27,6 +27,6 @@ pub mod refusal {
     pub const NOT_PRIMARY: &str = "this node is not the primary of its shard";
     /// The outcome is unknown.
     pub const UNCOMMITTED: &str = "the shard has not committed the change in time; it may still take effect";
-    /// The source of a new move is not idle.
+    /// A new move or an adoption needs an idle shard.
     pub const BUSY: &str = "this shard takes part in another move";
 }

@@ -97,14 +97,14 @@ impl Subscriptions {
         self.publisher.hint.send_replace(Some(hint));
     }
 
-    /// Another shard that a subscriber expects at this node's address. That shard has probably lost its directory.
+    /// The shard that other shards expect at this node's address. Another id than this shard's takes precedence.
     pub(crate) fn expected_shard(&self) -> Option<ShardId> {
         let own = self.own_shard()?;
         self.publisher
             .expected()
             .iter()
             .filter_map(|id| Some(*id.upgrade()?))
-            .find(|id| *id != own)
+            .max_by_key(|id| *id != own)
     }
 
     fn own_shard(&self) -> Option<ShardId> {

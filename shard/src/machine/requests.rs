@@ -62,6 +62,10 @@ impl Machine {
         let next = self.successor(record, Some(layout), facts);
         let Some(new) = &next else { return Ok(None) };
         check_size(&new.layout)?;
+        let lost = self
+            .learn(record, None)
+            .owned
+            .without(&self.learn(record, Some(layout)).owned);
         let partner = new
             .open
             .as_ref()
@@ -81,6 +85,10 @@ impl Machine {
         }
         if layout.successor(new.shard).is_some() {
             return Err("this shard answers, so it is not dead".to_owned());
+        } else if !lost.is_empty() {
+            return Err(format!(
+                "the layout is from another history: it takes the slots {lost} from this shard"
+            ));
         }
         Ok(next)
     }
@@ -198,8 +206,8 @@ fn adopt(dead: ShardId, mut own: Ownership, facts: Facts<'_>) -> Decided {
         return Err(format!("this shard has the data of {old}, not of {dead}"));
     } else if slots.is_empty() && own.restored_from.is_none() {
         return Ok(None);
-    } else if own.open.is_some() || !own.owned.is_empty() {
-        return Err("this shard already owns slots or takes part in a move".to_owned());
+    } else if own.open.is_some() {
+        return Err(refusal::BUSY.to_owned());
     }
     let version = own.layout.slots.version_of(&slots);
     acquire(&mut own, &slots, version.saturating_add(1));

@@ -114,6 +114,24 @@ fn one_of_two_owners_of_a_version_stops() {
 }
 
 #[test]
+fn no_layout_takes_a_slot_from_a_living_shard() {
+    let mut forked = layout(&[]);
+    forked.slots.assign(
+        &"0".parse().unwrap(),
+        Assignment {
+            owner: id(2),
+            version: 2,
+        },
+    );
+    assert!(
+        Primary::new(1)
+            .request(&Request::Merge(forked))
+            .unwrap_err()
+            .contains("another history")
+    );
+}
+
+#[test]
 fn a_target_that_is_removed_after_an_offer_imports_nothing() {
     let [mut source, mut target] = [1, 3].map(Primary::new);
     source

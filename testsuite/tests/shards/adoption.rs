@@ -4,8 +4,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use idem_protocol::shard::{Change, ShardMessage, Standing};
-use idem_testsuite::nodes::{options, text};
+use idem_protocol::NodeId;
+use idem_protocol::shard::{Change, ShardEntry, ShardId, ShardMessage, ShardNode, Standing};
+use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::process::program;
 use idem_testsuite::shards::{Gate, Shard, Shards, key_in};
 use idem_testsuite::wait::wait_until;
@@ -287,19 +288,11 @@ fn a_successor_that_dies_within_its_adoption_is_replaced() {
     let shards = Shards::start(&[1; 4], &options());
     shards.create(&[0, 1]);
     shards.add(2);
-    let (dead, successor, mut layout) = (shards[1].id(), shards[2].id(), shards[0].record().layout);
+    let (dead, successor) = (shards[1].id(), shards[2].id());
     [1, 2]
         .into_iter()
         .for_each(|index| shards[index].primary().kill());
-    layout
-        .shards
-        .get_mut(&dead)
-        .unwrap()
-        .set_standing(Standing::Replaced(successor));
-    let mut bytes = Vec::new();
-    layout.encode(&mut bytes);
-    let merged = shards[0].primary().client().call(&[b"SHARDS", b"MERGE", &bytes]);
-    assert_eq!(text(&merged.unwrap()), "OK");
+    name_successor(&shards, dead, successor, None);
     wait_until("the successor is down", || {
         shards[0]
             .primary()
@@ -310,4 +303,82 @@ fn a_successor_that_dies_within_its_adoption_is_replaced() {
     });
     shards.run(&format!("shards adopt @3 --replaces {successor} --to @0"));
     shards.assert_one_owner();
+}
+
+/// Does the first step of an adoption at shard 0, as an idemctl that dies then.
+fn name_successor(shards: &Shards, dead: ShardId, successor: ShardId, node: Option<&Node>) {
+    let (mut layout, mut bytes) = (shards[0].record().layout, Vec::new());
+    layout.shards.extend(node.map(|node| {
+        let (host, port, peer_port) = (node.address.ip().to_string(), node.address.port(), node.peer_port);
+        (
+            successor,
+            ShardEntry::new(vec![ShardNode {
+                id: NodeId::default(),
+                host,
+                port,
+                peer_port,
+            }]),
+        )
+    }));
+    layout
+        .shards
+        .get_mut(&dead)
+        .unwrap()
+        .set_standing(Standing::Replaced(successor));
+    layout.encode(&mut bytes);
+    let merged = shards[0].primary().client().call(&[b"SHARDS", b"MERGE", &bytes]);
+    assert_eq!(text(&merged.unwrap()), "OK");
+}
+
+#[test]
+fn an_interrupted_adoption_can_be_repeated() {
+    for is_restored in [true, false] {
+        let mut shards = Shards::created(&[1, 1], &options());
+        let (dead, data) = (shards[1].id(), shards[1].nodes()[0].data.clone());
+        shards[1].primary().kill();
+        wait_until("the dead shard is down", || {
+            shards[0].primary().number("shard_slots_down") > 0
+        });
+        if is_restored {
+            restore(&mut shards, &data);
+        } else {
+            shards.all.push(Shard::new(1, &options(), None));
+        }
+        shards[2].start();
+        name_successor(&shards, dead, shards[2].id(), Some(shards[2].primary()));
+        if !is_restored {
+            shards.add(2);
+            assert!(
+                shards
+                    .idemctl("shards rebalance @0")
+                    .stderr
+                    .contains("was interrupted")
+            );
+            shards.move_slots(0, 2, "0");
+        }
+        shards.run("shards adopt @2 --to @0");
+        shards.assert_one_owner();
+    }
+}
+
+#[test]
+fn a_backup_from_an_abandoned_history_takes_no_slot() {
+    let mut shards = Shards::created(&[1, 1], &options());
+    let data = [0, 1].map(|index| shards[index].nodes()[0].data.clone());
+    data.iter().for_each(|data| restore(&mut shards, data));
+    for (source, target) in [(0, 1), (1, 0), (0, 1)] {
+        shards.move_slots(source, target, "0");
+    }
+    (0..2).for_each(|index| shards[index].primary().kill());
+    restore(&mut shards, &data[1]);
+    (2..5).for_each(|index| shards[index].start());
+    shards.run("shards adopt @2 @3 --all-lost");
+    shards[3].primary().kill();
+    assert!(
+        shards
+            .idemctl("shards adopt @4 --replaces @3 --to @2")
+            .stderr
+            .contains("different histories")
+    );
+    assert_eq!(shards[2].record().owned.len(), 8192);
 }

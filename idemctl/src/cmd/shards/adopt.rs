@@ -54,19 +54,33 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
     for address in &args.new {
         news.push(wait_for_primary(&deployment, &[normalize(address, "NEW")?], None).await?);
     }
-    let mut roster = Roster::find(&deployment).await?;
+    let first = match news.iter().find(|new| args.all_lost && new.record.is_some()) {
+        Some(restored) => restored.clone(),
+        None => wait_for_primary(&deployment, deployment.seeds(), None).await?,
+    };
     // A backup lacks the shards that were added later.
-    let first = wait_for_primary(&deployment, deployment.seeds(), None).await?;
     if !args.all_lost && first.restored_from().is_some() {
         return Err(Error::new(
             "--to must name a living shard, and not a restored one; without any, pass --all-lost",
         ));
     }
+    let mut roster = Roster::of(first)?;
+    roster.refresh(&deployment).await;
     for record in news.iter().filter_map(|new| new.record.as_ref()) {
         if record.layout.deployment != roster.layout.deployment {
             return Err(Error::unresolved(format!(
                 "the shard {} belongs to another deployment",
                 record.shard
+            )));
+        }
+        let newer = record.layout.slots.newer_than(&roster.layout.slots);
+        if let Some(owner) = roster
+            .answering()
+            .find(|state| !state.owned().within(&newer).is_empty())
+        {
+            return Err(Error::unresolved(format!(
+                "a backup knows of a move that {} has never made, so they have different histories; restore the backup with the --to-time of the other shards. Nothing was changed",
+                owner.dialed
             )));
         }
         // A backup can know of a move that no living shard has heard of.
@@ -143,7 +157,8 @@ async fn check_dead(
             .record
             .as_ref()
             .is_some_and(|record| record.layout.current().any(|(id, _)| id == dead));
-        knows_it && !state.unreachable.contains_key(&dead.to_string())
+        // A restored shard has no links before its adoption.
+        knows_it && state.restored_from().is_none() && !state.unreachable.contains_key(&dead.to_string())
     };
     let by_shard = roster
         .answering()

@@ -51,6 +51,12 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
         states.push(wait_for_primary(&deployment, std::slice::from_ref(address), None).await?);
     }
     let mut seen = BTreeSet::new();
+    let is_from_earlier_run = |id| {
+        states
+            .iter()
+            .flat_map(|state| &state.record)
+            .any(|record| record.layout.standing(id).is_some())
+    };
     for state in &states {
         let problem = match &state.record {
             _ if !seen.insert(state.shard) => {
@@ -60,7 +66,7 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
             Some(record) if record.layout.deployment != states[0].shard => {
                 "already belongs to another deployment"
             }
-            None if state.expected_shard.is_some() => IS_EXPECTED,
+            None if state.expected_shard.is_some_and(|id| !is_from_earlier_run(id)) => IS_EXPECTED,
             None if state.foreign_keys > 0 && states.len() > 1 => {
                 "has keys, so it must be the only shard here; add the others afterwards"
             }

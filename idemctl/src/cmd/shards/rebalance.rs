@@ -46,6 +46,15 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
         .map(|name| roster.named(name, &[]))
         .collect::<Result<_>>()?;
     let plan = |roster: &Roster| {
+        if let Some(id) = roster
+            .shards
+            .keys()
+            .find(|id| roster.layout.successor(**id).is_some())
+        {
+            return Err(Error::unresolved(format!(
+                "the adoption of the shard {id} was interrupted; repeat `idemctl shards adopt`"
+            )));
+        }
         plan::rebalance(&roster.layout, &drained)
             .ok_or_else(|| Error::new("--drain must leave at least one shard"))
     };
@@ -78,13 +87,7 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
             .answering()
             .find(|state| state.shard == next.source)
             .map(|state| state.dialed.clone());
-        let source = source.ok_or_else(|| {
-            Error::unresolved(format!(
-                "the shard {} is replaced; repeat `idemctl shards adopt`",
-                next.source
-            ))
-        })?;
-        let sent = send(&deployment, &source, &command).await?;
+        let sent = send(&deployment, &source.expect("every shard has answered"), &command).await?;
         wait_until_idle(&deployment, &mut roster, &bar).await?;
         if next
             .slots
