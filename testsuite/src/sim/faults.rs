@@ -7,7 +7,7 @@ use super::invariants::liveness;
 use super::machine::Machine;
 use super::mix::{HEALED_AT, MACHINES, name};
 use super::network::{Packet, Plane};
-use super::node::Shutdown;
+use super::node::{Process, Shutdown};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -216,7 +216,13 @@ impl Faults {
         if matches!(fault, Fault::Wipe | Fault::Rot) || (fault == Fault::Unmount && !is_irreplaceable) {
             // With a witness, the minimum is 1. That cluster does not promise to survive the loss of its only member.
             let topology = env.topology();
-            let may_be_alone = env.mix.has_witness && (is_changing || topology.register.members.len() < 2);
+            // A switchover repeats a lost proposal, and that of a shutdown leaves the target as the only member.
+            let is_switching = machines
+                .iter()
+                .filter_map(Machine::primary)
+                .any(Process::is_switching_over);
+            let may_be_alone =
+                env.mix.has_witness && (is_changing || is_switching || topology.register.members.len() < 2);
             let all_vote = topology
                 .voters
                 .iter()

@@ -348,6 +348,10 @@ impl Process {
         self.lacks_space || self.limits_writes
     }
 
+    pub(super) fn is_switching_over(&self) -> bool {
+        self.role.is_paused()
+    }
+
     pub(super) fn has_snapshot(&self) -> bool {
         self.store.schedule.newest().is_some()
     }
