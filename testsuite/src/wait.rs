@@ -10,8 +10,19 @@ pub const TIMEOUT: Duration = Duration::from_secs(20);
 /// # Panics
 /// After [`TIMEOUT`], with `description` in the message.
 #[track_caller]
-pub fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
+pub fn wait_until(description: &str, condition: impl FnMut() -> bool) {
+    wait_up_to(TIMEOUT, description, condition);
+}
+
+/// Like [`wait_until`], for the effect of a scrub pass. A pass multiplies each delay of a busy machine by 40.
+#[track_caller]
+pub fn wait_for_scrub(description: &str, condition: impl FnMut() -> bool) {
+    wait_up_to(TIMEOUT * 5, description, condition);
+}
+
+#[track_caller]
+fn wait_up_to(timeout: Duration, description: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + timeout;
     while !condition() {
         assert!(Instant::now() < deadline, "timed out waiting until {description}");
         std::thread::sleep(Duration::from_millis(5));

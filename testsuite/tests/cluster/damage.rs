@@ -9,7 +9,7 @@ use idem_testsuite::process::Idemd;
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::require::not_permitted;
 use idem_testsuite::site::Site;
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::wait::{wait_for_scrub, wait_until};
 use idem_testsuite::{files, walctl};
 
 use crate::cluster::support::{patient, quick, wait_for_floor, wait_for_log};
@@ -70,11 +70,19 @@ fn scrubbing_finds_nothing_on_a_busy_server_and_can_be_turned_off() {
         .option("scrub-interval-seconds", "1")
         .option("snapshot-wal-bytes", "300kb");
     let (node, mut next) = (Node::primary(flags.option("wal-keep-bytes", "0")), 0);
-    wait_until("three passes are complete", || {
-        fill(&node, next..next + 50);
-        next += 50;
-        node.number("scrub_passes") >= 3
-    });
+    let set = format!("SET filler {}", "x".repeat(20_000));
+    for pass in 1..=3 {
+        // A pass is slower than a client. The load therefore turns the log over but keeps little data.
+        wait_for_scrub("a pass is complete", || {
+            assert_eq!(node.ask(&set), "OK");
+            if next < 200 * pass {
+                fill(&node, next..next + 1);
+                next += 1;
+            }
+            node.number("scrub_passes") >= u64::from(pass)
+        });
+    }
+    assert!(node.number("rdb_saves") >= 3);
     assert_eq!(node.ask("CONFIG SET scrub-interval-seconds 0"), "OK");
     assert_eq!(node.number("damaged_files_found"), 0);
     assert!(!node.server().stderr().contains("scrub "));
@@ -98,7 +106,7 @@ fn bad_bits_in_all_files_of_all_nodes_lose_nothing() {
         node.try_ask("CONFIG SET scrub-interval-seconds 1");
     }
     for node in &cluster.nodes {
-        wait_until("the node has replaced its files", || {
+        wait_for_scrub("the node has replaced its files", || {
             let verdict = walctl::run("verify", &node.data, &[]);
             verdict.code == 0
                 && node.try_info("damaged_files").as_deref() == Some("0")
