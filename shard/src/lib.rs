@@ -29,6 +29,7 @@
 //! 4. The target discards an import only after a later record of its source, a higher version of the slots, or the
 //!    replacement of the source.
 //! 5. A shard takes part in one move at a time, including its cleanup.
+//! 6. A move's id leaves the source only after the commit of `Moving`, so no two moves share an id.
 //!
 //! # Deliberately absent
 //!

@@ -179,6 +179,7 @@ impl Shard {
         self.observe(node, inputs.time);
         self.check_transfer(node, inputs.now);
         self.serve_requests(node, log, &inputs);
+        self.begin_export(node);
         if self.is_dirty {
             self.report_loss();
             // A record that does not fit is tried again after the next event.
@@ -271,11 +272,7 @@ impl Shard {
         else {
             return Ok(true);
         };
-        let is_appended = self.append(record, node, log, inputs);
-        if is_appended && matches!(request, Request::Move(..)) {
-            self.begin_export(node);
-        }
-        Ok(is_appended)
+        Ok(self.append(record, node, log, inputs))
     }
 
     fn update_view(&mut self) {

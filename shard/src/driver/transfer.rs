@@ -63,8 +63,12 @@ impl Shard {
         });
     }
 
-    /// Begins the copy for the `Moving` record that this node has just appended.
+    /// Begins the copy, if this node has just committed its `Moving` record.
     pub(super) fn begin_export(&mut self, node: &mut Node) {
+        let transfer = self.machine.transfer();
+        if !transfer.is_some_and(|transfer| self.machine.finish_stage(transfer.id, Stage::Opening)) {
+            return;
+        }
         let open = self.machine.record().and_then(|record| record.open.clone());
         let open = open.expect("the record has opened a move");
         self.begin_copying(open.id, true, node);

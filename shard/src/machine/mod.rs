@@ -47,6 +47,8 @@ pub struct Facts<'a> {
 /// One primary's progress in a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
+    /// The source waits for the commit of `Moving`. Until then, a new primary could give another move the same id.
+    Opening,
     /// The source sends keys, and serves their slots.
     Sending,
     /// The source runs no command for the slots.
@@ -108,7 +110,7 @@ impl Machine {
             return false;
         };
         let step = match transfer.stage {
-            Stage::Sending | Stage::Paused => Step::Moving,
+            Stage::Opening | Stage::Sending | Stage::Paused => Step::Moving,
             Stage::Offered if record.open.is_none() => return true,
             Stage::Offered | Stage::Receiving | Stage::Complete => Step::Importing,
         };
@@ -230,20 +232,25 @@ impl Machine {
 
     /// Advances the transfer of the move `id` from the stage `from`. Returns false if this node is not at that stage.
     ///
+    /// * `Opening` ends only when `Moving` is committed. The caller then opens the link.
     /// * After `Sending`, the caller runs no command for the slots. It sends `End` after the last change.
     /// * `Offered` ends only when the log has `Importing`. The caller must have removed all keys of the slots.
     /// * After `Receiving`, the log has every key.
     pub fn finish_stage(&mut self, id: MoveId, from: Stage) -> bool {
         let has_move = self.record.as_ref().is_some_and(|record| record.open.is_some());
+        let announced = self.announced.as_ref().and_then(|record| record.open.as_ref());
         let transfer = self
             .transfer
             .as_mut()
             .filter(|own| has_move && (own.id, own.stage) == (id, from));
         let next = match from {
+            Stage::Opening if announced.is_some_and(|open| (open.id, open.step) == (id, Step::Moving)) => {
+                Stage::Sending
+            }
             Stage::Sending => Stage::Paused,
             Stage::Offered => Stage::Receiving,
             Stage::Receiving => Stage::Complete,
-            Stage::Paused | Stage::Complete => return false,
+            Stage::Opening | Stage::Paused | Stage::Complete => return false,
         };
         transfer.map(|transfer| transfer.stage = next).is_some()
     }

@@ -115,7 +115,7 @@ impl Machine {
         self.transfer = Some(Transfer {
             partner: target,
             id,
-            stage: Stage::Sending,
+            stage: Stage::Opening,
         });
         own.change = Change::Moving;
         own.open = Some(Move {

@@ -7,10 +7,12 @@
 //! * A message stays in the network for ever, so it can be lost, late or repeated. A deposed primary thus acts at any time.
 //! * A transfer can fail at any moment.
 //!
+//! `IDEM_LONG=1` selects larger bounds, which need 5 GB. Random walks over the same events go further still.
+//!
 //! Each [`Fault`] breaks one rule from outside the machine, and the search must notice.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hash};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -23,7 +25,8 @@ type Map<K, V> = HashMap<K, V, BuildHasherDefault<ahash::AHasher>>;
 const IDS: [ShardId; 2] = [ClusterId([0; 16]), ClusterId([1; 16])];
 const SLOT: u16 = 0;
 /// Each world takes about 500 bytes.
-const WORLDS_MAX: usize = 1_500_000;
+const WORLDS_MAX: usize = 10_000_000;
+const WALKS: u32 = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -316,7 +319,14 @@ fn act(before: &Shard, fault: Option<Fault>, event: Event<'_>) {
         let request = Request::Move(IDS[usize::from(me == IDS[0])], SlotSet::from_iter([SLOT]));
         let record = shard.machine.request(&request, shard.facts()).ok()??;
         shard.append(Some(record), value);
-        Some(Some(Message::Start(shard.machine.transfer()?.id)))
+        Some(None)
+    });
+    event("link", &|shard| {
+        let id = transfer?.id;
+        shard
+            .machine
+            .finish_stage(id, Stage::Opening)
+            .then_some(Some(Message::Start(id)))
     });
     event("record", &|shard| {
         shard.append(Some(shard.machine.next_record(shard.facts())?), value);
@@ -377,8 +387,8 @@ fn receive(before: &Shard, message: &Message, fault: Option<Fault>, event: Event
     }
 }
 
-/// Returns the number of worlds, or a violation with the shortest way to it.
-fn search(fault: Option<Fault>, [moves, writes, failovers]: [u8; 3]) -> Result<usize, String> {
+/// The world after the creation of the shards.
+fn start(fault: Option<Fault>, [moves, writes, failovers]: [u8; 3]) -> (Search, World) {
     let mut search = Search {
         fault,
         shards: Numbers::new(),
@@ -411,16 +421,21 @@ fn search(fault: Option<Fault>, [moves, writes, failovers]: [u8; 3]) -> Result<u
     let hint_of = |shard: &Shard| Message::Hint(Arc::clone(&shard.committed.record));
     let network = [1, 0].map(|sender| vec![search.messages.of(hint_of(&shards[sender]))]);
     let shards = shards.map(|shard| search.shards.of(shard));
-    let mut worlds = Numbers::new();
-    worlds.of(World {
+    let world = World {
         shards,
         network,
         acknowledged: 0,
         moves,
         writes,
         failovers,
-    });
+    };
+    (search, world)
+}
 
+/// Returns the number of worlds, or a violation with the shortest way to it.
+fn search(fault: Option<Fault>, bounds: [u8; 3]) -> Result<usize, String> {
+    let ((mut search, first), mut worlds) = (start(fault, bounds), Numbers::new());
+    worlds.of(first);
     let (mut parents, mut sources) = (vec![("", 0)], vec![Vec::new()]);
     let trace = |parents: &[(&str, u32)], mut at: u32| {
         let steps = std::iter::from_fn(|| {
@@ -461,9 +476,61 @@ fn search(fault: Option<Fault>, [moves, writes, failovers]: [u8; 3]) -> Result<u
     }
 }
 
+/// Follows random events until the last move has ended. Returns how often the slot changed its owner.
+fn walk(fault: Option<Fault>, bounds: [u8; 3], seed: u32) -> Result<usize, String> {
+    let ((mut search, mut world), mut trace) = (start(fault, bounds), Vec::new());
+    let random =
+        |input: (usize, &str, usize)| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, input));
+    let (mut owner, mut changes) = (0, 0);
+    while world.moves > 0 || !search.is_settled(&world) {
+        // Each kind of event draws one number, so that many old hints do not crowd out the others. Faults are rare.
+        let rank = |(index, (name, _)): &(usize, (&str, World))| {
+            let is_rare = matches!(*name, "failover" | "transfer fails" | "write");
+            let is_skipped = is_rare && random((trace.len(), name, usize::MAX)) % 6 > 0;
+            (
+                is_skipped,
+                random((trace.len(), name, 0)),
+                random((trace.len(), "", *index)),
+            )
+        };
+        let events = search
+            .successors(&world)
+            .into_iter()
+            .filter(|(_, next)| *next != world);
+        let Some((_, (name, next))) = events
+            .enumerate()
+            .min_by_key(rank)
+            .filter(|_| trace.len() < 10_000)
+        else {
+            return Err(format!("the move never ends: {}", trace.join(", ")));
+        };
+        trace.push(name);
+        world = next;
+        if let Some(violation) = search.violation(&world) {
+            return Err(format!("{violation}: {}", trace.join(", ")));
+        }
+        if search
+            .shards
+            .get(world.shards[1 - owner])
+            .committed
+            .record
+            .owned
+            .contains(SLOT)
+        {
+            (owner, changes) = (1 - owner, changes + 1);
+        }
+    }
+    Ok(changes)
+}
+
+fn is_long() -> bool {
+    std::env::var("IDEM_LONG").is_ok_and(|value| value == "1")
+}
+
 #[test]
 fn no_order_of_events_loses_a_write_or_a_slot() {
-    for bounds in [[1, 1, 1], [2, 1, 0]] {
+    let (small, large) = ([[1, 1, 1], [2, 1, 0]], [[1, 1, 2], [2, 1, 1]]);
+    for bounds in if is_long() { large } else { small } {
         eprintln!(
             "{bounds:?} moves, writes and failovers: {} worlds",
             search(None, bounds).unwrap()
@@ -483,5 +550,24 @@ fn the_search_notices_each_broken_rule() {
         (Fault::NoPause, [1, 1, 0]),
     ] {
         assert!(search(Some(fault), bounds).is_err(), "{fault:?}");
+        // Walks seldom have the two failovers in a row that this fault needs.
+        let is_noticed = |seed| walk(Some(fault), [5, 4, 5], seed).is_err();
+        assert!(
+            fault == Fault::TrustsInheritedLog || (0..WALKS).any(is_noticed),
+            "{fault:?}"
+        );
+    }
+}
+
+#[test]
+fn no_random_order_of_several_moves_and_failovers_loses_a_write_or_a_slot() {
+    let seeds = if is_long() { 30 * WALKS } else { WALKS };
+    for bounds in [[2, 1, 2], [5, 4, 5]] {
+        let changes = |seed| {
+            walk(None, bounds, seed).unwrap_or_else(|error| panic!("{bounds:?}, seed {seed}: {error}"))
+        };
+        let returns = (0..seeds).filter(|seed| changes(*seed) >= 2).count();
+        eprintln!("{bounds:?}: the slot moved there and back in {returns} of {seeds} walks");
+        assert!(returns > 0);
     }
 }
