@@ -48,7 +48,7 @@ pub(crate) fn plan<'a>(
         pairs.push(Pair {
             new,
             dead,
-            missing: slots.without(&backup.unwrap_or_default()),
+            missing: slots.without(&backup.unwrap_or_default()).without(&new.owned()),
         });
     }
     Ok((pairs, next))

@@ -1,6 +1,7 @@
 //! Finds the primaries of all shards, and reads their ownership records.
 
 pub(crate) mod adoption;
+pub(crate) mod history;
 pub(crate) mod plan;
 mod state;
 

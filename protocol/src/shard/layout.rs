@@ -98,7 +98,7 @@ impl ShardEntry {
 /// One shard's knowledge of its deployment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Layout {
-    /// The id of the deployment's first shard. It keeps two deployments apart that share a secret.
+    /// The id of one of the deployment's first shards. It keeps two deployments apart that share a secret.
     pub deployment: ShardId,
     /// Every owner has an entry in `shards`.
     pub slots: SlotTable,

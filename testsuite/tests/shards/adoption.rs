@@ -361,24 +361,121 @@ fn an_interrupted_adoption_can_be_repeated() {
     }
 }
 
-#[test]
-fn a_backup_from_an_abandoned_history_takes_no_slot() {
-    let mut shards = Shards::created(&[1, 1], &options());
-    let data = [0, 1].map(|index| shards[index].nodes()[0].data.clone());
-    data.iter().for_each(|data| restore(&mut shards, data));
-    for (source, target) in [(0, 1), (1, 0), (0, 1)] {
-        shards.move_slots(source, target, "0");
+/// Goes back in time. The shards 3 to 5 adopt the slots that 0 to 2 had before `abandoned`.
+fn restored_to_before(abandoned: impl FnOnce(&mut Shards)) -> Shards {
+    let mut shards = Shards::created(&[1, 1, 1], &options());
+    for index in 0..3 {
+        let data = shards[index].nodes()[0].data.clone();
+        restore(&mut shards, &data);
     }
-    (0..2).for_each(|index| shards[index].primary().kill());
-    restore(&mut shards, &data[1]);
-    (2..5).for_each(|index| shards[index].start());
-    shards.run("shards adopt @2 @3 --all-lost");
-    shards[3].primary().kill();
+    abandoned(&mut shards);
+    let nodes = shards.all.iter().flat_map(Shard::nodes);
+    nodes.filter(|node| node.is_running()).for_each(Node::kill);
+    (3..6).for_each(|index| shards[index].start());
+    shards.run("shards adopt @3 @4 @5 --all-lost");
+    shards
+}
+
+/// Kills a shard, and returns its id when the `others` have noticed.
+fn lose(shards: &Shards, index: usize, others: &[usize]) -> ShardId {
+    let (id, slots) = (shards[index].id(), shards[index].record().owned.len() as u64);
+    shards[index].primary().kill();
+    wait_until("the dead shard is down", || {
+        others
+            .iter()
+            .all(|other| shards[*other].primary().number("shard_slots_down") == slots)
+    });
+    id
+}
+
+/// Asserts that a command changes nothing. The shards `late` start while it runs, if they are down.
+#[track_caller]
+fn assert_refused(shards: &mut Shards, arguments: &str, late: &[usize], reason: &str) {
+    let (layout, mut command) = (shards[5].record().layout, shards.command(arguments));
+    let run = std::thread::spawn(move || program::run(&mut command, b""));
+    late.iter().for_each(|index| shards[*index].start());
+    let output = run.join().unwrap();
     assert!(
-        shards
-            .idemctl("shards adopt @4 --replaces @3 --to @2")
-            .stderr
-            .contains("different histories")
+        output.code == Some(2) && output.stderr.contains(reason),
+        "{output:?}"
     );
-    assert_eq!(shards[2].record().owned.len(), 8192);
+    assert_eq!(shards[5].record().layout, layout);
+}
+
+#[test]
+fn a_backup_from_an_abandoned_history_changes_nothing() {
+    // Its shard has taken a slot that a living shard owns, or has given one to a shard that is replaced.
+    for (slot, owner) in [("0", 0), ("6000", 1)] {
+        let mut shards = restored_to_before(|shards| {
+            for source in [owner, 1 - owner, owner] {
+                shards.move_slots(source, 1 - source, slot);
+            }
+        });
+        let data = shards[1].nodes()[0].data.clone();
+        restore(&mut shards, &data);
+        shards[6].start();
+        let adopt = format!("shards adopt @6 --replaces {} --to @5", lose(&shards, 4, &[3, 5]));
+        assert_refused(&mut shards, &adopt, &[], "different histories");
+        shards[3].primary().kill();
+        assert_refused(&mut shards, &adopt, &[3], "different histories");
+    }
+}
+
+#[test]
+fn a_shard_from_an_abandoned_history_cannot_join() {
+    let mut shards = restored_to_before(|shards| {
+        shards.all.push(Shard::new(1, &options(), None));
+        shards[6].start();
+        shards.add(6);
+        for (source, target) in [(0, 6), (6, 0), (0, 6)] {
+            shards.move_slots(source, target, "0");
+        }
+    });
+    shards[6].start();
+    assert_refused(&mut shards, "shards add @6 --to @5", &[], "different histories");
+    shards[3].primary().kill();
+    assert_refused(&mut shards, "shards add @6 --to @5", &[], "different histories");
+}
+
+#[test]
+fn a_shard_that_returns_while_adopt_waits_is_not_replaced() {
+    let mut shards = Shards::start(&[1; 6], &options());
+    shards.create(&[0, 1, 5]);
+    let adopt = format!("shards adopt @2 --replaces {} --to @5", lose(&shards, 0, &[5]));
+    shards[1].primary().kill();
+    assert_refused(&mut shards, &adopt, &[0, 1], "stop all its nodes");
+}
+
+#[test]
+fn a_target_that_changes_its_address_at_the_hand_over_is_welcome() {
+    let (mut shards, gate) = gated([1, 1]);
+    gate.hold(|message| announces(message, Change::Owned));
+    move_until_held(&shards, &gate, "0");
+    let (moved, old) = (Shard::new(1, &options(), None), shards.all.remove(1));
+    old.primary().kill();
+    files::copy(&old.nodes()[0].data, &moved.nodes()[0].data);
+    gate.cut();
+    gate.release();
+    shards.all.push(moved);
+    shards[1].start();
+    shards.add(1);
+    shards.assert_one_owner();
+    assert!(shards[1].record().owned.contains(0));
+}
+
+#[test]
+fn concurrent_creations_with_one_common_shard_never_make_one_deployment() {
+    for common in 0..3 {
+        let mut shards = Shards::start(&[1; 3], &options());
+        shards.all.sort_by_key(Shard::id);
+        let others = [(common + 1) % 3, (common + 2) % 3];
+        let [first, second] =
+            race(others.map(|other| shards.command(&format!("shards create @{common} @{other}"))));
+        assert_ne!(first, second);
+        let loser = others[usize::from(first)];
+        shards.idemctl(&format!("shards add @{loser} --to @{common}"));
+        let (own, other) = (shards[common].record(), shards.all.remove(loser));
+        let has_slots = other.primary().number("shard_slots") > 0;
+        assert!(!has_slots || other.record().layout.deployment != own.layout.deployment);
+    }
 }

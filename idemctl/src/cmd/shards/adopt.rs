@@ -14,7 +14,7 @@ use crate::dialer::normalize;
 use crate::exit::{Error, Result};
 use crate::output::{Output, note};
 use crate::shards::adoption::{self, Pair};
-use crate::shards::{Roster, ShardState, addresses, ask, change, wait_for_primary};
+use crate::shards::{Roster, ShardState, addresses, ask, change, history, wait_for_primary};
 
 const HELP: &str = "\
 Operations that the dead shard recorded after its backup can run again. With an empty shard, all of its operations can.
@@ -73,16 +73,6 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
                 record.shard
             )));
         }
-        let newer = record.layout.slots.newer_than(&roster.layout.slots);
-        if let Some(owner) = roster
-            .answering()
-            .find(|state| !state.owned().within(&newer).is_empty())
-        {
-            return Err(Error::unresolved(format!(
-                "a backup knows of a move that {} has never made, so they have different histories; restore the backup with the --to-time of the other shards. Nothing was changed",
-                owner.dialed
-            )));
-        }
         // A backup can know of a move that no living shard has heard of.
         roster.layout.merge(&record.layout);
     }
@@ -95,9 +85,6 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
     }
     let plan = |roster: &Roster| adoption::plan(&roster.layout, &candidates).map_err(Error::unresolved);
     let dead = Vec::from_iter(plan(&roster)?.0.iter().map(|pair| pair.dead));
-    for id in &dead {
-        check_dead(&deployment, &roster, *id, &news).await?;
-    }
     roster
         .wait_for_answers(&deployment, &dead)
         .await
@@ -105,6 +92,16 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
 
     // The new answers can name another successor.
     let (pairs, layout) = plan(&roster)?;
+    // The checks come after all waits, because a shard can return during a wait.
+    roster.wait_for_answers(&deployment, &dead).await?;
+    for pair in &pairs {
+        check_dead(&deployment, &roster, pair.dead, &news).await?;
+    }
+    history::check_adoption(&roster, &new_ids, &layout).map_err(|problem| {
+        Error::unresolved(format!(
+            "a backup and the living shards have different histories: {problem}; restore the backup with the --to-time of the other shards. Nothing was changed"
+        ))
+    })?;
     for Pair { new, missing, .. } in pairs.iter().filter(|pair| !pair.missing.is_empty()) {
         note(format!(
             "warning: {} has no data for the slots {missing}, so all their operations can run again",

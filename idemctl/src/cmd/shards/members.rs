@@ -9,7 +9,7 @@ use crate::deployment::{Connection, Deployment, Target};
 use crate::dialer::normalize;
 use crate::exit::{Error, Result};
 use crate::output::{Output, counted, note};
-use crate::shards::{Roster, change, wait_for_primary};
+use crate::shards::{Roster, change, history, wait_for_primary};
 
 /// The other shards still redirect to that address, so a new deployment there would grant their keys again.
 const IS_EXPECTED: &str =
@@ -50,6 +50,12 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
     for address in deployment.seeds() {
         states.push(wait_for_primary(&deployment, std::slice::from_ref(address), None).await?);
     }
+    // The shard with the lowest id names the deployment, and changes first. It thus rejects each other list for that name.
+    let name = states
+        .iter()
+        .map(|state| state.shard)
+        .min()
+        .expect("clap requires an address");
     let mut seen = BTreeSet::new();
     let is_from_earlier_run = |id| {
         states
@@ -63,9 +69,7 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
                 "belongs to a shard that is already listed; name one node of each shard"
             }
             Some(record) if record.restored_from.is_some() => "is restored; use `idemctl shards adopt`",
-            Some(record) if record.layout.deployment != states[0].shard => {
-                "already belongs to another deployment"
-            }
+            Some(record) if record.layout.deployment != name => "already belongs to another deployment",
             None if state.expected_shard.is_some_and(|id| !is_from_earlier_run(id)) => IS_EXPECTED,
             None if state.foreign_keys > 0 && states.len() > 1 => {
                 "has keys, so it must be the only shard here; add the others afterwards"
@@ -77,14 +81,12 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
             state.dialed
         )));
     }
-    let layout = Layout::new(
-        states
-            .iter()
-            .map(|state| (state.shard, state.own_entry().nodes))
-            .collect(),
-    );
-    // The first shard rejects the list of an earlier or a concurrent attempt, before another shard has taken slots from it.
-    states.sort_by_key(|state| (state.record.is_none(), state.shard));
+    let entries = states.iter().map(|state| (state.shard, state.own_entry().nodes));
+    let layout = Layout {
+        deployment: name,
+        ..Layout::new(entries.collect())
+    };
+    states.sort_by_key(|state| state.shard);
     for state in &states {
         change(&deployment, state, &with_layout("CREATE", &layout)).await?;
     }
@@ -124,9 +126,15 @@ pub(super) async fn add(args: AddArgs, out: Output) -> Result<()> {
             new.dialed
         )));
     }
-    new.record
-        .as_ref()
-        .inspect(|record| roster.layout.merge(&record.layout));
+    if let Some(record) = &new.record {
+        history::check_addition(&roster, new.shard, &record.layout).map_err(|problem| {
+            Error::unresolved(format!(
+                "{} and the deployment have different histories: {problem}; nothing was changed. Start the shards that are down, or empty the directories of NEW",
+                new.dialed
+            ))
+        })?;
+        roster.layout.merge(&record.layout);
+    }
     let entry = roster
         .layout
         .shards
