@@ -73,6 +73,12 @@ def test_no_command_is_redirected(pair):
         Executor(pair[0].url, prefix="t:").run_once("{a}", never)
 
 
+def test_a_server_without_shards_is_not_retried(server):
+    with pytest.raises(StoreError, match="remove shards=True") as raised:
+        Executor(Store(server.url, shards=True), prefix="t:", **PATIENT).run_once("k", never)
+    assert not raised.value.unavailable
+
+
 @pytest.mark.parametrize("source_stops", [False, True])
 def test_complete_reaches_the_new_owner(pair, source_stops):
     source, target = pair

@@ -91,7 +91,9 @@ class Router:
                 cause = error.__cause__ or error
                 cause = cause.__context__ if isinstance(cause.__context__, redis.ResponseError) else cause
                 denied = isinstance(cause, redis.AuthenticationError | NoPermissionError)
-                errors.append(StoreError(f"{host}:{port}: {cause}", unavailable=not denied))
+                unsharded = "cluster support disabled" in str(cause)
+                advice = "; without shards, remove shards=True" if unsharded else ""
+                errors.append(StoreError(f"{host}:{port}: {cause}{advice}", unavailable=not (denied or unsharded)))
             finally:
                 if node.redis_connection:
                     node.redis_connection.connection_pool.disconnect()
