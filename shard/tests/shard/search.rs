@@ -523,6 +523,7 @@ fn walk(fault: Option<Fault>, bounds: [u8; 3], seed: u32) -> Result<usize, Strin
     Ok(changes)
 }
 
+#[expect(clippy::disallowed_methods, reason = "the ban is for the library")]
 fn is_long() -> bool {
     std::env::var("IDEM_LONG").is_ok_and(|value| value == "1")
 }
