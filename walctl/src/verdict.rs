@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use idem_protocol::Lsn;
-use idem_protocol::wal::FRAME_HEADER_BYTES;
+use idem_protocol::wal::{FRAME_HEADER_BYTES, Record};
 use idem_wal::recovery::restore::{refusal_advice, restore_command};
 use idem_wal::recovery::{LogReport, NullSink, Row, Verdict, VerifyOptions, verify_log};
 
 use crate::exit::{Error, Exit, Result};
-use crate::log::{Cause, Event, Gap, Log};
+use crate::log::{Cause, Event, Gap, Log, Part};
 use crate::output::note;
 use crate::source::Source;
 
@@ -178,15 +178,14 @@ pub(crate) fn await_sync(source: &Source, report: &LogReport) -> Result<LiveEnd>
         .last()
         .map_or(report.end_lsn, |segment| segment.end);
     let (mut synced, mut last_write) = (report.end_lsn, report.end_lsn);
+    let is_write = |part: Part<'_>| part.changes_data() || matches!(part.record, Record::Ownership { .. });
     let deadline = Instant::now() + SYNC_WAIT;
     let mut log = Log::open(source, synced..Lsn::MAX)?;
     while synced < written {
         match log.next()? {
             Some(Event::Frame(frame)) => synced = synced.max(frame.header.synced),
             // No seal follows a Clock or EpochStart record, so waiting for one would always time out.
-            Some(Event::Record(entry)) if entry.parts().any(|part| part.changes_data()) => {
-                last_write = entry.raw.end()
-            }
+            Some(Event::Record(entry)) if entry.parts().any(is_write) => last_write = entry.raw.end(),
             Some(Event::Record(_)) => {}
             Some(Event::Gap(gap)) => return Err(gap_error(source, &gap)),
             None if synced >= last_write => break,
