@@ -63,7 +63,11 @@ fn dead_shard(layout: &Layout, new: &ShardState, named: Option<ShardId>) -> Resu
     let mut owners = layout.slots.ranges().map(|(_, assignment)| assignment.owner);
     let unfinished = owners.find(|owner| *owner != new.shard && layout.last_successor(*owner) == new.shard);
     let Some(dead) = named.or(restored_from).or(unfinished) else {
-        return if has_slots {
+        let is_successor = layout
+            .shards
+            .keys()
+            .any(|id| layout.successor(*id) == Some(new.shard));
+        return if has_slots || is_successor {
             Ok(None)
         } else {
             Err("is not restored; name the dead shard with --replaces".to_owned())

@@ -6,7 +6,7 @@
 //!
 //! Each answer in `roster` must be newer than `layout`. Otherwise a running move would look like another history.
 
-use idem_protocol::shard::{Layout, ShardId, SlotSet};
+use idem_protocol::shard::{Layout, Ownership, ShardId, SlotSet, Standing};
 
 use super::Roster;
 
@@ -35,9 +35,23 @@ fn check_owners(roster: &Roster, layout: &Layout) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks the `layout` of the shard `new` that is to be added. It may be ahead only by a hand-over that its source confirms.
-pub(crate) fn check_addition(roster: &Roster, new: ShardId, layout: &Layout) -> Result<(), String> {
+/// Fails if a shard that is not active brings a claim to slots. An open move can end with one.
+pub(crate) fn check_outsider(roster: &Roster, record: &Ownership) -> Result<(), String> {
+    let has_claim = record.open.is_some() || !record.layout.slots.slots_of(record.shard).is_empty();
+    if has_claim && roster.layout.standing(record.shard) != Some(Standing::Active) {
+        return Err(format!(
+            "the shard {} has slots or an open move, but is not active here",
+            record.shard
+        ));
+    }
+    Ok(())
+}
+
+/// Checks a shard that is to be added. Its layout may be ahead only by a hand-over that the source confirms.
+pub(crate) fn check_addition(roster: &Roster, record: &Ownership) -> Result<(), String> {
+    let (new, layout) = (record.shard, &record.layout);
     check_owners(roster, layout)?;
+    check_outsider(roster, record)?;
     let is_stranger = |id: &ShardId| *id != new && roster.layout.standing(*id).is_none();
     if let Some(id) = layout.shards.keys().copied().find(is_stranger) {
         return Err(format!("no other shard knows the shard {id}"));

@@ -45,7 +45,9 @@ pub(crate) async fn retry<T>(
     }
 }
 
-/// Waits for the primary of the shard that has one of `addresses`.
+/// Waits for the primary of the shard that has one of `addresses`, and for the commit of its record.
+///
+/// A failover can remove an uncommitted record. Other shards must never learn of one through idemctl.
 pub(crate) async fn wait_for_primary(
     deployment: &Deployment,
     addresses: &[String],
@@ -54,6 +56,10 @@ pub(crate) async fn wait_for_primary(
     retry(deployment, async || {
         match find_primary(&deployment.dialer, addresses, id).await {
             Err(no) if no.is_permanent => Err(no.into()),
+            Ok(state) if !state.is_committed => Ok(Err(Error::unresolved(format!(
+                "{} has not committed its last change; run `idemctl status`",
+                state.dialed
+            )))),
             found => Ok(found.map_err(Error::from)),
         }
     })

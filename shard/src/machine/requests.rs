@@ -204,6 +204,12 @@ fn adopt(dead: ShardId, mut own: Ownership, facts: Facts<'_>) -> Decided {
         return Err(format!("this shard is not the active successor of {dead}"));
     } else if let Some(old) = own.restored_from.filter(|old| !is_inherited(*old)) {
         return Err(format!("this shard has the data of {old}, not of {dead}"));
+    } else if !own.forgotten().is_empty() {
+        // The cleanup would remove their keys.
+        return Err(format!(
+            "this shard has once taken the slots {}, but its log lacks that record; restore it as a lost shard",
+            own.forgotten()
+        ));
     } else if slots.is_empty() && own.restored_from.is_none() {
         return Ok(None);
     } else if own.open.is_some() {

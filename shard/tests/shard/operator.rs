@@ -151,3 +151,20 @@ fn a_target_that_is_removed_after_an_offer_imports_nothing() {
         (Change::Cancelled, &None)
     );
 }
+
+#[test]
+fn a_shard_whose_log_lacks_its_adoption_keeps_its_keys() {
+    let mut adopted = layout(&[(2, Standing::Replaced(id(3)))]);
+    let slots = adopted.slots.slots_of(id(2));
+    adopted.slots.assign(
+        &slots,
+        Assignment {
+            owner: id(3),
+            version: 2,
+        },
+    );
+    let mut successor = Primary::new(3);
+    successor.request(&Request::Merge(adopted)).unwrap();
+    let refusal = successor.request(&Request::Adopt(id(2))).unwrap_err();
+    assert!(refusal.contains("its log lacks that record"), "{refusal}");
+}

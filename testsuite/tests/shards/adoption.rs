@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use idem_protocol::NodeId;
 use idem_protocol::shard::{Change, ShardEntry, ShardId, ShardMessage, ShardNode, Standing};
+use idem_testsuite::cluster::Timeouts;
 use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::process::program;
 use idem_testsuite::shards::{Gate, Shard, Shards, key_in};
@@ -478,4 +479,84 @@ fn concurrent_creations_with_one_common_shard_never_make_one_deployment() {
         let has_slots = other.primary().number("shard_slots") > 0;
         assert!(!has_slots || other.record().layout.deployment != own.layout.deployment);
     }
+}
+
+#[test]
+fn a_leftover_source_of_a_hand_over_cannot_join() {
+    let gate = Gate::default();
+    let mut shards = Shards::of([0; 2].map(|_| Shard::new(1, &options(), Some(&gate))));
+    shards.create(&[1]);
+    let data = shards[1].nodes()[0].data.clone();
+    restore(&mut shards, &data);
+    shards.run("shards add @0 --to @1");
+    shards.move_slots(1, 0, "0");
+    gate.hold(|message| announces(message, Change::Given));
+    move_until_held(&shards, &gate, "0");
+    (0..2).for_each(|index| shards[index].primary().kill());
+    gate.cut();
+    gate.release();
+    shards[2].start();
+    shards.run("shards adopt @2 --all-lost");
+    // The version of its slot is that of the adoption. It would take the slot back from a replaced target.
+    shards[0].start();
+    let adopt = format!("shards adopt @0 --replaces {} --to @2", shards[2].id());
+    for (arguments, reason) in [
+        ("shards add @0 --to @2", "different histories"),
+        (&adopt, "not active here"),
+    ] {
+        let output = shards.idemctl(arguments);
+        assert!(output.stderr.contains(reason), "{output:?}");
+    }
+    assert_eq!(shards[2].record().layout.standing(shards[0].id()), None);
+}
+
+#[test]
+fn idemctl_spreads_no_uncommitted_record() {
+    let shards = Shards::start(&[3, 1, 1], &options());
+    shards.create(&[0, 1]);
+    let (cluster, target) = (shards[0].cluster(), shards[1].id());
+    cluster.set_timeouts(Timeouts::PATIENT);
+    let primary = cluster.settle();
+    cluster
+        .others(primary)
+        .iter()
+        .for_each(|index| cluster[*index].pause());
+    let mut client = cluster[primary].client();
+    client
+        .send_raw(format!("SHARDS MOVE {target} 0\r\n").as_bytes())
+        .unwrap();
+    wait_until("the record waits for its commit", || {
+        cluster[primary].ask("SHARDS STATE").contains("committed :0")
+    });
+    let output = shards.idemctl(&format!(
+        "shards add @2 --to {} --timeout 1s",
+        cluster[primary].address
+    ));
+    assert!(output.stderr.contains("has not committed"), "{output:?}");
+    assert_eq!(
+        shards[1].record().layout.standing(shards[2].id()),
+        None,
+        "{output:?}"
+    );
+    assert!(
+        shards
+            .idemctl("shards rebalance @2")
+            .stderr
+            .contains("belongs to no deployment")
+    );
+}
+
+#[test]
+fn a_backup_right_after_a_change_has_its_record() {
+    let mut shards = Shards::created(&[1], &options());
+    let data = shards[0].nodes()[0].data.clone();
+    let archive = data.with_file_name("archive");
+    assert_eq!(
+        walctl::run("archive", &data, &["--into", archive.to_str().unwrap()]).code,
+        0
+    );
+    restore(&mut shards, &archive);
+    shards[0].primary().kill();
+    shards[1].start();
+    shards.run("shards adopt @1 --all-lost");
 }

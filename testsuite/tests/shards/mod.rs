@@ -27,7 +27,7 @@ fn announces(message: &ShardMessage, change: Change) -> bool {
 #[track_caller]
 fn move_until_held(shards: &Shards, gate: &Gate, slots: &str) {
     idem_testsuite::wait::wait_until("the gate holds a message of the move", || {
-        if !gate.is_holding() && shards.all.iter().all(|shard| shard.record().open.is_none()) {
+        if !gate.is_holding() && (0..2).all(|index| shards[index].record().open.is_none()) {
             shards[0]
                 .primary()
                 .try_ask(&format!("SHARDS MOVE {} {slots}", shards[1].id()));

@@ -73,6 +73,14 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
                 record.shard
             )));
         }
+        // The plan refuses a replaced shard.
+        if record.restored_from.is_none() && roster.layout.successor(record.shard).is_none() {
+            history::check_outsider(&roster, record).map_err(|problem| {
+                Error::unresolved(format!(
+                    "{problem}; restore its directory first. Nothing was changed"
+                ))
+            })?;
+        }
         // A backup can know of a move that no living shard has heard of.
         roster.layout.merge(&record.layout);
     }

@@ -127,9 +127,9 @@ pub(super) async fn add(args: AddArgs, out: Output) -> Result<()> {
         )));
     }
     if let Some(record) = &new.record {
-        history::check_addition(&roster, new.shard, &record.layout).map_err(|problem| {
+        history::check_addition(&roster, record).map_err(|problem| {
             Error::unresolved(format!(
-                "{} and the deployment have different histories: {problem}; nothing was changed. Start the shards that are down, or empty the directories of NEW",
+                "{} and the deployment have different histories: {problem}; nothing was changed. Start the shards that are down. If the shard at --to has missed changes, name another one, or swap the two addresses. A directory from before a restore cannot join",
                 new.dialed
             ))
         })?;
