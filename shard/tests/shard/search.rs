@@ -7,7 +7,7 @@
 //! * A message stays in the network for ever, so it can be lost, late or repeated. A deposed primary thus acts at any time.
 //! * A transfer can fail at any moment.
 //!
-//! `IDEM_LONG=1` selects larger bounds, which need 5 GB. Random walks over the same events go further still.
+//! `IDEM_LONG=1` selects bounds with up to 8.5 million worlds. Random walks over the same events go further still.
 //!
 //! Each [`Fault`] breaks one rule from outside the machine, and the search must notice.
 
