@@ -11,6 +11,9 @@ pub struct NodeId(pub [u8; 16]);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub [u8; 16]);
 
+/// Identifies the nodes that share one set of keys: the cluster id, or for shards that of the first shard.
+pub type DeploymentId = ClusterId;
+
 /// The term of one primary. A higher number is newer. The nonce distinguishes two primaries that independently chose
 /// the same number. `(0, 0)` means no epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

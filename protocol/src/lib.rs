@@ -38,6 +38,6 @@ pub mod snapshot;
 pub mod time;
 pub mod wal;
 
-pub use ids::{ClusterId, Epoch, HistoryEntry, NodeId};
+pub use ids::{ClusterId, DeploymentId, Epoch, HistoryEntry, NodeId};
 pub use lsn::Lsn;
 pub use time::{Deadline, UnixMs};

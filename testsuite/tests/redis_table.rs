@@ -26,8 +26,17 @@ const FIELDS: [&str; 10] = [
 ];
 
 /// Commands that Redis does not have outside Sentinel mode.
-const IDEMD_ONLY: [&str; 9] = [
-    "idem", "idemrepl", "idemscan", "limit", "nodes", "once", "replicas", "sentinel", "shards",
+const IDEMD_ONLY: [&str; 10] = [
+    "deployment",
+    "idem",
+    "idemrepl",
+    "idemscan",
+    "limit",
+    "nodes",
+    "once",
+    "replicas",
+    "sentinel",
+    "shards",
 ];
 
 /// `command field`, and the reason for the difference.

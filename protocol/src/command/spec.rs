@@ -63,6 +63,7 @@ pub enum CommandId {
     Hvals,
     Auth,
     Client,
+    Deployment,
     Echo,
     Hello,
     Ping,

@@ -141,7 +141,10 @@ impl User {
     pub fn check<'a>(&self, route: Route, args: Args<'a>) -> Result<(), Denial<'a>> {
         let deny =
             |reason, object: Option<&'a [u8]>| object.map_or(Ok(()), |object| Err(Denial { reason, object }));
-        if !self.commands.contains(route) && !route.flags().contains(Flags::NO_AUTH) {
+        // A rule for DEPLOYMENT could only keep a client from checking its server.
+        let needs_no_rule =
+            || route.flags().contains(Flags::NO_AUTH) || route.spec.id == CommandId::Deployment;
+        if !self.commands.contains(route) && !needs_no_rule() {
             return deny(Reason::Command, Some(route.full_name().as_bytes()));
         }
         let (is_pattern, count) = match route.spec.id {

@@ -48,6 +48,8 @@ pub enum DropReason {
     NotCommitted,
     /// The client's library looks for the new primary only after its connection has closed.
     PrimaryLost,
+    /// The client keeps getting `MOVED` or `READONLY`.
+    Redirected,
     /// The client did not log in within ten seconds.
     NoLogin,
     /// The client had not logged in when a new connection arrived at `maxclients`.
@@ -80,6 +82,9 @@ impl fmt::Display for DropReason {
                 "the members of the cluster did not confirm a reply; the command's outcome is unknown"
             }
             DropReason::PrimaryLost => "the primary has changed; the client must reconnect",
+            DropReason::Redirected => {
+                "it got only MOVED or READONLY for 3 seconds; its next connection may reach the right node"
+            }
             DropReason::NoLogin => "no login within 10 seconds",
             DropReason::Displaced => "maxclients is reached, and this client had not logged in",
             DropReason::Revoked => "the client's user was deleted or lost a subscribed channel",

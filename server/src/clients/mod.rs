@@ -13,6 +13,7 @@ mod messages;
 mod output_buffer;
 mod pause;
 mod permits;
+mod redirects;
 mod settings;
 mod waits;
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::redirects::Redirects;
 use crate::pubsub::Subscriber;
 
 /// A client's name, settings and subscription counts.
@@ -21,6 +22,8 @@ pub struct ClientState {
     pub reply_suppressed: bool,
     /// `READONLY`: the replica of a shard answers reads instead of redirecting them.
     pub reads_from_replica: bool,
+    /// The replies that sent the client to another node.
+    pub(crate) redirects: Redirects,
     /// The client's handle to the Pub/Sub registry.
     pub subscriber: Subscriber,
 }

@@ -76,15 +76,20 @@ fn runs_while_loading(request: Request<'_>) -> bool {
     }
 }
 
+/// Whether the command reads or writes keys.
+#[inline]
+pub(super) fn uses_data(request: Request<'_>) -> bool {
+    request
+        .route
+        .flags()
+        .intersects(Flags::WRITE.with(Flags::READONLY))
+}
+
 /// `None` for a command that reveals no data.
 fn access_of(request: Request<'_>) -> Option<Access> {
     if request.route.spec.id == CommandId::Exec {
         Some(Access::Transaction)
-    } else if !request
-        .route
-        .flags()
-        .intersects(Flags::WRITE.with(Flags::READONLY))
-    {
+    } else if !uses_data(request) {
         (request.subcommand() == Some(SubcommandId::SlowlogGet)).then_some(Access::History)
     } else if request.may_write() {
         Some(Access::Write)

@@ -1,4 +1,4 @@
-//! `AUTH`, `HELLO`, `PING`, `QUIT` and `RESET`.
+//! `AUTH`, `DEPLOYMENT`, `HELLO`, `PING`, `QUIT` and `RESET`.
 
 use idem_engine::request::excerpt;
 use idem_engine::{Request, Session};
@@ -22,6 +22,14 @@ const NO_PASSWORD: &str = "ERR AUTH <password> called without any password confi
 const HELLO_NEEDS_LOGIN: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
                                  <proto> AUTH <user> <pass> option can be used to authenticate the client and select the \
                                  RESP protocol version at the same time";
+
+const NO_DEPLOYMENT: &str =
+    "CLUSTERDOWN This node belongs to no deployment yet; run idemctl status for the next step";
+
+pub(super) fn deployment<'a>(context: &Context<'_>) -> CommandResult<'a> {
+    let id = context.state.deployment().ok_or(NO_DEPLOYMENT)?;
+    Ok(Reply::Owned(id.to_string().into_bytes()))
+}
 
 /// `AUTH [user] password`.
 pub(super) fn auth<'a>(

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A server command changes its own state immediately, so later commands of a transaction see the change. Effects on the
-//! rest of the server are [`ServerAction`](crate::core::ServerAction)s, which the connection performs after the commit.
+//! rest of the server are [`ServerAction`]s, which the connection performs after the commit.
 
 mod access;
 mod acl;
@@ -47,8 +47,8 @@ pub use self::context::Context;
 use self::reply::{CommandResult, int, shorten};
 use self::timing::Sample;
 pub(crate) use self::wait::check_wait;
-use crate::clients::Wait;
-use crate::core::ExecUsage;
+use crate::clients::{DropReason, Wait};
+use crate::core::{ExecUsage, ServerAction};
 use crate::pubsub::Topic;
 
 /// Runs one command and appends its reply to `out`. Returns the lsn that the reply depends on, even if `CLIENT REPLY`
@@ -66,9 +66,10 @@ pub fn execute<L: Log>(
 ) -> Result<Lsn, Wait> {
     let session = &mut *context.client.session.borrow_mut();
     let start = out.len();
-    let mut depends_on = Lsn::ZERO;
+    let (mut depends_on, mut uses_data) = (Lsn::ZERO, false);
     let name = match Request::resolve(args, now) {
         Ok(request) => {
+            uses_data = admission::uses_data(request);
             if let Some(error) = refusal(request, context, session, node)? {
                 node.reject(session, args, error, out);
             } else {
@@ -94,6 +95,13 @@ pub fn execute<L: Log>(
     };
     let mut state = context.client.state.borrow_mut();
     state.finish_command(name);
+    if uses_data && state.redirects.note(&out[start..], now) {
+        context
+            .state
+            .client_log
+            .dropped(context.client, DropReason::Redirected);
+        context.state.actions.push(ServerAction::Close);
+    }
     session.subscribed = !state.subscriber.is_empty();
     if state.reply_suppressed && !is_subscription_confirmation(args, &out[start..]) {
         out.truncate(start);
@@ -160,6 +168,7 @@ fn dispatch<'a>(
         CommandId::Command => introspect::command(request),
         CommandId::Config => config::execute(request, context),
         CommandId::Debug => debug::execute(request, context),
+        CommandId::Deployment => connection::deployment(context),
         CommandId::Echo => Ok(Reply::Bulk(request.arg(1))),
         CommandId::Failover => nodes::failover(request, context),
         CommandId::Hello => connection::hello(request, context, session, node.is_replica()),

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use idem_cluster::role::RoleMachine;
-use idem_protocol::{Lsn, UnixMs};
+use idem_cluster::role::{Overview, RoleMachine};
+use idem_protocol::{DeploymentId, Lsn, UnixMs};
 
 use super::action::ServerAction;
 use super::shards::Sharding;
@@ -136,6 +136,24 @@ impl State {
             levels: self.levels.clone(),
             scrubber: self.scrubber.successor(),
             ..State::new(Phase::Restarting, self.config.clone(), self.acl.clone(), identity)
+        }
+    }
+
+    /// The id that clients pin. It never changes within a run, and the end of a run closes all connections.
+    ///
+    /// A node has none while it loads, or before it belongs to its cluster or to the other shards.
+    pub(crate) fn deployment(&self) -> Option<DeploymentId> {
+        if self.phase.is_loading() {
+            return None;
+        }
+        if let Some(sharding) = &self.sharding {
+            let record = sharding.shard.machine().record()?;
+            return record.restored_from.is_none().then_some(record.layout.deployment);
+        }
+        match self.role.cluster().map(Overview::topology) {
+            // The log of a witness or of a joining node has an id of its own.
+            Some(topology) => (topology.register.epoch > 0).then_some(topology.cluster),
+            None => Some(self.stats.identity().cluster),
         }
     }
 

@@ -23,6 +23,17 @@ pub(super) const AUTH: CommandSpec = CommandSpec {
     ..BASE
 };
 
+pub(super) const DEPLOYMENT: CommandSpec = CommandSpec {
+    id: CommandId::Deployment,
+    name: "deployment",
+    arity: 1,
+    flags: Flags::STALE.with(Flags::FAST),
+    categories: FAST,
+    summary: "Returns the id that all nodes and shards of this deployment share.",
+    family: "connection",
+    ..BASE
+};
+
 pub(super) const ECHO: CommandSpec = CommandSpec {
     id: CommandId::Echo,
     name: "echo",

@@ -79,6 +79,7 @@ static TABLE: [CommandSpec; COUNT] = [
     hash::HVALS,
     connection::AUTH,
     client::CLIENT,
+    connection::DEPLOYMENT,
     connection::ECHO,
     connection::HELLO,
     connection::PING,

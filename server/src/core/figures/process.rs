@@ -27,6 +27,9 @@ pub(super) fn server(page: &mut Page, state: &State, _: &Node) {
     page.field("arch_bits", usize::BITS);
     page.field("process_id", std::process::id());
     page.field("run_id", &identity.run_id);
+    if let Some(id) = state.deployment() {
+        page.field("deployment_id", id);
+    }
     page.field("tcp_port", identity.tcp_port);
     page.field("server_time_usec", u128::from(state.clock.now().get()) * 1000);
     page.field("uptime_in_seconds", uptime);
