@@ -5,7 +5,9 @@ use std::time::Duration;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, ProtocolVersion, RedisResult};
 
+use crate::classify::NotSent;
 use crate::error::Error;
+use crate::identity::Identity;
 
 /// The address of a server: a URL (`redis://user:password@host:port/database`), a host and port, or a
 /// `redis::ConnectionInfo`. A URL's user and password must be percent-encoded.
@@ -60,16 +62,18 @@ pub(crate) fn address(client: &Client) -> &ConnectionAddr {
     client.get_connection_info().addr()
 }
 
-/// Connects, and sends `CLIENT DURABILITY REPLICAS` unless `replicas` is 0.
+/// Connects, checks the deployment, and sends `CLIENT DURABILITY REPLICAS` unless `replicas` is 0.
 pub(crate) async fn open(
     client: Client,
     config: &AsyncConnectionConfig,
     response_timeout: Duration,
     replicas: u8,
+    identity: &Identity,
 ) -> RedisResult<MultiplexedConnection> {
-    let mut connection = with_user_timeout(client, response_timeout)?
+    let mut connection = with_user_timeout(client.clone(), response_timeout)?
         .get_multiplexed_async_connection_with_config(config)
         .await?;
+    check_identity(identity, &mut connection, &client).await?;
     if replicas > 0 {
         redis::cmd("CLIENT")
             .arg(("DURABILITY", "REPLICAS", u32::from(replicas)))
@@ -77,6 +81,16 @@ pub(crate) async fn open(
             .await?;
     }
     Ok(connection)
+}
+
+/// Fails unless a new `connection` of `client` leads to the pinned deployment.
+pub(crate) async fn check_identity(
+    identity: &Identity,
+    connection: &mut MultiplexedConnection,
+    client: &Client,
+) -> RedisResult<()> {
+    let checked = identity.check(connection).await;
+    checked.map_err(|error| NotSent::from_error(&error, address(client)))
 }
 
 /// Without `TCP_NODELAY`, a command waits until the server has acknowledged the previous segment, for up to 40 ms.

@@ -4,7 +4,7 @@
 //! confirms that it serves commands. An isolated old primary still reports the role `master`, but not that state.
 //!
 //! A replaced primary cannot acknowledge a command, so an outdated result is safe. A node of another cluster would grant
-//! every key again, so each node must report the cluster's name.
+//! every key again, so each node must report the cluster's name and the pinned id.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,12 +16,20 @@ use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, InfoDict, 
 use tokio::time::{sleep, timeout};
 
 use crate::classify::NotSent;
-use crate::connect::address;
+use crate::connect::{address, check_identity};
 use crate::error::Error;
+use crate::identity::Identity;
 
 /// The limit for each connect and each reply. A node may name a primary that has stopped responding.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The cluster that a search looks for.
+#[derive(Clone, Copy)]
+pub(crate) struct Wanted<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) identity: &'a Identity,
+}
 
 /// One node's view of the primary.
 enum Primary {
@@ -31,12 +39,16 @@ enum Primary {
 }
 
 /// Waits at most `limit` for a primary. `nodes` must not be empty.
-pub(crate) async fn find_primary(name: &str, nodes: &[Client], limit: Duration) -> RedisResult<Client> {
+pub(crate) async fn find_primary(
+    wanted: Wanted<'_>,
+    nodes: &[Client],
+    limit: Duration,
+) -> RedisResult<Client> {
     let mut failures = vec![None; nodes.len()];
     let searches = nodes
         .iter()
         .zip(&mut failures)
-        .map(|(node, failure)| poll(name, node, failure).boxed());
+        .map(|(node, failure)| poll(wanted, node, failure).boxed());
     if let Ok(found) = timeout(limit, select_ok(searches)).await {
         return found.map(|(primary, _)| primary);
     }
@@ -50,9 +62,9 @@ pub(crate) async fn find_primary(name: &str, nodes: &[Client], limit: Duration) 
 }
 
 /// Ends only with a primary or a permanent error. Keeps the message of the last error in `failure`.
-async fn poll(name: &str, node: &Client, failure: &mut Option<String>) -> RedisResult<Client> {
+async fn poll(wanted: Wanted<'_>, node: &Client, failure: &mut Option<String>) -> RedisResult<Client> {
     loop {
-        match resolve(name, node).await {
+        match resolve(wanted, node).await {
             Ok(Some(primary)) => return Ok(primary),
             Ok(None) => *failure = None,
             Err(error) => {
@@ -68,24 +80,25 @@ async fn poll(name: &str, node: &Client, failure: &mut Option<String>) -> RedisR
 }
 
 /// Follows one referral, because the primary may have joined the cluster after the application started.
-async fn resolve(name: &str, node: &Client) -> RedisResult<Option<Client>> {
-    Ok(match probe(name, node).await? {
+async fn resolve(wanted: Wanted<'_>, node: &Client) -> RedisResult<Option<Client>> {
+    Ok(match probe(wanted, node).await? {
         Primary::ThisNode => Some(node.clone()),
         Primary::At(host, port) => {
             let named = with_address(node, host, port)?;
-            matches!(probe(name, &named).await?, Primary::ThisNode).then_some(named)
+            matches!(probe(wanted, &named).await?, Primary::ThisNode).then_some(named)
         }
         Primary::Unknown => None,
     })
 }
 
-async fn probe(name: &str, node: &Client) -> RedisResult<Primary> {
-    ask(name, node)
+async fn probe(wanted: Wanted<'_>, node: &Client) -> RedisResult<Primary> {
+    ask(wanted, node)
         .await
         .map_err(|error| NotSent::wrap(error, address(node)))
 }
 
-async fn ask(name: &str, node: &Client) -> RedisResult<Primary> {
+async fn ask(wanted: Wanted<'_>, node: &Client) -> RedisResult<Primary> {
+    let Wanted { name, identity } = wanted;
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(Some(PROBE_TIMEOUT))
         .set_response_timeout(Some(PROBE_TIMEOUT));
@@ -110,6 +123,8 @@ async fn ask(name: &str, node: &Client) -> RedisResult<Primary> {
         ))
         .into());
     }
+    // The name comes first, so that a node of another cluster is not pinned.
+    check_identity(identity, &mut connection, node).await?;
     if info.get::<String>("role").as_deref() == Some("master") {
         return Ok(if state == "ok" {
             Primary::ThisNode

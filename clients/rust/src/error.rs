@@ -56,6 +56,8 @@ pub enum ErrorKind {
     Overloaded,
     /// The server cannot read the stored result (`IOERR`). The key stays, so the work does not run again. Transient.
     Unreadable,
+    /// The address leads to another deployment than the pinned one. Nothing was sent. Transient, because names move.
+    OtherDeployment,
 }
 
 impl Error {
@@ -83,10 +85,10 @@ impl Error {
 
     /// Whether `retry_for` repeats a BEGIN with this error. Another node would be out of memory too.
     pub(crate) fn may_end_with_failover(&self) -> bool {
-        use ErrorKind::{Connection, NoReplicas, NoSpace, NotWritable, Timeout};
+        use ErrorKind::{Connection, NoReplicas, NoSpace, NotWritable, OtherDeployment, Timeout};
         matches!(
             self.kind,
-            Connection | Timeout | NotWritable | NoSpace | NoReplicas
+            Connection | Timeout | NotWritable | NoSpace | NoReplicas | OtherDeployment
         )
     }
 

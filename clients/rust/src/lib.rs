@@ -41,6 +41,7 @@
 //! # Invariants
 //! * Stores and typed commands never resend a command that [may have run](Error::may_have_run).
 //! * The settler repeats COMPLETE, ABORT, and a BEGIN with RETRYABLE.
+//! * A store sends commands only to one deployment: a configured one, or the first that it has seen ([`Identity`]).
 //! * Arguments are validated before anything is sent.
 //! * Logs, metrics and errors contain no keys, values or tokens.
 //!
@@ -61,6 +62,7 @@ mod connect;
 mod discovery;
 mod error;
 mod executor;
+mod identity;
 mod lazy;
 mod limit;
 mod memory;
@@ -75,6 +77,8 @@ mod validate;
 /// Re-exported, so that applications can use the same version.
 pub use redis;
 
+pub use idem_protocol::DeploymentId;
+
 pub use codec::{Codec, CodecError, Json};
 pub use commands::{AsyncIdempotencyCommands, IdempotencyCommands, IdempotencyPipeline};
 pub use connect::ServerAddress;
@@ -82,6 +86,7 @@ pub use error::{Error, ErrorKind};
 pub use executor::{
     AbandonedOperation, ExecuteError, ExecutorBuilder, Fingerprint, IdempotentExecutor, NotCompleted, Outcome,
 };
+pub use identity::Identity;
 pub use lazy::LazyConnection;
 pub use limit::{Limit, LimitMode};
 pub use memory::MemoryStore;

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use idem_protocol::DeploymentId;
 use redis::Client;
 use redis::aio::ConnectionLike;
 
 use crate::commands::AsyncIdempotencyCommands;
 use crate::connect::ServerAddress;
 use crate::error::Error;
-use crate::lazy::LazyConnection;
+use crate::identity::Identity;
+use crate::lazy::{LazyConnection, Options};
 use crate::outcome::{Begin, BeginOptions, Inspection};
 use crate::store::Store;
 
@@ -100,8 +102,7 @@ impl RedisStore {
     /// # Errors
     /// The timeout is zero.
     pub fn with_connect_timeout(self, timeout: Duration) -> Result<RedisStore, Error> {
-        let (_, response) = self.connection.timeouts();
-        self.with_timeouts(timeout, response)
+        self.with_timeout(timeout, |options| &mut options.connect_timeout)
     }
 
     /// Sets the response timeout (default: 6 s). Existing clones are not affected. A command that times out may have
@@ -110,8 +111,7 @@ impl RedisStore {
     /// # Errors
     /// The timeout is zero.
     pub fn with_response_timeout(self, timeout: Duration) -> Result<RedisStore, Error> {
-        let (connect, _) = self.connection.timeouts();
-        self.with_timeouts(connect, timeout)
+        self.with_timeout(timeout, |options| &mut options.response_timeout)
     }
 
     /// Makes each reply wait until this many replicas have synced its data (default: 0). With too few replicas, calls
@@ -123,12 +123,35 @@ impl RedisStore {
         }
     }
 
-    fn with_timeouts(self, connect: Duration, response: Duration) -> Result<RedisStore, Error> {
-        if connect.is_zero() || response.is_zero() {
+    /// Accepts only this deployment, which `idemctl status` prints. By default, the store accepts the first one that it
+    /// sees. Existing clones are not affected.
+    pub fn with_deployment(self, id: DeploymentId) -> RedisStore {
+        self.with_identity(Identity::pinned(id))
+    }
+
+    /// Shares the accepted deployment with other stores, for example with the one that this store replaces.
+    pub fn with_identity(self, identity: Identity) -> RedisStore {
+        RedisStore {
+            connection: self.connection.with_identity(identity),
+            ..self
+        }
+    }
+
+    /// The deployment that this store accepts.
+    pub fn identity(&self) -> &Identity {
+        self.connection.identity()
+    }
+
+    fn with_timeout(
+        self,
+        timeout: Duration,
+        field: fn(&mut Options) -> &mut Duration,
+    ) -> Result<RedisStore, Error> {
+        if timeout.is_zero() {
             return Err(Error::invalid("timeouts must be greater than zero"));
         }
         Ok(RedisStore {
-            connection: self.connection.with_new_timeouts(connect, response),
+            connection: self.connection.with(|options| *field(options) = timeout),
             ..self
         })
     }

@@ -1,6 +1,7 @@
 //! The map from slots to the primaries of shards.
 //!
-//! A wrong map costs only a redirect, because a node runs no command for a slot that it does not own.
+//! A wrong map costs only a redirect, because a node runs no command for a slot that it does not own. A map
+//! of another deployment would hide the right nodes, so each read checks the deployment.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,12 +11,13 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
 use idem_protocol::slot::SLOT_COUNT;
-use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, RedisResult, Value};
+use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, RedisError, RedisResult, Value};
 use tokio::time::{Instant, sleep};
 
 use crate::classify::NotSent;
-use crate::connect::address;
+use crate::connect::{address, check_identity};
 use crate::discovery::{PROBE_TIMEOUT, with_address};
+use crate::identity::Identity;
 
 /// The delay before the next node is asked too. A silent node therefore costs only this long.
 const HEDGE_DELAY: Duration = Duration::from_millis(50);
@@ -73,7 +75,7 @@ impl Routing {
     ///
     /// # Errors
     /// No node has ever sent a map. Nothing was sent.
-    pub(crate) async fn primary(&self, slot: u16) -> RedisResult<Node> {
+    pub(crate) async fn primary(&self, slot: u16, identity: &Identity) -> RedisResult<Node> {
         let (known, candidates) = {
             let mut map = self.map();
             let known = map.primaries.get(usize::from(slot)).cloned();
@@ -90,7 +92,7 @@ impl Routing {
         let reads = (0..).zip(candidates).map(|(index, client)| {
             async move {
                 sleep(HEDGE_DELAY * index).await;
-                read(&client)
+                read(&client, identity)
                     .await
                     .map_err(|error| NotSent::wrap(error, address(&client)))
             }
@@ -128,7 +130,7 @@ pub(crate) fn redirect(detail: &str) -> Option<Node> {
 }
 
 /// The primary of each slot and all nodes, according to one node.
-async fn read(client: &Client) -> RedisResult<(Vec<Node>, Vec<Node>)> {
+async fn read(client: &Client, identity: &Identity) -> RedisResult<(Vec<Node>, Vec<Node>)> {
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(Some(PROBE_TIMEOUT))
         .set_response_timeout(Some(PROBE_TIMEOUT));
@@ -151,7 +153,9 @@ async fn read(client: &Client) -> RedisResult<(Vec<Node>, Vec<Node>)> {
         ranges => ranges?,
     };
     let no_map = || io::Error::other("the node knows no slots; the shards need idemctl shards create").into();
-    parse(&ranges).ok_or_else(no_map)
+    let map = parse(&ranges).ok_or_else::<RedisError, _>(no_map)?;
+    check_identity(identity, &mut connection, client).await?;
+    Ok(map)
 }
 
 fn parse(ranges: &[Value]) -> Option<(Vec<Node>, Vec<Node>)> {

@@ -42,7 +42,11 @@ impl NotSent {
         if NotSent::in_error(&error).is_some() {
             return error;
         }
-        let known = Error::from(error);
+        NotSent::from_error(&Error::from(error), address)
+    }
+
+    /// Like [`NotSent::wrap`], for an error that is already classified.
+    pub(crate) fn from_error(known: &Error, address: impl Display) -> RedisError {
         let kind = match known.kind() {
             ErrorKind::Timeout => io::ErrorKind::TimedOut,
             _ => io::ErrorKind::NotConnected,

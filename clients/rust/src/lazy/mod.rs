@@ -4,6 +4,7 @@
 //! `ConnectionManager` does not offer this. Here:
 //! * After a failure to connect, [`may_have_run`](crate::Error::may_have_run) is false.
 //! * Concurrent calls share one connection attempt and fail with it. There is no backoff or queue.
+//! * Each new connection checks the deployment before any command.
 //! * A lost connection is never reused, so the first call after a server restart works.
 //! * A command that may have run is never resent. In a cluster, a command that the old primary rejected is resent once.
 //!
@@ -33,8 +34,9 @@ use tokio::task;
 
 use crate::classify::{NotSent, with_address};
 use crate::connect::{address, open, with_resp3_and_nodelay};
-use crate::discovery::find_primary;
+use crate::discovery::{Wanted, find_primary};
 use crate::error::Error;
+use crate::identity::Identity;
 use crate::routing::{Node, Routing};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -74,12 +76,29 @@ impl fmt::Display for Target {
     }
 }
 
-struct Settings {
-    target: Target,
-    connect_timeout: Duration,
-    response_timeout: Duration,
+#[derive(Clone)]
+pub(crate) struct Options {
+    pub(crate) connect_timeout: Duration,
+    pub(crate) response_timeout: Duration,
     /// `CLIENT DURABILITY REPLICAS`, or 0.
     replicas: u8,
+    identity: Identity,
+}
+
+impl Options {
+    fn new(connect_timeout: Duration, response_timeout: Duration) -> Options {
+        Options {
+            connect_timeout,
+            response_timeout,
+            replicas: 0,
+            identity: Identity::default(),
+        }
+    }
+}
+
+struct Settings {
+    target: Target,
+    options: Options,
     /// One link per runtime. Lost links are removed on the next connect.
     links: Mutex<Vec<(runtime::Id, Link)>>,
     /// With shards: the connection to each primary.
@@ -110,8 +129,8 @@ impl fmt::Debug for LazyConnection {
     /// Omits the target, because a URL may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LazyConnection")
-            .field("connect_timeout", &self.shared.connect_timeout)
-            .field("response_timeout", &self.shared.response_timeout)
+            .field("connect_timeout", &self.shared.options.connect_timeout)
+            .field("response_timeout", &self.shared.options.response_timeout)
             .finish_non_exhaustive()
     }
 }
@@ -142,8 +161,7 @@ impl LazyConnection {
         let target = Target::Server(Box::new(with_resp3_and_nodelay(client)?));
         Ok(LazyConnection::build(
             target,
-            (connect_timeout, response_timeout),
-            0,
+            Options::new(connect_timeout, response_timeout),
         ))
     }
 
@@ -167,22 +185,15 @@ impl LazyConnection {
         );
         Ok(LazyConnection::build(
             target,
-            (CLUSTER_CONNECT_TIMEOUT, RESPONSE_TIMEOUT),
-            0,
+            Options::new(CLUSTER_CONNECT_TIMEOUT, RESPONSE_TIMEOUT),
         ))
     }
 
-    fn build(
-        target: Target,
-        (connect_timeout, response_timeout): (Duration, Duration),
-        replicas: u8,
-    ) -> LazyConnection {
+    fn build(target: Target, options: Options) -> LazyConnection {
         LazyConnection {
             shared: Arc::new(Settings {
                 target,
-                connect_timeout,
-                response_timeout,
-                replicas,
+                options,
                 links: Mutex::default(),
                 nodes: Mutex::default(),
             }),
@@ -192,19 +203,24 @@ impl LazyConnection {
     /// Returns a new connection whose replies wait until `replicas` replicas have synced the data that they reveal. It
     /// sends `CLIENT DURABILITY` after each connect. 0 turns this off.
     pub fn with_replicas(&self, replicas: u8) -> LazyConnection {
-        LazyConnection::build(self.shared.target.clone(), self.timeouts(), replicas)
+        self.with(|options| options.replicas = replicas)
     }
 
-    pub(crate) fn with_new_timeouts(&self, connect: Duration, response: Duration) -> LazyConnection {
-        LazyConnection::build(
-            self.shared.target.clone(),
-            (connect, response),
-            self.shared.replicas,
-        )
+    /// Returns a new connection that accepts only the deployment of `identity`.
+    pub fn with_identity(&self, identity: Identity) -> LazyConnection {
+        self.with(|options| options.identity = identity)
     }
 
-    pub(crate) fn timeouts(&self) -> (Duration, Duration) {
-        (self.shared.connect_timeout, self.shared.response_timeout)
+    /// The deployment that this connection accepts.
+    pub fn identity(&self) -> &Identity {
+        &self.shared.options.identity
+    }
+
+    /// Returns a new connection with changed options.
+    pub(crate) fn with(&self, change: impl FnOnce(&mut Options)) -> LazyConnection {
+        let mut options = self.shared.options.clone();
+        change(&mut options);
+        LazyConnection::build(self.shared.target.clone(), options)
     }
 
     /// Returns the current runtime's link. Starts connecting if the link is missing or lost.
@@ -268,20 +284,22 @@ impl Settings {
         let is_lost = Arc::new(AtomicBool::new(false));
         let guard = LostOnDrop(Arc::clone(&is_lost));
         let config = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(self.connect_timeout))
-            .set_response_timeout(Some(self.response_timeout))
+            .set_connection_timeout(Some(self.options.connect_timeout))
+            .set_response_timeout(Some(self.options.response_timeout))
             .set_push_sender(move |push: PushInfo| {
                 if push.kind == PushKind::Disconnection {
                     guard.0.store(true, Ordering::Release);
                 }
                 Ok::<(), redis::aio::SendError>(())
             });
-        let (target, replicas, limit) = (self.target.clone(), self.replicas, self.connect_timeout);
-        let response_timeout = self.response_timeout;
+        let (target, options) = (self.target.clone(), self.options.clone());
         let task = tokio::spawn(async move {
+            let identity = &options.identity;
             let client = match target {
                 Target::Server(client) => *client,
-                Target::Cluster(name, nodes) => find_primary(&name, &nodes, limit).await?,
+                Target::Cluster(ref name, ref nodes) => {
+                    find_primary(Wanted { name, identity }, nodes, options.connect_timeout).await?
+                }
                 // Single commands use the connection of their node.
                 Target::Shards(_) => {
                     return Err((
@@ -292,7 +310,15 @@ impl Settings {
                 }
             };
             let address = Arc::from(address(&client).to_string());
-            match open(client, &config, response_timeout, replicas).await {
+            match open(
+                client,
+                &config,
+                options.response_timeout,
+                options.replicas,
+                identity,
+            )
+            .await
+            {
                 Ok(connection) => Ok((connection, address)),
                 Err(error) => Err(NotSent::wrap(error, address)),
             }

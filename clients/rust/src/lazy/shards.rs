@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use idem_protocol::slot::slot;
 use redis::{Arg, Client, Cmd, ErrorKind, RedisResult, Value};
 
-use super::{CONNECT_TIMEOUT, LazyConnection, RESPONSE_TIMEOUT, Target, database, may_be_demoted};
+use super::{CONNECT_TIMEOUT, LazyConnection, Options, RESPONSE_TIMEOUT, Target, database, may_be_demoted};
 use crate::connect::with_resp3_and_nodelay;
 use crate::routing::{Node, Routing, redirect};
 
@@ -33,8 +33,7 @@ impl LazyConnection {
         let target = Target::Shards(Arc::new(Routing::new(seeds)));
         Ok(LazyConnection::build(
             target,
-            (CONNECT_TIMEOUT, RESPONSE_TIMEOUT),
-            0,
+            Options::new(CONNECT_TIMEOUT, RESPONSE_TIMEOUT),
         ))
     }
 
@@ -44,7 +43,7 @@ impl LazyConnection {
             Some(Arg::Simple(key)) => key,
             _ => &[],
         };
-        let (mut node, mut redirects) = (routing.primary(slot(key)).await?, 0);
+        let (mut node, mut redirects) = (routing.primary(slot(key), self.identity()).await?, 0);
         loop {
             let result = self.to_node(routing, &node)?.send(cmd).await;
             let next = match &result {
@@ -58,6 +57,11 @@ impl LazyConnection {
                 Err(_) => None,
             };
             routing.suspect(&node);
+            // A node never redirects to itself, so the name has moved since this connection was opened.
+            if next.as_ref() == Some(&node) {
+                let mut connections = self.shared.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+                connections.remove(&node);
+            }
             match next.filter(|_| redirects < REDIRECTS_MAX) {
                 Some(next) => (node, redirects) = (next, redirects + 1),
                 None => return result,
@@ -72,7 +76,7 @@ impl LazyConnection {
         }
         connections.retain(|node, _| routing.has(node));
         let target = Target::Server(Box::new(routing.client(node)?));
-        let connection = LazyConnection::build(target, self.timeouts(), self.shared.replicas);
+        let connection = LazyConnection::build(target, self.shared.options.clone());
         connections.insert(Arc::clone(node), connection.clone());
         Ok(connection)
     }
