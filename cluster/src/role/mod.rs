@@ -24,6 +24,7 @@ mod downstream;
 mod effect;
 mod event;
 mod lag;
+mod lead;
 mod local;
 mod queries;
 mod upstream;

@@ -9,10 +9,8 @@ use idem_replica::{Address, LinkError, LinkEvent, NodeList, Progress, reconnect_
 use super::effect::{ControlChange, Effect, Level, Terms};
 use super::event::LinkId;
 use super::lag::Lag;
+use super::lead::Lead;
 use super::local::Local;
-
-/// A heartbeat that is less late than this does not set the clock back.
-const CLOCK_JITTER_MS: u64 = 250;
 
 /// A cluster node reconnects without a back-off, because replies may wait for it.
 const CLUSTER_RECONNECT_DELAY: Duration = Duration::from_millis(40);
@@ -56,6 +54,7 @@ pub struct Upstream {
     /// The highest lsn that the primary is known to have.
     primary_end: Lsn,
     lag: Lag,
+    lead: Lead,
 }
 
 impl Upstream {
@@ -115,6 +114,7 @@ impl Upstream {
             joining: None,
             primary_end: Lsn::ZERO,
             lag: Lag::default(),
+            lead: Lead::default(),
         }
     }
 
@@ -244,16 +244,11 @@ impl Upstream {
         self.last_contact = inputs.now;
 
         let (time, own) = (time.max(inputs.log_time).get(), inputs.time.get());
-        let mut clock_offset_ms = inputs.clock_lead_ms;
-        if time > own || own - time > CLOCK_JITTER_MS {
-            // Only the first heartbeat of a link is fresh; later ones may have waited behind a backlog. They set the
-            // clock back by one millisecond each, which is enough to cancel drift.
-            let new = if joining.is_some() {
-                time
-            } else {
-                time.max(own.saturating_sub(1))
-            };
-            clock_offset_ms = clock_offset_ms.saturating_add(new.cast_signed() - own.cast_signed());
+        let new = self.lead.correct(time, own, joining.is_some(), inputs.now);
+        let clock_offset_ms = inputs
+            .clock_lead_ms
+            .saturating_add(new.cast_signed() - own.cast_signed());
+        if new != own {
             local.emit(Effect::SetClock(UnixMs::new(new)));
         }
         let may_resync = self.terms == Terms::Replica { may_resync: true };

@@ -172,3 +172,18 @@ fn delayed_heartbeats_do_not_set_the_clock_back() {
     replica.wait_for("master_link_status", "down");
     assert!(time_ms(&replica) > before + 1000);
 }
+
+#[test]
+fn a_small_lead_of_a_replica_is_corrected() {
+    let (primary, mut replica) = pair();
+    let Some(fast) = with_shifted_clock(replica.options.clone(), "+0.18") else {
+        return skip("small-lead", "faketime is missing");
+    };
+    replica.options = fast;
+    replica.kill_and_start();
+    assert_eq!(primary.ask("SET k v"), "OK");
+    replica.catch_up(&primary);
+    replica.promote();
+    let [new, old] = [&replica, &primary].map(|node| node.number("server_time_usec"));
+    assert!(new <= old, "the promoted node leads by {} µs", new - old);
+}

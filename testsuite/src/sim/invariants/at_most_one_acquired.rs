@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use crate::invariants::at_most_one_acquired::{History, Observation};
 use crate::sim::clients::{Answer, Reply, SHORT_TTL_MS};
 
-/// A replica tolerates a lead of 250 ms over its primary, and stores its clock offset in steps of a second.
-const CLOCK_ERROR_MS: u64 = 1250;
+/// A replica stores its clock offset in steps of a second.
+const CLOCK_ERROR_MS: u64 = 1000;
 
 #[derive(Default)]
 pub(in crate::sim) struct Acquisitions {
