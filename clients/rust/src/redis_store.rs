@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use idem_protocol::DeploymentId;
 use redis::Client;
-use redis::aio::ConnectionLike;
 
 use crate::commands::AsyncIdempotencyCommands;
 use crate::connect::ServerAddress;
@@ -14,7 +13,7 @@ use crate::lazy::{LazyConnection, Options};
 use crate::outcome::{Begin, BeginOptions, Inspection};
 use crate::store::Store;
 
-/// A [`Store`] backed by a server. It uses a [`LazyConnection`] or a connection that the caller supplies.
+/// A [`Store`] backed by a server. It opens its own connections, because each new one must check the deployment.
 ///
 /// ```
 /// use std::time::Duration;
@@ -26,8 +25,8 @@ use crate::store::Store;
 /// # let _ = store; Ok(()) }
 /// ```
 #[derive(Clone, Debug)]
-pub struct RedisStore<C = LazyConnection> {
-    connection: C,
+pub struct RedisStore {
+    connection: LazyConnection,
     is_cluster: bool,
 }
 
@@ -94,7 +93,10 @@ impl RedisStore {
     /// See [`RedisStore::open`].
     pub fn from_client(client: &Client) -> Result<RedisStore, Error> {
         let connection = LazyConnection::new(client).map_err(Error::from_address)?;
-        Ok(RedisStore::from_connection(connection))
+        Ok(RedisStore {
+            connection,
+            is_cluster: false,
+        })
     }
 
     /// Sets the connect timeout (default: 2 s, or 5 s for a cluster). Existing clones are not affected.
@@ -155,19 +157,6 @@ impl RedisStore {
             ..self
         })
     }
-}
-
-impl<C> RedisStore<C>
-where
-    C: ConnectionLike + Clone + Send + Sync + 'static,
-{
-    /// Creates a store that clones `connection` for each call. The connection keeps its timeouts and reconnect policy.
-    pub fn from_connection(connection: C) -> RedisStore<C> {
-        RedisStore {
-            connection,
-            is_cluster: false,
-        }
-    }
 
     /// `IDEM key INSPECT`: describes the key's live record, if any.
     ///
@@ -178,10 +167,7 @@ where
     }
 }
 
-impl<C> Store for RedisStore<C>
-where
-    C: ConnectionLike + Clone + Send + Sync + 'static,
-{
+impl Store for RedisStore {
     fn is_cluster(&self) -> bool {
         self.is_cluster
     }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use idem_client::{
-    AsyncIdempotencyCommands, Begin, BeginOptions, Error, ErrorKind, IdempotencyCommands,
-    IdempotencyPipeline, Inspection, LazyConnection, Limit, LimitMode, RedisStore, State, Store,
+    AsyncIdempotencyCommands, Begin, Error, ErrorKind, IdempotencyCommands, IdempotencyPipeline, Inspection,
+    LazyConnection, Limit, LimitMode, State,
 };
 
 use crate::support::Server;
@@ -152,41 +152,6 @@ fn on_blocking_connections() {
     );
     // `redis::Client` opens a new connection for each command.
     check_all_commands!(&mut server.client(false), server, "client", blocking);
-}
-
-#[tokio::test]
-async fn a_store_can_use_an_existing_connection() {
-    let Some(server) = Server::find("existing_connection") else {
-        return;
-    };
-    let connection = server
-        .client(false)
-        .get_multiplexed_async_connection()
-        .await
-        .unwrap();
-    let store = RedisStore::from_connection(connection);
-    let key = server.key("k").into_bytes();
-    assert_eq!(
-        store
-            .begin(&key, b"f", b"a", TTL, BeginOptions::default())
-            .await
-            .unwrap(),
-        Begin::Acquired
-    );
-    assert!(store.abort(&key, b"f", b"a").await.unwrap());
-    assert_eq!(
-        store
-            .clone()
-            .begin(&key, b"f", b"b", TTL, BeginOptions::default())
-            .await
-            .unwrap(),
-        Begin::Acquired
-    );
-    assert!(store.complete(&key, b"f", b"b", RESULT).await.unwrap());
-    assert_eq!(
-        store.inspect(&key).await.unwrap().unwrap().state,
-        State::Completed
-    );
 }
 
 #[tokio::test]

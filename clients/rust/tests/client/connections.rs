@@ -60,9 +60,6 @@ fn every_connection_has_the_commands() {
     let _ = blocking::<redis::cluster::ClusterConnection>;
     let _ = pooled;
     is_store::<RedisStore>();
-    is_store::<RedisStore<MultiplexedConnection>>();
-    is_store::<RedisStore<ConnectionManager>>();
-    is_store::<RedisStore<redis::cluster_async::ClusterConnection>>();
 }
 
 #[test]

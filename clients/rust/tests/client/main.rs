@@ -15,6 +15,7 @@ mod executor_faults;
 mod failovers;
 mod failures;
 mod hold;
+mod identity;
 mod instrumentation;
 mod recording;
 mod restarts;

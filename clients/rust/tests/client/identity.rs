@@ -1,0 +1,156 @@
+//! A store never sends IDEM to another deployment, and leaves a connection that leads to the wrong shard.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use idem_client::{Begin, BeginOptions, ErrorKind, IdempotentExecutor, RedisStore, Store};
+use idem_testsuite::cluster::Cluster;
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::shards::{Shard, Shards, key_in};
+use idem_testsuite::wait::TIMEOUT;
+use tokio::net::{TcpListener, TcpStream};
+
+fn url(node: &Node) -> String {
+    format!("redis://{}", node.address)
+}
+
+async fn begin(store: &RedisStore, key: &str) -> Result<Begin, ErrorKind> {
+    let ttl = Duration::from_secs(3600);
+    let begun = store.begin(key.as_bytes(), b"f", b"o", ttl, BeginOptions::default());
+    begun.await.map_err(|error| error.kind())
+}
+
+/// Puts a new deployment at the node's address.
+fn replace(node: &mut Node) {
+    node.kill();
+    node.wipe();
+    node.start();
+}
+
+#[track_caller]
+fn assert_got_no_idem(node: &Node) {
+    assert!(!node.ask("INFO commandstats").contains("cmdstat_idem"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_store_accepts_only_its_first_or_its_configured_deployment() {
+    let mut node = Node::primary(options());
+    let (store, first) = (RedisStore::open(url(&node)).unwrap(), node.ask("DEPLOYMENT"));
+    assert_eq!(begin(&store, "k").await, Ok(Begin::Acquired));
+    node.kill_and_start();
+    assert_eq!(begin(&store, "k").await, Ok(Begin::Pending));
+
+    replace(&mut node);
+    let second = node.ask("DEPLOYMENT");
+    let configured = |id: &str| store.clone().with_deployment(id.parse().unwrap());
+    let changed = store.clone().with_response_timeout(TIMEOUT).unwrap();
+    for store in [&store, &changed, &configured(&first)] {
+        assert_eq!(begin(store, "k").await, Err(ErrorKind::OtherDeployment));
+    }
+    let error = store.abort(b"k", b"f", b"o").await.unwrap_err();
+    assert!(!error.may_have_run());
+    assert!(
+        error.to_string().contains(&format!("{second}, not to {first}")),
+        "{error}"
+    );
+    assert_got_no_idem(&node);
+    assert_eq!(begin(&configured(&second), "k").await, Ok(Begin::Acquired));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_repeated_complete_waits_for_its_own_deployment() {
+    let (mut own, mut other) = (Node::primary(options()), Node::new("other", options()));
+    other.options = other.options.clone().port(own.address.port());
+    other.address = own.address;
+    let once = IdempotentExecutor::builder(RedisStore::open(url(&own)).unwrap(), "p:");
+    let once = once.settle_for(Duration::from_millis(300)).build().unwrap();
+    let work = async || {
+        own.kill();
+        other.start();
+        Ok::<_, Infallible>(7)
+    };
+    once.run_once("k", "f", None, work).await.unwrap_err();
+    assert_got_no_idem(&other);
+    other.kill();
+    own.start();
+    once.idle().await;
+    assert_eq!(own.ask("IDEM p:k BEGIN f x 1000"), "[completed 7]");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_new_cluster_with_the_same_name_and_addresses_is_refused() {
+    let mut cluster = Cluster::with_witness(&options());
+    let ids = cluster.nodes.iter().map(|node| node.ask("DEPLOYMENT"));
+    assert_eq!(std::collections::BTreeSet::from_iter(ids).len(), 1);
+    let store = RedisStore::open_cluster("idem", cluster.nodes.iter().map(url)).unwrap();
+    assert_eq!(begin(&store, "k").await, Ok(Begin::Acquired));
+    cluster.kill_together(0..3);
+    cluster.nodes.iter().for_each(Node::wipe);
+    cluster[0].start();
+    assert!(cluster[0].ask("DEPLOYMENT").starts_with("-CLUSTERDOWN"));
+    (1..3).for_each(|index| cluster[index].start());
+    cluster.wait_until_whole();
+    let store = store.with_connect_timeout(Duration::from_secs(2)).unwrap();
+    let error = store.abort(b"k", b"f", b"o").await.unwrap_err();
+    assert!(error.to_string().contains("belongs to the deployment"), "{error}");
+    cluster.nodes.iter().for_each(assert_got_no_idem);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_new_deployment_at_the_address_of_a_removed_shard_gets_no_command() {
+    let mut shards = Shards::created(&[1, 1], &options());
+    let store = RedisStore::open_shards([1, 0].map(|index| url(shards[index].primary()))).unwrap();
+    let keys = Vec::from_iter((0..40).map(|number| format!("op:{number}")));
+    for key in &keys {
+        assert_eq!(begin(&store, key).await, Ok(Begin::Acquired));
+    }
+    shards.rebalance(&[1]);
+    shards.run("shards remove @0 @1");
+    replace(&mut shards[1].nodes_mut()[0]);
+    shards.create(&[1]);
+    let began = std::time::Instant::now();
+    for key in &keys {
+        while begin(&store, key).await != Ok(Begin::Pending) {
+            assert_got_no_idem(shards[1].primary());
+            assert!(began.elapsed() < TIMEOUT);
+        }
+    }
+}
+
+/// Like a host name: a change of the target does not affect the open connections.
+async fn name_for(target: Arc<Mutex<SocketAddr>>) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let target = *target.lock().unwrap();
+            let mut server = TcpStream::connect(target).await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+        }
+    });
+    address
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_connection_to_the_wrong_shard_is_replaced_at_once() {
+    let [mut named, other] = [(); 2].map(|()| Shard::new(1, &options(), None));
+    let node = &mut named.nodes_mut()[0];
+    let (own, target) = (node.address, Arc::new(Mutex::new(node.address)));
+    let name = name_for(Arc::clone(&target)).await;
+    node.options = node
+        .options
+        .clone()
+        .option("announce", format!("{name}@{}", node.peer_port));
+    let shards = Shards::of([named, other]);
+    shards.create(&[0, 1]);
+    let (store, key) = (
+        RedisStore::open_shards([url(shards[1].primary())]).unwrap(),
+        key_in("k", "0"),
+    );
+    *target.lock().unwrap() = shards[1].primary().address;
+    assert_eq!(begin(&store, &key).await, Err(ErrorKind::NotWritable));
+    *target.lock().unwrap() = own;
+    assert_eq!(begin(&store, &key).await, Ok(Begin::Acquired));
+}
