@@ -16,6 +16,7 @@ mod follow;
 mod full_disk;
 mod fuzz_corpus;
 mod hostile_requests;
+mod identity;
 mod kill_loop;
 mod memory_limit;
 mod oracle;
