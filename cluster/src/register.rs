@@ -122,7 +122,7 @@ pub enum Problem {
     Leaving,
     /// The node is using up its remaining space.
     LacksSpace,
-    /// The node cannot read a part of its log, so it may be unable to serve a replica.
+    /// The node repairs a file. If that is a part of its log, it may be unable to serve a replica.
     Damaged,
 }
 

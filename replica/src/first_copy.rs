@@ -15,6 +15,7 @@ use idem_wal::batch::{NotReserved, Spare};
 use idem_wal::control::ControlFile;
 use idem_wal::reader::snapshot;
 use idem_wal::recovery::{self, OpenParams, Opened};
+use idem_wal::results::marks;
 use idem_wal::segment::make_spare;
 use idem_wal::storage::durable::sync_directory;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
@@ -23,7 +24,7 @@ use idem_wal::{FatalError, WriteError};
 use crate::Address;
 use crate::error::LinkError;
 use crate::follower::{Follower, Step};
-use crate::history::{hello, newest_epoch};
+use crate::history::{Relation, compare, hello, newest_epoch};
 use crate::install::{self, Keep};
 use crate::link::LinkHandle;
 use crate::node_list::NodeList;
@@ -53,15 +54,19 @@ pub struct CopyParams {
 pub struct Copied {
     dir: PathBuf,
     control: ControlFile<DiskStorage>,
+    /// The copy has everything that the old log has.
+    includes_old_log: bool,
     /// The end of the copied log.
     pub end: Lsn,
 }
 
 impl Copied {
     /// Writes the control file. After this call, [`install::finish`] replaces the directory's log, also after a crash.
-    /// The arguments describe that old log and name its place in `diverged/`.
+    /// The arguments describe that old log and name its place in `diverged/`. A log that was only behind is not kept.
     pub fn commit(self, old_epoch: Epoch, old_end: Lsn) -> Result<(), LinkError> {
-        let name = install::unused_name(&self.dir, old_epoch.number, old_end);
+        let kept = Some((old_epoch.number, old_end)).filter(|_| !self.includes_old_log);
+        let (epoch, end) = kept.unwrap_or_default();
+        let name = install::unused_name(&self.dir, epoch, end);
         Ok(self.control.publish(|control| {
             control.newest_epoch = control.newest_epoch.max(old_epoch);
             (control.pending_change, control.pending_detail) = (install::PENDING_INSTALL, name)
@@ -81,8 +86,15 @@ pub fn receive(receiver: &mut Receiver, dir: &Path, params: CopyParams) -> Resul
             _ => install::discard_incomplete(dir, Keep::ResultFiles),
         };
     })?;
+    // A primary that sends log from below the replica's end has found a difference there. The old log may also have the
+    // last intact copy of a result.
+    let local = receiver.local();
+    let includes_old_log = compare(local, receiver.primary()) == Relation::Prefix
+        && log.opened.control.read().newest_snapshot > Some(local.durable)
+        && marks::list(&log.storage).is_empty();
     Ok(Copied {
         dir: dir.to_owned(),
+        includes_old_log,
         end: log.end(),
         control: log.opened.control,
     })

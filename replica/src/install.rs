@@ -28,8 +28,8 @@ pub const PENDING_RESYNC: u8 = 1;
 /// The pending change of a new copy. Its detail names the old log's directory in `diverged/`.
 pub(crate) const PENDING_INSTALL: u8 = 2;
 
-/// The name in `diverged/` of a log without records. Such a log is not kept.
-const EMPTY_LOG_NAME: &str = "0-0";
+/// The name in `diverged/` of a log that is not kept, because the copy has all its records.
+const UNKEPT_NAME: &str = "0-0";
 
 const NEXT: &str = "next";
 const SUBDIRECTORIES: [&str; 3] = [Dir::Wal.path(), Dir::Snap.path(), Dir::Results.path()];
@@ -119,6 +119,8 @@ fn is_name(name: &str) -> bool {
 pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     let next = dir.join(NEXT);
     if !next.is_dir() || !next.join(CONTROL_NAME).try_exists()? {
+        // A crash may have interrupted the last step.
+        remove_unkept(dir);
         return Ok(None);
     }
     let control = Control::decode(&fs::read(next.join(CONTROL_NAME))?).ok();
@@ -143,15 +145,26 @@ pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     move_log(&next, dir)?;
     remove_next(dir)?;
     // The remaining steps only free space, so a failure must not stop the start.
-    if control.pending_detail.trim_end_matches('+') == EMPTY_LOG_NAME {
-        let _ = fs::remove_dir_all(dir.join(Dir::Diverged.join(&control.pending_detail)));
-        let _ = fs::remove_dir(dir.join(Dir::Diverged.path()));
-        return Ok(None);
-    }
+    remove_unkept(dir);
+    moved.take_if(|_| is_unkept(&control.pending_detail));
     if let Some(old) = &moved {
         let _ = prune(old);
     }
     Ok(moved)
+}
+
+fn is_unkept(name: &str) -> bool {
+    name.trim_end_matches('+') == UNKEPT_NAME
+}
+
+fn remove_unkept(dir: &Path) {
+    let diverged = dir.join(Dir::Diverged.path());
+    for old in fs::read_dir(&diverged).into_iter().flatten().flatten() {
+        if is_unkept(&old.file_name().to_string_lossy()) {
+            let _ = fs::remove_dir_all(old.path());
+            let _ = fs::remove_dir(&diverged);
+        }
+    }
 }
 
 /// The part of an incomplete copy that stays.
@@ -184,8 +197,9 @@ fn has_only(dir: &Path, names: &[&str]) -> bool {
     fs::read_dir(dir).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_named)))
 }
 
-/// Removes the result files in `diverged/` whose last deadline has passed. Returns whether any with a deadline remain.
-pub fn expire_diverged(dir: &Path, now: UnixMs) -> bool {
+/// Removes the result files in `diverged/` whose last deadline has passed. Removes all of them if
+/// `is_space_short`. Returns whether any remain.
+pub fn expire_diverged(dir: &Path, now: UnixMs, is_space_short: bool) -> bool {
     let mut any_remains = false;
     for entry in fs::read_dir(dir.join(Dir::Diverged.path()))
         .into_iter()
@@ -200,10 +214,10 @@ pub fn expire_diverged(dir: &Path, now: UnixMs) -> bool {
         let names = storage.list(Dir::Snap).unwrap_or_default();
         let starts = names.iter().filter_map(|name| parse_snapshot_name(name));
         for file in starts.flat_map(|start| results::listed_by(&storage, start).unwrap_or_default()) {
-            if file.last_deadline.has_expired(now) {
+            if is_space_short || file.last_deadline.has_expired(now) {
                 let _ = storage.remove(Dir::Results, &file.id.name());
             } else {
-                any_remains |= file.last_deadline.is_some();
+                any_remains |= results::file_bytes(&storage, file.id).is_ok();
             }
         }
     }

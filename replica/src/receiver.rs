@@ -55,6 +55,11 @@ impl Receiver {
         })
     }
 
+    /// The replica's hello.
+    pub(crate) fn local(&self) -> &Hello {
+        self.follower.local()
+    }
+
     /// The primary's hello. It is valid after the first step.
     pub fn primary(&self) -> &Hello {
         self.follower.primary()

@@ -1,6 +1,6 @@
 //! The result files of a full copy. After the snapshot, the receiver asks for each listed file that it lacks.
 //!
-//! A damaged or missing file does not fail the copy. Its keys give `IOERR` on both nodes, and all other data is safe.
+//! A damaged or missing file does not fail the copy. The receiver marks it, so that its server begins the repair.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use idem_protocol::Lsn;
 use idem_protocol::repl::Message;
 use idem_protocol::results::{FileId, ListedFile};
 use idem_wal::WriteError;
-use idem_wal::results;
+use idem_wal::results::{self, marks};
 use idem_wal::storage::durable::sync_directory;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 
@@ -37,13 +37,15 @@ pub(crate) fn receive(
     for file in listed {
         // The second attempt shows whether the link or the primary's disk has caused the damage.
         let is_missing = results::file_bytes(storage, file.id).unwrap_or(0) < file.bytes;
-        if is_missing && fetch(receiver, storage, file)?.is_some() {
-            fetch(receiver, storage, file)?.inspect(|damage| {
-                warn(&format!(
-                    "the primary's results/{} {damage}; the affected keys get IOERR",
-                    file.id
-                ));
-            });
+        if is_missing
+            && fetch(receiver, storage, file)?.is_some()
+            && let Some(damage) = fetch(receiver, storage, file)?
+        {
+            warn(&format!(
+                "the primary's results/{} {damage}; the affected keys get IOERR unless another node has them",
+                file.id
+            ));
+            marks::set(storage, file.id).map_err(WriteError::Retry)?;
         }
         if is_missing {
             storage

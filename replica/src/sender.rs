@@ -52,9 +52,11 @@ pub struct Source {
     pub snapshot: Option<Lsn>,
     /// The pins that its retention respects.
     pub pins: Pins,
-    /// The result files whose lost records this node has not yet asked its peers for. If one is damaged, a replica with a
-    /// log gets no copy, because that could replace the last intact copy of a record.
+    /// The result files whose lost records this node has not yet asked its peers for. If one is damaged, the replica
+    /// gets no copy yet. It could lose the last intact copy of a record, or count as a member without having one.
     pub unrepaired: BTreeSet<FileId>,
+    /// Takes any other result file that a copy finds damaged, and the offset.
+    pub on_damage: Box<dyn Fn(FileId, u64) + Send>,
     /// The node's role on this link.
     pub role: SourceRole,
     /// The server's clock.
@@ -271,16 +273,22 @@ impl Sender<'_> {
         if listed.is_empty() {
             return Ok(());
         }
+        let mut last = None;
         while let Some(id) = self.next_request()? {
             let wanted = listed.iter().find(|listed| listed.id == id);
             let wanted = *wanted.ok_or_else(LinkError::unexpected_message)?;
-            if replica_has_log
-                && self.source.unrepaired.contains(&id)
+            // A replica asks again for a file that has arrived damaged.
+            let (is_repeated, is_unrepaired) =
+                (last.replace(id) == Some(id), self.source.unrepaired.contains(&id));
+            if (is_repeated || (replica_has_log && is_unrepaired))
                 && let Some(offset) = results::first_fault(&self.source.storage, wanted)
             {
-                let error = LinkError::DamagedResults(id, offset);
-                self.link.refuse(Refusal::Other, error.to_string(), String::new());
-                return Err(error);
+                if is_unrepaired {
+                    let error = LinkError::DamagedResults(id, offset);
+                    self.link.refuse(Refusal::Other, error.to_string(), String::new());
+                    return Err(error);
+                }
+                (self.source.on_damage)(id, offset);
             }
             let opened = match self.source.storage.open(Dir::Results, &id.name()) {
                 Ok(opened) => Some(opened),

@@ -12,7 +12,7 @@ use super::inputs::{LogState, Timeouts};
 use super::peers::Peers;
 use super::rules::Rules;
 use super::supervisor::{Service, Supervisor, SwitchoverError};
-use crate::register::{NodeStatus, Register, Voter, minimum_members};
+use crate::register::{NodeStatus, Problem, Register, Voter, minimum_members};
 
 /// The longest interval between two calls of [`Coordinator::tick`] on a running node.
 pub const TICK_EVERY: Duration = Duration::from_millis(20);
@@ -178,7 +178,10 @@ impl Coordinator {
         NodeStatus {
             version: self.rules.register().version,
             is_primary: self.rules.is_primary(),
-            problem: self.health.problem,
+            problem: self
+                .health
+                .problem
+                .or(self.log.is_repairing.then_some(Problem::Damaged)),
             is_healthy: self.health.is_healthy(self.now),
             lacks_space: self.log.lacks_space,
             has_conflict: false,

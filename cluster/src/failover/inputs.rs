@@ -42,4 +42,6 @@ pub struct LogState {
     pub needs_record: bool,
     /// A replica could need records that are damaged on this disk.
     pub is_damaged: bool,
+    /// A damaged file is not replaced yet. The node stays fit to be the primary.
+    pub is_repairing: bool,
 }

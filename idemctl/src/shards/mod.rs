@@ -3,6 +3,7 @@
 pub(crate) mod adoption;
 pub(crate) mod history;
 pub(crate) mod plan;
+pub(crate) mod room;
 mod state;
 
 use std::collections::BTreeMap;

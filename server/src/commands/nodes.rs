@@ -1,8 +1,9 @@
 //! `NODES` and `FAILOVER`.
 
-use idem_cluster::register::Register;
-use idem_cluster::role::{Change, NodeRow, VoterChange};
+use idem_cluster::register::{Problem, Register};
+use idem_cluster::role::{Change, NodeRow, NodeState, VoterChange};
 use idem_engine::Request;
+use idem_protocol::NodeId;
 use idem_protocol::command::SubcommandId;
 use idem_protocol::command::args::is;
 use idem_protocol::resp::encode::Reply;
@@ -20,11 +21,13 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> Co
         Some(SubcommandId::NodesAdd) => {
             VoterChange::Add(argument.parse().map_err(|error| format!("ERR {error}"))?)
         }
-        Some(SubcommandId::NodesRemove) => VoterChange::Remove(
-            argument
+        Some(SubcommandId::NodesRemove) => {
+            let id = argument
                 .parse()
-                .map_err(|_| "ERR a node id has 32 hexadecimal digits; NODES lists the ids")?,
-        ),
+                .map_err(|_| "ERR a node id has 32 hexadecimal digits; NODES lists the ids")?;
+            check_no_repair_needs(id, &overview.rows())?;
+            VoterChange::Remove(id)
+        }
         _ => {
             let register = &overview.topology().register;
             return Ok(Reply::Array(
@@ -33,6 +36,26 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> Co
         }
     };
     Ok(defer(Change::Voters(change), context))
+}
+
+/// A running data node may have the last intact copy of a result that another node repairs.
+fn check_no_repair_needs(id: NodeId, rows: &[NodeRow]) -> Result<(), String> {
+    let mut running = rows
+        .iter()
+        .filter(|row| !row.is_witness && row.state != NodeState::Down);
+    let is_source = running.clone().any(|row| row.id == id);
+    let is_damaged = |row: &NodeRow| {
+        row.status
+            .is_some_and(|status| status.problem == Some(Problem::Damaged))
+    };
+    match running.find(|row| is_source && row.id != id && is_damaged(row)) {
+        Some(row) => Err(format!(
+            "ERR {} repairs a damaged file, and may need this node; nothing was changed. Wait until its health is ok, \
+             or stop the node first to remove it anyway",
+            row.address
+        )),
+        None => Ok(()),
+    }
 }
 
 /// `FAILOVER [TO host port | FORCE]`.

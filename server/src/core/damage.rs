@@ -11,7 +11,9 @@ use idem_replica::history;
 use idem_replica::sender::SourceRole;
 use idem_replica::{LinkError, LinkEvent};
 use idem_wal::housekeeping::Task;
+use idem_wal::results::marks;
 use idem_wal::scrub::{DataFile, Finding, Plan};
+use tokio::task::spawn_blocking;
 
 use super::events::{Event, Serving};
 use crate::clients::ClientLine;
@@ -44,7 +46,10 @@ impl Serving<'_> {
 
     pub(super) fn scrubbed(&mut self, report: ScrubReport, now: Instant) {
         let problem = match report {
-            ScrubReport::Found(Finding::Damaged(file, reason)) => return self.note_damage(file, &reason),
+            ScrubReport::Found(Finding::Damaged(file, reason)) => {
+                self.note_damage(file, &reason);
+                None
+            }
             ScrubReport::Found(Finding::Skipped(file, error)) => Some(format!("{file}: {error}")),
             ScrubReport::Ended(kind, took, result) => {
                 self.state.scrubber.ended(kind, took, result.is_ok(), now);
@@ -84,13 +89,35 @@ impl Serving<'_> {
                 self.state.scrubber.suspect_log()
             }
             LinkEvent::Ended(LinkError::DamagedResults(id, offset)) => {
-                self.note_damage(
-                    DataFile::Results(*id),
-                    &format!("it has no valid item at offset {offset}"),
-                );
+                self.note_sent_damage(*id, *offset);
                 self.node.spilling().0.files_mut().hurry_repair(*id);
             }
             _ => {}
+        }
+    }
+
+    pub(super) fn note_sent_damage(&mut self, id: FileId, offset: u64) {
+        let reason = format!("it has no valid item at offset {offset}");
+        self.note_damage(DataFile::Results(id), &reason);
+    }
+
+    /// Continues the repairs that an earlier run or the sender of this copy has not finished.
+    pub(super) fn resume_repairs(&mut self) {
+        for id in marks::list(&self.backend.storage) {
+            if !self.note_damage(DataFile::Results(id), "it was found damaged before this start") {
+                marks::clear(&self.backend.storage, id);
+            }
+        }
+        self.count_damaged_results(&[]);
+    }
+
+    /// Updates the node's health after the files have changed. The role reads it at every event.
+    pub(super) fn count_damaged_results(&mut self, removed: &[FileId]) {
+        let has_damage = self.node.spiller().files().damaged() > 0;
+        if std::mem::replace(&mut self.state.scrubber.has_damaged_results, has_damage) && !removed.is_empty()
+        {
+            let (storage, removed) = (self.backend.storage.clone(), removed.to_vec());
+            spawn_blocking(move || removed.into_iter().for_each(|id| marks::clear(&storage, id)));
         }
     }
 
@@ -133,10 +160,14 @@ impl Serving<'_> {
         ))
     }
 
-    /// Begins to replace `file`, unless that has begun or nothing needs the file.
-    pub(super) fn note_damage(&mut self, file: DataFile, reason: &str) {
+    /// Begins to replace `file`, and returns true. Does nothing if that has begun, or if nothing needs the file.
+    pub(super) fn note_damage(&mut self, file: DataFile, reason: &str) -> bool {
         let action = match file {
             DataFile::Results(id) if self.node.spilling().0.files_mut().note_damage(id) => {
+                let storage = self.backend.storage.clone();
+                // Without the mark, a restart delays the repair until the next scrub pass.
+                spawn_blocking(move || drop(marks::set(&storage, id)));
+                self.count_damaged_results(&[]);
                 "moves its records into other files"
             }
             DataFile::Segment(_) | DataFile::Snapshot(_) if self.state.scrubber.repair.found(file) => {
@@ -144,11 +175,12 @@ impl Serving<'_> {
                 self.state.snapshots.retry_now();
                 "replaces it with two new snapshots. Do not restart it meanwhile"
             }
-            _ => return,
+            _ => return false,
         };
         self.state.scrubber.count_damaged_file();
         tracing::error!(
             "{file} is damaged: {reason}. The server {action}; see \"A file is damaged\" in runbook.md"
         );
+        true
     }
 }

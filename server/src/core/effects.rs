@@ -69,6 +69,7 @@ impl Serving<'_> {
                 is_full,
                 lacks_space: self.log.lacks_space() || node.spiller().is_paused(),
                 is_damaged: self.state.scrubber.repair.is_log_damaged(),
+                is_repairing: self.state.scrubber.is_repairing(),
                 needs_record: self.needs_record(),
             },
             epoch: node.epoch(),
@@ -233,6 +234,7 @@ impl Serving<'_> {
         if let Some(((voters, id), overview)) = cluster.zip(self.state.role.cluster()) {
             (hello.address, hello.cluster) = (voters.join(overview.own_address()), id);
         }
+        let events = self.backend.events.clone();
         let source = Source {
             storage: self.backend.storage.clone(),
             hello,
@@ -240,6 +242,8 @@ impl Serving<'_> {
             pins: self.backend.pins.clone(),
             unrepaired: self.unrepaired_files(&role),
             role,
+            // A send fails only after the run has ended.
+            on_damage: Box::new(move |id, offset| drop(events.send(Event::SentDamage(id, offset)))),
             clock: Box::new(move || clock.now()),
         };
         let started = self.backend.links.serve(link, source);

@@ -11,6 +11,7 @@ use idem_cluster::role::{Event as RoleEvent, LinkId, Overview};
 use idem_engine::Node;
 use idem_engine::snapshot::{Conditions, Due};
 use idem_protocol::lsn::Lsn;
+use idem_protocol::results::FileId;
 use idem_protocol::shard::Hint;
 use idem_replica::LinkEvent;
 use idem_shard::Peer;
@@ -46,6 +47,8 @@ pub(crate) enum Event {
     Spilled(SpillReport),
     /// A scrub pass has found something, or has ended.
     Scrubbed(ScrubReport),
+    /// A copy has found damage in a result file, at this offset.
+    SentDamage(FileId, u64),
     /// The thread of a replication link has a report.
     Link(LinkId, Report),
     /// The peer port has a new link, or has lost a secret.
@@ -84,6 +87,7 @@ impl Serving<'_> {
             Event::Task(event) => self.task_event(event, now),
             Event::Spilled(report) => self.spilled(report, now),
             Event::Scrubbed(report) => self.scrubbed(report, now),
+            Event::SentDamage(id, offset) => self.note_sent_damage(id, offset),
             Event::Link(link, report) => self.link_event(link, report),
             Event::Peer(event) => self.peer_event(event),
             Event::Hint(report) => self.note_hint(&report.0, report.1),

@@ -106,6 +106,7 @@ impl Core {
         self.state.phase = Phase::Serving;
         self.timers.start_ticks(self.state.role.is_cluster_node());
         self.serving().check_space(Instant::now());
+        self.serving().resume_repairs();
         self.serving().perform_effects();
         self.handle(Event::Work);
     }

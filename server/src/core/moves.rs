@@ -20,7 +20,7 @@ use super::log::ServerLog;
 use super::shards::{Job, may_append};
 use super::shared::Shared;
 use crate::os::clock::boot_time;
-use crate::results::READS_PER_TURN;
+use crate::results::{READS_PER_TURN, Room};
 use crate::shards::Link;
 
 /// A link that is silent for this long is broken. Paused commands have their own, shorter limit.
@@ -234,6 +234,13 @@ async fn import(shared: &Shared, id: MoveId, link: &mut Link) -> io::Result<()> 
 }
 
 async fn append(shared: &Shared, id: MoveId, mut records: &[u8], sent: UnixMs) -> io::Result<()> {
+    let room = {
+        let core = shared.core.borrow();
+        Room::of(&core.node, core.state.config.options())
+    };
+    if let Some(reason) = room.refuses_import(records.len() as u64) {
+        return Err(io::Error::other(reason));
+    }
     loop {
         let imported = with_core_and_wake(shared, |core| match core.may_append {
             true => core

@@ -127,6 +127,7 @@ impl Serving<'_> {
         files.removed(ids);
         let store = &mut self.backend.results;
         (store.is_removing, store.held_bytes) = (false, files.held_bytes());
+        self.count_damaged_results(ids);
         if !ids.is_empty() {
             self.state.snapshots.retry_now();
         }

@@ -20,20 +20,33 @@ use super::error::StartError;
 use crate::config::Options;
 use crate::core::Shared;
 use crate::replication::{announced_address, copy_params, is_own_address};
+use crate::results::Room;
 
 /// The delay between two attempts to truncate the log on a full disk.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The interval between two removals of expired result files in `diverged/`.
-const EXPIRE_EVERY: Duration = Duration::from_secs(10);
+/// The interval between two checks of the result files in `diverged/`.
+const EXPIRE_EVERY: Duration = Duration::from_secs(2);
 
-/// Removes the result files in `diverged/` as they expire. Only a start adds to them, so the task ends with the last one.
+/// Removes the result files in `diverged/` as they expire, and before they can cost service. Only a start adds to them,
+/// so the task ends with the last one.
 pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf) {
-    while dir.join(Dir::Diverged.path()).is_dir() {
+    let expire = async |is_space_short| {
         let (dir, now) = (dir.clone(), shared.core.borrow().state.clock.now());
-        let any_remains = tokio::task::spawn_blocking(move || install::expire_diverged(&dir, now));
-        if !any_remains.await.unwrap_or(false) {
-            return;
+        let any_remains =
+            tokio::task::spawn_blocking(move || install::expire_diverged(&dir, now, is_space_short));
+        any_remains.await.unwrap_or(false)
+    };
+    while dir.join(Dir::Diverged.path()).is_dir() && expire(false).await {
+        let room = {
+            let core = shared.core.borrow();
+            Room::of(&core.node, core.state.config.options())
+        };
+        if room.disk_bytes == 0 {
+            tracing::warn!(
+                "disk space is getting short; removing the result files in diverged/. Its logs stay"
+            );
+            expire(true).await;
         }
         tokio::time::sleep(EXPIRE_EVERY).await;
     }

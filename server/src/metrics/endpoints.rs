@@ -105,7 +105,7 @@ impl Endpoints {
             );
         }
         // `wal` may be a separate mount. It does not exist during a first copy.
-        if let Some((available, size)) = disk::space(&self.dir) {
+        if let Some((available, size)) = disk::space(&self.dir, idem_wal::storage::Dir::Wal) {
             page.value(available).gauge(
                 "idem_disk_available_bytes",
                 "Free space on the log's file system.",

@@ -2,6 +2,7 @@
 
 pub(crate) mod peers;
 mod readers;
+mod room;
 mod writer;
 
 use idem_engine::Node;
@@ -9,6 +10,7 @@ use idem_wal::batch::{COMPLETION_BYTES, SPARES_READY};
 use idem_wal::storage::{Dir, DiskStorage};
 
 pub(crate) use self::readers::{READS_PER_TURN, read};
+pub(crate) use self::room::Room;
 pub(crate) use self::writer::{SpillReport, SpillThread};
 
 /// The free space that spilling must leave: the log's spares, and twice the next snapshot.
@@ -16,8 +18,12 @@ pub(crate) use self::writer::{SpillReport, SpillThread};
 /// A snapshot item takes about as many bytes as its entry takes in memory. The records above the limit count once,
 /// because they go into a result file instead. Otherwise a node with a large backlog could never begin to spill.
 pub(crate) fn reserve_bytes(node: &Node, segment_bytes: u64) -> u64 {
-    let spares = (SPARES_READY as u64 * segment_bytes).max(segment_bytes + COMPLETION_BYTES);
-    spares + (2 * node.used_bytes()).saturating_sub(node.spiller().excess_bytes(node.keyspace()))
+    spare_bytes(segment_bytes)
+        + (2 * node.used_bytes()).saturating_sub(node.spiller().excess_bytes(node.keyspace()))
+}
+
+fn spare_bytes(segment_bytes: u64) -> u64 {
+    (SPARES_READY as u64 * segment_bytes).max(segment_bytes + COMPLETION_BYTES)
 }
 
 /// Whether the disk of the results or of the snapshots has less than `bytes` free. The log can be on another disk.

@@ -20,6 +20,8 @@ const URGENT_PAUSE_MIN: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Scrubber {
     pub(crate) repair: Repair,
+    /// The engine has a damaged result file.
+    pub(crate) has_damaged_results: bool,
     regular: Option<Pass>,
     /// The start of the last regular pass, or of the run.
     began: Instant,
@@ -35,6 +37,7 @@ impl Scrubber {
     pub(crate) fn new(now: Instant) -> Scrubber {
         Scrubber {
             repair: Repair::default(),
+            has_damaged_results: false,
             regular: None,
             began: now,
             urgent: None,
@@ -55,6 +58,11 @@ impl Scrubber {
             findings: self.findings,
             ..Scrubber::new(self.began)
         }
+    }
+
+    /// Whether a damaged file is not replaced yet.
+    pub(crate) fn is_repairing(&self) -> bool {
+        self.has_damaged_results || self.repair.damaged_files() > 0
     }
 
     /// Asks for an urgent pass, because a replica depends on this node's files.

@@ -192,8 +192,74 @@ fn a_full_copy_does_not_replace_the_last_intact_copy_of_a_result() {
     FileKind::Results.damage(&cluster[other]);
     cluster[behind].start();
     cluster.settle();
-    assert_eq!(cluster[behind].diverged().len(), 1);
     assert_replays(&cluster[cluster.primary()], 0..3);
+}
+
+#[test]
+fn replacing_both_replicas_in_turn_loses_no_result_of_a_damaged_primary() {
+    let mut cluster = Cluster::three(&options().option("scrub-interval-seconds", "0"));
+    fill_all(&cluster, 30);
+    let primary = cluster.settle();
+    FileKind::Results.damage(&cluster[primary]);
+    for replica in cluster.others(primary) {
+        cluster[replica].kill();
+        cluster[replica].wipe();
+        cluster[replica].start();
+        cluster.wait_until_whole();
+    }
+    assert_replays(&cluster[primary], 0..30);
+    for node in &cluster.nodes {
+        node.wait_for("damaged_files", "0");
+        wait_until("no mark is left", || {
+            files::tree(&node.data.join("results"))
+                .keys()
+                .all(|name| name.extension().is_some_and(|end| end == "res"))
+        });
+    }
+    cluster.stop_and_compare();
+}
+
+#[test]
+fn known_damage_outlasts_a_restart_and_keeps_the_other_nodes_in_the_cluster() {
+    let mut cluster = Cluster::three(&patient().option("scrub-interval-seconds", "0"));
+    fill_all(&cluster, 3);
+    let primary = cluster.primary();
+    let [damaged, other] = cluster.others(primary);
+    // No node can supply the result, so the repair does not end.
+    cluster
+        .nodes
+        .iter()
+        .for_each(|node| FileKind::Results.damage(node));
+    assert!(cluster[damaged].ask("GET op:0").starts_with("-IOERR"));
+    wait_until("the file has its mark", || {
+        files::tree(&cluster[damaged].data.join("results"))
+            .keys()
+            .any(|name| name.extension().is_some_and(|end| end == "damaged"))
+    });
+    cluster[damaged].kill_and_start();
+    cluster.wait_until_whole();
+    assert_eq!(cluster[damaged].info("cluster_health"), "damaged");
+    wait_until("the primary knows of it", || {
+        cluster[primary].ask("NODES").contains("damaged")
+    });
+    let refusal = cluster[primary].ask(&format!(
+        "NODES REMOVE {}",
+        cluster[other].info("cluster_node_id")
+    ));
+    assert!(refusal.contains("repairs a damaged file"), "{refusal}");
+    assert_eq!(cluster[primary].ask("DEL op:0"), ":1");
+    cluster[damaged].wait_for("cluster_health", "ok");
+}
+
+#[test]
+fn a_copy_of_a_damaged_file_begins_the_repair_at_both_ends() {
+    let primary = Node::primary(options().option("scrub-interval-seconds", "0"));
+    fill(&primary, 0..3);
+    save_twice(&primary);
+    FileKind::Results.damage(&primary);
+    let replica = Node::replica(primary.address, options().option("scrub-interval-seconds", "0"));
+    assert_eq!(replica.number("damaged_files_found"), 1);
+    primary.wait_for("damaged_files_found", "1");
 }
 
 /// Destroys the first record of a stopped node, or removes its log.

@@ -5,13 +5,13 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use idem_testsuite::files;
 use idem_testsuite::process::{Client, ClientError, Idemd, Strace};
 use idem_testsuite::wait::wait_until;
-use idem_testsuite::{files, walctl};
 
 use crate::replication::fixture::{
-    Load, Node, Proxy, contents, digest, has_strace, options, outrun_the_log, pair, proxied_pair,
-    quick_or_long, stop_and_compare, text, write_kib,
+    Load, Node, Proxy, contents, has_strace, options, outrun_the_log, pair, proxied_pair, quick_or_long,
+    stop_and_compare, text, write_kib,
 };
 
 /// A copy is slightly larger: a snapshot of 256 KiB, and 256 KiB of log.
@@ -24,8 +24,8 @@ pub(crate) struct Scenario {
     pub(crate) replica: Node,
     /// The replica's directory before each round. Empty for a first copy.
     pub(crate) files: BTreeMap<PathBuf, Vec<u8>>,
-    /// The lsn and the digest of the replica's old data.
-    old: Option<(u64, String)>,
+    /// The replica has a log, which is only behind.
+    has_log: bool,
 }
 
 impl Scenario {
@@ -33,29 +33,25 @@ impl Scenario {
         let (primary, proxy, replica) = proxied_pair();
         assert_eq!(primary.ask("SET version old; WAIT 1 0"), "OK; :1");
         assert_eq!(replica.ask("SAVE"), "OK");
-        let lsn = replica.number("wal_lsn");
         replica.stop();
         primary.ask("SET version partial");
         outrun_the_log(&primary);
         write_kib(&primary, 256);
         primary.ask("SET version new");
-        let (files, old) = (
-            files::tree(&replica.data),
-            Some((lsn, digest(&replica.data, lsn))),
-        );
+        let files = files::tree(&replica.data);
         Scenario {
             primary,
             proxy,
             replica,
             files,
-            old,
+            has_log: true,
         }
     }
 
     pub(crate) fn first_copy() -> Scenario {
         Scenario {
             files: BTreeMap::new(),
-            old: None,
+            has_log: false,
             ..Scenario::full_resync()
         }
     }
@@ -70,7 +66,7 @@ impl Scenario {
         let Ok(reply) = client.call(&[b"GET", b"version"]).map(|reply| text(&reply)) else {
             return false;
         };
-        let is_old = self.old.is_some() && reply == "old";
+        let is_old = self.has_log && reply == "old";
         assert!(
             reply == "new" || is_old || reply.starts_with("-LOADING"),
             "the replica serves {reply}"
@@ -91,18 +87,12 @@ impl Scenario {
         });
         wait_until("the replica serves the copy", || self.serves_the_copy());
         assert_eq!(contents(&self.replica), contents(&self.primary));
-        self.assert_old_data_is_kept();
+        self.assert_one_copy();
         self.replica.kill();
     }
 
-    fn assert_old_data_is_kept(&self) {
-        let kept = self.replica.diverged();
-        assert_eq!(kept.len(), usize::from(self.old.is_some()), "{kept:?}");
-        if let Some((lsn, old_digest)) = &self.old {
-            assert!(kept[0].ends_with(format!("1-{lsn}")), "{kept:?}");
-            assert_eq!(&digest(&kept[0], *lsn), old_digest);
-            assert_eq!(files::snapshots(&kept[0]).len(), 1);
-        }
+    fn assert_one_copy(&self) {
+        assert_eq!(self.replica.diverged(), [] as [PathBuf; 0]);
         assert!(!self.replica.data.join("next").exists());
     }
 
@@ -158,7 +148,7 @@ impl Scenario {
             }
         }
         // strace counts per thread, so it could miss the installation. That moves three names out and three names in.
-        assert_eq!(stages.len(), if self.old.is_some() { 6 } else { 3 }, "{stages:?}");
+        assert_eq!(stages.len(), if self.has_log { 6 } else { 3 }, "{stages:?}");
         self.replica.start();
         stop_and_compare(&self.primary, &self.replica);
     }
@@ -212,8 +202,7 @@ fn a_replica_that_was_away_too_long_resyncs_and_keeps_its_old_copy() {
     assert_eq!(replica.ask("CONFIG GET timeout"), "[timeout 777]");
     assert_eq!(replica.number("slave_priority"), 100);
     assert_eq!(primary.number("sync_full"), 2);
-    scenario.assert_old_data_is_kept();
-    assert_eq!(walctl::verify(&replica.diverged()[0]).code, 0);
+    scenario.assert_one_copy();
     stop_and_compare(primary, replica);
 }
 

@@ -4,9 +4,11 @@ use std::os::unix::fs::MetadataExt;
 
 use idem_testsuite::env::is_long;
 use idem_testsuite::files;
-use idem_testsuite::nodes::{Node, stop_and_compare, write_kib};
+use idem_testsuite::nodes::{Node, outrun_the_log, stop_and_compare, write_kib};
 use idem_testsuite::process::Idemd;
 use idem_testsuite::process::kill::Process;
+use idem_testsuite::process::namespace::SmallDisk;
+use idem_testsuite::require::not_permitted;
 use idem_testsuite::wait::wait_until;
 
 use crate::replication::Proxy;
@@ -101,7 +103,7 @@ fn old_result_files_leave_diverged_after_their_deadline() {
     });
     let old = replica.diverged().remove(0);
     wait_until("only the file of an hour is left", || {
-        // A start looks at once, and a running server every ten seconds.
+        // A start looks at once, and a running server every two seconds.
         replica.kill_and_start();
         result_files(&old).len() == 1
     });
@@ -109,4 +111,58 @@ fn old_result_files_leave_diverged_after_their_deadline() {
         idem_testsuite::walctl::run("replay", &old, &["--key", "op:15", "--values"]).last()["result"]
             == result(15)
     );
+}
+
+/// The disk holds two copies of the results, but not the reserve beside them.
+#[test]
+fn the_old_files_of_a_replica_never_fill_its_disk() {
+    for has_diverged in [false, true] {
+        let primary = Node::primary(all_on_disk());
+        let mut replica = Node::new(
+            "replica",
+            all_on_disk().option("replicaof", primary.address.to_string()),
+        );
+        let disk = match SmallDisk::mount(replica.dir.path(), 44 << 20) {
+            Ok(disk) => disk,
+            Err(reason) => return not_permitted("old-files", &reason),
+        };
+        replica.options = replica.options.clone().through(disk.enter());
+        replica.start();
+        for batch in 0..12 {
+            fill(&primary, batch * 1000..(batch + 1) * 1000);
+            replica.catch_up(&primary);
+            replica.wait_for("results_in_memory_bytes", "0");
+            assert_eq!([primary.ask("SAVE"), replica.ask("SAVE")], ["OK"; 2]);
+        }
+        if has_diverged {
+            replica.promote();
+            assert_eq!(replica.ask("SET lost write"), "OK");
+            outrun_the_log(&primary);
+            replica.follow(primary.address);
+        } else {
+            replica.stop();
+            outrun_the_log(&primary);
+            replica.start();
+        }
+        replica.catch_up(&primary);
+        let diverged = disk.host_path().join("data/diverged");
+        assert_eq!(diverged.exists(), has_diverged);
+        let old = Vec::from_iter(
+            diverged
+                .read_dir()
+                .into_iter()
+                .flatten()
+                .map(|old| old.unwrap().path()),
+        );
+        wait_until("the old result files are gone", || {
+            old.iter().all(|old| result_files(old).is_empty())
+        });
+        replica.wait_for("result_disk_full", "0");
+        for old in &old {
+            assert_eq!(
+                idem_testsuite::walctl::dump(old, &["--key", "lost"]).lines.len(),
+                1
+            );
+        }
+    }
 }

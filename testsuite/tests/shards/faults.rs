@@ -166,11 +166,7 @@ fn a_target_that_cannot_store_a_key_gets_no_slot() {
     target.ask(&format!("SET {} v; CONFIG SET maxmemory 1", key_in("k", "16383")));
     shards.begin_move(0, 1, "0");
     shards.assert_one_owner();
-    assert!(
-        source
-            .ask("SHARDS STATE")
-            .contains("the target has reached maxmemory")
-    );
+    assert!(source.ask("SHARDS STATE").contains("90 % of maxmemory"));
     assert_eq!(source.ask(&format!("GET {key}")), "v");
 }
 

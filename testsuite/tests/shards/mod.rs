@@ -5,6 +5,7 @@ mod commands;
 mod faults;
 mod libraries;
 mod moves;
+mod room;
 
 use idem_protocol::shard::{Change, ShardMessage};
 use idem_testsuite::nodes::options;

@@ -8,6 +8,7 @@
 //!   [`Task::DiscardResults`](crate::housekeeping::Task::DiscardResults) on a full disk.
 //! * A failed read is an error. It never looks like a missing key.
 
+pub mod marks;
 mod writer;
 
 use std::collections::BTreeSet;

@@ -13,7 +13,7 @@ use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Result};
 use crate::output::{Output, counted, note};
 use crate::shards::plan::{self, Planned};
-use crate::shards::{POLL_INTERVAL, Roster, send};
+use crate::shards::{POLL_INTERVAL, Roster, room, send};
 
 /// The command gives up after this many failed attempts at one move.
 const ATTEMPTS_MAX: u32 = 6;
@@ -35,6 +35,9 @@ pub(crate) struct Args {
     /// Print the moves, and change nothing.
     #[arg(long, help_heading = None::<&str>)]
     dry_run: bool,
+    /// Begin although the keys do not seem to fit on a target.
+    #[arg(long, help_heading = None::<&str>)]
+    force: bool,
 }
 
 pub(super) async fn run(args: Args, out: Output) -> Result<()> {
@@ -65,6 +68,9 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
         counted(moves.len() as u64, "move"),
         counted(slots, "slot")
     ));
+    if !args.force {
+        room::check(&deployment, &roster, &moves).await?;
+    }
     if args.dry_run {
         return moves
             .iter()

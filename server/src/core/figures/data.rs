@@ -4,6 +4,7 @@ use std::cell::LazyCell;
 use std::time::Duration;
 
 use idem_engine::Node;
+use idem_wal::storage::Dir;
 
 use crate::core::State;
 use crate::os::{disk, procfs};
@@ -157,7 +158,7 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
         .gauge("idem_snapshot_replay_bytes", "Log after the newest snapshot.");
     // The metrics thread measures the disk itself. A local file system answers from memory, also while its disk hangs.
     if page.is_info()
-        && let Some((available, size)) = disk::space(&state.config.options().dir)
+        && let Some((available, size)) = disk::space(&state.config.options().dir, Dir::Wal)
     {
         page.field("disk_available_bytes", available);
         page.field("disk_size_bytes", size);

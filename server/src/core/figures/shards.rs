@@ -3,6 +3,7 @@
 use idem_engine::Node;
 
 use crate::core::State;
+use crate::results::Room;
 use crate::stats::Page;
 
 pub(super) fn cluster(page: &mut Page, state: &State, node: &Node) {
@@ -32,4 +33,11 @@ pub(super) fn cluster(page: &mut Page, state: &State, node: &Node) {
     page.field("shard_move", open.map_or("none", |open| open.step.name()));
     page.value(open.is_some())
         .gauge("idem_shard_moving", "1 while this shard takes part in a move.");
+    if page.is_info() {
+        let room = Room::of(node, state.config.options());
+        page.field("shard_disk_room_bytes", room.disk_bytes);
+        if let Some(bytes) = room.memory_bytes {
+            page.field("shard_memory_room_bytes", bytes);
+        }
+    }
 }

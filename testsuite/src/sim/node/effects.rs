@@ -35,6 +35,7 @@ impl Process {
                 is_full: false,
                 lacks_space: self.lacks_space,
                 is_damaged: self.is_damaged,
+                is_repairing: false,
                 needs_record: false,
             },
             epoch: engine.epoch(),

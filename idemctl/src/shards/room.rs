@@ -1,0 +1,70 @@
+//! Estimates whether the keys of planned moves fit on their targets. A target also stops an import by itself, but only
+//! after the copy has cost both shards work.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use idem_client::redis;
+use idem_protocol::shard::ShardId;
+use indicatif::HumanBytes;
+
+use super::plan::Planned;
+use super::{Roster, addresses};
+use crate::deployment::Deployment;
+use crate::dialer::CONNECT_TIMEOUT;
+use crate::exit::{Error, Result};
+use crate::survey::Info;
+
+/// A target keeps twice its reserve free, and the reserve grows by twice the memory in use.
+const DISK_PER_MEMORY_BYTE: u64 = 4;
+
+/// Checks every data node of each target that answers. The estimate assumes that a source's slots have equal sizes.
+pub(crate) async fn check(deployment: &Deployment, roster: &Roster, moves: &[Planned]) -> Result<()> {
+    let mut needs = BTreeMap::<ShardId, (u64, u64)>::new();
+    for source in roster.answering() {
+        let Some(info) = info(deployment, &source.dialed).await else {
+            continue;
+        };
+        let resident = info.number("results_in_memory_bytes");
+        let memory = info.number("used_memory_dataset").saturating_sub(resident);
+        let disk = info.number("results_on_disk_bytes") + resident + DISK_PER_MEMORY_BYTE * memory;
+        for planned in moves
+            .iter()
+            .filter(|planned| planned.source == source.shard && source.keys > 0)
+        {
+            let share = |bytes| bytes * planned.slots.len() as u64 / source.owned().len().max(1) as u64;
+            let need = needs.entry(planned.target).or_default();
+            *need = (need.0 + share(memory), need.1 + share(disk));
+        }
+    }
+    for (target, (memory, disk)) in needs {
+        let nodes = addresses(&roster.layout.shards[&target]);
+        let infos = join_all(nodes.iter().map(|address| info(deployment, address))).await;
+        for (address, info) in nodes.iter().zip(infos) {
+            for (need, field, what, cure) in [
+                (memory, "shard_memory_room_bytes", "memory", "raise its maxmemory"),
+                (disk, "shard_disk_room_bytes", "disk", "free space there"),
+            ] {
+                let room = info
+                    .as_ref()
+                    .and_then(|info| info.get(field)?.parse::<u64>().ok());
+                if let Some(room) = room.filter(|room| *room < need) {
+                    return Err(Error::unresolved(format!(
+                        "{address} would receive about {} for its {what}, and has room for {}; nothing was moved. \
+                         Add a shard or {cure}. If the estimate is too high, pass --force: the target still stops an \
+                         import before its clients are refused",
+                        HumanBytes(need),
+                        HumanBytes(room)
+                    )));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn info(deployment: &Deployment, address: &str) -> Option<Info> {
+    let mut connection = deployment.dialer.connect(address, CONNECT_TIMEOUT).await.ok()?;
+    let text: String = redis::cmd("INFO").query_async(&mut connection).await.ok()?;
+    Some(Info::parse(&text))
+}
