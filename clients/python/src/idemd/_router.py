@@ -19,6 +19,7 @@ from redis.crc import key_slot
 from redis.exceptions import NoPermissionError, RedisClusterException
 
 from ._errors import StoreError
+from ._identity import ForeignDeploymentError
 
 # While a shard is down, its calls cause at most one lookup in this time.
 LOOKUP_PAUSE = 0.1
@@ -93,7 +94,8 @@ class Router:
                 denied = isinstance(cause, redis.AuthenticationError | NoPermissionError)
                 unsharded = "cluster support disabled" in str(cause)
                 advice = "; without shards, remove shards=True" if unsharded else ""
-                errors.append(StoreError(f"{host}:{port}: {cause}{advice}", unavailable=not (denied or unsharded)))
+                message = str(cause) if isinstance(cause, ForeignDeploymentError) else f"{host}:{port}: {cause}{advice}"
+                errors.append(StoreError(message, unavailable=not (denied or unsharded)))
             finally:
                 if node.redis_connection:
                     node.redis_connection.connection_pool.disconnect()

@@ -11,6 +11,7 @@ from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
+from functools import partial
 from time import monotonic
 from typing import Any
 
@@ -28,6 +29,7 @@ from redis.exceptions import (
 
 from . import _validate as validate
 from ._errors import StoreError
+from ._identity import ForeignDeploymentError, Identity, address_of
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending
 from ._router import Address, ClusterClient, Router, client_settings
 
@@ -44,6 +46,7 @@ class Store:
     the store never uses a node with another name. `timeout` limits the wait for a reply.
     With `shards`, the URLs name some nodes of the shards, and the first URL's login applies to all nodes.
     A `RedisCluster` also means shards. The store copies its addresses, login and TLS options, and never uses it.
+    The store uses only nodes with the id `deployment`. Without it, the store pins the id of its first connection.
     `options` are arguments for redis-py's connections, such as `password` or `ssl_ca_certs`.
 
     Construction opens no connection. Threads and forked processes can share a store.
@@ -55,6 +58,7 @@ class Store:
         *,
         shards: bool = False,
         cluster_name: str = "idem",
+        deployment: str | None = None,
         timeout: validate.Duration = 6,
         **options: Any,
     ) -> None:
@@ -72,7 +76,8 @@ class Store:
         self.timeout = validate.seconds("timeout", timeout)
         self._cluster_name = cluster_name
         self.is_cluster = shards or not isinstance(url, str)
-        self._nodes = [_Node(each, self.timeout, options) for each in settings]
+        identity = Identity(deployment)
+        self._nodes = [_Node(each, self.timeout, options, identity) for each in settings]
         seeds = [(each.get("host", "localhost"), each.get("port", 6379)) for each in settings]
         self._router = Router(seeds, self._nodes[0].lookup_options(), remap) if shards else None
         # Without shards, the only address is None.
@@ -166,7 +171,7 @@ class Store:
             # Only a new connection logs in, or finds another primary.
             connection.disconnect()
             self._suspect(address)
-            message = f"the server refused {action}: {_address(connection)}: {error}"
+            message = f"the server refused {action}: {address_of(connection)}: {error}"
             raise StoreError(message, unavailable=isinstance(error, redis.BusyLoadingError)) from error
         except (RedisError, OSError) as error:
             # The idle connections lead to the same server, and each would cost another timeout.
@@ -174,7 +179,7 @@ class Store:
             self._suspect(address)
             if address and isinstance(error, redis.TimeoutError):
                 self._frozen_until[address] = 0
-            message = f"{action} got no reply: {_address(connection)}: {error}"
+            message = f"{action} got no reply: {address_of(connection)}: {error}"
             raise StoreError(message, reply_lost=True, unavailable=True) from error
         except BaseException:
             connection.disconnect()
@@ -235,14 +240,34 @@ class Store:
         raise StoreError(message, unavailable=any(each.unavailable for each in errors))
 
 
+class _TlsConnection(redis.SSLConnection):
+    def _wrap_socket_with_ssl(self, sock: Any) -> Any:
+        # DNS needs the trailing dot of an absolute name, but no certificate has that dot.
+        host = self.host
+        self.host = host.removesuffix(".")
+        try:
+            return super()._wrap_socket_with_ssl(sock)  # type: ignore[no-untyped-call]
+        finally:
+            self.host = host
+
+
 class _Node:
     """The connection settings from one URL."""
 
-    def __init__(self, parsed: dict[str, Any], timeout: float, options: dict[str, Any]) -> None:
+    def __init__(self, parsed: dict[str, Any], timeout: float, options: dict[str, Any], identity: Identity) -> None:
         defaults: dict[str, Any] = {"protocol": 2, "socket_connect_timeout": min(timeout, CONNECT_TIMEOUT)}
         self._options = defaults | options | parsed
         self._options["socket_timeout"] = timeout = self._options.get("socket_timeout") or timeout
         self._class = self._options.pop("connection_class", redis.Connection)
+        if self._class is redis.SSLConnection:
+            self._class = _TlsConnection
+        on_connect = partial(identity.on_connect, self._options.get("redis_connect_func"))
+        self._options["redis_connect_func"] = partial(on_connect, pins=True)
+        self._lookup: dict[str, Any] = {
+            "socket_timeout": LOOKUP_TIMEOUT,
+            "socket_connect_timeout": LOOKUP_TIMEOUT,
+            "redis_connect_func": partial(on_connect, pins=False),
+        }
         if "path" not in parsed and hasattr(socket, "TCP_USER_TIMEOUT"):
             # The kernel must not deliver a BEGIN after the last ABORT. redis-py sets TCP options only with keepalive.
             self._options["socket_keepalive"] = True
@@ -260,12 +285,11 @@ class _Node:
         return connection
 
     def lookup_options(self) -> dict[str, Any]:
-        timeouts = {"socket_timeout": LOOKUP_TIMEOUT, "socket_connect_timeout": LOOKUP_TIMEOUT}
         options = {name: value for name, value in self._options.items() if name not in ("host", "port", "retry")}
-        return options | timeouts | {"connection_class": self._class}
+        return options | self._lookup | {"connection_class": self._class}
 
     def find_primary(self, name: str, **address: Any) -> dict[str, Any]:
-        connection = self.connect(db=0, socket_timeout=LOOKUP_TIMEOUT, socket_connect_timeout=LOOKUP_TIMEOUT, **address)
+        connection = self.connect(db=0, **self._lookup, **address)
         try:
             with _naming_errors(connection):
                 if primary := _request(connection, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name):
@@ -289,21 +313,15 @@ def _is_redirect(error: BaseException | None) -> bool:
     return isinstance(error, MovedError) or (isinstance(error, ResponseError) and str(error).startswith("MOVED "))
 
 
-def _address(connection: Any) -> str:
-    if path := getattr(connection, "path", None):
-        return str(path)
-    return (
-        f"[{connection.host}]:{connection.port}" if ":" in connection.host else f"{connection.host}:{connection.port}"
-    )
-
-
 @contextmanager
 def _naming_errors(connection: Any) -> Iterator[None]:
     try:
         yield
+    except ForeignDeploymentError as error:
+        raise StoreError(str(error), unavailable=True) from error
     except (RedisError, OSError) as error:
         denied = isinstance(error, redis.AuthenticationError | NoPermissionError)
-        raise StoreError(f"{_address(connection)}: {error}", unavailable=not denied) from error
+        raise StoreError(f"{address_of(connection)}: {error}", unavailable=not denied) from error
 
 
 def _request(connection: Any, *command: bytes | str | int) -> Any:
