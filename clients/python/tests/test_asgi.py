@@ -2,14 +2,19 @@
 
 import asyncio
 import gzip
+import json
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 from asgi_client import ADA, FINGERPRINT, KEY, call, check, golden, layer, policy, raw, request
 from fastapi import APIRouter, FastAPI
 from starlette.applications import Starlette
+from starlette.authentication import requires
 from starlette.background import BackgroundTask
+from starlette.endpoints import HTTPEndpoint
 from starlette.middleware import Middleware
+from starlette.middleware.authentication import AuthenticationMiddleware
 from starlette.middleware.base import BaseHTTPMiddleware
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.responses import FileResponse, JSONResponse, Response, StreamingResponse
@@ -68,8 +73,11 @@ def test_problem_documents_match_the_rust_layer(server):
         assert all(f'"{text}"' in source for text in [problem.detail, *named]), problem
     assert call(layer(server, never), key=None).body == (
         b'{"type":"urn:idem:http:problem:missing-or-invalid","title":"Idempotency-Key is missing or invalid",'
-        b'"status":400,"detail":"Send one Idempotency-Key header."}'
+        b'"status":400,"detail":"Send one Idempotency-Key header.",'
+        b'"error":{"type":"idempotency_error","message":"Send one Idempotency-Key header."}}'
     )
+    for problem, kind in [(Problem.METHOD, "invalid_request_error"), (Problem.STORE_UNAVAILABLE, "api_error")]:
+        assert json.loads(problem.document(problem.status, "", "Key"))["error"]["type"] == kind
 
 
 @pytest.mark.parametrize(
@@ -133,7 +141,7 @@ def test_an_extra_header_counts_with_its_name_and_yields_to_the_marker(server):
 def test_key_header(server):
     app = layer(server, raw(201), key_header="X-Request-Key")
     refusal = call(app).body
-    assert (refusal.count(b"X-Request-Key"), refusal.count(b"Idempotency-Key")) == (2, 0)
+    assert (refusal.count(b"X-Request-Key"), refusal.count(b"Idempotency-Key")) == (3, 0)
     assert call(app, key=None, headers=[("x-request-key", "8e03978e")]).status == 201
     assert server.state(KEY) == "completed"
 
@@ -290,7 +298,7 @@ def test_the_router_decides_and_outer_middleware_works(server):
     covered = [Middleware(IdempotencyMiddleware, policy=policy(server))]
     marked = Route("/{name:path}", echo, methods=["POST"], middleware=covered)
     routes = [Mount("/v1", routes=[marked]), Mount("/v2", routes=[marked]), Mount("/open", Response())]
-    routes.append(Mount("/twice", routes=[marked], middleware=covered))
+    routes.append(Mount("/twice", lambda *asgi: routes[0].app(*asgi), middleware=covered))
     app = Starlette(routes=routes, middleware=[Middleware(BaseHTTPMiddleware, outer)])
     for note in ("seen", "none"):
         response = call(app, "/v1/a/b/", chunks=[b"a", b"b"])
@@ -369,3 +377,44 @@ def test_abandoned_requests(server, decision, status):
         check(call(layer(server, never, resolve_abandoned=undecided)), Problem.ABANDONED)
     assert call(layer(server, raw(201), resolve_abandoned=resolve)).status == status
     assert call(layer(server, never)).status == status
+
+
+def test_authorization_behind_the_middleware_is_rejected(server):
+    def closure(app):
+        return lambda *asgi: app(*asgi)
+
+    covered, guarded = Middleware(IdempotencyMiddleware, policy=policy(server)), requires("payer")(lambda request: 1)
+    login, api = Middleware(AuthenticationMiddleware, backend=None), APIRouter()
+    api.post("/payments")(lambda: 1)
+    for endpoint, inner in [
+        (guarded, []),
+        (type("Pay", (HTTPEndpoint,), {"post": guarded}), []),
+        (never, [login]),
+        (never, [Middleware(closure)]),
+        (never, [covered]),
+    ]:
+        route = partial(Route, "/payments", endpoint, methods=["POST"])
+        with pytest.raises(TypeError, match="replay would skip"):
+            call(Starlette(routes=[route(middleware=[covered, *inner])]))
+        with pytest.raises(TypeError, match="replay would skip"):
+            Mount("", routes=[Mount("", routes=[route(middleware=inner)])], middleware=[covered])
+    for routes, inner in [([Mount("", FastAPI())], []), (api.routes, []), ([], [login]), ([], [Middleware(closure)])]:
+        with pytest.raises(TypeError, match="replay would skip"):
+            Mount("", routes=routes, middleware=[covered, *inner])
+    assert server.redis.dbsize() == 0
+
+
+def test_the_redirect_of_a_mounted_router_does_not_use_the_key(server):
+    routes = [Mount("/b", routes=[Route("/payments/", Response(status_code=201), methods=["POST"])])]
+    app = Starlette(routes=[Mount("/a", routes=routes, middleware=[Middleware(IdempotencyMiddleware, policy(server))])])
+    assert call(app, "/a/b/payments", headers=[("host", "shop")]).status == 307
+    assert ["idempotent-replayed" in call(app, "/a/b/payments/").headers for _ in range(2)] == [False, True]
+
+
+def test_method_overrides_are_in_the_fingerprint(server):
+    headers = [("x-method-override", "c"), ("x-http-method", "a"), ("X-HTTP-Method", "b")]
+    call(layer(server, raw(200)), headers=headers)
+    bare = "POST", "/payments", None, None, b"", "shop", *ADA, "acme"
+    assert hash_fields(*bare) == FINGERPRINT
+    overrides = "x-http-method", "a", "x-http-method", "b", "x-method-override", "c"
+    assert server.inspect(KEY)["fingerprint"].decode() == hash_fields(*bare, *overrides)

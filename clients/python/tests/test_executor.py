@@ -1,13 +1,19 @@
 """Outcomes, values and arguments. The `executor` fixture runs a test with both executors."""
 
 import asyncio
+import datetime
+import enum
+import functools
 import hashlib
 import pickle
 import time
+import uuid
 from datetime import timedelta
 from decimal import Decimal
 
+import celery
 import pytest
+from rq.decorators import job
 from support import fail, never, until
 
 import idemd
@@ -218,3 +224,44 @@ def test_task_keys_do_not_depend_on_the_calling_style(server):
 def test_the_digest_is_stable():
     text = '{"a":[1],"b":"é"}'
     assert idemd.digest({"b": "é", "a": [1]}) == idemd.digest(text) == hashlib.sha256(text.encode()).hexdigest()
+
+
+def test_the_digest_of_common_types():
+    order, noon = uuid.UUID(int=1), datetime.datetime(2030, 1, 2, 12, tzinfo=datetime.UTC)
+    for value, same in [
+        (order, str(order)),
+        ({order: [Decimal("1.50"), Decimal("1e2"), Decimal("-0.0")]}, {str(order): ["1.5", "100", "0"]}),
+        (Decimal(f"1.{'0' * 40}1"), f"1.{'0' * 40}1"),
+        (Decimal("1e999999999"), "1e+999999999"),
+        ([noon.astimezone(datetime.timezone.max), noon.date()], ["2030-01-02T12:00:00+00:00", "2030-01-02"]),
+        (Completed(enum.Enum("Currency", {"EUR": "eur"}).EUR), {"value": "eur"}),
+    ]:
+        assert idemd.digest(value) == idemd.digest(same)
+    for value in (Decimal("NaN"), {order: 1, str(order): 2}, {1}, object()):
+        with pytest.raises((TypeError, ValueError)):
+            idemd.digest(value)
+
+
+def test_a_task_that_cannot_be_covered_is_rejected(server):
+    def charge(order):
+        never()
+
+    once = Executor(server.url, prefix="t:")
+    queues = celery.Celery(set_as_current=False).task, celery.shared_task, job("default", connection=server.redis)
+    for queue in queues:
+        with pytest.raises(TypeError, match="above the queue's decorator"):
+            once.task("{order}")(queue(charge))
+    del charge.delay
+    with pytest.raises(TypeError, match="skip the decorator"):
+        once.task("{order}")(functools.wraps(charge)(lambda order: charge(order)))
+    with pytest.raises(TypeError, match="generator"):
+        once.task("{order}")(lambda order: (yield))
+    with pytest.raises(TypeError, match="returned None"):
+        once.task("{order}", fingerprint=lambda order: None)(charge)(1)
+    with pytest.raises(ValueError, match="would share keys"):
+        once.task("{refund}")(lambda refund: 1)
+    with pytest.raises(ValueError, match="share the key"):
+        once.task("{{order}}")
+    with pytest.raises(TypeError, match="abort_on_error"):
+        Executor(server.url, prefix="t:", abort_on_error="false")
+    assert server.redis.dbsize() == 0

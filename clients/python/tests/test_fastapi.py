@@ -7,6 +7,9 @@ from typing import Annotated
 import pytest
 from asgi_client import ADA, KEY, call, check, policy, request
 from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Header, HTTPException, Request
+from fastapi.routing import APIRoute
+from pydantic import create_model
+from starlette.authentication import requires
 from support import PATIENCE, fail
 
 from idemd._http._problems import Problem
@@ -132,3 +135,32 @@ def test_a_request_that_is_cancelled_in_a_dependency_does_not_begin(server):
 
     asyncio.run(main())
     assert server.redis.dbsize() == 0
+
+
+def test_a_covered_router_accepts_no_unprotected_route(server):
+    route_class = idempotent_route(policy(server))
+    outer, plain, late = APIRouter(route_class=route_class), APIRouter(), FastAPI()
+    late.post("/payments")(lambda: 1)
+    for add in [
+        lambda: outer.include_router(plain, prefix="/v1"),
+        lambda: outer.add_route("/payments", lambda request: 1, ["POST"]),
+        lambda: outer.add_api_route("/payments", lambda: 1, methods=["POST"], route_class_override=APIRoute),
+        lambda: outer.mount("/v1", FastAPI()),
+        lambda: setattr(late.router, "route_class", route_class),
+    ]:
+        with pytest.raises(TypeError, match="would run unprotected"):
+            add()
+    app, inner = FastAPI(), APIRouter(route_class=route_class)
+    app.router.route_class = route_class
+    outer.include_router(inner, prefix="/b")
+    app.include_router(outer, prefix="/a")
+    inner.post("/payments", response_model=create_model("Out", id=int))(lambda: {"id": 1, "secret": "x"})
+    responses = [call(app, "/a/b/payments") for _ in range(2)]
+    assert [(each.body, "idempotent-replayed" in each.headers) for each in responses] == [
+        (b'{"id":1}', n) for n in (0, 1)
+    ]
+
+
+def test_a_decorated_endpoint_is_rejected(server):
+    with pytest.raises(TypeError, match=r"skip the decorator requires.*dependency"):
+        application(server, requires("payer")(lambda request: 1))

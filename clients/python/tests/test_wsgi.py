@@ -234,7 +234,7 @@ def test_django_rejects_views_that_it_cannot_cover(monkeypatch):
     for view in (login_required(lambda request: None), View.as_view(), View.dispatch):
         with pytest.raises(TypeError, match="authorization"):
             cover(view)
-    # This process has no Django settings.
+    # This process may have no Django settings.
     monkeypatch.setattr("idemd.django.connections", [])
     with pytest.raises(TypeError, match="already covered"):
         cover(type("Child", (cover(type("Base", (View,), {})),), {}))

@@ -7,6 +7,7 @@ from typing import Any, ClassVar, ParamSpec, TypeVar
 
 from . import _validate as validate
 from ._codec import Codec, Json
+from ._decorators import reject_decorators
 from ._errors import (
     AbandonedError,
     ConflictError,
@@ -16,10 +17,10 @@ from ._errors import (
     StoreError,
     UnsettledError,
 )
-from ._operations import Attempt, Operations, StoreLike
+from ._operations import Attempt, Operations, StoreLike, open_store
 from ._outcomes import Abandoned, Acquired, Completed, Conflict, Executed, Outcome, Pending, Replayed, Resolution
 from ._runtime import Asyncio, Blocking, Runtime
-from ._task_key import KeyFormatter
+from ._task_key import KeyFormatter, TaskKeys
 from ._validate import DAY, RESULT_BYTES_MAX, WEEK, Duration
 
 P = ParamSpec("P")
@@ -36,6 +37,7 @@ class _BaseExecutor:
         store: StoreLike,
         *,
         prefix: str,
+        deployment: str | None = None,
         hold: Duration | None = None,
         retention: Duration = DAY,
         max_retention: Duration = WEEK,
@@ -52,6 +54,7 @@ class _BaseExecutor:
         Args:
             store: A URL, a list with the URLs of a cluster, a `RedisCluster` for shards, or a `Store`.
             prefix: Precedes every key. No other executor's prefix may start with it.
+            deployment: The only deployment id to accept, as for `Store`.
             hold: How long the work may take: 60 s by default, at most the retention.
             retention: How long the server keeps the record, from BEGIN.
             max_retention: The upper bound of every retention: at most 90 days. The server's `idem-max-ttl-ms` must
@@ -68,9 +71,12 @@ class _BaseExecutor:
         self._max_retention_ms = validate.max_retention_ms(max_retention)
         self._retention_ms = validate.retention_ms(retention, self._max_retention_ms)
         self._hold_ms = HOLD_MS_DEFAULT if hold is None else validate.hold_ms(hold, HOLD_MS_DEFAULT, self._retention_ms)
-        self._abort_on_error = abort_on_error
+        self._abort_on_error = validate.flag("abort_on_error", abort_on_error)
+        validate.callback("resolve_abandoned", resolve_abandoned, may_be_async=self._runtime_class is Asyncio)
         self._resolve_abandoned = resolve_abandoned
         self._codec = codec or Json()
+        self._task_keys = TaskKeys()
+        store = open_store(store, deployment)
         settle_for = validate.seconds("settle_for", settle_for)
         self._operations = Operations(store, self._runtime_class(), settle_for, on_outcome, retry_for, wait)
 
@@ -194,15 +200,24 @@ class Executor(_BaseExecutor):
         `key` is a format string over the task's parameters, such as `"charge:{order_id}"`, or a function.
         That function and `fingerprint` get the task's arguments.
         """
-        if isinstance(key, str) and "{" not in key:
+        if isinstance(key, str) and all(field is None for _, field, _, _ in KeyFormatter().parse(key)):
             raise ValueError(f"all calls would share the key {key!r}; name a parameter, as in 'charge:{{order_id}}'")
+        validate.callback("key", None if isinstance(key, str) else key)
+        validate.callback("fingerprint", fingerprint)
         self._durations_ms(hold, retention)
 
         def decorate(function: Callable[P, T]) -> Callable[P, T]:
+            # The queue has registered the bare function, and its workers would run that one.
+            if any(hasattr(function, name) for name in ("delay", "send_with_options", "call_local")):
+                raise TypeError(
+                    "once.task is above the queue's decorator and covers nothing; put it directly above def"
+                )
             _reject_async(function)
+            reject_decorators(function, "put once.task directly above def")
             signature = inspect.signature(function)
             if isinstance(key, str):
                 KeyFormatter().check(key, signature)
+                self._task_keys.claim(key, function)
 
             @wraps(function)
             def run(*args: P.args, **kwargs: P.kwargs) -> T:
@@ -214,6 +229,8 @@ class Executor(_BaseExecutor):
                     name = key(*call.args, **call.kwargs)
                 storage_key = self._prefix + validate.text("key", name)
                 token = fingerprint(*call.args, **call.kwargs) if fingerprint else None
+                if fingerprint and token is None:
+                    raise TypeError("the fingerprint function returned None; return idemd.digest(request)")
                 try:
                     return self.run_once(name, partial(function, *args, **kwargs), token, hold, retention)
                 except BaseException:
@@ -265,6 +282,8 @@ class AsyncExecutor(_BaseExecutor):
 def _reject_async(work: object) -> None:
     if inspect.iscoroutinefunction(work):
         raise TypeError("Executor cannot run an async function; use AsyncExecutor")
+    if inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work):
+        raise TypeError("a generator would do its work after the call has ended; return a list")
 
 
 def _value(outcome: Outcome[T]) -> T:

@@ -60,7 +60,7 @@ class Operations:
 
     def __init__(
         self,
-        store: StoreLike,
+        store: Store,
         runtime: Runtime,
         settle_for: float,
         on_outcome: Callable[[str], object] | None,
@@ -70,7 +70,8 @@ class Operations:
         self.runtime = runtime
         self.settler = Settler(settle_for)
         self.settle_for = settle_for
-        self._store = store if isinstance(store, Store) else Store(store)
+        self._store = store
+        validate.callback("on_outcome", on_outcome)
         self._on_outcome = on_outcome
         if retry_for is None:
             retry_for = RETRY_FOR_CLUSTER if self._store.is_cluster else 0
@@ -258,6 +259,14 @@ class Operations:
     def _abort_command(self, attempt: Attempt) -> Settlement:
         command = partial(self._store.abort, attempt.key, attempt.fingerprint, attempt.owner)
         return Settlement(attempt.key, command, len(attempt.key), attempt.deadline)
+
+
+def open_store(store: StoreLike, deployment: str | None) -> Store:
+    if not isinstance(store, Store):
+        return Store(store, deployment=deployment)
+    if deployment is not None:
+        raise TypeError("deployment cannot change an existing Store; pass it to Store")
+    return store
 
 
 def _pauses() -> Iterator[float]:

@@ -60,7 +60,7 @@ class Blocking:
         if inspect.isawaitable(value):
             if inspect.iscoroutine(value):
                 value.close()
-            raise TypeError("the function returned an awaitable, which Executor cannot run; use AsyncExecutor")
+            raise TypeError("a function returned an awaitable to blocking code; return a value, or use AsyncExecutor")
         return value
 
 

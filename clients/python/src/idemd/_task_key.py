@@ -22,3 +22,16 @@ class KeyFormatter(Formatter):
         if not isinstance(value, str | int | UUID | date) or value == "":
             raise TypeError(f"{field_name} in the key must be a non-empty str, an int, a UUID or a date")
         return value, name
+
+
+class TaskKeys:
+    """The key formats of one executor. Two tasks with one format would get each other's results."""
+
+    def __init__(self) -> None:
+        self._tasks: dict[str, str] = {}
+
+    def claim(self, key: str, function: Any) -> None:
+        shape = "".join(text + ("" if field is None else "{}") for text, field, _, _ in Formatter().parse(key))
+        name = f"{function.__module__}.{getattr(function, '__qualname__', type(function).__name__)}"
+        if (other := self._tasks.setdefault(shape, name)) != name:
+            raise ValueError(f"{other} and {name} would share keys; start the key {key!r} with the name of its task")

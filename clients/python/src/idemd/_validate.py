@@ -1,5 +1,6 @@
 """Checks arguments before any command is sent."""
 
+import inspect
 import math
 from datetime import timedelta
 from typing import TypeAlias
@@ -63,6 +64,20 @@ def text(name: str, value: str) -> bytes:
     if not value:
         raise ValueError(f"{name} is empty")
     return value.encode()
+
+
+def flag(name: str, value: bool) -> bool:
+    # An unset or textual environment variable must not switch the protection off.
+    if not isinstance(value, bool):
+        raise TypeError(f"{name} is {value!r}, expected True or False")
+    return value
+
+
+def callback(name: str, function: object, *, may_be_async: bool = False) -> None:
+    if function is not None and not callable(function):
+        raise TypeError(f"{name} has the type {type(function).__name__}, expected a function")
+    if inspect.iscoroutinefunction(function) and not may_be_async:
+        raise TypeError(f"{name} would never be awaited; define it with def")
 
 
 def fingerprint(value: str | bytes | None) -> bytes:

@@ -1,11 +1,13 @@
-"""Covers a Django or Django REST framework view.
+"""Covers a view of Django, Django REST framework or Django Ninja.
 
 request ─▶ middleware ─▶ login, CSRF ─▶ BEGIN ─▶ view ─▶ commit ─▶ rendering ─▶ COMPLETE
 """
 
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
 from functools import cache, partial, wraps
+from types import SimpleNamespace
 from typing import Any, TypeVar, cast
 
 from asgiref.sync import async_to_sync, iscoroutinefunction
@@ -14,18 +16,31 @@ from django.core.exceptions import BadRequest, ImproperlyConfigured, PermissionD
 from django.core.handlers.base import BaseHandler
 from django.core.handlers.exception import response_for_exception
 from django.db import connections, transaction
-from django.http import Http404, HttpRequest, HttpResponse, QueryDict, RawPostDataException
+from django.http import Http404, HttpRequest, HttpResponse, HttpResponseBase, QueryDict, RawPostDataException
 
-from ._http._blocking import BlockingExchange, Policy, ResponseReader, describe_form, read_head
+from ._decorators import layers, module_of, reject_decorators
+from ._http._blocking import (
+    BlockingExchange,
+    Policy,
+    ResponseReader,
+    describe_form,
+    merge_answer,
+    plain_bytes,
+    read_head,
+)
 from ._http._exchange import passes_through
 from ._http._keys import OperationKey, Principal, operation_in, storage_key
 from ._http._problems import METHODS
 from ._http._request import Head
 from ._http._response import NO_BODY, Response
+from ._rest_framework import check_object_permissions, with_data
 
 __all__ = ["OperationKey", "Policy", "Principal", "idempotent", "operation_key", "storage_key"]
 
 View = TypeVar("View", bound=Callable[..., Any])
+
+_NINJA_CALL = "idemd.ninja"
+_ADVICE = "put idempotent directly above def; on a method, use method_decorator(idempotent(policy))"
 
 
 def operation_key(request: HttpRequest) -> OperationKey:
@@ -34,7 +49,7 @@ def operation_key(request: HttpRequest) -> OperationKey:
 
 
 def idempotent(policy: Policy) -> Callable[[View], View]:
-    """Decorates a view function, below its login decorators, or a view class."""
+    """Decorates a view function, directly above its `def`, or a view class."""
     if not isinstance(policy, Policy):
         raise TypeError("idempotent needs an idemd.django.Policy")
 
@@ -43,6 +58,8 @@ def idempotent(policy: Policy) -> Callable[[View], View]:
             raise TypeError("idempotent cannot cover an async view; define the view with def")
         if isinstance(view, type):
             return cast(View, _cover_class(policy, view))
+        if hasattr(view, "_ninja_operation") or any(module_of(each).startswith("ninja.") for each in layers(view)):
+            raise TypeError("idempotent cannot cover a finished Ninja operation; put it directly above def")
         return cast(View, _cover_function(policy, view, _exempt_databases(view)))
 
     return decorate
@@ -50,17 +67,26 @@ def idempotent(policy: Policy) -> Callable[[View], View]:
 
 def _cover_class(policy: Policy, view_class: Any) -> Any:
     """Covers the handlers and not `dispatch`, because mixins and REST framework authorize in `dispatch`."""
+    if not hasattr(view_class, "dispatch"):
+        raise TypeError(f"{view_class.__name__} is not a Django view class; decorate a view function or a View")
     if hasattr(view_class, "_idempotent"):
         raise TypeError(f"{view_class.__name__} is already covered through a base class; remove one idempotent")
     view_class._idempotent = True
     inner, exempt = view_class.dispatch, _exempt_databases(view_class.dispatch)
+    has_own_dispatch = not inner.__module__.startswith(("django.", "rest_framework."))
 
     @wraps(inner)
     def dispatch(self: Any, request: Any, *args: Any, **kwargs: Any) -> Any:
         name = request.method.lower()
-        if request.method in METHODS and hasattr(self, name) and not passes_through(policy, _head(policy, request)):
-            setattr(self, name, _cover_function(policy, getattr(self, name), exempt))
-            return inner(self, request, *args, **kwargs)
+        if request.method in METHODS and not passes_through(policy, _head(policy, request)):
+            if hasattr(self, name):
+                # The generic views of REST framework delegate to these methods.
+                for action in ("create", "update", "partial_update", "destroy"):
+                    reject_decorators(getattr(self, action, None), _ADVICE)
+                setattr(self, name, _cover_function(policy, getattr(self, name), exempt))
+                return inner(self, request, *args, **kwargs)
+            if has_own_dispatch and not any(hasattr(self, each.lower()) for each in METHODS):
+                raise TypeError(f"idempotent cannot cover {view_class.__name__}.dispatch; move the work into {name}")
         with _atomic_requests(exempt):
             return inner(self, request, *args, **kwargs)
 
@@ -69,47 +95,138 @@ def _cover_class(policy: Policy, view_class: Any) -> Any:
 
 
 def _cover_function(policy: Policy, view: Callable[..., Any], exempt: Collection[str]) -> Any:
-    # `login_required` and `permission_required` set `login_url`. `as_view` sets `view_class` or `cls`.
-    if (
-        any(hasattr(view, name) for name in ("login_url", "view_class", "cls"))
-        or getattr(view, "__name__", "") == "dispatch"
-    ):
+    # `as_view` sets `view_class` or `cls`.
+    if hasattr(view, "view_class") or hasattr(view, "cls") or getattr(view, "__name__", "") == "dispatch":
         raise TypeError(
-            "a replay would skip this view's authorization; "
-            "put idempotent on the view class, or below login_required, permission_required and api_view"
+            "a replay would skip this view's authorization; put idempotent on the view class, or below api_view"
         )
+    reject_decorators(view, _ADVICE)
 
     @wraps(view)
     def covered(request: Any, *args: Any, **kwargs: Any) -> Any:
-        head = _head(policy, request)
-        if passes_through(policy, head):
+        def run() -> Any:
             with _atomic_requests(exempt):
                 return view(request, *args, **kwargs)
+
+        if not hasattr(request, "META"):
+            raise TypeError(
+                "idempotent is on a method; decorate the class, or use method_decorator(idempotent(policy))"
+            )
+        head = _head(policy, request)
+        if passes_through(policy, head):
+            return run()
         _reject_open_transactions()
-        exchange = BlockingExchange(policy, head, _read_response)
-        if answer := exchange.begin(request, _read_body):
-            return _native(answer)
-        failed = True
-        try:
+        outer = _framework_call(request, exempt)
+        call, exchange = outer or _Call(), BlockingExchange(policy, head, _read_response)
+        if call.acquired or call.answer:
+            raise RuntimeError("a request can call only one covered view; remove one idempotent")
+        call.answer = exchange.begin(request, _read_body)
+        if call.answer:
+            return _native(call.answer)
+        call.acquired = exchange
+
+        def respond() -> Any:
             try:
-                with _atomic_requests(exempt):
-                    response = view(request, *args, **kwargs)
-                failed = response is None
+                with plain_bytes(request.META, getattr(request, "_request", request)):
+                    return run()
             except Exception as error:
-                response = _handle_exception(request, error)
-                failed = response.status_code >= 500
-        finally:
-            if failed:
-                exchange.fail()
-        if failed:
+                call.raised = True
+                if outer:
+                    raise
+                return _handle_exception(request, error)
+
+        return respond() if outer else call.finish(respond)
+
+    # Ninja calls these functions when it creates the operation.
+    vars(covered)["_ninja_contribute_to_operation"] = [
+        _join_ninja,
+        *getattr(view, "_ninja_contribute_to_operation", ()),
+    ]
+    return _without_atomic_requests(covered)
+
+
+@dataclass
+class _Call:
+    """What the covered view did in this request: it acquired the record, it got an answer, or it was not called."""
+
+    acquired: BlockingExchange | None = None
+    answer: Response | None = None
+    raised: bool = False
+
+    def attempt(self, step: Callable[..., Any], *args: Any) -> Any:
+        try:
+            return step(*args)
+        except Exception as error:
+            # A serializer may fail on the finished response that it got instead of the view's value.
+            if self.answer and not isinstance(error, PermissionDenied):
+                return _native(self.answer)
+            if self.acquired:
+                self.acquired.fail()
+            raise
+
+    def finish(self, respond: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """`respond` returns the framework's final response."""
+        response = self.attempt(partial(respond, *args, **kwargs))
+        if self.answer:
+            return merge_answer(_native(self.answer), response)
+        if not self.acquired:
+            return response
+        if not isinstance(response, HttpResponseBase):
+            self.acquired.fail()
+            raise TypeError(
+                f"the covered view returned {type(response).__name__}, expected an HttpResponse; "
+                "serialize in the view, or in a decorated function that the view calls"
+            )
+        if self.raised and response.status_code >= 500:
+            self.acquired.fail()
             return response
         if getattr(response, "is_rendered", True):
-            return _complete(exchange, response)
+            return _complete(self.acquired, response)
         # Django renders the response later, after `process_template_response` and content negotiation.
-        response.add_post_render_callback(partial(_complete, exchange))
+        cast(Any, response).add_post_render_callback(self._rendered)
         return response
 
-    return _without_atomic_requests(covered)
+    def _rendered(self, response: Any) -> Any:
+        # A middleware may render the response again.
+        exchange, self.acquired = self.acquired, None
+        return _complete(exchange, response) if exchange else None
+
+
+def _framework_call(request: Any, exempt: Collection[str]) -> _Call | None:
+    """REST framework and Ninja build the response after the view and its decorators, so COMPLETE waits for them."""
+    if context := getattr(request, "parser_context", None):
+        view = context["view"]
+        if "_idempotent_call" not in vars(view):
+            # `get_object` may use `select_for_update`.
+            check_object_permissions(view, request, _atomic_requests(exempt))
+            view._idempotent_call = call = _Call()
+            view.handle_exception = partial(call.attempt, view.handle_exception)
+            finalize = partial(call.finish, view.finalize_response)
+
+            def finalize_response(*args: Any, **kwargs: Any) -> Any:
+                response = finalize(*args, **kwargs)
+                return with_data(view, response) if call.answer else response
+
+            view.finalize_response = finalize_response
+        return cast(_Call, view._idempotent_call)
+    routed = getattr(request.resolver_match, "func", None)
+    if _NINJA_CALL not in request.META and any(module_of(each).startswith("ninja.") for each in layers(routed)):
+        raise TypeError("Ninja did not see idempotent; put it directly above def, and use functools.wraps above it")
+    return cast(_Call | None, request.META.get(_NINJA_CALL))
+
+
+def _join_ninja(operation: Any) -> None:
+    from ninja.decorators import decorate_view
+
+    def around(run: Callable[..., Any]) -> Callable[..., Any]:
+        @wraps(run)
+        def finish(request: Any, /, **kwargs: Any) -> Any:
+            call = request.META[_NINJA_CALL] = _Call()
+            return call.finish(run, request, **kwargs)
+
+        return finish
+
+    decorate_view(around)(cast(Any, SimpleNamespace(_ninja_operation=operation)))
 
 
 def _exempt_databases(view: object) -> Collection[str]:
@@ -148,8 +265,6 @@ def _reject_open_transactions() -> None:
 
 def _handle_exception(request: Any, error: Exception) -> Any:
     """Returns the response that the framework would send for an expected exception. Raises any other exception."""
-    if context := getattr(request, "parser_context", None):
-        return context["view"].handle_exception(error)
     if not isinstance(error, Http404 | PermissionDenied | BadRequest | SuspiciousOperation):
         raise error
     handler = _handler(tuple(settings.MIDDLEWARE))

@@ -6,16 +6,19 @@ BEGIN follows the dependencies, so no replay can skip authentication or authoriz
 """
 
 import inspect
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from contextvars import ContextVar
 from functools import wraps
-from typing import Any
+from typing import Any, SupportsIndex
 
-from fastapi import Request, Response
+from fastapi import APIRouter, Request, Response
 from fastapi.routing import APIRoute
 from starlette.concurrency import run_in_threadpool
+from starlette.routing import WebSocketRoute
+from starlette.staticfiles import StaticFiles
 from starlette.types import Receive, Scope, Send
 
+from ._decorators import module_of, reject_decorators
 from ._http._exchange import passes_through
 from ._http._problems import METHODS, ProblemError
 from .asgi import OperationKey, Policy, Principal, operation_key, storage_key
@@ -26,12 +29,16 @@ __all__ = ["OperationKey", "Policy", "Principal", "idempotent_route", "operation
 _call: ContextVar[Call | None] = ContextVar("idemd.call")
 
 
+class _CoveredRoute(APIRoute):
+    """The base of each class from `idempotent_route`."""
+
+
 def idempotent_route(policy: Policy) -> type[APIRoute]:
     """Returns a `route_class` for an `APIRouter`. It covers each route that has POST, PUT, PATCH or DELETE."""
     if not isinstance(policy, Policy):
         raise TypeError("idempotent_route needs an idemd.fastapi.Policy")
 
-    class IdempotentRoute(APIRoute):
+    class IdempotentRoute(_CoveredRoute):
         def __init__(self, path: str, endpoint: Callable[..., Any], **options: Any) -> None:
             self._covered = any(method.upper() in METHODS for method in options.get("methods") or ())
             super().__init__(path, _guard(endpoint) if self._covered else endpoint, **options)
@@ -70,13 +77,16 @@ def idempotent_route(policy: Policy) -> type[APIRoute]:
 
 
 def _guard(endpoint: Callable[..., Any]) -> Callable[..., Any]:
+    # Some versions of `include_router` build the route again.
+    if module_of(endpoint) == __name__:
+        return endpoint
+    reject_decorators(endpoint, "authorize in a dependency; the endpoint may call a function with other decorators")
     functions = (endpoint, inspect.unwrap(endpoint))
     if any(inspect.isgeneratorfunction(each) or inspect.isasyncgenfunction(each) for each in functions):
         raise TypeError("a covered endpoint cannot be a generator; return a StreamingResponse")
 
     @wraps(endpoint)
     async def guarded(**arguments: Any) -> Any:
-        # Some versions of `include_router` build the route again, and so guard its endpoint twice.
         if (call := _call.get()) and not call.acquired and (answer := await call.enter()):
             return answer
         if inspect.iscoroutinefunction(endpoint):
@@ -85,3 +95,47 @@ def _guard(endpoint: Callable[..., Any]) -> Callable[..., Any]:
         return await value if inspect.isawaitable(value) else value
 
     return guarded
+
+
+class _CoveredRoutes(list[Any]):
+    """The routes of a covered router. FastAPI adds included routers, mounts and plain routes without the class."""
+
+    def append(self, route: Any) -> None:
+        super().append(_checked(route))
+
+    def insert(self, index: SupportsIndex, route: Any) -> None:
+        super().insert(index, _checked(route))
+
+    def extend(self, routes: Iterable[Any]) -> None:
+        super().extend(map(_checked, routes))
+
+
+def _checked(route: Any) -> Any:
+    inner = getattr(route, "original_router", None) or getattr(route, "app", None)
+    inner = getattr(inner, "router", inner)
+    if (
+        isinstance(route, _CoveredRoute | WebSocketRoute)
+        or isinstance(inner, StaticFiles)
+        or isinstance(getattr(inner, "routes", None), _CoveredRoutes)
+        or set(getattr(route, "methods", None) or METHODS).isdisjoint(METHODS)
+    ):
+        return route
+    name = f"the route {route.path!r}" if hasattr(route, "path") else "an included router"
+    raise TypeError(
+        f"{name} is inside a covered router, but would run unprotected; declare it on an "
+        "APIRouter(route_class=idempotent_route(policy)), or move it to a router that is not covered"
+    )
+
+
+class _RouteClassSetter:
+    """FastAPI tells a route class nothing about its routers, so this descriptor watches `APIRouter.route_class`."""
+
+    def __set__(self, router: APIRouter, route_class: Any) -> None:
+        if isinstance(route_class, type) and issubclass(route_class, _CoveredRoute):
+            router.routes = _CoveredRoutes(map(_checked, router.routes))
+        elif isinstance(vars(router).get("routes"), _CoveredRoutes):
+            router.routes = list(router.routes)
+        vars(router)["route_class"] = route_class
+
+
+APIRouter.route_class = _RouteClassSetter()  # type: ignore[assignment]

@@ -1,20 +1,54 @@
-"""Covers a Flask view."""
+"""Covers a Flask view.
 
+request ─▶ before_request ─▶ decorators ─▶ BEGIN ─▶ view ─▶ decorators ─▶ COMPLETE ─▶ after_request
+
+A decorator can authorize or serialize, so BEGIN is inside all decorators, and COMPLETE is outside them.
+"""
+
+import inspect
 from collections.abc import Callable
-from functools import wraps
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from functools import partial, wraps
 from io import BytesIO
 from typing import Any
+from weakref import WeakKeyDictionary
 
-from flask import Request, current_app, request
+from flask import Flask, Request, current_app, request, request_started
+from flask.views import MethodView
 from werkzeug import Response as FlaskResponse
+from werkzeug.exceptions import Forbidden, Unauthorized
 
-from ._http._blocking import BlockingExchange, Policy, ResponseReader, describe_form, read_head
+from ._decorators import is_being_defined, layers, module_of, reject_decorators
+from ._http._blocking import (
+    BlockingExchange,
+    Policy,
+    ResponseReader,
+    describe_form,
+    merge_answer,
+    plain_bytes,
+    read_head,
+)
 from ._http._exchange import passes_through
 from ._http._keys import OperationKey, Principal, operation_in, storage_key
+from ._http._problems import METHODS
 from ._http._request import Head
 from ._http._response import Response
 
 __all__ = ["OperationKey", "Policy", "Principal", "idempotent", "operation_key", "storage_key"]
+
+_CALL = "idemd.call"
+# The functions that `idempotent` was applied to. The value is true if it was applied with `@`.
+_bare_views: WeakKeyDictionary[Any, bool] = WeakKeyDictionary()
+
+
+@dataclass
+class _Call:
+    """What the covered view did in this request: it acquired the record, it got an answer, or it was not called."""
+
+    acquired: BlockingExchange | None = None
+    answer: Response | None = None
+    cleanup: ExitStack = field(default_factory=ExitStack)
 
 
 def operation_key(request: Request) -> OperationKey:
@@ -23,39 +57,96 @@ def operation_key(request: Request) -> OperationKey:
 
 
 def idempotent(policy: Policy) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
-    """Decorates a view function, or a method of a `MethodView`. Put it below `route` and the login decorators."""
+    """Decorates a view function, or a method of a `MethodView`. Put it directly above `def`."""
     if not isinstance(policy, Policy):
         raise TypeError("idempotent needs an idemd.flask.Policy")
 
     def decorate(view: Callable[..., Any]) -> Callable[..., Any]:
-        if isinstance(view, type):
-            raise TypeError("idempotent cannot decorate a class; decorate its methods, such as post")
+        if isinstance(view, type) or any(module_of(each) == "flask.views" for each in layers(view)):
+            raise TypeError("idempotent cannot cover a whole class; decorate its methods, such as post")
+        reject_decorators(view, "put idempotent directly above def")
+        if inspect.isfunction(view):
+            by_syntax = is_being_defined(inspect.unwrap(view))
+            _bare_views.update((each, by_syntax) for each in layers(view) if inspect.isfunction(each))
+        dispatches = getattr(view, "__name__", "") == "dispatch_request"
 
         @wraps(view)
         def covered(*args: Any, **kwargs: Any) -> Any:
+            if dispatches and args and isinstance(args[0], MethodView):
+                raise TypeError("idempotent cannot cover dispatch_request; decorate the methods, such as post")
             run = current_app.ensure_sync(view)
             head = read_head(policy, request.environ, request.root_path + request.path)
             if passes_through(policy, head):
                 return run(*args, **kwargs)
+            call = request.environ.get(_CALL)
+            if call is None or call.acquired or call.answer:
+                raise RuntimeError("only Flask's router can call a covered view, and only once; use app.test_client()")
             exchange = BlockingExchange(policy, head, _read_response)
-            if answer := exchange.begin(request, _read_body):
-                return _native(answer)
-            failed = True
-            try:
-                try:
-                    response, failed = current_app.make_response(run(*args, **kwargs)), False
-                except Exception as error:
-                    # This call raises the error again if the application has no handler for it.
-                    response = current_app.make_response(current_app.handle_user_exception(error))
-                    failed = response.status_code >= 500
-            finally:
-                if failed:
-                    exchange.fail()
-            return response if failed else _complete(exchange, response)
+            call.answer = exchange.begin(request, _read_body)
+            if call.answer:
+                return _native(call.answer)
+            call.acquired = exchange
+            call.cleanup.enter_context(plain_bytes(request.environ, request))
+            return run(*args, **kwargs)
 
         return covered
 
     return decorate
+
+
+@request_started.connect
+def _wrap_dispatch(app: Flask, **_: object) -> None:
+    """A decorator cannot see its application, and Flask has no hook around all decorators of a view."""
+    if "idemd" not in app.extensions:
+        vars(app)["dispatch_request"] = partial(_dispatch, app.dispatch_request)
+        app.extensions["idemd"] = True
+
+
+def _dispatch(inner: Callable[..., Any], *args: Any) -> Any:
+    # Two threads may have wrapped the application at once.
+    if _CALL in request.environ:
+        return inner(*args)
+    if request.method in METHODS:
+        _reject_bare_view()
+    call = request.environ[_CALL] = _Call()
+    failed = True
+    try:
+        with call.cleanup:
+            value = inner(*args)
+        if not call.acquired and not call.answer:
+            return value
+        response, failed = current_app.make_response(value), False
+    except Exception as error:
+        # A serializer may fail on the finished response that it got instead of the view's value.
+        if call.answer and not isinstance(error, Unauthorized | Forbidden):
+            return _native(call.answer)
+        if not call.acquired:
+            raise
+        # This call raises the error again if the application has no handler for it.
+        response = current_app.make_response(current_app.handle_user_exception(error))
+        failed = response.status_code >= 500
+    finally:
+        del request.environ[_CALL]
+        if failed and call.acquired:
+            call.acquired.fail()
+    if call.answer:
+        return merge_answer(_native(call.answer), response)
+    return _complete(call.acquired, response) if call.acquired and not failed else response
+
+
+def _reject_bare_view() -> None:
+    """A route decorator registers the function below it, so an `idempotent` above it is never called."""
+    views = current_app.view_functions
+    for layer in layers(views.get(request.endpoint or "")):
+        if module_of(layer) == __name__:
+            return
+        if inspect.isfunction(layer) and layer in _bare_views:
+            # An application may register a function both with and without `idempotent(policy)(function)`.
+            covered = (each for view in views.values() for each in layers(view) if module_of(each) == __name__)
+            if _bare_views[layer] or not any(layer in layers(each) for each in covered):
+                raise TypeError(
+                    f"idempotent is above the route of {request.endpoint} and covers nothing; put it directly above def"
+                )
 
 
 def _complete(exchange: BlockingExchange, response: FlaskResponse) -> FlaskResponse:

@@ -1,6 +1,7 @@
 """What the Django and Flask decorators share."""
 
-from collections.abc import Callable, Iterable, MutableMapping
+from collections.abc import Callable, Iterable, Iterator, MutableMapping
+from contextlib import contextmanager
 from time import monotonic
 from typing import Any
 
@@ -38,6 +39,40 @@ def read_head(policy: Policy, environ: MutableMapping[str, Any], path: str, raw_
     target = raw_path or (environ.get("RAW_URI") or environ.get("REQUEST_URI") or "").encode("latin-1")
     query = environ.get("QUERY_STRING", "").encode("latin-1", "backslashreplace")
     return Head(environ["REQUEST_METHOD"], target or encode_path(path), query, values, environ)
+
+
+@contextmanager
+def plain_bytes(environ: MutableMapping[str, Any], request: object) -> Iterator[None]:
+    """Asks for an uncompressed response, because a retry may accept other encodings."""
+
+    def accept(value: str | None) -> None:
+        environ["HTTP_ACCEPT_ENCODING"] = value
+        if value is None:
+            del environ["HTTP_ACCEPT_ENCODING"]
+        vars(request).pop("accept_encodings", None)
+        # Django caches a copy of the headers. Flask has a view of the environment.
+        if not hasattr(vars(request).get("headers"), "environ"):
+            vars(request).pop("headers", None)
+
+    original = environ.get("HTTP_ACCEPT_ENCODING")
+    accept("identity")
+    try:
+        yield
+    finally:
+        accept(original)
+
+
+def merge_answer(answer: Any, filtered: Any) -> Any:
+    """`filtered` is the output of the outer decorators for a replay or a problem document.
+
+    A stored body has passed these decorators already. Only their rejection counts, and their headers, as for CORS.
+    """
+    if filtered.status_code in (401, 403) and filtered.status_code != answer.status_code:
+        return filtered
+    for name, value in filtered.headers.items():
+        if name not in answer.headers and name.lower() not in ("content-type", "content-length", "content-encoding"):
+            answer.headers[name] = value
+    return answer
 
 
 def describe_form(fields: object, files: Iterable[tuple[str, list[Any]]], limit: int) -> bytes:

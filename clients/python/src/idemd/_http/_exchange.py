@@ -44,8 +44,8 @@ class Exchange:
                 raise ProblemError(Problem.METHOD)
             principal, tenant = await self._caller(request)
             key = storage_key(policy.namespace, principal, tenant, head.key(policy.key_header))
-            fields = head.hashed_fields()
-            fingerprint = hash_fields(head.method, *fields, await read_body(), policy.namespace, *principal, tenant)
+            fields = head.method, *head.hashed_fields(), await read_body()
+            fingerprint = hash_fields(*fields, policy.namespace, *principal, tenant, *head.method_overrides())
             # An inner BEGIN would get `pending`, and the outer adapter would store that 409.
             if OPERATION in head.state and head.state[OPERATION].storage_key == key:
                 raise ProblemError(Problem.NESTED)
@@ -86,7 +86,7 @@ class Exchange:
 
     async def complete(self, response: Response) -> Response | None:
         """Returns `None` if the adapter may send the handler's response."""
-        if self._policy.store_status and not self._policy.store_status(response.status):
+        if response.status in self._policy._released:
             await self._operations.abort(self._attempt)
             self._operations.count("not_stored")
             return None
@@ -117,10 +117,12 @@ class Exchange:
             raise TypeError("the principal function must return a Principal or None")
         if principal is None or not principal.subject:
             raise ProblemError(Problem.UNAUTHENTICATED)
+        if not all(isinstance(field, str) for field in principal):
+            raise TypeError("each field of a Principal must be a str; convert an id with str()")
         if any(len(field.encode()) > FIELD_BYTES_MAX for field in principal):
             raise ProblemError(Problem.PRINCIPAL)
         tenant = await call(lambda: policy.scope(request))
-        if not tenant or len(tenant.encode()) > FIELD_BYTES_MAX:
+        if not isinstance(tenant, str) or not tenant or len(tenant.encode()) > FIELD_BYTES_MAX:
             raise ProblemError(Problem.SCOPE)
         return principal, tenant
 

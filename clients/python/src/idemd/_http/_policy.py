@@ -6,9 +6,9 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, ClassVar, Literal, TypeAlias, TypeVar
 
 from .. import _validate as validate
-from .._operations import Operations, StoreLike
+from .._operations import Operations, StoreLike, open_store
 from .._outcomes import Abandoned, Resolution
-from .._runtime import Runtime
+from .._runtime import Blocking, Runtime
 from ._keys import FIELD_BYTES_MAX, Principal
 from ._problems import KEY_HEADER, METHODS, Problem
 from ._response import BODY_BYTES_MAX, TOKEN, Response, is_replayable
@@ -35,6 +35,7 @@ class BasePolicy:
 
     store: StoreLike = field(repr=False)  # A URL can contain a password.
     _: KW_ONLY
+    deployment: str | None = None
     namespace: str
     principal: Callable[[Any], MaybeAwaitable[Principal | None]]
     scope: Callable[[Any], MaybeAwaitable[str]]
@@ -64,9 +65,11 @@ class BasePolicy:
         self._timeout = timeout_ms / 1000
         self._retention_ms = validate.retention_ms(self.retention, validate.max_retention_ms(self.max_retention))
         self._hold_ms = validate.hold_ms(self.hold, 2 * timeout_ms + 60_000, self._retention_ms)
+        store = open_store(self.store, self.deployment)
         self._operations = Operations(
-            self.store, self._runtime_class(), self._timeout, self.on_outcome, self.retry_for, self.wait
+            store, self._runtime_class(), self._timeout, self.on_outcome, self.retry_for, self.wait
         )
+        self._released = {status for status in range(200, 600) if not self._stores(status)}
         self._marker = (self.replay_header or "").lower().encode()
         self._extra_names = [name.lower().encode() for name in self.replay_headers]
 
@@ -74,6 +77,10 @@ class BasePolicy:
     def unsettled(self) -> int:
         """The number of operations whose COMPLETE or ABORT is being repeated."""
         return len(self._operations.settler.waiting())
+
+    def _stores(self, status: int) -> bool:
+        """Runs at construction. After the work, a failure would lose the response, and `None` would free the key."""
+        return self.store_status is None or validate.flag(f"store_status({status})", self.store_status(status))
 
     def _check(self) -> None:
         for name, value, least, most in (
@@ -86,6 +93,9 @@ class BasePolicy:
                 raise ValueError(f"{name} is {value}, expected {least} to {most}")
         if not callable(self.principal) or not callable(self.scope):
             raise TypeError("principal and scope must be functions of the request")
+        validate.flag("key_required", self.key_required)
+        for name in ("principal", "scope", "resolve_abandoned"):
+            validate.callback(name, getattr(self, name), may_be_async=self._runtime_class is not Blocking)
         if self.profile not in ("standard", "ietf"):
             raise ValueError(f"profile is {self.profile!r}, expected 'standard' or 'ietf'")
         if self.replay_header is not None:

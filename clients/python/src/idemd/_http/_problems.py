@@ -93,11 +93,15 @@ class Problem(Enum):
         return outcomes.get(self, "unavailable" if self.status == 503 else "failed")
 
     def document(self, status: int, base: str, key_header: str) -> bytes:
+        text = self.detail.replace(KEY_HEADER, key_header)
+        kind = "idempotency_error" if self.type_suffix else "api_error" if status >= 500 else "invalid_request_error"
         fields = {
             "type": base + self.type_suffix if self.type_suffix else "about:blank",
             "title": _TITLES[self.type_suffix or status].replace(KEY_HEADER, key_header),
             "status": status,
-            "detail": self.detail.replace(KEY_HEADER, key_header),
+            "detail": text,
+            # Stripe's SDKs treat a document without this member as a result.
+            "error": {"type": kind, "message": text},
         }
         return json.dumps(fields, separators=(",", ":")).encode()
 

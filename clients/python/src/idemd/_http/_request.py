@@ -9,6 +9,8 @@ from urllib.parse import quote
 from ._keys import FIELD_BYTES_MAX
 from ._problems import Problem, ProblemError
 
+METHOD_OVERRIDES = ("x-http-method-override", "x-http-method", "x-method-override")
+
 
 @dataclass
 class Head:
@@ -44,6 +46,12 @@ class Head:
             if value and len(value) > FIELD_BYTES_MAX:
                 raise ProblemError(too_long)
         return list(fields.values())
+
+    def method_overrides(self) -> list[str | bytes]:
+        """Returns names and values in turn. Such a header can select another handler."""
+        return [
+            each for name in METHOD_OVERRIDES for value in self.values(name) for each in (name, value.strip(b" \t"))
+        ]
 
     def content_length(self) -> int | None:
         length = self._value("content-length", Problem.REQUEST_LENGTH)

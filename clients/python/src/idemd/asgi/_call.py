@@ -75,6 +75,7 @@ class Call:
         headers, extensions = scope["headers"], scope.get("extensions") or {}
         self._hidden = {"headers": headers, "extensions": extensions}
         scope["headers"] = [(name, value) for name, value in headers if name.lower() != b"accept-encoding"]
+        scope["headers"].append((b"accept-encoding", b"identity"))
         scope["extensions"] = {name: value for name, value in extensions.items() if "http.response." not in name}
 
     async def _finish(self, task: asyncio.Future[None]) -> None:

@@ -1,12 +1,12 @@
 """The wrapper for the application of one route."""
 
-from starlette.applications import Starlette
-from starlette.middleware.exceptions import ExceptionMiddleware
+from starlette.routing import Match, Router
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from .._http._exchange import passes_through
 from ._call import Call
 from ._policy import Policy
+from ._setup import check_application
 
 
 class IdempotencyMiddleware:
@@ -18,13 +18,21 @@ class IdempotencyMiddleware:
     def __init__(self, app: ASGIApp, policy: Policy) -> None:
         if not isinstance(policy, Policy):
             raise TypeError("IdempotencyMiddleware needs an idemd.asgi.Policy")
-        _reject_application(app)
+        check_application(app)
         self.app = app
         self._policy = policy
+        self._checked = False
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         call = Call(self._policy, scope, receive, send) if scope["type"] == "http" else None
         if call is None or passes_through(self._policy, call.head):
+            return await self.app(scope, receive, send)
+        if not self._checked:
+            # Only a request tells the endpoint.
+            check_application(self.app, scope.get("endpoint"))
+            self._checked = True
+        if not _reaches_a_route(self.app, scope):
+            # No handler runs. A stored redirect to the path with a slash would block the request that follows it.
             return await self.app(scope, receive, send)
 
         async def route(scope: Scope, receive: Receive, send: Send) -> None:
@@ -33,12 +41,12 @@ class IdempotencyMiddleware:
         await call.serve(route)
 
 
-def _reject_application(app: object) -> None:
-    while app is not None:
-        # `add_middleware` passes a chain that ends in the application's ExceptionMiddleware.
-        if isinstance(app, Starlette | ExceptionMiddleware) or type(app).__module__.startswith("fastapi."):
-            raise TypeError(
-                "IdempotencyMiddleware cannot wrap a whole application, because a replay would skip its authorization; "
-                "use Route(..., middleware=[...]) or idemd.fastapi.idempotent_route"
-            )
-        app = getattr(app, "app", None)
+def _reaches_a_route(app: object, scope: Scope) -> bool:
+    while not isinstance(app, Router):
+        if (app := getattr(app, "app", None)) is None:
+            return True
+    for route in app.routes:
+        match, child_scope = route.matches(scope)
+        if match is Match.FULL:
+            return _reaches_a_route(route, {**scope, **child_scope})
+    return app.default != app.not_found
