@@ -68,7 +68,8 @@ def test_golden_envelopes(server, name, app):
 
 def test_problem_documents_match_the_rust_layer(server):
     source = (ROOT / "http/src/problem.rs").read_text()
-    for problem in Problem:
+    # The Rust layer decodes more encodings.
+    for problem in set(Problem) - {Problem.ENCODED}:
         named = [problem.type_suffix, _TITLES[problem.type_suffix]] if problem.type_suffix else []
         assert all(f'"{text}"' in source for text in [problem.detail, *named]), problem
     assert call(layer(server, never), key=None).body == (
@@ -228,6 +229,8 @@ async def raises(*_):
         (Problem.INFORMATIONAL, raw(101)),
         (Problem.TRAILERS, raw(200, trailers=True)),
         (Problem.ENCODED, raw(200, [(b"content-encoding", b"gzip")])),
+        (Problem.ENCODED, raw(200, [(b"content-encoding", b"br")])),
+        (Problem.RESPONSE_TOO_LARGE, raw(200, [(b"content-encoding", b"gzip")], gzip.compress(bytes(65537)))),
         (Problem.HEADER_BYTES, raw(200, [(b"etag", b"x" * 8193)])),
     ],
 )
@@ -255,6 +258,16 @@ def test_an_unreadable_envelope_does_not_run_the_handler(server, envelope):
     server.abandon(KEY, FINGERPRINT)
     server.redis.execute_command("IDEM", KEY, "COMPLETE", FINGERPRINT, "dead", bytes.fromhex(envelope))
     check(call(layer(server, never)), Problem.ENVELOPE_VERSION if envelope == "03" else Problem.ENVELOPE_MALFORMED)
+
+
+def test_a_response_that_is_always_compressed_is_stored_plain(server):
+    app = layer(server, raw(200, [(b"content-encoding", b"gzip")], gzip.compress(b"paid")))
+    first, replay = call(app), call(app)
+    assert (gzip.decompress(first.body), replay.body, replay.headers.get("content-encoding")) == (
+        b"paid",
+        b"paid",
+        None,
+    )
 
 
 def test_files_streams_and_compression(server, tmp_path):

@@ -91,7 +91,7 @@ class Exchange:
             self._operations.count("not_stored")
             return None
         try:
-            stored = await self._operations.complete(self._attempt, response.encode(self._policy._extra_names))
+            stored = await self._operations.complete(self._attempt, self._envelope(response))
         except ProblemError as error:
             return self.problem(error.problem)
         except StoreError as error:
@@ -126,6 +126,9 @@ class Exchange:
             raise ProblemError(Problem.SCOPE)
         return principal, tenant
 
+    def _envelope(self, response: Response) -> bytes:
+        return response.decompressed(self._policy.max_response_bytes).encode(self._policy._extra_names)
+
     def _replay(self, response: Response) -> Response:
         if marker := self._policy._marker:
             response.headers = [*(each for each in response.headers if each[0] != marker), (marker, b"true")]
@@ -143,5 +146,5 @@ class Exchange:
             log.exception("The resolve_abandoned callback failed, so the operation stays abandoned.")
             return None
         if isinstance(resolution, Completed):
-            return Completed((await buffer(resolution.value)).encode(policy._extra_names))
+            return Completed(self._envelope(await buffer(resolution.value)))
         return resolution

@@ -64,7 +64,7 @@ class Problem(Enum):
     ENVELOPE_MALFORMED = 500, "The stored response cannot be read. The handler did not run."
     INFORMATIONAL = 500, "The handler switched protocols or returned a 1xx status, which cannot be replayed."
     EVENT_STREAM = 500, "The handler returned text/event-stream, which cannot be replayed."
-    ENCODED = 500, "The handler returned Content-Encoding or Content-Range, which cannot be replayed."
+    ENCODED = 500, "The handler ran, but its response is partial, or its encoding is not valid gzip or deflate."
     TRAILERS = 500, "The handler returned trailers, which cannot be replayed."
     RESPONSE_TOO_LARGE = 500, "The handler ran, but its response body is over the limit."
     HEADER_BYTES = 500, "The handler ran, but the headers to store exceed 8192 bytes."

@@ -9,6 +9,7 @@ body     u32   length, and the bytes
 
 import re
 import struct
+import zlib
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -27,6 +28,7 @@ _REFUSED_HEADERS = re.compile(
     r"|keep-alive|te|trailer|transfer-encoding|upgrade|content-(length|encoding|range)"
 )
 
+_ENCODINGS = (b"identity", b"gzip", b"x-gzip", b"deflate")
 _CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 
 
@@ -50,8 +52,22 @@ class Response:
             token = value.partition(b";")[0].strip().lower()
             if name == b"content-type" and token == b"text/event-stream":
                 raise ProblemError(Problem.EVENT_STREAM)
-            if name == b"content-range" or (name == b"content-encoding" and token != b"identity"):
+            if name == b"content-range" or (name == b"content-encoding" and token not in _ENCODINGS):
                 raise ProblemError(Problem.ENCODED)
+
+    def decompressed(self, limit: int) -> "Response":
+        """A handler may ignore `Accept-Encoding`, and the envelope has no `Content-Encoding`."""
+        body = self.body
+        for name, value in self.headers:
+            if name == b"content-encoding" and value.strip().lower() != b"identity" and self.status not in NO_BODY:
+                stream = zlib.decompressobj(32 + zlib.MAX_WBITS)  # Accepts the headers of gzip and deflate.
+                with suppress(zlib.error):
+                    body = stream.decompress(body, limit + 1)
+                if len(body) > limit:
+                    raise ProblemError(Problem.RESPONSE_TOO_LARGE)
+                if not stream.eof or stream.unused_data:
+                    raise ProblemError(Problem.ENCODED)
+        return Response(self.status, self.headers, body)
 
     def encode(self, extra_names: Iterable[bytes]) -> bytes:
         labels = {name: bytes([number]) for number, name in enumerate(STORED_HEADERS, 1)}
