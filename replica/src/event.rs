@@ -1,5 +1,7 @@
 //! The reports of a link to its owner.
 
+use std::time::Instant;
+
 use idem_protocol::repl::Hello;
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
@@ -9,7 +11,7 @@ use crate::history::newest_epoch;
 use crate::node_list::NodeList;
 use crate::progress::Progress;
 
-/// A report from either end of a link. A link with an observer reports only its end.
+/// A report from either end of a link. A link with an observer reports only [`LinkEvent::BackedUp`] and its end.
 #[derive(Debug)]
 pub enum LinkEvent {
     /// On the primary: the replica has accepted the stream.
@@ -25,6 +27,8 @@ pub enum LinkEvent {
     },
     /// On the primary: the replica has sent an ack.
     Acknowledged(Progress),
+    /// On the primary: an observer has synced every record that a reply had revealed at this time.
+    BackedUp(Instant),
     /// On the replica: the primary continues the local log.
     Following {
         /// The primary's epoch.

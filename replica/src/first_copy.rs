@@ -219,6 +219,11 @@ impl LocalLog {
         self.opened.batch.appended()
     }
 
+    /// The time of the last record.
+    pub fn time(&self) -> UnixMs {
+        self.opened.batch.log_time()
+    }
+
     /// The hello with which an observer resumes this log. The log must be synced.
     pub fn observer_hello(&self) -> Hello {
         let control = self.opened.control.read();
@@ -267,14 +272,6 @@ impl LocalLog {
             .batch
             .take(Vec::new())
             .map_or(Ok(()), |mut group| self.opened.writer.write(&mut group))
-    }
-
-    /// Stores the primary that a server on this directory would follow.
-    pub fn set_primary(&self, primary: &Address, nodes: &NodeList) -> Result<(), LinkError> {
-        Ok(self
-            .opened
-            .control
-            .try_update(|control| control.primary_address = nodes.join(primary))?)
     }
 
     /// Syncs the log and returns its end.

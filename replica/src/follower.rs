@@ -140,6 +140,11 @@ impl Follower {
         self.end
     }
 
+    /// Whether a record has arrived only in part.
+    pub(crate) fn has_partial_record(&self) -> bool {
+        !self.partial.is_empty()
+    }
+
     /// The ack for a log that is synced up to `durable`, or `None` before the replica has accepted the primary.
     pub fn ack(&self, durable: Lsn) -> Option<Message<'static>> {
         (!matches!(self.phase, Phase::Hello | Phase::Choice)).then(|| Message::Ack {

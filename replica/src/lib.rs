@@ -49,3 +49,6 @@ pub use link::LinkHandle;
 pub use node_list::NodeList;
 pub use progress::Progress;
 pub use reconnect::reconnect_delay;
+
+/// A file with this name marks a directory as a backup. walctl writes it, and the server refuses to start beside it.
+pub const BACKUP_MARKER: &str = "backup.txt";

@@ -65,6 +65,11 @@ impl Receiver {
         self.follower.primary()
     }
 
+    /// Whether a record has arrived only in part.
+    pub fn has_partial_record(&self) -> bool {
+        self.follower.has_partial_record()
+    }
+
     /// Waits for the next step, and sends acks meanwhile.
     pub fn next_step(&mut self) -> Result<Step, LinkError> {
         loop {

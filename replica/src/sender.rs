@@ -31,6 +31,9 @@ const CHUNK_BYTES: usize = 128 << 10;
 /// A pin may always hold this much new log, however small the copy is.
 const PINNED_BYTES_MIN: u64 = 1 << 30;
 
+/// An observer acknowledges each sync. The owner gets at most one report per interval.
+const BACKUP_REPORT_EVERY: Duration = Duration::from_millis(250);
+
 /// The role of the node that accepted a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SourceRole {
@@ -97,11 +100,12 @@ pub fn serve(
     let resumed = source.pins.resume(&name).filter(|_| full_resync.is_none());
     let mut sender = Sender {
         pin: resumed.or_else(|| full_resync.is_some().then(|| pin_copy(source))),
-        returning: (full_resync.is_some() && replica.kind == LinkKind::Replica).then_some(name),
+        returning: (full_resync.is_some() && !replica.address.is_empty()).then_some(name),
         feeder: Feeder::new(newest_epoch(&source.hello), tail.lsn(), Duration::ZERO),
         request: None,
         began: Instant::now(),
-        events: if joined.is_some() { events } else { &drop },
+        backup_goal: (replica.kind == LinkKind::Observer).then(|| (link.handle.position(), Instant::now())),
+        events,
         link,
         source,
         joined,
@@ -240,10 +244,13 @@ struct Sender<'a> {
     began: Instant,
     /// Reported with the first ack. A replica that refuses this primary never joins.
     joined: Option<LinkEvent>,
+    /// For an observer: the lsn that its next report needs, and the time at which the stream's position was there.
+    backup_goal: Option<(Lsn, Instant)>,
     events: &'a dyn Fn(LinkEvent),
     /// Lasts from the start of a copy until the replica has loaded it and has caught up.
     pin: Option<Pin>,
-    /// The name of a replica that will close this link after its copy, and return for the pin.
+    /// The name of a replica that will close this link after its copy, and return for the pin. An observer
+    /// that will not return has no address.
     returning: Option<String>,
     /// The replica's unanswered [`Message::WantFile`].
     request: Option<Option<FileId>>,
@@ -415,12 +422,20 @@ impl Sender<'_> {
                 message => newest = Some(self.feeder.receive(&message, now)?),
             }
         }
-        if let Some(progress) = newest {
-            self.joined
+        match (newest, self.backup_goal) {
+            (Some(progress), None) => self
+                .joined
                 .take()
                 .into_iter()
                 .chain([LinkEvent::Acknowledged(progress)])
-                .for_each(self.events);
+                .for_each(self.events),
+            (Some(progress), Some((lsn, at)))
+                if progress.lsn >= lsn && at.elapsed() >= BACKUP_REPORT_EVERY =>
+            {
+                (self.events)(LinkEvent::BackedUp(at));
+                self.backup_goal = Some((self.link.handle.position(), Instant::now()));
+            }
+            _ => {}
         }
         self.feeder.check_timeout(now)
     }

@@ -222,7 +222,7 @@ impl Upstream {
                 self.restart(Some(lsn), local);
             }
             LinkEvent::Ended(error) => self.fail(&error, local),
-            LinkEvent::Joined { .. } | LinkEvent::Acknowledged(_) => {
+            LinkEvent::Joined { .. } | LinkEvent::Acknowledged(_) | LinkEvent::BackedUp(_) => {
                 unreachable!("only a link to a replica reports this")
             }
         }

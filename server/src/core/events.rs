@@ -216,6 +216,10 @@ impl Serving<'_> {
 
     fn link_event(&mut self, link: LinkId, report: Report) {
         if let Some(event) = self.backend.links.receive(link, report) {
+            if let LinkEvent::BackedUp(at) = event {
+                self.state.backed_up_at = self.state.backed_up_at.max(Some(at));
+                return;
+            }
             if let LinkEvent::Joined {
                 is_copying, had_log, ..
             } = event

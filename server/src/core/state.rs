@@ -76,6 +76,8 @@ pub struct State {
     pub stats: Stats,
     /// The snapshot schedule.
     pub snapshots: Snapshots,
+    /// The time of the newest state that `walctl fetch` has confirmed to this run. A new primary starts without one.
+    pub(crate) backed_up_at: Option<std::time::Instant>,
     /// The scrub schedule and the damaged files.
     pub(crate) scrubber: Scrubber,
     /// The server's clock.
@@ -119,6 +121,7 @@ impl State {
             monitoring,
             stats: Stats::new(identity),
             snapshots: Snapshots::new(None),
+            backed_up_at: None,
             scrubber: Scrubber::new(std::time::Instant::now()),
             clock: Clock::start(wall_time(), UnixMs::ZERO, boot_time()),
             actions: Vec::new(),

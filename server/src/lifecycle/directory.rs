@@ -5,7 +5,9 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
+use idem_replica::BACKUP_MARKER;
 use idem_wal::lock::{DirLock, LOCK_WAIT, LockError};
+use idem_wal::recovery::restore::restore_command;
 use idem_wal::storage::DiskStorage;
 
 use super::error::StartError;
@@ -17,6 +19,16 @@ const DIR_MODE: u32 = 0o750;
 /// Locks the directory if it exists. A file at that path is a configuration error.
 pub(super) fn lock_existing(dir: &Path) -> Result<Option<DirLock>, StartError> {
     match std::fs::metadata(dir) {
+        // This precedes the lock, which a running `walctl fetch` holds.
+        Ok(_) if dir.join(BACKUP_MARKER).exists() => Err(StartError {
+            exit: Exit::Refused,
+            message: format!(
+                "refused: {} is a backup, and a start would end it; nothing was changed.\n\
+                 Next: make a data directory from it, and start the server there:\n  {}",
+                dir.display(),
+                restore_command(dir)
+            ),
+        }),
         Ok(metadata) if metadata.is_dir() => lock(dir).map(Some),
         Ok(_) => Err(StartError::usage(format!(
             "dir: {} is not a directory",

@@ -55,6 +55,16 @@ pub(super) fn persistence(page: &mut Page, state: &State, node: &Node) {
             "idem_clock_ahead_seconds",
             "The server's lead over the wall clock.",
         );
+    let backup_age = state.backed_up_at.map(|at| at.elapsed());
+    page.field(
+        "backup_age_ms",
+        backup_age.map_or(-1, |age| age.as_millis().cast_signed()),
+    );
+    page.value(backup_age.map_or(f64::INFINITY, |age| age.as_secs_f64()))
+        .gauge(
+            "idem_backup_age_seconds",
+            "Age of the newest state that walctl fetch has confirmed to this node, or +Inf.",
+        );
     page.field("rdb_changes_since_last_save", changes);
     page.field_as("rdb_bgsave_in_progress", snapshots.is_running(), u8::from)
         .gauge("idem_snapshot_running", "1 while a snapshot is being written.");
