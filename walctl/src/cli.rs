@@ -18,7 +18,8 @@ Exit codes:
   1  usage or I/O error  6  another cluster, node or format
   2  torn tail           7  the logs differ
   3  unproven tail       8  contradictory contents
-  4  corrupt data        9  read error";
+  4  corrupt data        9  read error
+                        10  no current and complete backup";
 
 /// Inspect, archive and restore idemd data directories.
 #[derive(Debug, Parser)]
@@ -56,6 +57,6 @@ pub(crate) enum Command {
     Diff(cmd::diff::Args),
     /// Copy the synced log and its snapshots to an archive.
     Archive(cmd::archive::Args),
-    /// Stream the log of a running primary into a directory.
+    /// Keep a continuous backup of a server, a cluster or a shard.
     Fetch(cmd::fetch::Args),
 }

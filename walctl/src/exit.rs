@@ -18,6 +18,8 @@ pub(crate) enum Exit {
     Differs = 7,
     Bug = 8,
     ReadError = 9,
+    /// `verify --max-age` has rejected a directory on which a server could start.
+    BadBackup = 10,
 }
 
 impl From<Verdict> for Exit {

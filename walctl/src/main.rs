@@ -28,6 +28,7 @@ mod compare;
 mod exit;
 mod line;
 mod log;
+mod marker;
 mod output;
 mod output_guard;
 mod ownership;

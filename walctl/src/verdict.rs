@@ -3,12 +3,13 @@
 use std::time::{Duration, Instant};
 
 use idem_protocol::Lsn;
-use idem_protocol::wal::{FRAME_HEADER_BYTES, Record};
+use idem_protocol::wal::Record;
 use idem_wal::recovery::restore::{refusal_advice, restore_command};
-use idem_wal::recovery::{LogReport, NullSink, Row, Verdict, VerifyOptions, verify_log};
+use idem_wal::recovery::{LogReport, NullSink, Verdict, VerifyOptions, verify_log};
 
 use crate::exit::{Error, Exit, Result};
 use crate::log::{Cause, Event, Gap, Log, Part};
+use crate::marker;
 use crate::output::note;
 use crate::source::Source;
 
@@ -58,13 +59,15 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
     }
     match report.verdict {
         Verdict::New => "Next: if you expected a log here, check the path and the mount.".to_owned(),
+        Verdict::Clean | Verdict::TornTail | Verdict::UnprovenTail if marker::exists(source.path()) => {
+            format!(
+                "Next: this is a backup, so no server starts in it. To use it:\n  {}",
+                restore_command(source.path())
+            )
+        }
         Verdict::Clean if report.live => {
             "Next: nothing; a server or `walctl fetch` is writing this log.".to_owned()
         }
-        Verdict::Clean if looks_like_archive(report) => format!(
-            "Next: this looks like an archive. Do not start a server in it. To use it:\n  {}",
-            restore_command(source.path())
-        ),
         Verdict::Clean | Verdict::TornTail | Verdict::UnprovenTail => {
             format!(
                 "Next: the server can start. The log is usable up to lsn {}.",
@@ -79,15 +82,6 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
         ),
         _ => refusal_advice(report, source.path()),
     }
-}
-
-/// An archive has no marker, but its newest segment has room for exactly one seal. A server preallocates its segments.
-///
-/// A crash with an exactly full segment looks the same, so use this only for advice.
-fn looks_like_archive(report: &LogReport) -> bool {
-    let newest = report.segments.last();
-    report.row == Row::B
-        && newest.is_some_and(|segment| segment.file_bytes == segment.used_bytes + FRAME_HEADER_BYTES as u64)
 }
 
 /// The error for a command that stops at `gap`.
@@ -157,6 +151,26 @@ impl GapPolicy<'_> {
             self.source.path().display()
         );
         gap_exit(self.source, &gap)
+    }
+}
+
+/// Limits `end` to the records that no failover can truncate.
+///
+/// A cluster node stores its committed lsn about once a second, so this waits briefly for a running one.
+pub(crate) fn await_commit(source: &Source, end: Lsn) -> Lsn {
+    let deadline = Instant::now() + SYNC_WAIT;
+    loop {
+        let committed = source.control().map_or(Lsn::ZERO, |control| control.committed);
+        if committed >= end {
+            return end;
+        }
+        if !source.is_live() || Instant::now() >= deadline {
+            note!(
+                "the node does not know that lsn {committed} to {end} is committed; these records are not included"
+            );
+            return committed;
+        }
+        std::thread::sleep(SYNC_POLL);
     }
 }
 

@@ -86,7 +86,7 @@ fn a_store_accepts_only_a_continuation_of_its_log() {
     sandbox.run("restore data --into node --same-cluster", 0);
     fixtures::copy("two-snapshots", &sandbox.path("diverged"));
     fixtures::copy("shorter-copy", &sandbox.path("shorter"));
-    let before = image(&sandbox.path("store"));
+    let before = fixtures::read(&sandbox.path("store"));
     for (source, exit) in [("cluster", 6), ("node", 6), ("diverged", 7), ("shorter", 7)] {
         sandbox.expect(
             &format!("archive {source} --into store"),
@@ -97,7 +97,32 @@ fn a_store_accepts_only_a_continuation_of_its_log() {
     sandbox.expect("archive store --into data", 1, "a server's data directory");
     let _other_run = sandbox.lock("store");
     sandbox.run(ARCHIVE, 1);
-    assert!(image(&sandbox.path("store")) == before);
+    assert!(fixtures::read(&sandbox.path("store")) == before);
+}
+
+#[test]
+fn the_check_passes_only_for_a_complete_and_current_store() {
+    const CHECK: &str = "verify store --max-age 5m";
+    let sandbox = Sandbox::new("two-snapshots");
+    fs::create_dir(sandbox.path("store")).unwrap();
+    sandbox.expect(CHECK, 10, "is not a backup");
+    sandbox.expect("verify data --max-age 5m", 10, "is not a backup");
+    // A stopped source is as old as its newest record.
+    sandbox.run(ARCHIVE, 0);
+    sandbox.expect(CHECK, 10, "is stale");
+
+    let _server = sandbox.lock("data");
+    sandbox.run("restore data --into other", 0);
+    for (source, exit) in [("other", 6), ("unmounted", 1)] {
+        sandbox.run(ARCHIVE, 0);
+        sandbox.run(CHECK, 0);
+        sandbox.run(&format!("archive {source} --into store"), exit);
+        sandbox.expect(CHECK, 10, "its last run has failed");
+    }
+    sandbox.run(ARCHIVE, 0);
+    sandbox.remove(&sandbox.list("store/wal")[1]);
+    sandbox.run("verify store", 0);
+    sandbox.expect(CHECK, 10, "lacks a part of its log");
 }
 
 #[test]

@@ -99,17 +99,14 @@ fn fetch_keeps_a_copy_that_it_cannot_continue() {
 }
 
 #[test]
-fn fetch_follows_a_switch_and_stores_the_new_primary() {
+fn fetch_follows_a_switch() {
     let old = Node::primary(options());
-    let (new, mut copy) = (
-        Node::replica(old.address, options()),
-        Node::new("copy", options()),
-    );
-    let streaming = fetch(old.address, &copy.data, None);
+    let (new, copy) = (Node::replica(old.address, options()), old.dir.path().join("copy"));
+    let _streaming = fetch(old.address, &copy, None);
     let write = |primary: &Node| {
         primary.ask("INCR n");
         wait_until("the copy has the write", || {
-            end_lsn(&copy.data) == Some(primary.number("wal_lsn"))
+            end_lsn(&copy) == Some(primary.number("wal_lsn"))
         });
     };
     // The second write arrives after the first copy, on an established link.
@@ -119,9 +116,6 @@ fn fetch_follows_a_switch_and_stores_the_new_primary() {
     old.follow(new.address);
     new.promote();
     write(&new);
-    drop(streaming);
-    copy.start();
-    copy.catch_up(&new);
 }
 
 #[test]

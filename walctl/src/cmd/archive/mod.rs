@@ -8,7 +8,9 @@ mod store;
 use std::io;
 use std::path::PathBuf;
 
+use idem_cli::text::now_ms;
 use idem_protocol::Lsn;
+use idem_protocol::control::Role;
 use idem_protocol::results::ListedFile;
 use idem_protocol::wal::{FRAME_HEADER_BYTES, SEGMENT_HEADER_BYTES, segment_name, snapshot_name};
 use idem_wal::reader::snapshot::read_file;
@@ -21,13 +23,17 @@ use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::log::{Cause, Event, Gap, Log};
 use crate::output::{Output, note, object};
 use crate::source::{Source, SourceFile};
-use crate::verdict;
+use crate::{marker, output_guard, verdict};
 
 const HELP: &str = "\
 Each run copies the new segments, snapshots and result files, and the synced part of the newest segment. Run it from a timer, more \
 often than the server writes wal-keep-bytes of log. It never removes files from STORE.
 
-Every walctl command reads STORE like a data directory. Do not start a server in STORE; use walctl restore.
+Every walctl command reads STORE like a data directory. idemd refuses to start in it; use walctl restore. After a failed run, \
+walctl verify --max-age fails until a run succeeds.
+
+Of a cluster node, archive copies only committed records. Such an archive ends when the node is replaced, and no alert watches \
+it. For a continuous backup, use walctl fetch.
 
 Exit codes:
   5  the server removed log before it was archived; the rest was copied
@@ -54,10 +60,19 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let result = update(args, out);
+    if !matches!(result, Ok(Exit::Clean)) && output_guard::check(&args.into, &args.dir).is_ok() {
+        // The run's own error matters more. The store may not even exist.
+        let _ = marker::set_current_at(&args.into, marker::UNKNOWN);
+    }
+    result
+}
+
+fn update(args: &Args, out: &mut Output) -> Result<Exit> {
     let source = Source::directory(&args.dir)?;
     source.first_lsn()?;
     let mut store = Store::open(&args.into, &source)?;
-    let damage = retry_if_overtaken(|| archive(&source, &mut store))?;
+    let (current_at_ms, damage) = retry_if_overtaken(|| archive(&source, &mut store))?;
     out.print(&object! {
         first_lsn: store.contents.first_lsn().ok().map(Lsn::get),
         end_lsn: store.end.map(Lsn::get),
@@ -70,12 +85,13 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         Some(error) => Err(error),
         None if store.has_new_hole => Ok(Exit::Hole),
         None if !store.damaged_results.is_empty() => Ok(Exit::Rot),
-        None => Ok(Exit::Clean),
+        None => marker::set_current_at(&args.into, current_at_ms).map(|()| Exit::Clean),
     }
 }
 
-/// Copies everything before the first damage in the source, and returns that damage.
-fn archive(source: &Source, store: &mut Store) -> Result<Option<Error>> {
+/// Copies everything before the first damage in the source. Returns the time of the archived state, and that damage.
+fn archive(source: &Source, store: &mut Store) -> Result<(u64, Option<Error>)> {
+    let began_ms = now_ms();
     if source.pending_rewind().is_some() {
         return Err(Error::usage(
             "the log is being truncated; run the command again after the server has started",
@@ -94,6 +110,10 @@ fn archive(source: &Source, store: &mut Store) -> Result<Option<Error>> {
     } else {
         report.end_lsn
     };
+    let end = match control.role {
+        Role::ClusterNode => verdict::await_commit(source, end),
+        Role::Primary | Role::Replica => end,
+    };
     let gap = copy_segments(source, store, end)?;
     let archived = store.contents.snapshots()?;
     for start in snapshots {
@@ -108,7 +128,14 @@ fn archive(source: &Source, store: &mut Store) -> Result<Option<Error>> {
     }
     store.write_control(control)?;
     let refusal = || report.row.refuses().then(|| verdict::refusal(source, &report));
-    Ok(gap.map(|gap| verdict::gap_error(source, &gap)).or_else(refusal))
+    // Any other node may be stopped or cut off while its primary continues. Only its newest record proves a time.
+    let current_at_ms = if report.live && control.role == Role::Primary {
+        began_ms
+    } else {
+        began_ms.min(report.log_time.get())
+    };
+    let damage = gap.map(|gap| verdict::gap_error(source, &gap)).or_else(refusal);
+    Ok((current_at_ms, damage))
 }
 
 /// A source segment whose frames were checked up to `valid_bytes`.

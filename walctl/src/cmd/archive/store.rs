@@ -16,6 +16,7 @@ use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 use crate::compare::{Comparison, compare};
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::log::Log;
+use crate::marker;
 use crate::output::note;
 use crate::output_guard;
 use crate::source::{Source, SourceFile};
@@ -68,6 +69,7 @@ impl Store {
         }
         let contents = Source::directory(path)?;
         let end = retry_if_overtaken(|| check_continuation(source, &contents))?;
+        marker::create(path)?;
         for dir in [Dir::Wal, Dir::Snap] {
             disk.create_dir(dir).context(disk.describe(dir, ""))?;
         }
@@ -205,6 +207,10 @@ fn check_continuation(source: &Source, store: &Source) -> Result<Option<Lsn>> {
     let end = log.lsn();
     if source.first_lsn()?.max(newest) >= end {
         return Ok(Some(end));
+    }
+    // After a full resync, the source's segments would overlap the archived ones.
+    if !source.segments()?.contains(&newest) {
+        return refuse(Exit::Differs, "the source has replaced its log with a new copy");
     }
     match compare(source, store, newest)? {
         Comparison::Equal { to, .. } if to == end => Ok(Some(end)),

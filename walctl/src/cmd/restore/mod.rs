@@ -41,6 +41,9 @@ operation cannot run again.
 DIR is never changed. NEW appears only when it is complete. It gets the owner and mode of DIR, a new node id, a new \
 cluster id and a higher epoch. A restored shard owns no slot until idemctl shards adopt.
 
+The report names the deployment that NEW will serve. It is a new one, except with --same-cluster and for a shard. Running \
+clients refuse a new deployment: restart them, and change a configured deployment id.
+
 Examples:
   walctl restore /var/lib/idemd --into /var/lib/idemd.restored
   walctl restore /mnt/backup/idemd --into /srv/new --to-time 2026-01-31T14:05:00+01:00";
@@ -77,6 +80,10 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
     let built = state::build(source, args.point.target().unwrap_or(Target::Repair))?;
     let origin = origin(source, &built, args.same_cluster)?;
     let Built { mut state, loss, .. } = built;
+    let kept_deployment = match state.keyspace.ownership() {
+        Some(shard) => Some(shard.layout.deployment),
+        None => args.same_cluster.then_some(origin.cluster),
+    };
     if let Some(old) = state.keyspace.ownership() {
         if args.same_cluster {
             return Err(Error::usage(
@@ -122,6 +129,11 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
         })?;
         staging.publish(source)?;
         note!("restored into {}", args.into.display());
+        if kept_deployment.is_none() {
+            note!(
+                "this is a new deployment, so running clients refuse it; restart them, and change a configured id"
+            );
+        }
     }
     out.print(&object! {
         lsn: state.lsn.get(),
@@ -132,6 +144,7 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
         digest: digest.to_string(),
         node: (!args.dry_run).then(|| origin.node.to_string()),
         cluster: (!args.dry_run).then(|| origin.cluster.to_string()),
+        deployment: kept_deployment.or((!args.dry_run).then_some(origin.cluster)).map(|id| id.to_string()),
         bytes: bytes,
         damage_lsn: loss.first_damage.map(|lsn| lsn.get()),
         lost_ranges: loss.gap_count,

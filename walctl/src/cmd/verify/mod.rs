@@ -12,11 +12,11 @@ use idem_wal::recovery::{Finding, FindingKind, Verdict, VerifyOptions};
 use idem_wal::storage::Storage;
 
 use self::results::ResultsReport;
-use crate::exit::{Exit, Result};
+use crate::exit::{Error, Exit, Result};
 use crate::log::Log;
 use crate::output::{Output, note, object};
 use crate::source::Source;
-use crate::verdict;
+use crate::{marker, parse, verdict};
 
 const HELP: &str = "\
 Verdicts and exit codes:
@@ -41,8 +41,12 @@ check that deep.findings is 0 in the last line of --json. --deep also replays \
 the log, which needs as much memory as the server. An invalid IDEM transition, or a snapshot that differs from the \
 replayed state, gives exit code 8.
 
-Example:
-  walctl verify --json /var/lib/idemd | tail -n 1";
+--max-age checks a backup, and its exit code is enough. It implies --deep. It gives exit code 10 if the backup is stale or \
+empty, if its last archive run has failed, or after any finding of --deep.
+
+Examples:
+  walctl verify --json /var/lib/idemd | tail -n 1
+  walctl verify --max-age 5m /var/backups/idemd/main";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -52,11 +56,18 @@ pub(crate) struct Args {
     /// Also replay the whole retained log, and check IDEM transitions and snapshots against it.
     #[arg(long)]
     deep: bool,
+    /// Fail unless DIR is a complete backup that was up to date within this time, such as 5m.
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
+    max_age: Option<u64>,
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let source = Source::at(&args.dir)?;
-    if source.is_single_file() {
+    // The age comes first, because the check of a large backup takes long.
+    let staleness = args
+        .max_age
+        .and_then(|max_age_ms| marker::check_age(&args.dir, max_age_ms).err());
+    if source.is_single_file() && args.max_age.is_none() {
         return verify_file(&source, out);
     }
     let mut report = verdict::check_with(
@@ -72,7 +83,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         FindingKind::Row(row) => row == report.row || row.refuses(),
     });
     let is_new = report.verdict == Verdict::New;
-    let deep = (args.deep && !report.segments.is_empty())
+    let deep = ((args.deep || args.max_age.is_some()) && !report.segments.is_empty())
         .then(|| deep::check(&source, report.end_lsn))
         .transpose()?;
     report::print_findings(&source, &report, deep.as_ref(), out)?;
@@ -81,11 +92,21 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     if is_new {
         note!("{}", source.no_log());
     }
-    if !report.row.refuses() && deep.is_some_and(|deep| deep.contradictions > 0) {
+    if !report.row.refuses() && deep.as_ref().is_some_and(|deep| deep.contradictions > 0) {
         return Ok(Exit::Bug);
     }
     if !report.row.refuses() && results.has_damage() {
         return Ok(Exit::Rot);
+    }
+    if args.max_age.is_some() && !report.row.refuses() {
+        let is_incomplete = deep.is_none_or(|deep| deep.gaps > 0);
+        let incomplete = is_incomplete.then(|| "lacks a part of its log; begin a new backup".to_owned());
+        if let Some(problem) = staleness.or(incomplete) {
+            return Err(Error::Failed(
+                Exit::BadBackup,
+                format!("{} {problem}", args.dir.display()),
+            ));
+        }
     }
     Ok(report.verdict.into())
 }

@@ -1,0 +1,203 @@
+//! One directory that `fetch` writes.
+
+use std::path::{Path, PathBuf};
+
+use idem_cli::text::now_ms;
+use idem_protocol::control::Role;
+use idem_protocol::repl::{Hello, LinkKind};
+use idem_protocol::{Lsn, UnixMs};
+use idem_replica::first_copy::{self, CopyParams, LocalLog};
+use idem_replica::follower::Step;
+use idem_replica::{BACKUP_MARKER, LinkError, install};
+use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
+use idem_wal::lock::{DirLock, LOCK_WAIT};
+use idem_wal::recovery::{self, NullSink, OpenParams, Verdict, VerifyOptions};
+use idem_wal::storage::DiskStorage;
+
+use super::nodes::Link;
+use crate::exit::{Context, Error, Result};
+use crate::output::note;
+use crate::source::Source;
+use crate::{marker, output_guard};
+
+/// A locked directory with an open log.
+pub(super) struct Backup {
+    dir: PathBuf,
+    log: LocalLog,
+}
+
+impl Backup {
+    /// Opens or creates the directory. Calls `copy` if it has no log.
+    pub(super) fn open(path: &Path, copy: impl FnOnce() -> Result<()>) -> Result<Backup> {
+        let dir = path.display();
+        let refuse = |problem: &str| {
+            Err(Error::usage(format!(
+                "{dir} {problem}; fetch into a new directory"
+            )))
+        };
+        DiskStorage::create(path).context(&dir)?;
+        let lock = DirLock::exclusive(path, LOCK_WAIT).context(&dir)?;
+        match Source::directory(path)?.control().map(|control| control.role) {
+            Some(Role::ClusterNode) => return refuse("belongs to a cluster node"),
+            Some(Role::Primary) => return refuse("holds the log of a primary"),
+            Some(Role::Replica) | None => {}
+        }
+        install::finish(path).context(&dir)?;
+        let options = VerifyOptions {
+            retain_tail: true,
+            ..VerifyOptions::default()
+        };
+        // The storage keeps the lock. A copy replaces the subdirectories, so it needs a new storage.
+        let verify = || {
+            lock.storage()
+                .map(|storage| (recovery::verify_log(&storage, &options, &mut NullSink), storage))
+        };
+        let (mut report, mut storage) = verify().context(&dir)?;
+        if report.verdict == Verdict::New {
+            check_unused(path)?;
+            marker::create(path)?;
+            copy()?;
+            (report, storage) = verify().context(&dir)?;
+        }
+        if !report.verdict.starts() {
+            let message = format!(
+                "{dir} has verdict {}; fetch into a new directory",
+                report.verdict.word()
+            );
+            return Err(Error::Failed(report.verdict.into(), message));
+        }
+        marker::create(path)?;
+        let opened = recovery::open(&storage, report, open_params()).context(&dir)?;
+        Ok(Backup {
+            dir: path.to_owned(),
+            log: LocalLog::new(opened, storage),
+        })
+    }
+
+    pub(super) fn end(&self) -> Lsn {
+        self.log.end()
+    }
+
+    pub(super) fn hello(&self) -> Hello {
+        Hello {
+            address: link_name(&self.dir),
+            ..self.log.observer_hello()
+        }
+    }
+
+    /// Appends the link's records until the log reaches `until`, the link breaks, or `must_stop` returns true at a heartbeat.
+    pub(super) fn follow(
+        &mut self,
+        mut link: Link,
+        until: Lsn,
+        mut must_stop: impl FnMut(&Link) -> bool,
+    ) -> Result<()> {
+        let (dir, mut is_idle) = (self.dir.display(), false);
+        note!("following {} from lsn {} into {dir}", link.primary, self.end());
+        while self.end() < until {
+            match link.receiver.next_step() {
+                Ok(Step::Records(records)) => {
+                    self.log.append(&records, until).context(&dir)?;
+                    link.handle.advance(self.log.sync().context(&dir)?);
+                    is_idle = false;
+                }
+                Ok(Step::Time(time)) => {
+                    self.log.seal().context(&dir)?;
+                    // A primary that has records sends some between two heartbeats. Its clock may differ from the local one.
+                    let age_ms = if is_idle && !link.receiver.has_partial_record() {
+                        0
+                    } else {
+                        time.get().saturating_sub(self.log.time().get())
+                    };
+                    is_idle = true;
+                    // This also fails once the directory is removed or unmounted.
+                    marker::raise_current_at(&self.dir, now_ms().saturating_sub(age_ms))?;
+                    if must_stop(&link) {
+                        break;
+                    }
+                }
+                Ok(_) => {}
+                Err(error @ (LinkError::Network(_) | LinkError::Refused(_))) => {
+                    note!("{}: {error}; reconnecting", link.primary);
+                    break;
+                }
+                Err(error) => return Err(error).context(&link.primary),
+            }
+        }
+        self.log.seal().context(&dir)
+    }
+
+    /// Renames the directory. The log stays open and locked.
+    pub(super) fn rename(&mut self, path: &Path) -> Result<()> {
+        output_guard::publish(&self.dir, path).context(path.display())?;
+        path.clone_into(&mut self.dir);
+        Ok(())
+    }
+
+    /// Sets the clean mark, and releases the lock.
+    pub(super) fn close(mut self) -> Result<()> {
+        self.log.close().context(self.dir.display())?;
+        marker::raise_current_at(&self.dir, self.log.time().get().min(now_ms()))
+    }
+}
+
+/// The settings for a full copy from the primary of `link`.
+pub(super) fn copy_params(link: &Link, until: Lsn) -> CopyParams {
+    CopyParams {
+        cluster_node: None,
+        primary: link.primary.clone(),
+        dialer: link.dialer.clone(),
+        until,
+        open: open_params(),
+        wall_time: || UnixMs::new(now_ms()),
+        warn: |text| note!("{text}"),
+    }
+}
+
+/// Makes the first copy in a locked directory.
+pub(super) fn copy_into(dir: &Path, params: CopyParams) -> Result<(), LinkError> {
+    let name = if params.until == Lsn::MAX {
+        link_name(dir)
+    } else {
+        String::new()
+    };
+    first_copy::into_new_directory(dir, LinkKind::Observer, name, params).map(drop)
+}
+
+/// The primary keeps the log after a full copy until a link with the same name resumes it.
+fn link_name(dir: &Path) -> String {
+    format!(
+        "fetch-{:08x}",
+        crc32fast::hash(dir.as_os_str().as_encoded_bytes())
+    )
+}
+
+/// Accepts only the entries that an interrupted first copy or a new file system can leave.
+fn check_unused(dir: &Path) -> Result<()> {
+    for entry in std::fs::read_dir(dir).context(dir.display())? {
+        let name = entry.context(dir.display())?.file_name();
+        if !["wal", "snap", "next", "control.tmp", "lost+found", BACKUP_MARKER]
+            .iter()
+            .any(|known| name == *known)
+        {
+            return Err(Error::usage(format!(
+                "{} contains {} and no log; fetch into a new directory",
+                dir.display(),
+                name.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn open_params() -> OpenParams {
+    OpenParams {
+        now: UnixMs::ZERO,
+        segment_bytes: SEGMENT_BYTES_DEFAULT,
+        entropy: Box::new(|| {
+            let mut bytes = [0; 16];
+            getrandom::fill(&mut bytes).expect("the operating system provides random bytes");
+            bytes
+        }),
+    }
+}

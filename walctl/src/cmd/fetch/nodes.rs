@@ -1,0 +1,231 @@
+//! Finds the primary among the nodes of one cluster. An address is no identity, so each link checks the cluster id.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::time::{Duration, Instant};
+
+use idem_cli::ConnectArgs;
+use idem_protocol::repl::{Hello, LinkKind};
+use idem_protocol::{ClusterId, NodeId};
+use idem_replica::follower::{Follower, Step};
+use idem_replica::history::{Relation, compare, hello};
+use idem_replica::receiver::Receiver;
+use idem_replica::{Address, LinkError, LinkHandle, NodeList};
+use idem_transport::{ClientAuth, Dialer, Login, Tls, TlsFiles};
+
+use crate::exit::{Error, Exit, Result};
+use crate::output::note;
+
+/// A fetch that has worked outlasts this much rejection. A password file or a host name can change a moment after its node.
+const REJECTED_FOR_MAX: Duration = Duration::from_secs(5);
+
+/// An open link to the primary.
+pub(super) struct Link {
+    pub(super) primary: Address,
+    pub(super) dialer: Dialer,
+    pub(super) receiver: Receiver,
+    /// Takes the synced lsn, which the link then acknowledges.
+    pub(super) handle: LinkHandle,
+    /// The reason why the primary offers only a full copy. It has all local records, but not the log after them.
+    pub(super) needs_copy: Option<String>,
+}
+
+/// The reason why an address gave no link.
+enum Failure {
+    /// No node answers there at present.
+    Down(String),
+    /// A node of this cluster is not the primary. It may name one.
+    Redirected(Option<Address>, String),
+    /// The attempt fails again until an operator acts.
+    Rejected(Exit, String),
+}
+
+pub(super) struct Nodes<'a> {
+    given: &'a [Address],
+    /// The voters that a node of this cluster has named.
+    voters: NodeList,
+    last_primary: Option<Address>,
+    cluster: Option<ClusterId>,
+    login: &'a ConnectArgs,
+    dialer: Dialer,
+}
+
+impl<'a> Nodes<'a> {
+    pub(super) fn new(given: &'a [Address], login: &'a ConnectArgs) -> Result<Nodes<'a>> {
+        Ok(Nodes {
+            given,
+            voters: NodeList::default(),
+            last_primary: None,
+            cluster: None,
+            login,
+            dialer: load_dialer(login)?,
+        })
+    }
+
+    /// Finds the primary for a first copy. No local log names the cluster yet, so all given nodes must agree on it.
+    pub(super) fn find_source(&mut self) -> Result<Link> {
+        let empty = hello(NodeId::default(), LinkKind::Observer, String::new(), None);
+        let mut first = None;
+        for address in self
+            .given
+            .iter()
+            .filter(|_| self.cluster.is_none() && self.given.len() > 1)
+        {
+            let Ok((mut receiver, _)) = self.connect(address, &empty) else {
+                continue;
+            };
+            // A node that knows no primary may be empty, with a provisional id.
+            if !matches!(
+                receiver.next_step(),
+                Ok(_) | Err(LinkError::Redirected { primary: Some(_), .. })
+            ) {
+                continue;
+            }
+            let cluster = receiver.primary().cluster;
+            let (other, expected) = *first.get_or_insert((address, cluster));
+            if cluster != expected {
+                return Err(Error::Failed(
+                    Exit::Foreign,
+                    format!(
+                        "{other} and {address} belong to different clusters; check the addresses, and give each shard its own fetch"
+                    ),
+                ));
+            }
+        }
+        self.cluster = self.cluster.or(first.map(|(_, cluster)| cluster));
+        self.find(&empty)
+    }
+
+    /// Repeats all addresses until the primary accepts `local`. Fails if most of them lead to a rejection, or if no
+    /// node of the cluster answers at the start.
+    pub(super) fn find(&mut self, local: &Hello) -> Result<Link> {
+        self.cluster = self
+            .cluster
+            .or((!local.history.is_empty()).then_some(local.cluster));
+        let (began, is_start) = (Instant::now(), self.last_primary.is_none());
+        let (mut noted, mut rejected_since) = (BTreeSet::new(), None);
+        loop {
+            let addresses = self.addresses();
+            let (mut rejections, mut has_answer) = (Vec::new(), false);
+            for address in &addresses {
+                let mut result = self.attempt(address, local);
+                has_answer |= matches!(result, Err(Failure::Redirected(..)));
+                if let Err(Failure::Redirected(Some(primary), _)) = &result {
+                    result = self.attempt(primary, local);
+                }
+                let text = match result {
+                    Ok(link) => return Ok(link),
+                    Err(Failure::Down(text) | Failure::Redirected(_, text)) => text,
+                    Err(Failure::Rejected(exit, text)) => {
+                        rejections.push(exit);
+                        text
+                    }
+                };
+                if noted.insert(text.clone()) {
+                    note!("{text}");
+                }
+            }
+            // One node alone may be misconfigured or replaced.
+            let is_rejected = rejections.len() * 2 > addresses.len();
+            rejected_since = is_rejected.then(|| rejected_since.unwrap_or_else(Instant::now));
+            if (is_start && (is_rejected || !has_answer))
+                || rejected_since.is_some_and(|at| at.elapsed() >= REJECTED_FOR_MAX)
+            {
+                let exit = rejections.pop().unwrap_or(Exit::Failed);
+                return Err(Error::Failed(
+                    exit,
+                    "the backup has stopped, because no address leads to its primary".to_owned(),
+                ));
+            }
+            std::thread::sleep(self.voters.retry_delay(began.elapsed()));
+            // A fetch can outlive its password and its certificate.
+            if let Ok(dialer) = load_dialer(self.login) {
+                self.dialer = dialer;
+            }
+        }
+    }
+
+    /// The last primary comes last: its link has just ended, and a silent node costs a timeout.
+    fn addresses(&self) -> Vec<Address> {
+        let all = BTreeSet::from_iter(
+            self.given
+                .iter()
+                .chain(self.voters.iter())
+                .chain(&self.last_primary),
+        );
+        let mut addresses = Vec::from_iter(all.into_iter().cloned());
+        addresses.sort_by_key(|address| Some(address) == self.last_primary.as_ref());
+        addresses
+    }
+
+    fn connect(&self, address: &Address, local: &Hello) -> Result<(Receiver, LinkHandle), LinkError> {
+        let (follower, handle) = (Follower::new(local.clone(), true), LinkHandle::new()?);
+        Ok((
+            Receiver::connect(address, &self.dialer, follower, handle.clone())?,
+            handle,
+        ))
+    }
+
+    fn attempt(&mut self, address: &Address, local: &Hello) -> Result<Link, Failure> {
+        let classify = |error: LinkError| {
+            let text = format!("{address}: {error}");
+            match error {
+                LinkError::Redirected { primary, .. } => Failure::Redirected(primary, text),
+                // TLS fails with `InvalidData`.
+                LinkError::Network(error) if error.kind() != ErrorKind::InvalidData => Failure::Down(text),
+                _ => Failure::Rejected(Exit::Failed, text),
+            }
+        };
+        let (mut receiver, handle) = self.connect(address, local).map_err(classify)?;
+        let step = receiver.next_step();
+        let remote = receiver.primary();
+        if let (Ok(_) | Err(LinkError::Redirected { .. } | LinkError::OtherCluster { .. }), Some(own)) =
+            (&step, self.cluster)
+        {
+            if remote.cluster != own {
+                let text = format!(
+                    "{address} belongs to the cluster {}, not to {own}; check the address, or after a restore, fetch into a new directory",
+                    remote.cluster
+                );
+                return Err(Failure::Rejected(Exit::Foreign, text));
+            }
+            self.voters = NodeList::of(remote);
+        }
+        let needs_copy = match step.map_err(classify)? {
+            Step::FullResync(reason)
+                if !matches!(compare(local, remote), Relation::Empty | Relation::Prefix) =>
+            {
+                let text = format!("{address}: {reason}; keep this backup, and fetch into a new directory");
+                return Err(Failure::Rejected(Exit::Differs, text));
+            }
+            Step::FullResync(reason) => Some(reason),
+            _ => None,
+        };
+        (self.cluster, self.last_primary) = (Some(remote.cluster), Some(address.clone()));
+        Ok(Link {
+            primary: address.clone(),
+            dialer: self.dialer.clone(),
+            receiver,
+            handle,
+            needs_copy,
+        })
+    }
+}
+
+/// Reads the password and the certificates.
+fn load_dialer(args: &ConnectArgs) -> Result<Dialer> {
+    let (user, password) = (
+        args.user.clone().unwrap_or_default(),
+        args.password().map_err(Error::usage)?,
+    );
+    let files = TlsFiles {
+        cert: args.cert.clone(),
+        key: args.key.clone(),
+        ca: args.cacert.clone(),
+    };
+    let tls = args.tls.then(|| Tls::load(files, ClientAuth::Off)).transpose();
+    Ok(Dialer::new(
+        tls.map_err(|error| Error::usage(error.to_string()))?,
+        Login { user, password },
+    ))
+}

@@ -1,0 +1,163 @@
+//! Replaces a backup with a new full copy. That bounds its size, and heals a backup that has fallen behind the kept log.
+//!
+//! A thread writes `DIR.new` while DIR still follows the primary. The new copy replaces DIR only when it has reached the
+//! end of DIR, so no record is ever in neither. DIR then becomes `DIR.previous`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::thread::JoinHandle;
+
+use idem_cli::text::now_ms;
+use idem_protocol::Lsn;
+use idem_replica::BACKUP_MARKER;
+use idem_replica::history::{Relation, compare};
+use idem_wal::control::CONTROL_NAME;
+use idem_wal::lock::{DirLock, LOCK_WAIT};
+
+use super::backup::{Backup, copy_into, copy_params};
+use super::nodes::{Link, Nodes};
+use crate::exit::{Context, Error, Result};
+use crate::marker;
+use crate::output::note;
+use crate::output_guard::{file_id, publish};
+
+/// A full copy loads the primary, so a failed one is not repeated at once.
+const RETRY_AFTER_MS: u64 = 600_000;
+
+pub(super) struct Renewal {
+    dir: PathBuf,
+    new: PathBuf,
+    previous: PathBuf,
+    interval_ms: u64,
+    retry_at_ms: u64,
+    copying: Option<JoinHandle<Result<Backup>>>,
+}
+
+impl Renewal {
+    /// Finishes a replacement that was interrupted between its two renames. `dir` is a resolved path.
+    pub(super) fn new(dir: &Path, interval_ms: u64) -> Result<Renewal> {
+        let (new, previous) = (
+            dir.with_added_extension("new"),
+            dir.with_added_extension("previous"),
+        );
+        if let Some(((device, _), (parent_device, _))) = file_id(dir).zip(dir.parent().and_then(file_id))
+            && device != parent_device
+        {
+            return Err(Error::usage(format!(
+                "--renew-after renames {}, but it is a mount point; fetch into a directory inside it",
+                dir.display()
+            )));
+        }
+        // `DIR.previous` is the evidence: an operator who begins a new backup moves it away too.
+        if !dir.exists() && previous.exists() && marker::exists(&new) && new.join(CONTROL_NAME).exists() {
+            publish(&new, dir).context(dir.display())?;
+        }
+        Ok(Renewal {
+            dir: dir.to_owned(),
+            new,
+            previous,
+            interval_ms,
+            retry_at_ms: 0,
+            copying: None,
+        })
+    }
+
+    /// Begins a copy if one is due. Returns true when it has ended.
+    pub(super) fn poll(&mut self, link: &Link) -> bool {
+        // Only the first copy adds entries to the directory itself, so its time is the backup's age across restarts.
+        let due_ms = marker::modified_ms(&self.dir)
+            .unwrap_or(u64::MAX)
+            .saturating_add(self.interval_ms);
+        if now_ms() >= due_ms.max(self.retry_at_ms) {
+            self.begin(link);
+        }
+        self.has_ended()
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.copying.as_ref().is_some_and(JoinHandle::is_finished)
+    }
+
+    /// Begins a copy from the primary of `link`, unless one is running.
+    pub(super) fn begin(&mut self, link: &Link) {
+        self.copying.get_or_insert_with(|| {
+            let (new, params) = (self.new.clone(), copy_params(link, Lsn::MAX));
+            note!("making a new copy in {}", new.display());
+            std::thread::spawn(move || {
+                remove_backup(&new)?;
+                Backup::open(&new, || copy_into(&new, params).context(new.display()))
+            })
+        });
+    }
+
+    /// Waits for the copy, and lets it catch up with `old`. A failure removes the copy.
+    pub(super) fn finish(&mut self, old: &Backup, nodes: &mut Nodes<'_>) -> Result<Backup> {
+        let thread = self.copying.take().expect("a copy has begun");
+        let finish = || {
+            let mut new = thread.join().expect("the copy does not panic")?;
+            // The first link also releases the log that the primary keeps for this copy.
+            loop {
+                let link = nodes.find(&new.hello())?;
+                if let Some(reason) = link.needs_copy {
+                    return Err(Error::usage(format!("{reason}; raise wal-keep-bytes")));
+                }
+                let until = old.end().max(link.receiver.primary().durable);
+                new.follow(link, until, |_| false)?;
+                if new.end() >= until {
+                    break;
+                }
+            }
+            match compare(&old.hello(), &new.hello()) {
+                Relation::Prefix => Ok(new),
+                _ => Err(Error::usage("the new copy lacks records of the old one")),
+            }
+        };
+        finish().inspect_err(|_| {
+            self.retry_at_ms = now_ms() + RETRY_AFTER_MS.min(self.interval_ms);
+            // The next attempt repeats a failed removal.
+            let _ = remove_backup(&self.new);
+        })
+    }
+
+    /// Makes `new` the backup, and `old` the previous one.
+    pub(super) fn replace(&self, old: Backup, mut new: Backup) -> Result<Backup> {
+        remove_backup(&self.previous)?;
+        let current_at_ms = marker::modified_ms(&self.dir.join(BACKUP_MARKER));
+        marker::raise_current_at(&self.new, current_at_ms.unwrap_or(marker::UNKNOWN))?;
+        old.close()?;
+        publish(&self.dir, &self.previous).context(self.previous.display())?;
+        new.rename(&self.dir)?;
+        note!(
+            "renewed {}; the old copy is now {}",
+            self.dir.display(),
+            self.previous.display()
+        );
+        Ok(new)
+    }
+}
+
+/// Removes a backup, but no other directory that has its name.
+fn remove_backup(dir: &Path) -> Result<()> {
+    if !dir.exists() || fs::remove_dir(dir).is_ok() {
+        return Ok(());
+    }
+    if !marker::exists(dir) {
+        return Err(Error::usage(format!(
+            "{} is not a backup, but --renew-after needs its name; move it away",
+            dir.display()
+        )));
+    }
+    let _lock = DirLock::exclusive(dir, LOCK_WAIT).context(dir.display())?;
+    // The marker goes last, so that the next run can finish the removal.
+    let remove = || {
+        for entry in fs::read_dir(dir)? {
+            match entry? {
+                entry if entry.file_type()?.is_dir() => fs::remove_dir_all(entry.path())?,
+                entry if entry.file_name() != BACKUP_MARKER => fs::remove_file(entry.path())?,
+                _ => {}
+            }
+        }
+        fs::remove_dir_all(dir)
+    };
+    remove().context(dir.display())
+}
