@@ -9,7 +9,7 @@ installation() {
     on 1 "$(block install)"
     unit_has ActiveState=inactive
     # Unknown settings are only warnings, so the output must be empty too.
-    on 1 'systemd-analyze verify /usr/lib/systemd/system/idem* 2>&1 | tee warnings; test ! -s warnings'
+    on 1 'systemd-analyze verify /usr/lib/systemd/system/idem*[^@].service idemd-backup@any.service 2>&1 | tee warnings; test ! -s warnings'
     on 1 'man -w idemd idem-gateway idemctl idemctl-resolve idemctl-nodes-add walctl walctl-restore; for tool in idemctl walctl; do source /usr/share/bash-completion/completions/$tool; done'
     prints /etc/idemd/idemd.toml on 1 cat /var/lib/dpkg/info/idemd.conffiles
     on 1 "$(block single)"
@@ -102,11 +102,14 @@ watchdog() {
 }
 
 backup_and_restore() {
-    on 1 "$(block backup)"
-    prints idemd on 1 stat -c %U /var/backups/idemd/current/control
-    on 1 'systemctl stop idemd-archive.timer idemd-archive; redis-cli FLUSHALL'
-    on 1 "$(block restore)"
+    local variables='NAME=payments NODES=127.0.0.1:6379 LOGIN= FROM=/var/backups/idemd/payments/restored'
+    on 1 "$variables; $(block backup-start)"
+    wait_until on 1 "$variables; $(block backup-check)"
+    prints idemd on 1 stat -c %U /var/backups/idemd/payments/current/control
+    on 1 'systemctl stop idemd-backup@payments; redis-cli FLUSHALL'
+    on 1 "$variables; $(for step in stop make empty first backup; do block restore-$step; done)"
     has_the_record
+    wait_until on 1 "$variables; $(block backup-check)"
 }
 
 upgrade_and_purge() {
@@ -121,20 +124,18 @@ upgrade_and_purge() {
     prints DOWNGRADED on 1 "$(block upgrade)"
     prints 777 on 1 redis-cli CONFIG GET timeout
     on 1 'redis-cli -e CONFIG SET timeout 0; redis-cli -e CONFIG REWRITE'
-    on 1 'dpkg --purge idemd; test ! -e /etc/idemd/idemd.toml; test -e /var/backups/idemd/current/control; ! redis-cli PING'
+    on 1 'dpkg --purge idemd; test ! -e /etc/idemd/idemd.toml; test -e /var/backups/idemd/payments/current/control; ! redis-cli PING'
+    prints inactive on 1 systemctl is-active idemd-backup@payments
     on 1 "$(block install; block single)"
     has_the_record
     on 1 'dpkg --purge idemd; rm -r /var/lib/idemd /var/backups/idemd /etc/idemd'
 }
 
+# Machine 4 holds the CA, and later runs the backup and the gateway.
 issue_certificates() {
-    local n new=(openssl req -x509 -newkey ed25519 -nodes)
-    "${new[@]}" -subj /CN=ca -keyout "$work/ca.key" -out "$work/ca.crt"
-    for n in 1 2 3; do
-        "${new[@]}" -subj "/CN=node-$n" -CA "$work/ca.crt" -CAkey "$work/ca.key" -addext basicConstraints=CA:FALSE \
-            -addext "subjectAltName=IP:10.0.0.$n" -keyout "$work/$n/root/node.key" -out "$work/$n/root/node.crt"
-        cp "$work/ca.crt" "$work/$n/root/"
-    done
+    local n
+    on 4 "$(block addresses; block certificates; block client-certificates); cp backup/* gateway/gateway.* ."
+    for n in 1 2 3; do cp "$work/4/root/10.0.0.$n/"* "$work/$n/root/"; done
 }
 
 cluster() {
@@ -147,9 +148,30 @@ cluster() {
     prints receipt cat "$work/drill.log"
     prints "10.0.0.1:6380 is the primary of epoch" cat "$work/drill.log"
     for n in 2 3 1; do
-        on $n "$(block backup; block upgrade); systemctl reload idemd"
+        on $n "$(block upgrade); systemctl reload idemd"
         wait_until in_network curl --noproxy '*' -sSf "http://10.0.0.$n:9379/readyz"
     done
+}
+
+cluster_backup() {
+    local n variables
+    variables=$(block backup-variables)
+    cp "$work"/1/root/{gateway,replica}.password "$work/4/root/"
+    on 4 "$(block install; block addresses; block cluster-gateway)"
+    wait_until in_network curl --noproxy '*' -sSf http://127.0.0.1:9122/readyz
+    on 4 "$variables; $(block backup-login; block backup-start)"
+    wait_until on 4 "$variables; $(block backup-check)"
+    for n in 1 2 3; do on $n "$(block restore-stop)"; done
+    on 4 "$variables; $(block restore-make)"
+    for n in 1 2 3; do on $n "$(block restore-empty)"; done
+    # The machines have no SSH server.
+    cp -r "$work/4/var/backups/idemd/payments/restored" "$work/1/root/"
+    on 1 "FROM=restored; $(block restore-first)"
+    for n in 2 3; do on $n "$(block restore-others)"; done
+    on 4 "$variables; $(block restore-backup)"
+    prints receipt on 1 "$(block addresses; block connect)
+        idemctl inspect \$A:6380 \$login drill:1"
+    wait_until on 4 "$variables; $(block backup-check)"
 }
 
 # Like the container image, the tree has no libraries. A replica must still resolve its primary's name.

@@ -8,12 +8,12 @@ create_machines() {
     mount -t tmpfs -o mode=755 tmpfs "$work"
     suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
     mirror=$(apt-get indextargets --no-release-info --format "\$(REPO_URI)" "Release: $suite" | sed -n 1p)
-    debootstrap --variant=minbase --include=systemd,dbus,man-db,openssl,redis-tools "$suite" "$work/base" "$mirror" \
+    debootstrap --variant=minbase --include=systemd,dbus,man-db,openssh-client,openssl,redis-tools "$suite" "$work/base" "$mirror" \
         >"$work/debootstrap.log" || { tail "$work/debootstrap.log"; false; }
     cp "$package" "$work/base/root/"
     touch "$work/net"
     unshare --net="$work/net" ip link set lo up
-    for n in 1 2 3; do
+    for n in 1 2 3 4; do
         in_network ip address add "10.0.0.$n/32" dev lo
         boot $n
     done
@@ -90,6 +90,6 @@ show_journals() {
     local n
     for n in "${!init_pid[@]}"; do
         echo "-- the journal of machine $n"
-        on "$n" journalctl --unit idemd --unit idemd-archive --lines 25 --no-pager --output cat || true
+        on "$n" journalctl --unit idemd --unit "'idemd-backup@*'" --unit idem-gateway --lines 25 --no-pager --output cat || true
     done >&2
 }

@@ -99,7 +99,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has found a damaged file."
-          description: Begin a new archive, because the old one can have a gap, and check the disk.
+          description: Check the disk, and check the backup with `walctl verify --max-age 5m`.
+
+      # A node's age is +Inf until a backup confirms a state to it, so neither a failover nor a restart ends this alert.
+      - alert: IdemBackupStale
+        expr: max by (job) (up{job=~"idemd.*"}) unless on (job) idem_backup_age_seconds < 120
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has no current backup, so a restore would forget operations."
+          description: Read `journalctl --unit 'idemd-backup@*'` on the backup machine, and follow "The backup is stale" in runbook.md.
 
       - alert: IdemDiskAlmostFull
         expr: idem_disk_available_bytes / idem_disk_size_bytes < 0.15
