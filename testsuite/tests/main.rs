@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod archive;
+mod backup;
 mod bad_days;
 mod bench_smoke;
 mod client_commands;

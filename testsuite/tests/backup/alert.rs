@@ -1,0 +1,78 @@
+//! The rule `IdemBackupStale`, evaluated by promtool.
+
+use std::fs;
+use std::process::Command;
+
+use idem_testsuite::process::program;
+use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::testdir::TestDir;
+use serde_json::json;
+
+/// Each case has the ages of two nodes, one sample a minute, and whether the alert fires at the minutes 9, 13, 16 and 29.
+/// Another job always has a good backup.
+#[test]
+fn the_alert_fires_until_a_backup_confirms_a_recent_state() {
+    if !is_installed("promtool") {
+        return skip("the rule IdemBackupStale", "promtool is missing");
+    }
+    let never = "+Inf ".repeat(30);
+    let until = |minutes: usize| "+Inf ".repeat(minutes);
+    let cases = [
+        ("a good backup", "0x30".to_owned(), never.clone(), [0, 0, 0, 0]),
+        ("no backup ever", never.clone(), never.clone(), [1, 1, 1, 1]),
+        (
+            "servers without the metric",
+            "_x30".to_owned(),
+            "_x30".to_owned(),
+            [1, 1, 1, 1],
+        ),
+        (
+            "it stops",
+            "0x10 60+60x19".to_owned(),
+            never.clone(),
+            [0, 0, 1, 1],
+        ),
+        (
+            "it follows a failover",
+            "0x10 stale".to_owned(),
+            until(12) + "0x18",
+            [0, 0, 0, 0],
+        ),
+        (
+            "a failover after it has stopped",
+            "0+60x11 stale".to_owned(),
+            never.clone(),
+            [1, 1, 1, 1],
+        ),
+        (
+            "it resumes",
+            "0+60x30".to_owned(),
+            until(15) + "0x15",
+            [1, 1, 0, 0],
+        ),
+    ];
+    let tests = cases.map(|(name, a, b, fires)| {
+        let nodes = [("idemd-1", "a", a.trim()), ("idemd-1", "b", b.trim()), ("idemd-2", "c", "0x30")];
+        let series = nodes.into_iter().flat_map(|(job, instance, ages)| {
+            let labels = format!("{{job=\"{job}\",instance=\"{instance}\"}}");
+            [("up", "1x30"), ("idem_backup_age_seconds", ages)].map(|(metric, values)| json!({ "series": format!("{metric}{labels}"), "values": values }))
+        });
+        let checks = ["9m", "13m", "16m", "29m"].into_iter().zip(fires).map(|(time, count)| {
+            let expr = r#"count(ALERTS{alertname="IdemBackupStale",alertstate="firing"}) or vector(0)"#;
+            json!({ "expr": expr, "eval_time": time, "exp_samples": [{ "labels": "{}", "value": count }] })
+        });
+        json!({ "name": name, "interval": "1m", "input_series": Vec::from_iter(series), "promql_expr_test": Vec::from_iter(checks) })
+    });
+    let dir = TestDir::new("backup-alert", 1);
+    let (path, rules) = (
+        dir.path().join("tests.yml"),
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/monitoring/alerts.yml"),
+    );
+    fs::write(
+        &path,
+        json!({ "rule_files": [rules], "evaluation_interval": "1m", "tests": tests }).to_string(),
+    )
+    .unwrap();
+    let output = program::run(Command::new("promtool").args(["test", "rules"]).arg(path), b"");
+    assert_eq!(output.code, Some(0), "{}{}", output.stdout, output.stderr);
+}

@@ -1,0 +1,234 @@
+//! `walctl fetch` as a continuous backup.
+
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use idem_testsuite::cluster::{Cluster, Timeouts};
+use idem_testsuite::nodes::{Node, assert_same_directories, options, outrun_the_log, write_kib};
+use idem_testsuite::process::binaries;
+use idem_testsuite::process::kill::Process;
+use idem_testsuite::site::Site;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_testsuite::walctl;
+use rustix::process::Signal;
+
+use super::{assert_no_server_starts, check};
+
+struct Fetch {
+    process: Process,
+    dir: PathBuf,
+    log: PathBuf,
+}
+
+impl Fetch {
+    fn start(addresses: &[SocketAddr], dir: &Path, flags: &str) -> Fetch {
+        let (addresses, log) = (
+            Vec::from_iter(addresses.iter().map(SocketAddr::to_string)),
+            dir.with_extension("log"),
+        );
+        let mut command = Command::new(binaries::walctl());
+        command
+            .args(["fetch", &addresses.join(","), "--into"])
+            .arg(dir)
+            .args(flags.split_whitespace());
+        let child = command
+            .stdout(Stdio::null())
+            .stderr(File::create(&log).unwrap())
+            .spawn();
+        Fetch {
+            process: Process::new(child.unwrap()),
+            dir: dir.to_owned(),
+            log,
+        }
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(&self.log).unwrap()
+    }
+
+    #[track_caller]
+    fn assert_follows(&self, primary: &Node) {
+        assert!(primary.ask("INCR writes").starts_with(':'));
+        let lsn = primary.number("wal_lsn");
+        wait_until("the backup has the write", || {
+            walctl::verify(&self.dir)
+                .lines
+                .last()
+                .is_some_and(|verdict| verdict["end_lsn"].as_u64() >= Some(lsn))
+        });
+        wait_until("the primary knows of the backup", || {
+            (0..2000).contains(&age_ms(primary))
+        });
+    }
+
+    #[track_caller]
+    fn assert_exits(&self, code: i32, words: &str) {
+        assert_eq!(
+            self.process.wait_exit(TIMEOUT).and_then(|status| status.code()),
+            Some(code)
+        );
+        assert!(self.log().contains(words));
+    }
+}
+
+impl Drop for Fetch {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!(
+                "-- walctl fetch\n{}",
+                fs::read_to_string(&self.log).unwrap_or_default()
+            );
+        }
+    }
+}
+
+fn age_ms(node: &Node) -> i64 {
+    node.info("backup_age_ms").parse().unwrap()
+}
+
+#[test]
+fn a_backup_follows_its_cluster_and_no_other() {
+    let mut cluster = Cluster::three(&Timeouts::QUICK.add_to(options()));
+    let first = cluster.wait_until_whole();
+    let (addresses, dir) = (cluster.addresses(), cluster[0].dir.path().join("backup"));
+    cluster[first].kill();
+    let second = cluster.successor_of(first);
+    assert_eq!(age_ms(&cluster[second]), -1);
+    Fetch::start(&addresses, &dir, "").assert_follows(&cluster[second]);
+
+    // Another server answers at the address of the first node.
+    let mut foreign = Node::new("foreign", options());
+    foreign.address = addresses[first];
+    foreign.options = foreign.options.clone().port(foreign.address.port());
+    foreign.start();
+    foreign.ask("SET foreign 1");
+    Fetch::start(&addresses, &dir.with_file_name("new"), "").assert_exits(6, "different clusters");
+    Fetch::start(&[foreign.address], &dir, "").assert_exits(6, "belongs to the cluster");
+    let fetch = Fetch::start(&addresses, &dir, "");
+    fetch.assert_follows(&cluster[second]);
+    assert_eq!(age_ms(&foreign), -1);
+
+    foreign.stop();
+    cluster[first].wipe();
+    cluster[first].start();
+    let old = cluster.wait_until_whole();
+    cluster[old].kill();
+    fetch.assert_follows(&cluster[cluster.successor_of(old)]);
+    assert_eq!(check(&dir, "5m"), 0);
+    drop(fetch);
+    assert_no_server_starts(&dir);
+}
+
+#[test]
+fn a_backup_ages_only_while_it_is_stopped() {
+    let primary = Node::primary(options());
+    let fetch = Fetch::start(&[primary.address], &primary.dir.path().join("backup"), "");
+    fetch.assert_follows(&primary);
+    fetch.process.signal(Signal::STOP);
+    wait_until("the backup is stale", || {
+        age_ms(&primary) > 2500 && check(&fetch.dir, "2s") == 10
+    });
+    assert_eq!(walctl::verify(&fetch.dir).code, 0);
+    assert_no_server_starts(&fetch.dir);
+
+    // The newest record is old now, but the backup lacks nothing.
+    fetch.process.signal(Signal::CONT);
+    wait_until("the backup is current", || {
+        age_ms(&primary) < 2000 && check(&fetch.dir, "2s") == 0
+    });
+    fs::rename(&fetch.dir, fetch.dir.with_file_name("moved")).unwrap();
+    fetch.assert_exits(1, "backup.txt");
+}
+
+#[test]
+fn a_running_backup_takes_a_new_password_and_exits_without_one() {
+    let site = Site::create();
+    let (primary, file) = (Node::primary(site.options()), site.dir.path().join("password"));
+    fs::write(&file, "CHANGE-replica").unwrap();
+    let flags = format!(
+        "--user replica --password-file {} {}",
+        file.display(),
+        site.client_flags().join(" ")
+    );
+    let fetch = Fetch::start(&[primary.address], &site.dir.path().join("backup"), &flags);
+    fetch.assert_follows(&primary);
+    fs::write(&file, "second").unwrap();
+    primary.ask("ACL SETUSER replica resetpass >second; CLIENT KILL USER replica");
+    wait_until("the backup reconnects", || {
+        fetch.log().matches("following").count() == 2
+    });
+    primary.ask("ACL SETUSER replica resetpass >third; CLIENT KILL USER replica");
+    fetch.assert_exits(1, "WRONGPASS");
+}
+
+#[test]
+fn renewals_bound_the_backup_and_leave_no_gap() {
+    let primary = Node::primary(options());
+    let dir = primary.dir.path().join("backup");
+    let (previous, new) = (dir.with_extension("previous"), dir.with_extension("new"));
+    primary.ask("IDEM old BEGIN f o 600000; IDEM old COMPLETE f o receipt");
+    Fetch::start(&[primary.address], &dir, "--renew-after 1d").assert_follows(&primary);
+    outrun_the_log(&primary);
+    let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 1d");
+    fetch.assert_follows(&primary);
+    assert_eq!(walctl::dump(&previous, &["--key", "old"]).lines.len(), 2);
+    assert!(walctl::dump(&dir, &["--key", "old"]).lines.is_empty());
+    assert_eq!(
+        walctl::run("replay", &dir, &["--key", "old", "--values"]).last()["result"],
+        "receipt"
+    );
+    drop(fetch);
+
+    // A crash between the two renames.
+    fs::rename(&dir, &new).unwrap();
+    primary.ask("CONFIG SET wal-keep-bytes 1gb");
+    let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 500ms");
+    wait_until("the backup is renewed twice under load", || {
+        write_kib(&primary, 16);
+        assert_eq!(primary.ask("SAVE"), "OK");
+        fetch.log().matches("renewed").count() >= 2
+    });
+    drop(fetch);
+    let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 1d");
+    fetch.assert_follows(&primary);
+    assert_eq!(check(&dir, "5m"), 0);
+    drop(fetch);
+    // Only logs with a common range can be compared. The kill may have interrupted the removal of the older copy.
+    if previous.join("wal").exists() && walctl::verify(&previous).code == 0 {
+        assert_eq!(walctl::run("diff", &previous, &[&dir.to_string_lossy()]).code, 0);
+    }
+    let lsn = primary.number("wal_lsn");
+    primary.stop();
+    assert_same_directories(&primary.data, &dir, lsn);
+}
+
+#[test]
+fn a_renewal_removes_no_other_directory_and_no_record_that_the_primary_lacks() {
+    let mut primary = Node::primary(options());
+    let (dir, early) = (primary.dir.path().join("backup"), primary.number("wal_lsn"));
+    let other = dir.with_extension("new");
+    fs::create_dir_all(other.join("photos")).unwrap();
+    let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 1s");
+    wait_until("the renewal fails", || fetch.log().contains("is not a backup"));
+    fetch.assert_follows(&primary);
+    drop(fetch);
+    fs::remove_dir(other.join("photos")).unwrap();
+
+    primary.stop();
+    primary.wipe();
+    let flags = [
+        "--into",
+        primary.data.to_str().unwrap(),
+        "--same-cluster",
+        "--to-lsn",
+        &early.to_string(),
+        "--yes",
+    ];
+    let report = walctl::run("restore", &dir, &flags);
+    assert_eq!(report.last()["deployment"], report.last()["cluster"]);
+    primary.start();
+    Fetch::start(&[primary.address], &dir, "--renew-after 100ms").assert_exits(7, "keep this backup");
+    assert!(!walctl::dump(&dir, &["--key", "writes"]).lines.is_empty());
+}

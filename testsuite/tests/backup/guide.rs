@@ -1,0 +1,240 @@
+//! The deployment tutorial and the backup guide, from their own commands, with users, TLS and results on disk.
+
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::process::Command;
+use std::sync::mpsc::{Receiver, channel};
+
+use idem_testsuite::require::skip;
+use idem_testsuite::wait::wait_until;
+
+use super::machines::{Machines, block};
+
+/// This machine has the CA, the backups and the gateway.
+const OUTSIDE: u8 = 5;
+const CLUSTER: [u8; 3] = [1, 2, 3];
+
+fn has_tools(test: &str) -> bool {
+    let missing = ["openssl", "redis-cli", "curl"]
+        .into_iter()
+        .find(|tool| Command::new(tool).arg("--help").output().is_err());
+    missing
+        .inspect(|tool| skip(test, &format!("{tool} is missing")))
+        .is_none()
+}
+
+/// Steps 1 to 3 of the tutorial. `configure` can change the file of each node before its start.
+fn deploy(nodes: &[u8], configure: impl Fn(u8) -> String) -> Machines {
+    let mut machines = Machines::new(OUTSIDE);
+    let certificates = block("certificates").replace("$A $B $C", "$A $B $C 10.0.0.4");
+    machines.on(
+        OUTSIDE,
+        &(block("addresses")
+            + &certificates
+            + &block("client-certificates")
+            + "cp backup/* gateway/gateway.* ."),
+    );
+    machines.on(1, &block("users"));
+    machines.copy(1, "replica.password gateway.password", OUTSIDE);
+    for &n in nodes {
+        machines.copy(OUTSIDE, &format!("10.0.0.{n}/*"), n);
+        if n != 1 {
+            machines.copy(1, "users.acl cluster.secret", n);
+        }
+        let node = block("node").replace("systemctl", &(configure(n) + "\nsystemctl"));
+        machines.on(n, &format!("{}SELF=10.0.0.{n}\n{node}", block("addresses")));
+    }
+    machines
+}
+
+/// Runs a script on A with the variables of the tutorial's step 4.
+fn operate(machines: &mut Machines, script: &str) -> String {
+    let login = String::from_iter(
+        block("connect")
+            .split_inclusive('\n')
+            .filter(|line| !line.starts_with("idemctl")),
+    );
+    machines.on(1, &(block("addresses") + &login + script))
+}
+
+/// Waits until the backup of the primary has everything that it has acknowledged so far, and passes the check.
+fn wait_for_backup(machines: &mut Machines, variables: &str) {
+    let began = std::time::Instant::now();
+    wait_until("the backup is current", || {
+        let check = block("backup-check").replace("5m", &format!("{}ms", began.elapsed().as_millis()));
+        machines.try_on(OUTSIDE, &format!("{variables}\n{check}")).is_ok()
+    });
+    machines.on(OUTSIDE, &format!("{variables}\n{}", block("backup-check")));
+}
+
+/// Steps 1 to 5 of a restore. Returns the deployment id of the report.
+fn restore(machines: &mut Machines, nodes: &[u8], variables: &str) -> String {
+    nodes
+        .iter()
+        .for_each(|n| drop(machines.on(*n, &block("restore-stop"))));
+    let report = machines.on(OUTSIDE, &format!("{variables}\n{}", block("restore-make")));
+    nodes
+        .iter()
+        .for_each(|n| drop(machines.on(*n, &block("restore-empty"))));
+    // The restored node need not be the first one of the list.
+    let (first, others) = nodes.split_last().unwrap();
+    machines.on(
+        OUTSIDE,
+        &format!("{variables}\nln -sfn /var/backups/idemd/$NAME/restored ../../{first}/root/remote"),
+    );
+    machines.on(*first, &format!("FROM=remote\n{}", block("restore-first")));
+    others
+        .iter()
+        .for_each(|n| drop(machines.on(*n, &block("restore-others"))));
+    let id = report.lines().find_map(|line| line.strip_prefix("deployment"));
+    id.expect("the report has the id").trim().to_owned()
+}
+
+fn deployment(machines: &mut Machines) -> String {
+    operate(machines, "redis-cli $login -h $A -p 6380 DEPLOYMENT")
+        .trim()
+        .to_owned()
+}
+
+/// A backend that reports each request.
+fn backend(address: &str) -> Receiver<()> {
+    let (listener, (effect, effects)) = (TcpListener::bind(address).unwrap(), channel());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let (mut request, mut byte) = (Vec::new(), [0]);
+            while !request.ends_with(b"cents=500") && stream.read_exact(&mut byte).is_ok() {
+                request.extend(byte);
+            }
+            effect.send(()).ok();
+            stream
+                .write_all(b"HTTP/1.1 201 Created\r\nContent-Length: 4\r\nConnection: close\r\n\r\npaid")
+                .ok();
+        }
+    });
+    effects
+}
+
+#[test]
+fn a_cluster_is_deployed_backed_up_and_restored() {
+    if !has_tools("the deployment tutorial") {
+        return;
+    }
+    let mut machines = deploy(&CLUSTER, |_| String::new());
+    machines.on(1, &(block("addresses") + &block("connect")));
+    let variables = block("backup-variables");
+    machines.on(
+        OUTSIDE,
+        &(variables.clone() + &block("backup-login") + &block("backup-start")),
+    );
+    wait_for_backup(&mut machines, &variables);
+    assert!(operate(&mut machines, &block("drill")).contains("receipt"));
+
+    machines.copy(OUTSIDE, "payments/payments.*", 1);
+    let application = "REDISCLI_AUTH=$(cat payments.password) redis-cli -e -h $A -p 6380 --user payments \
+        --tls --cacert ca.crt --cert payments.crt --key payments.key PING";
+    operate(&mut machines, application);
+    let effects = backend(&format!("{}{OUTSIDE}:3000", machines.network));
+    machines.on(OUTSIDE, &(block("addresses") + &block("cluster-gateway")));
+    let replays = |machines: &mut Machines| {
+        machines
+            .on(OUTSIDE, &block("pay"))
+            .matches("idempotent-replayed")
+            .count()
+    };
+    assert_eq!(replays(&mut machines), 1);
+
+    let old = deployment(&mut machines);
+    wait_for_backup(&mut machines, &variables);
+    let new = restore(&mut machines, &CLUSTER, &variables);
+    // The check needs no file of the working directory but the password.
+    machines.on(
+        1,
+        &format!("rm node.* ca.crt\n{}{}", block("addresses"), block("connect")),
+    );
+    assert!(operate(&mut machines, "idemctl inspect $A:6380 $login drill:1").contains("receipt"));
+    machines.on(
+        OUTSIDE,
+        "systemctl stop idem-gateway; systemctl start idem-gateway",
+    );
+    assert_eq!((replays(&mut machines), effects.try_iter().count()), (2, 1));
+    machines.on(OUTSIDE, &(variables.clone() + &block("restore-backup")));
+    wait_for_backup(&mut machines, &variables);
+    assert!(new != old && new == deployment(&mut machines), "{old} {new}");
+}
+
+#[test]
+fn shards_are_restored_after_moves_and_a_failover() {
+    if !has_tools("the backup guide") {
+        return;
+    }
+    let mut machines = deploy(&[1, 2, 3, 4], |n| {
+        let single = if n == 4 {
+            "sed -i '/^cluster-n/d' /etc/idemd/idemd.toml; "
+        } else {
+            ""
+        };
+        format!("{single}echo 'cluster-enabled = true' >> /etc/idemd/idemd.toml")
+    });
+    let send = |machines: &mut Machines, command: &str| {
+        let script = format!(
+            "for n in $(seq 40); do echo \"IDEM op:$n {command}\"; done | redis-cli $login -c -h $A -p 6380"
+        );
+        operate(machines, &script)
+    };
+    let assert_complete = |machines: &mut Machines| {
+        operate(machines, "idemctl status $A:6380 $login --wait");
+        let replies = send(machines, "BEGIN f retry 600000");
+        assert_eq!(replies.matches("receipt").count(), 40, "{replies}");
+    };
+    operate(
+        &mut machines,
+        "idemctl shards create $A:6380 $login; idemctl status $A:6380 $login --wait",
+    );
+    send(&mut machines, "BEGIN f o 600000");
+    send(&mut machines, "COMPLETE f o receipt-$n");
+    operate(
+        &mut machines,
+        "for node in $A $B $C; do redis-cli $login -h $node -p 6380 SAVE; done",
+    );
+    let id = deployment(&mut machines);
+
+    let (three, single) = (
+        block("backup-variables"),
+        "NAME=second NODES=10.0.0.4:6380\n".to_owned(),
+    );
+    for variables in [&three, &single] {
+        machines.on(
+            OUTSIDE,
+            &(variables.clone() + &block("backup-login") + &block("backup-start")),
+        );
+        wait_for_backup(&mut machines, variables);
+    }
+    operate(
+        &mut machines,
+        "idemctl shards add 10.0.0.4:6380 --to $A:6380 $login; idemctl failover $A:6380 $login; idemctl shards rebalance $A:6380 $login",
+    );
+
+    wait_for_backup(&mut machines, &single);
+    let mut ids = vec![restore(&mut machines, &[4], &single)];
+    operate(
+        &mut machines,
+        &format!("NEW=10.0.0.4:6380 LIVING=$A:6380\n{}", block("restore-adopt")),
+    );
+    machines.on(OUTSIDE, &(single.clone() + &block("restore-backup")));
+    assert_complete(&mut machines);
+
+    for variables in [&three, &single] {
+        wait_for_backup(&mut machines, variables);
+    }
+    // The directory for the old data is named by the second.
+    machines.on(4, &(block("restore-stop") + "rm -r /var/lib/idemd-old-*"));
+    ids.push(restore(&mut machines, &CLUSTER, &three));
+    ids.push(restore(&mut machines, &[4], &single));
+    operate(
+        &mut machines,
+        &format!("NEW=$A:6380,10.0.0.4:6380\n{}", block("restore-adopt-all")),
+    );
+    assert_complete(&mut machines);
+    ids.push(deployment(&mut machines));
+    assert_eq!(ids, [id.as_str(); 4]);
+}

@@ -1,0 +1,33 @@
+//! Backups follow every failover, are loud when they stop, and can be restored with the documented commands.
+
+mod alert;
+mod archive;
+mod fetch;
+mod guide;
+mod machines;
+
+use std::path::Path;
+
+use idem_testsuite::nodes::options;
+use idem_testsuite::process::Idemd;
+use idem_testsuite::{files, walctl};
+
+/// The exit code of the guide's check.
+fn check(backup: &Path, max_age: &str) -> i32 {
+    walctl::run("verify", backup, &["--max-age", max_age]).code
+}
+
+#[track_caller]
+fn assert_no_server_starts(backup: &Path) {
+    let before = files::tree(backup);
+    for options in [options(), options().option("cluster-enabled", "yes")] {
+        let Err(failure) = Idemd::try_start(backup, &options) else {
+            panic!("a server has started in a backup")
+        };
+        assert!(
+            failure.code() == 3 && failure.stderr.contains("walctl restore"),
+            "{failure:?}"
+        );
+    }
+    assert!(files::tree(backup) == before);
+}
