@@ -50,13 +50,13 @@ export interface Options<Req, Res> extends BeginOptions {
   maxRetentionMs?: number;
   /** Finds out whether an abandoned request took effect. After `responseTimeoutMs`, the answer is `unknown`. */
   resolveAbandoned?: (abandoned: Abandoned & { req: IdempotentRequest<Req> }) => Awaitable<Resolution<Res>>;
-  /** Selects the statuses to store. Any other status releases the key, so the handler runs again. Default: all. */
-  storeStatus?: (status: number) => boolean;
+  /** Selects the statuses to store. Only `false` releases the key, so that the handler runs again. Default: all. */
+  storeStatus?: (status: number) => Awaitable<boolean>;
   /** 1 byte to 1 MiB. Default: 64 KiB. */
   maxRequestBytes?: number;
   /** 1 byte to 1 MiB. Default: 64 KiB. */
   maxResponseBytes?: number;
-  /** How long a client waits for the handler, and then for COMPLETE. Default: 30 s. */
+  /** How long a client waits for each callback, for the handler, and then for COMPLETE. Default: 30 s. */
   responseTimeoutMs?: number;
   /** The time limit for connecting to the store, and for each reply. Default: 6 s. */
   commandTimeoutMs?: number;
@@ -79,7 +79,10 @@ export interface Options<Req, Res> extends BeginOptions {
 type Handler<Req, Res> = (req: Req, res: Res, next: Next) => unknown;
 
 export interface Idempotent<Req, Res, Covered = IdempotentRequest<Req>> {
-  /** Wraps parsers and a handler. The handler must respond or fail; it cannot pass a covered request on with `next()`. */
+  /**
+   * Wraps parsers and a handler. The handler must respond or fail; it cannot pass a covered request on with `next()`.
+   * Throws a TypeError for a router, and for any other function before the handler without `skippedOnReplay`.
+   */
   (...handlers: (Handler<Covered, Res> | Handler<Covered, Res>[])[]): (req: Req, res: Res, next: Next) => void;
   /** Waits until all requests have ended and all lost replies are settled, then closes the connection. */
   idle(): Promise<void>;
@@ -95,6 +98,9 @@ export function idempotency<Req = any, Res = any>(
   client: Client,
   options: Options<Req, Res>,
 ): Idempotent<Req, Res, Req & { idempotency?: Operation }>;
+
+/** Admits middleware or a router to `idempotent(…)`. A replay skips these functions, so they must not authorize the request. */
+export function skippedOnReplay<F extends (req: any, res: any, next: Next) => unknown>(...functions: (F | F[])[]): Handler<any, any>[];
 
 /** Keeps the body for the fingerprint when a parser runs first: `express.json({ verify: keepBody })`. */
 export function keepBody(req: object, res: unknown, body: Uint8Array): void;

@@ -20,7 +20,7 @@ type JsonProperty<T> = unknown extends T ? T
 
 /** Converts values to at most 4 MiB and back. The codec must preserve the values. */
 export interface Codec {
-  encode(value: unknown): Bytes;
+  encode(value: unknown): Bytes | PromiseLike<Bytes>;
   decode(bytes: Uint8Array): unknown;
 }
 
@@ -76,7 +76,7 @@ export interface ExecutorOptions<C extends Codec | undefined = undefined> extend
   prefix: Bytes;
   /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
   maxRetentionMs?: number;
-  /** How long a call waits for COMPLETE. Settling continues after that. Default: 30 s. */
+  /** How long a call waits for `resolveAbandoned`, for the codec and for COMPLETE. Settling continues after that. Default: 30 s. */
   settleForMs?: number;
   /** The time limit for connecting, and for each reply. Default: 6 s. */
   commandTimeoutMs?: number;

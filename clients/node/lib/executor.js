@@ -1,6 +1,7 @@
 // Runs work once per key. index.d.ts documents the API.
 "use strict";
 
+const { callInTime } = require("./callback.js");
 const { Settler, warnDropped } = require("./settler.js");
 const { TIMED_OUT, within } = require("./timeout.js");
 const validate = require("./validate.js");
@@ -8,6 +9,12 @@ const validate = require("./validate.js");
 const KEY_BYTES_MAX = 16 * 1024 * 1024;
 const RESULT_BYTES_MAX = 4 * 1024 * 1024;
 const HOLD_MS = 60_000;
+
+function toJson(value) {
+  // `() => charge` has not charged. JSON would store it as a finished operation with the value null.
+  if (typeof value === "function") throw new TypeError("the work returned a function; call that function in the work");
+  return JSON.stringify(value) ?? "null";
+}
 
 const DEFAULTS = {
   prefix: undefined,
@@ -20,7 +27,7 @@ const DEFAULTS = {
   waitMs: 0,
   settleForMs: 30_000,
   commandTimeoutMs: 6000,
-  codec: { encode: (value) => JSON.stringify(value) ?? "null", decode: (bytes) => JSON.parse(bytes.toString()) },
+  codec: { encode: toJson, decode: (bytes) => JSON.parse(bytes.toString()) },
   onOutcome: () => {},
 };
 
@@ -116,19 +123,19 @@ class Executor {
 
     let reply = await this.#settler.begin(operation).catch(unavailable);
     if (reply.state === "abandoned") {
-      const resolution = await resolveAbandoned({ key, owner: reply.owner, since: reply.since });
+      const resolution = await this.#call("resolveAbandoned", () => resolveAbandoned({ key, owner: reply.owner, since: reply.since }));
       if (validate.action(resolution) !== "unknown") {
         // A stored result is final, so a misspelled field must not store null.
         if (resolution.action === "complete" && !("value" in resolution)) {
           throw new TypeError('resolveAbandoned must return a `value` with the action "complete"');
         }
-        const result = resolution.action === "complete" ? this.#encode(resolution.value).result : undefined;
+        const result = resolution.action === "complete" ? (await this.#encode(resolution.value)).result : undefined;
         reply = await this.#settler.resolve(operation, reply.owner, result).catch(unavailable);
       }
     }
     const { state, ...details } = reply;
     if (state === "acquired") return this.#run(reply.attempt, work, abortOnError);
-    if (state === "completed") return { outcome: "replayed", value: this.#decode(reply.result) };
+    if (state === "completed") return { outcome: "replayed", value: await this.#decode(reply.result) };
     return { outcome: state, ...details };
   }
 
@@ -151,28 +158,35 @@ class Executor {
   }
 
   async #complete(attempt, original) {
-    const { result, value } = this.#encode(original);
+    const { result, value } = await this.#encode(original);
     const stored = await this.#settler.complete(attempt, result).catch((cause) => {
       throw new NotCompleted("unsettled", { cause, value });
     });
     return { outcome: "executed", value, stored };
   }
 
+  #call(name, callback) {
+    return callInTime(name, this.#settings.settleForMs, callback);
+  }
+
   /** Also decodes the result, so that the first call returns the same value as a replay. */
-  #encode(value) {
+  async #encode(value) {
     const { codec } = this.#settings;
     try {
-      const result = Buffer.from(codec.encode(value));
+      const encoded = await this.#call("codec.encode", () => codec.encode(value));
+      // `Buffer.from` would turn an array of anything into zeros.
+      if (typeof encoded !== "string" && !(encoded instanceof Uint8Array)) throw new TypeError("codec.encode must return a string or a Uint8Array");
+      const result = Buffer.from(encoded);
       validate.integer("the size in bytes", result.length, 0, RESULT_BYTES_MAX);
-      return { result, value: codec.decode(Buffer.from(result)) };
+      return { result, value: await this.#call("codec.decode", () => codec.decode(Buffer.from(result))) };
     } catch (cause) {
       throw new Unstorable(value, cause);
     }
   }
 
-  #decode(result) {
+  async #decode(result) {
     try {
-      return this.#settings.codec.decode(result);
+      return await this.#call("codec.decode", () => this.#settings.codec.decode(result));
     } catch (cause) {
       throw new NotCompleted("undecodable", { cause });
     }

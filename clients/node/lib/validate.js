@@ -1,5 +1,8 @@
 "use strict";
 
+const { isGeneratorFunction } = require("node:util").types;
+const { warnFailure } = require("./callback.js");
+
 const DAY_MS = 86_400_000;
 const WEEK_MS = 7 * DAY_MS;
 
@@ -33,6 +36,7 @@ function period(name, value) {
 
 function type(name, value, expected) {
   if (typeof value !== expected) throw new TypeError(`${name} must be a ${expected}`);
+  if (isGeneratorFunction(value)) throw new TypeError(`${name} is a generator, whose body would never run; pass an async function`);
 }
 
 /** UTF-8 encodes all lone surrogates alike, so two different strings with them could name one operation. */
@@ -74,7 +78,7 @@ function hook(name, callback) {
     try {
       await callback(...args);
     } catch (error) {
-      process.emitWarning(`idemd: ${name} failed: ${error}`);
+      warnFailure(`${name} failed`, error);
     }
   };
 }

@@ -146,6 +146,24 @@ both("of several resolvers, one succeeds", async ({ once, abandon }) => {
   assert.equal(runs, 1);
 });
 
+both("a resolver, a codec or work of the wrong kind stores nothing", async ({ once, executor, abandon, state }) => {
+  const never = () => new Promise(() => {});
+  await abandon("dead");
+  await assert.rejects(executor({ settleForMs: 1 }).runOnce("dead", mustNotRun, { resolveAbandoned: never }), /no result of resolveAbandoned/);
+  await assert.rejects(once.runOnce("generator", async function* () {}), /generator/);
+  await assert.rejects(once.runOnce("function", () => mustNotRun), Unstorable);
+  const failures = [never, () => Promise.reject(), () => Promise.reject(null)];
+  const codecs = [...failures.flatMap((broken) => [{ encode: broken }, { decode: broken }]), { encode: (value) => value }, { encode() {} }];
+  for (const [index, broken] of codecs.entries()) {
+    const codec = { encode: JSON.stringify, decode: String, ...broken };
+    await assert.rejects(executor({ codec, settleForMs: 1 }).runOnce(String(index), () => ["receipt"]), Unstorable);
+    assert.equal(await state(index), "pending");
+  }
+  assert.deepEqual(await Promise.all(["dead", "generator", "function"].map(state)), ["pending", "missing", "pending"]);
+  const promising = executor({ codec: { encode: async (value) => JSON.stringify(value), decode: async (bytes) => JSON.parse(bytes) } });
+  for (const work of [() => 7, mustNotRun]) assert.equal((await promising.executeOnce("k", work)).value, 7);
+});
+
 both("an unanswered BEGIN is aborted and never resent", async ({ once, proxy, state }) => {
   proxy.faults.BEGIN = "reply";
   await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable" });

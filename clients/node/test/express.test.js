@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { gunzipSync } from "node:zlib";
-import { keepBody } from "idemd/express";
+import { keepBody, skippedOnReplay } from "idemd/express";
 import { both, check, echo, runCases, shared } from "./apps.js";
 import { Server, VECTORS, gate, mustNotRun, nextWarning, readTree, require, serve, until } from "./support.js";
 
@@ -203,7 +203,7 @@ both("authorization runs on replays, and compression works on both sides", async
   for (const _ of ["first", "replay"]) assert.equal(String(gunzipSync(Buffer.from((await outside.post(gzip)).text, "latin1"))), "{}");
   check(await outside.post(), 201, "{}");
   check(await outside.post({ headers: { revoked: "yes" } }), 403);
-  const inside = await start(express.Router().use(compress, echo));
+  const inside = await start(echo, { inside: [skippedOnReplay(compress), express.json()] });
   for (const request of [gzip, {}]) check(await inside.post(request), 201, "{}");
 });
 
@@ -221,7 +221,8 @@ both("a response is withheld while the store is down, and replayed afterwards", 
   let stopped;
   function stopStore() {
     app.proxy.faults.COMPLETE = "request";
-    return (stopped = server.stop());
+    stopped = server.stop();
+    return true;
   }
   check(await app.post(), 503, /unclear whether/);
   await stopped;

@@ -9,6 +9,7 @@ import { gunzipSync, gzipSync } from "node:zlib";
 import compression from "compression";
 import mung from "express-mung";
 import session from "express-session";
+import { skippedOnReplay } from "idemd/express";
 import morgan from "morgan";
 import multer from "multer";
 import onHeaders from "on-headers";
@@ -36,6 +37,8 @@ both("a field that res.json or res.send drops is never sent, stored or replayed"
     replace("json", (json, res) => (body) => json(res.statusCode === 201 ? redact(body) : body)),
     replace("json", (json) => async (body) => json(redact(await tick(body)))),
     replace("send", (send) => (body) => send(redactText(body))),
+    // The package `shimmer` installs a wrapper like this, as a property that is not enumerable.
+    (_req, res, next) => (Object.defineProperty(res, "json", { configurable: true, value: (body) => res.type("json").send(JSON.stringify(redact(body))) }), next()),
     [replace("send", (send) => (body) => send(redactText(body))), replace("json", (json) => json), compression()],
   ];
   for (const filter of filters) {
@@ -59,9 +62,26 @@ both("a filter in res.end or res.write runs once on each response", async (start
   const stream = (_req, res) => (res.write('{"id":1,"secret":"s"}'), res.end());
   await checkBoth(await start(stream, { before: [writeFilter] }), 200, REDACTED);
   for (const [handler, filter, status] of [[account, endFilter, 201], [stream, writeFilter, 200]]) {
-    const app = await start(handler, { before: [compression()], inside: [filter] });
+    const app = await start(handler, { before: [compression()], inside: skippedOnReplay(filter) });
     await checkBoth(app, status, REDACTED);
     assert.equal(await isStored(app, "secret"), false);
+  }
+});
+
+both("a filter gets the handler's own calls of write and end, also beside compression", async (start) => {
+  const hide = (chunk) => (typeof chunk === "string" ? chunk.replace("secret", "******") : chunk);
+  const filter = (name) => replace(name, (old) => (chunk, ...rest) => old(hide(chunk), ...rest));
+  const cases = [
+    ["write", (res) => (res.write("é secret,"), res.write(Buffer.from("1,")), res.write("secret,"), res.end("2")), "é ******,1,******,2"],
+    ["end", (res) => (res.write("1,"), res.end("secret")), "1,******"],
+    ["end", (res) => res.end("secret"), "******"],
+    ["write", (res) => (Array.from({ length: 5000 }, () => res.write("x")), res.write("secret"), res.end()), `${"x".repeat(5000)}******`],
+  ];
+  for (const [name, respond, text] of cases) {
+    for (const before of [[filter(name)], [compression(), filter(name)]]) {
+      const app = await start((_req, res) => respond(res), { before });
+      for (const headers of await checkBoth(app, 200, Buffer.from(text).toString("latin1"))) assert.equal(headers["idempotent-writes"], undefined);
+    }
   }
 });
 
@@ -148,7 +168,7 @@ both("parsers give the same result as without the middleware", async (start, exp
 both("a parser gets the body after the client has disconnected", async (start, express) => {
   const client = new AbortController();
   const disconnect = (req, _res, next) => (once(req.socket, "close").finally(() => setImmediate(next)).catch(() => {}), client.abort());
-  const app = await start(echo, { inside: [disconnect, express.json()] });
+  const app = await start(echo, { inside: [skippedOnReplay(disconnect), express.json()] });
   await assert.rejects(app.post({ body: "[1]", signal: client.signal }), { name: "AbortError" });
   await app.idempotent.idle();
   check(await app.post({ body: "[1]" }), 201, "[1]");
@@ -171,7 +191,7 @@ both("a parser's error reaches the error handler and releases the key", async (s
     [[express.json(), thrower], {}, /thrown/, "pending"],
   ];
   for (const [parser, request, text, state] of failures) {
-    const app = await start(mustNotRun, { inside: [parser] });
+    const app = await start(mustNotRun, { inside: skippedOnReplay(parser) });
     check(await app.post(request), 500, new RegExp(`^error handler: .*${text.source}`));
     assert.equal(await app.state(), state);
   }

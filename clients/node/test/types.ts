@@ -2,7 +2,7 @@
 import v8 from "node:v8";
 import express, { type Request, type Response } from "express";
 import { Executor, NotCompleted, Unstorable } from "idemd";
-import { idempotency, keepBody } from "idemd/express";
+import { idempotency, keepBody, skippedOnReplay } from "idemd/express";
 import { Cluster, Redis } from "ioredis";
 
 const once = new Executor(new Redis(), { prefix: "p:", retryForMs: 1, waitMs: 1, maxRetentionMs: 7_776_000_000 });
@@ -38,6 +38,8 @@ const idempotent = idempotency<Request, Response>(new Redis(), {
 });
 const app = express().use(express.json({ verify: keepBody }));
 app.post("/:id", idempotent(express.json(), [express.urlencoded()], async (req, res) => res.json([req.params.id, req.idempotency.derive("charge")])));
+app.post("/", idempotent(skippedOnReplay((_req: Request, _res: Response, next) => next()), (_req, res) => res.end()));
+idempotent(skippedOnReplay(express.Router()));
 const optional = idempotency<Request, Response>(new Redis(), { namespace: "n", principal: () => "p", scope: () => "s", keyRequired: false });
 // @ts-expect-error: A request without a key has no operation.
 optional((req) => req.idempotency.storageKey);

@@ -10,6 +10,7 @@ const DRAIN_MS_MAX = 2000;
 const bodies = new WeakMap();
 
 function keepBody(req, _res, body) {
+  if (!(body instanceof Uint8Array)) throw new TypeError("idemd: keepBody is an option of a parser, as in express.json({ verify: keepBody })");
   bodies.set(req, body);
 }
 

@@ -9,8 +9,10 @@
 
 const { AsyncLocalStorage } = require("node:async_hooks");
 const { ServerResponse } = require("node:http");
+const { warnFailure } = require("../callback.js");
 const { hasNoBody } = require("./envelope.js");
 const { Problem } = require("./problem.js");
+const { WRITES_HEADER, describeWrites } = require("./writes.js");
 
 const FORWARDED = [
   "statusCode", "statusMessage", "headersSent", "writableEnded", "setHeader", "appendHeader", "removeHeader", "hasHeader",
@@ -19,8 +21,8 @@ const FORWARDED = [
 const NODE_RESPONSE = new ServerResponse({});
 const activeBuffer = new AsyncLocalStorage();
 
-/** Returns the properties that Express and the application have assigned to `res`, without those that replace Node's. */
-const additions = (res) => Object.entries(res).filter(([name]) => !(name in NODE_RESPONSE));
+/** Returns the properties that Express and the application have assigned to `res`, without those that replace Node's. A filter may not be enumerable. */
+const additions = (res) => Reflect.ownKeys(res).filter((name) => !(name in NODE_RESPONSE)).map((name) => [name, res[name]]);
 
 /** Resolves to the `{ status, headers, body }` that `handler` sends. Rejects with its error or with a Problem. */
 function capture(handler, req, res, limit) {
@@ -31,9 +33,9 @@ function capture(handler, req, res, limit) {
     bufferOutput(buffered, limit, resolve, reject);
     const fail = (error) => {
       if (buffered.writableEnded) {
-        if (error) process.emitWarning(`idemd: a handler failed after its response: ${error.stack ?? error}`);
+        if (error) warnFailure("a handler failed after its response", error);
       } else if (!error || error === "route" || error === "router") {
-        reject(new Error("idemd: the handler ended without a response; it must not call next() without an error"));
+        reject(new Error("idemd: the handler ended without a response; it must respond or fail, and cannot pass the request on with next()"));
       } else reject(error);
     };
     // A retry may accept other encodings, so the stored response must be uncompressed.
@@ -41,10 +43,12 @@ function capture(handler, req, res, limit) {
     // `sendFile` and `render` report their errors to `req.next`.
     Object.assign(req, { res: buffered, next: fail, headers });
     activeBuffer.run(buffered, async () => handler(req, buffered, fail)).catch(fail);
+  }).then(({ status, headers, body, writes }) => {
+    return { status, headers: { ...headers, [WRITES_HEADER]: describeWrites(res, writes) }, body };
   }).finally(() => {
     Object.assign(req, restore);
     // A logger may read data that the handler or a filter has left on the response.
-    for (const [name, value] of additions(buffered)) if (typeof value !== "function") res[name] = value;
+    for (const [name, value] of additions(buffered)) if (typeof value !== "function") Reflect.set(res, name, value);
   });
 }
 
@@ -56,7 +60,7 @@ function forward(res, buffered) {
   for (const name of new Set([...FORWARDED, ...methods])) {
     const descriptor = Object.getOwnPropertyDescriptor(res, name);
     if (descriptor) Object.defineProperty(own, name, descriptor);
-    Object.defineProperty(res, name, {
+    Reflect.defineProperty(res, name, {
       configurable: true,
       enumerable: true,
       get() {
@@ -83,6 +87,7 @@ function cloneResponse(req, res) {
 
 function bufferOutput(res, limit, resolve, reject) {
   const chunks = [];
+  const writes = [];
   let length = 0;
   let head;
   const close = (problem) => {
@@ -107,11 +112,14 @@ function bufferOutput(res, limit, resolve, reject) {
     const callback = args.find((arg) => typeof arg === "function");
     const [chunk, encoding] = args.filter((arg) => typeof arg !== "function");
     res.flushHeaders();
+    const start = length;
     if (chunk && !res.destroyed && !res.finished && !hasNoBody(head.status)) {
       length += Buffer.byteLength(chunk, encoding);
       if (length > limit) close("responseTooLarge");
       else chunks.push(Buffer.from(chunk, encoding));
     }
+    const isText = typeof chunk === "string" && /^utf-?8$/i.test(encoding ?? "utf8");
+    if (!res.destroyed && !res.finished) writes.push({ isText, length: length - start });
     if (callback) process.nextTick(callback, res.destroyed ? new Error("idemd: the response is closed") : undefined);
     return !res.destroyed;
   };
@@ -119,7 +127,7 @@ function bufferOutput(res, limit, resolve, reject) {
   res.end = (...args) => {
     if (!write(...args) || res.finished) return res;
     res.finished = true;
-    resolve({ ...head, body: Buffer.concat(chunks) });
+    resolve({ ...head, body: Buffer.concat(chunks), writes });
     process.nextTick(() => {
       res.emit("finish");
       close();

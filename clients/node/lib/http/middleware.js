@@ -4,31 +4,47 @@
 "use strict";
 
 const { ServerResponse } = require("node:http");
+const { callInTime, warnFailure } = require("../callback.js");
 const { Settler } = require("../settler.js");
 const { TIMED_OUT, within } = require("../timeout.js");
 const validate = require("../validate.js");
 const { discardUnread } = require("./body.js");
 const { capture } = require("./capture.js");
-const { ParserFailure, chain } = require("./chain.js");
+const { ParserFailure, USAGE, chain, checkSteps, layers, refuse } = require("./chain.js");
 const envelope = require("./envelope.js");
 const { operationKey } = require("./keys.js");
 const { Problem } = require("./problem.js");
 const { accept, headerValues } = require("./request.js");
 const { checkSettings } = require("./settings.js");
+const { WRITES_HEADER, sendBody } = require("./writes.js");
 
 function idempotency(client, options) {
+  if (options instanceof ServerResponse) refuse(`call idempotent = idempotency(client, options) at start-up, then ${USAGE}`);
   const settings = checkSettings(options);
   const settler = new Settler(client, { ...settings, settleForMs: settings.responseTimeoutMs });
   const layer = new Layer(settings, settler);
   const idempotent = (...handlers) => {
-    const [plain, covered] = [chain(handlers), chain(handlers, { markParserFailures: true })];
-    return (req, res, next) => {
+    const steps = checkSteps(handlers);
+    const [plain, covered] = [chain(steps, { isCovered: false }), chain(steps, { isCovered: true })];
+    const middleware = (req, res, next) => {
+      // Other frameworks lack the full path for the fingerprint, or respond in ways that the buffer does not see.
+      if (!(res instanceof ServerResponse) || typeof req.originalUrl !== "string" || typeof next !== "function") {
+        refuse("idempotent(…) needs the req, res and next of Express; with another framework, use the Executor or idem-gateway");
+      }
       if (!settings.keyRequired && headerValues(req, settings.keyHeader).length === 0) plain(req, res, next);
-      else settler.track(layer.serve(covered, req, res)).catch(next);
+      else settler.track(layer.serve(covered, req, res)).catch((error) => next(asError(error)));
     };
+    layers.add(middleware);
+    return middleware;
   };
   idempotent.idle = () => settler.idle();
   return Object.defineProperty(idempotent, "settling", { get: () => settler.waiting });
+}
+
+/** For these values, Express would pass the request to the next matching route, which is not covered. */
+function asError(thrown) {
+  if (thrown && thrown !== "route" && thrown !== "router") return thrown;
+  return new Error(`idemd: a callback failed with the value ${String(thrown) || '""'}; throw an Error instead`);
 }
 
 const rethrowAs = (code) => (cause) => {
@@ -51,8 +67,8 @@ class Layer {
     let isRunning = false;
     try {
       const { key, fingerprint, body } = await accept(req, res, settings);
-      // BEGIN would find the record of the outer middleware, which would then store the 409.
-      if (req.idempotency?.storageKey === key) throw new Problem("nested");
+      // The outer middleware would store a 409 or 503 of this one.
+      if (req.idempotency?.storageKey) throw new Problem("nested");
       if (this.#inFlight >= settings.maxDetached) throw new Problem("tooManyInFlight");
       req.idempotency = { ...operationKey(key, fingerprint), body };
       const operation = { key: Buffer.from(key), fingerprint, retentionMs: settings.retentionMs, holdMs: settings.holdMs };
@@ -60,7 +76,7 @@ class Layer {
       settings.onOutcome(response.outcome);
     } catch (error) {
       if (!(error instanceof Problem)) {
-        settings.onOutcome(req.idempotency ? "failed" : "refused", error);
+        settings.onOutcome(req.idempotency ? "failed" : "refused", asError(error));
         throw error;
       }
       isRunning = error.code === "timeout" || error.code === "holdEnded";
@@ -98,22 +114,20 @@ class Layer {
     const response = await within(holdEndsFirst ? holdLeftMs() : responseTimeoutMs, capturing);
     if (response !== TIMED_OUT) return this.#store(attempt, response);
     // JavaScript cannot stop the handler, so its late response is stored for the retry.
-    const storing = capturing.then((late) => this.#store(attempt, late)).catch((error) => {
-      process.emitWarning(`idemd: a request failed after its timeout: ${error?.stack ?? error}`);
-    });
+    const storing = capturing.then((late) => this.#store(attempt, late)).catch((error) => warnFailure("a request failed after its timeout", error));
     this.#settler.track(this.#counted(within(holdLeftMs(), storing)));
     cancel.abort();
     throw new Problem(holdEndsFirst ? "holdEnded" : "timeout");
   }
 
   async #resolve(operation, reply, req, res, cancel) {
-    const { resolveAbandoned, maxResponseBytes, responseTimeoutMs, replayHeaders } = this.#settings;
+    const { resolveAbandoned, maxResponseBytes, responseTimeoutMs } = this.#settings;
     const decide = async () => {
       const resolution = await resolveAbandoned({ req, owner: reply.owner, since: reply.since });
       const action = validate.action(resolution);
       if (action !== "complete") return { action };
       const response = await capture((_, buffered) => resolution.respond(buffered), req, res, maxResponseBytes);
-      return { action, result: envelope.encode(response, replayHeaders) };
+      return { action, result: this.#encode(response) };
     };
     const decision = await within(responseTimeoutMs, decide());
     if (decision === TIMED_OUT) cancel.abort();
@@ -121,12 +135,29 @@ class Layer {
     return this.#settler.resolve(operation, reply.owner, decision.result).catch(rethrowAs("storeUnavailable"));
   }
 
+  /** A second run needs a clear `false`. After any failure of the predicate, the response is stored. */
+  async #releases(status) {
+    const { storeStatus, responseTimeoutMs } = this.#settings;
+    try {
+      const stores = await callInTime("storeStatus", responseTimeoutMs, () => storeStatus(status));
+      validate.type("the result of storeStatus", stores, "boolean");
+      return !stores;
+    } catch (error) {
+      warnFailure("storeStatus failed, so the response is stored", error);
+      return false;
+    }
+  }
+
+  #encode(response) {
+    return envelope.encode(response, new Set([...this.#settings.replayHeaders, WRITES_HEADER]));
+  }
+
   async #store(attempt, response) {
-    if (!this.#settings.storeStatus(response.status)) {
+    if (await this.#releases(response.status)) {
       await this.#settler.abort(attempt);
       return { outcome: "not_stored", ...response };
     }
-    const result = envelope.encode(response, this.#settings.replayHeaders);
+    const result = this.#encode(response);
     const stored = await this.#settler.complete(attempt, result).catch(rethrowAs("completionUnknown"));
     if (!stored) throw new Problem("completionRefused");
     return { outcome: "executed", ...response };
@@ -140,7 +171,7 @@ function send(res, { outcome, status, headers, body }, replayHeader) {
   // A first response started with a copy of all headers, and its handler may have removed some.
   const isFirst = outcome === "executed" || outcome === "not_stored";
   for (const name of isFirst ? res.getHeaderNames() : envelope.STORED_HEADERS) res.removeHeader(name);
-  const omitted = ["content-length", "transfer-encoding", "trailer", replayHeader && replayHeader.toLowerCase()];
+  const omitted = ["content-length", "transfer-encoding", "trailer", WRITES_HEADER, replayHeader && replayHeader.toLowerCase()];
   for (const [name, value] of Object.entries(headers)) {
     if (!omitted.includes(name)) res.setHeader(name, value);
   }
@@ -149,11 +180,7 @@ function send(res, { outcome, status, headers, body }, replayHeader) {
   const hasLength = "content-length" in headers || res.hasHeader("content-length");
   if (hasLength && !envelope.hasNoBody(status)) res.setHeader("content-length", body.length);
   res.statusCode = status;
-  const { write, end } = ServerResponse.prototype;
-  if (res.write === write || res.end !== end) return void res.end(body);
-  // Node's `end` would bypass a filter that has replaced only `write`.
-  res.write(body);
-  res.end();
+  sendBody(res, body, headers[WRITES_HEADER]);
 }
 
 module.exports = { idempotency };

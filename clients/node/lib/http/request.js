@@ -1,6 +1,7 @@
 // Validates a request in the order method, login, key, body.
 "use strict";
 
+const { callInTime } = require("../callback.js");
 const { isText } = require("../validate.js");
 const { readBody } = require("./body.js");
 const keys = require("./keys.js");
@@ -18,10 +19,11 @@ async function accept(req, res, settings) {
 }
 
 async function identify(req, res, settings) {
-  const principal = (await settings.principal(req, res)) || "";
+  const ask = (name) => callInTime(name, settings.responseTimeoutMs, () => settings[name](req, res));
+  const principal = (await ask("principal")) || "";
   const fields = keys.principalFields(principal);
   if (!fields.at(-1)) throw new Problem("unauthenticated");
-  const scope = (await settings.scope(req, res)) ?? "";
+  const scope = (await ask("scope")) ?? "";
   // Converting other values could give every caller the name "[object Object]".
   if (![...fields, scope].every(isText)) throw new TypeError("the principal and the scope must be well-formed strings; convert ids with String()");
   if (fields.some((field) => Buffer.byteLength(field) > FIELD_BYTES_MAX)) throw new Problem("principal");
