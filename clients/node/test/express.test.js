@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { gunzipSync } from "node:zlib";
+import { brotliCompressSync, gunzipSync, gzipSync } from "node:zlib";
 import { keepBody, skippedOnReplay } from "idemd/express";
 import { both, check, echo, runCases, shared } from "./apps.js";
 import { Server, VECTORS, gate, mustNotRun, nextWarning, readTree, require, serve, until } from "./support.js";
@@ -57,7 +57,8 @@ both("another request conflicts, and another caller has its own keys", async (st
     const app = await start(echo, { profile });
     check(await app.post(), 201);
     check(await app.post({ headers: { "transfer-encoding": "chunked" } }), 201);
-    for (const change of [{ body: "{ }" }, { method: "PUT" }, { path: "/x" }, { path: "/?" }, { headers: { "content-type": null } }]) {
+    const overrides = ["x-http-method-override", "x-http-method", "x-method-override"].map((name) => ({ headers: { [name]: "PUT" } }));
+    for (const change of [...overrides, { body: "{ }" }, { method: "PUT" }, { path: "/x" }, { path: "/?" }, { headers: { "content-type": null } }]) {
       assert.equal(check(await app.post(change), status, /"urn:idem:http:problem:reused"/)["retry-after"], undefined);
     }
     for (const headers of [{ user: "bob" }, { tenant: "other" }]) check(await app.post({ headers }), 201);
@@ -69,12 +70,13 @@ both("requests are checked before BEGIN, in the order method, login, key, body",
   const app = await start(echo, { maxRequestBytes: 4, challenge: "Bearer" });
   const bad = { key: null, body: "[123]", headers: { user: null, "content-length": 5 } };
   assert.equal(check(await app.post({ ...bad, method: "GET" }), 405).allow, "POST, PUT, PATCH, DELETE");
-  const document = '{"type":"about:blank","title":"Unauthorized","status":401,"detail":"The request has no authenticated subject."}';
+  const document = '{"type":"about:blank","title":"Unauthorized","status":401,"detail":"The request has no authenticated subject.",' +
+    '"error":{"type":"invalid_request_error","message":"The request has no authenticated subject."}}';
   assert.equal(check(await app.post(bad), 401, document)["www-authenticate"], "Bearer");
-  check(await app.post({ headers: { tenant: "" } }), 500, /scope/);
+  check(await app.post({ headers: { tenant: "" } }), 500, /scope.*"api_error"/);
   check(await app.post({ headers: { user: "u".repeat(8193) } }), 500, /principal/);
   for (const key of [null, "", '""', ["a", "a"], "a b", "é", '"a', '"a"b"', '"\\a"', "k".repeat(129)]) {
-    check(await app.post({ key, body: bad.body }), 400, /missing-or-invalid/);
+    check(await app.post({ key, body: bad.body }), 400, /missing-or-invalid.*"idempotency_error"/);
   }
   check(await app.post({ path: `/?${"q".repeat(8193)}` }), 400, /query/);
   check(await app.post({ headers: { "content-type": ["a/b", "a/c"] } }), 400, /more than one/);
@@ -111,6 +113,7 @@ const RESPONSES = {
   pipeline: [(res) => pipeline(Readable.from(["a".repeat(65_535), "b"]), res), 200, /^a{65535}b$/],
   sendFile: [(res) => res.sendFile(FILE, { dotfiles: "allow" }), 200, readFileSync(FILE, "latin1")],
   redirect: [(res) => res.redirect(303, "/next"), 303, /next/],
+  compressed: [(res) => res.set("content-encoding", "gzip, br").send(brotliCompressSync(gzipSync("plain"))), 200, "plain"],
   empty: [(res) => res.status(204).end("dropped"), 204, ""],
   error: [(res) => res.sendStatus(503), 503, "Service Unavailable"],
 };
@@ -143,7 +146,9 @@ const FAILURES = [
   [(res) => res.writeHead(200, { "Content-Type": "text/event-stream" }), /event-stream/],
   [(res) => res.status(101).end(), /switched protocols/],
   [(res) => (res.addTrailers({ a: "b" }), res.end()), /trailers/],
-  [(res) => res.set("content-encoding", "gzip").end(), /Content-Encoding/],
+  [(res) => res.set("content-encoding", "gzip").end("plain"), /Content-Encoding/],
+  [(res) => res.set("content-encoding", "gzip").end(gzipSync("x".repeat(65_537))), /over the limit/],
+  [(res) => res.status(206).end(), /Partial Content/],
   [(res) => res.set("etag", "e".repeat(8193)).end(), /exceed 8192/],
 ];
 
@@ -247,6 +252,22 @@ both("replayHeaders stores and replays the shared vectors", async (start) => {
       assert.equal(headers[name] ?? "", replayed.filter(([stored]) => stored === name).map(([, value]) => value).join(", "));
     }
   }
+});
+
+both("method overrides give the fingerprint of the Rust layer", async (start) => {
+  const principal = { authenticationType: "Bearer", issuer: "https://issuer.example", subject: "ada" };
+  const handler = async (req, res) => res.send((await shared.send("IDEM", req.idempotency.storageKey, "INSPECT"))[3]);
+  const app = await start(handler, { namespace: "shop", principal: () => principal });
+  const headers = { "x-method-override": "", "X-HTTP-Method": "put", "x-http-method-override": ["DELETE", "PATCH"], "x-other": "PUT" };
+  const response = await app.post({ key: randomUUID(), path: "/payments?dry=1", body: '{"amount":5}', headers });
+  check(response, 200, readTree("http/testdata/fingerprint-overrides.hex").trim());
+});
+
+both("storeStatus lets a client follow a 307, and replayHeaders keeps a redirect's Location", async (start) => {
+  const handler = (req, res) => (req.path === "/old" ? res.redirect(307, "/new") : res.redirect(303, "/receipt"));
+  const app = await start(handler, { storeStatus: (status) => status !== 307 && status !== 308, replayHeaders: ["Location"] });
+  const path = check(await app.post({ path: "/old" }), 307).location;
+  for (const _ of ["first", "replay"]) assert.equal(check(await app.post({ path }), 303).location, "/receipt");
 });
 
 both("keyHeader renames the header, also in problem documents", async (start) => {

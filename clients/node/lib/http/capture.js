@@ -10,6 +10,7 @@
 const { AsyncLocalStorage } = require("node:async_hooks");
 const { ServerResponse } = require("node:http");
 const { warnFailure } = require("../callback.js");
+const { decompress } = require("./codings.js");
 const { hasNoBody } = require("./envelope.js");
 const { Problem } = require("./problem.js");
 const { WRITES_HEADER, describeWrites } = require("./writes.js");
@@ -39,11 +40,12 @@ function capture(handler, req, res, limit) {
       } else reject(error);
     };
     // A retry may accept other encodings, so the stored response must be uncompressed.
-    const { "accept-encoding": _, ...headers } = req.headers;
+    const headers = { ...req.headers, "accept-encoding": "identity" };
     // `sendFile` and `render` report their errors to `req.next`.
     Object.assign(req, { res: buffered, next: fail, headers });
     activeBuffer.run(buffered, async () => handler(req, buffered, fail)).catch(fail);
-  }).then(({ status, headers, body, writes }) => {
+  }).then((sent) => {
+    const { status, headers, body, writes } = decompress(sent, limit);
     return { status, headers: { ...headers, [WRITES_HEADER]: describeWrites(res, writes) }, body };
   }).finally(() => {
     Object.assign(req, restore);
@@ -140,7 +142,7 @@ function bufferOutput(res, limit, resolve, reject) {
 function unstorable({ status, headers }) {
   if (status < 200) return "informational";
   if (/(^|,)\s*text\/event-stream\s*([;,]|$)/i.test(headers["content-type"] ?? "")) return "eventStream";
-  if ("content-range" in headers || !/^\s*identity\s*$/i.test(headers["content-encoding"] ?? "identity")) return "encoded";
+  if (status === 206) return "partial";
   return undefined;
 }
 

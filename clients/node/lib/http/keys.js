@@ -23,8 +23,9 @@ function storageKey({ namespace, principal, scope, key }) {
   return `idem:http:v1:{${hashFields(namespace, ...principalFields(principal), scope, key)}}`;
 }
 
-function fingerprint({ method, path, query, contentType, body, namespace, principal, scope }) {
-  return hashFields(method, path, query, contentType, body, namespace, ...principalFields(principal), scope);
+/** `overrides` has the name and the value of each method override. */
+function fingerprint({ method, path, query, contentType, body, namespace, principal, scope, overrides = [] }) {
+  return hashFields(method, path, query, contentType, body, namespace, ...principalFields(principal), scope, ...overrides);
 }
 
 function operationKey(storageKey, fingerprint) {

@@ -63,7 +63,8 @@ const PROBLEMS = {
   ),
   informational: failed("The handler switched protocols or returned a 1xx status, which cannot be replayed."),
   eventStream: failed("The handler returned text/event-stream, which cannot be replayed."),
-  encoded: failed("The handler returned Content-Encoding or Content-Range, which cannot be replayed."),
+  encoded: failed("The handler ran, but its Content-Encoding is not valid gzip, deflate, br or zstd."),
+  partial: failed("The handler returned 206 Partial Content, which cannot be replayed."),
   trailers: failed("The handler returned trailers, which cannot be replayed."),
   responseTooLarge: failed("The handler ran, but its response body is over the limit."),
   headerBytes: failed("The handler ran, but the headers to store exceed 8192 bytes."),
@@ -82,7 +83,9 @@ class Problem extends Error {
     const status = outcome === "conflict" && profile === "ietf" ? 422 : PROBLEMS[this.code].status;
     const texts = [TITLES[type] ?? STATUS_CODES[status], this.message];
     const [title, detail] = texts.map((text) => text.replace("Idempotency-Key", () => keyHeader));
-    const body = Buffer.from(JSON.stringify({ type: type ? problemBase + type : "about:blank", title, status, detail }));
+    // Stripe's SDKs raise an error only for a document with this member.
+    const error = { type: type ? "idempotency_error" : status >= 500 ? "api_error" : "invalid_request_error", message: detail };
+    const body = Buffer.from(JSON.stringify({ type: type ? problemBase + type : "about:blank", title, status, detail, error }));
     const headers = { "content-type": "application/problem+json" };
     if (status === 405) headers.allow = METHODS.join(", ");
     if (status === 401 && challenge) headers["www-authenticate"] = challenge;

@@ -8,6 +8,9 @@ const keys = require("./keys.js");
 const { FIELD_BYTES_MAX } = require("./limits.js");
 const { METHODS, Problem } = require("./problem.js");
 
+/** With these headers, frameworks run a POST as another method. */
+const METHOD_OVERRIDES = ["x-http-method-override", "x-http-method", "x-method-override"];
+
 /** Returns the storage key, the fingerprint and the raw body of a request. */
 async function accept(req, res, settings) {
   if (!METHODS.includes(req.method)) throw new Problem("method");
@@ -64,6 +67,7 @@ function requestFields(req) {
     path: field(path || "/", "pathTooLong"),
     query: field(query, "queryTooLong"),
     contentType: field(contentType, "contentTypeTooLong"),
+    overrides: METHOD_OVERRIDES.flatMap((name) => headerValues(req, name).flatMap((value) => [name, Buffer.from(value, "latin1")])),
   };
 }
 

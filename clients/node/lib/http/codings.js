@@ -1,0 +1,27 @@
+// Decompresses a handler's response. A retry may accept other encodings, so the stored body is plain.
+"use strict";
+
+const zlib = require("node:zlib");
+const { Problem } = require("./problem.js");
+
+/** Node has zstd from version 22.15. */
+const DECODERS = new Map([
+  ["identity", (body) => body], ["gzip", zlib.gunzipSync], ["x-gzip", zlib.gunzipSync], ["deflate", zlib.inflateSync],
+  ["br", zlib.brotliDecompressSync], ["zstd", zlib.zstdDecompressSync],
+]);
+
+/** Takes and returns `{ status, headers, body, writes }`. The new body has at most `limit` bytes. */
+function decompress(response, limit) {
+  const { "content-encoding": encoding = "", ...headers } = response.headers;
+  let { body } = response;
+  try {
+    for (const coding of String(encoding).toLowerCase().match(/[^\s,]+/g)?.reverse() ?? []) {
+      if (body.length > 0) body = DECODERS.get(coding)(body, { maxOutputLength: limit });
+    }
+  } catch (cause) {
+    throw new Problem(cause.code === "ERR_BUFFER_TOO_LARGE" ? "responseTooLarge" : "encoded", { cause });
+  }
+  return { ...response, headers, body, writes: body === response.body ? response.writes : [{ isText: false, length: body.length }] };
+}
+
+module.exports = { decompress };
