@@ -65,6 +65,8 @@ export interface CallOptions<T = unknown> {
 }
 
 export interface BeginOptions {
+  /** The server's reply to `DEPLOYMENT`: 32 lower-case hexadecimal digits. Other deployments are refused. Default: the first id seen. */
+  deployment?: string;
   /** How long to repeat BEGIN while the store is unreachable or has no primary. Default: 15 s for a Sentinel or cluster client, otherwise 0. */
   retryForMs?: number;
   /** How long a duplicate waits for the result of a pending operation. Default: 0. */

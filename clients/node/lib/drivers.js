@@ -4,6 +4,7 @@
 // late BEGIN creates a record that has no worker. A driver therefore never queues, resends or reconnects.
 "use strict";
 
+const dns = require("node:dns");
 const { inTime } = require("./timeout.js");
 
 /** The time limit for one node's slot map. */
@@ -14,8 +15,10 @@ const COMMAND_OPTIONS = { typeMapping: { ["$".charCodeAt(0)]: Buffer }, timeout:
 
 const addressOf = ({ path, host = "localhost", port = 6379 } = {}) => path ?? `${host.includes(":") ? `[${host}]` : host}:${port}`;
 const clusterAddress = (primary, nodes = []) => (primary ? addressOf(primary) : `no primary among ${nodes.map(addressOf).join(", ")}`);
+const rotate = (nodes, turn) => nodes.map((_, index) => nodes[(index + turn) % nodes.length]);
 
-function ioredis(template) {
+function ioredis(template, turn) {
+  const { sentinels } = template.options;
   const client = template.duplicate({
     lazyConnect: true,
     enableOfflineQueue: false,
@@ -30,10 +33,10 @@ function ioredis(template) {
     disconnectTimeout: 0,
     stringNumbers: false,
     keyPrefix: "",
+    sentinels: sentinels && rotate(sentinels, turn),
   });
   let failure;
   client.on("error", (error) => (failure = error));
-  const { sentinels } = template.options;
   let primary;
   client.on("connect", () => (primary = { host: client.stream.remoteAddress, port: client.stream.remotePort }));
   // After an unescaped `#` or `?` in a password, ioredis silently takes the credentials as host and port.
@@ -69,15 +72,17 @@ function nodeRedis(template) {
   return nodeRedisDriver(client, sockets, address, (command) => client.sendCommand(command, COMMAND_OPTIONS));
 }
 
-function nodeRedisSentinel(template) {
+function nodeRedisSentinel(template, turn) {
   const sockets = new AbortController();
   const options = optionsOf(template);
+  const own = { reconnectStrategy: false, signal: sockets.signal };
   const abortable = (name, { socket, ...defaults } = {}) =>
-    options && { [name]: { ...defaults, ...options[name], socket: { ...socket, ...options[name]?.socket, signal: sockets.signal } } };
+    options && { [name]: { ...defaults, ...options[name], socket: { ...socket, ...options[name]?.socket, ...own } } };
   const client = template.duplicate({
     ...abortable("nodeClientOptions"),
     // Without these timeouts, the search for the primary never gets past a frozen node.
     ...abortable("sentinelClientOptions", { pingInterval: 500, socket: { connectTimeout: 1000, socketTimeout: 1000 } }),
+    ...(options && { sentinelRootNodes: rotate(options.sentinelRootNodes, turn) }),
     maxCommandRediscovers: 0,
     reserveClient: true,
     replicaPoolSize: 0,
@@ -86,17 +91,29 @@ function nodeRedisSentinel(template) {
   let primary;
   client.on("topology-change", ({ type, node }) => type === "MASTER_CHANGE" && (primary = node));
   const address = () => clusterAddress(primary, options?.sentinelRootNodes);
-  return nodeRedisDriver(client, sockets, address, (command) => client.sendCommand(false, command, COMMAND_OPTIONS));
+  // The Sentinel client follows a new primary by itself, whose deployment id is unchecked. The driver stays on the first one.
+  let node;
+  return {
+    ...nodeRedisDriver(client, sockets, address, (command) => node.sendCommand(command, COMMAND_OPTIONS)),
+    async connect() {
+      await client.connect();
+      node = await client._execute(false, async (first) => first);
+    },
+    isReady: () => node.isReady,
+  };
 }
 
-/** Returns the arguments of a Router. */
+/** Returns the arguments of a Router. A map also has `createSource`, which returns a driver for the node that sent it. */
 function ioredisShards(template) {
+  // ioredis would connect to the IP address of a seed, which a certificate for its name does not cover.
+  const dnsLookup = template.options.dnsLookup === dns.lookup ? (host, done) => done(null, host) : template.options.dnsLookup;
   async function readMap(seed) {
     const cluster = template.duplicate([seed], {
       lazyConnect: true,
       enableReadyCheck: false,
       enableAutoPipelining: false,
       clusterRetryStrategy: null,
+      dnsLookup,
       shardedSubscribers: false,
       slotsRefreshTimeout: LOOKUP_MS,
       redisOptions: { ...template.options.redisOptions, disconnectTimeout: 0 },
@@ -109,7 +126,10 @@ function ioredisShards(template) {
     await readSlots(cluster).finally(() => cluster.disconnect());
     // ioredis does not know the position of IDEM's key. This replacement returns the slot and sends nothing.
     cluster.sendCommand = (command) => Object.assign(command, { getKeys: () => command.args }).getSlot();
-    return { nodes: [...nodes.values()], owner: (key, slot = cluster.call("IDEM", key)) => nodes.get(cluster.slots[slot][0]) };
+    const owner = (key, slot = cluster.call("IDEM", key)) => nodes.get(cluster.slots[slot][0]);
+    const all = [...nodes.values()];
+    // ioredis adds the seed first.
+    return { nodes: all, owner, createSource: all[0].create };
   }
   for (const url of template.startupNodes) if (typeof url === "string") checkUrl({ url });
   return { seeds: template.startupNodes, readMap };
@@ -117,19 +137,19 @@ function ioredisShards(template) {
 
 function nodeRedisShards(template) {
   const { rootNodes, defaults, nodeAddressMap } = optionsOf(template);
-  const duplicate = ({ signal }, overrides) => {
-    const socket = { ...defaults?.socket, reconnectStrategy: false, signal };
+  const duplicate = ({ signal }, overrides, seed) => {
+    const socket = { ...defaults?.socket, ...seed?.socket, reconnectStrategy: false, signal };
     const own = { socket, disableOfflineQueue: true, pingInterval: undefined, maintNotifications: "disabled" };
-    return template.duplicate({ defaults: { ...defaults, ...own }, nodeAddressMap: undefined, clientSideCache: undefined, ...overrides });
+    return template.duplicate({ defaults: { ...defaults, ...seed, ...own }, nodeAddressMap: undefined, clientSideCache: undefined, ...overrides });
   };
-  function driver(socket) {
+  function driver(socket, seed) {
     const sockets = new AbortController();
     const node = { ...socket };
-    const connecting = duplicate(sockets).nodeClient(node);
+    const connecting = duplicate(sockets, {}, seed).nodeClient(node);
     const { client } = node;
     client.unref();
     const send = (command) => client.sendCommand(command, COMMAND_OPTIONS);
-    return { ...nodeRedisDriver(client, sockets, () => addressOf(socket), send), connect: () => connecting };
+    return { ...nodeRedisDriver(client, sockets, () => addressOf(client.options.socket), send), connect: () => connecting };
   }
   async function readMap(seed) {
     const sockets = new AbortController();
@@ -144,7 +164,7 @@ function nodeRedisShards(template) {
       return node;
     });
     const owner = (key, slot) => (slot === undefined ? cluster.sendCommand(key, false, ["IDEM", key]) : cluster.slots[slot].master.client.sendCommand());
-    return { nodes, owner };
+    return { nodes, owner, createSource: () => driver(seed.socket, seed) };
   }
   rootNodes.forEach(checkUrl);
   return { seeds: rootNodes, readMap };
@@ -194,7 +214,8 @@ function checkUrl({ url = "", path, db } = {}) {
 }
 
 /**
- * `create` returns a new driver. A cluster client gives `shards` instead.
+ * `create(turn)` returns a new driver, which asks the sentinel with that number first.
+ * A cluster client gives `shards` instead.
  * This function imports no library, because a symlinked package cannot resolve one.
  */
 function driverFactory(client) {
@@ -202,12 +223,12 @@ function driverFactory(client) {
   checkUrl(client?.options);
   if (has("duplicate", "refreshSlotsCache")) return { shards: ioredisShards(client), followsCluster: true };
   if (has("duplicate", "getSlotMaster")) return { shards: nodeRedisShards(client), followsCluster: true };
-  if (has("duplicate", "callBuffer")) return { create: () => ioredis(client), followsCluster: !!client.options.sentinels };
-  if (has("duplicate", "getSentinelNode")) return { create: () => nodeRedisSentinel(client), followsCluster: true };
+  if (has("duplicate", "callBuffer")) return { create: (turn) => ioredis(client, turn), followsCluster: !!client.options.sentinels };
+  if (has("duplicate", "getSentinelNode")) return { create: (turn) => nodeRedisSentinel(client, turn), followsCluster: true };
   if (has("duplicate", "withTypeMapping", "unref")) return { create: () => nodeRedis(client), followsCluster: false };
   throw new TypeError(
     "unsupported client; pass a Redis or Cluster of ioredis, or createClient(), createCluster() or createSentinel() of node-redis",
   );
 }
 
-module.exports = { driverFactory };
+module.exports = { LOOKUP_MS, driverFactory };

@@ -18,6 +18,7 @@ function toJson(value) {
 
 const DEFAULTS = {
   prefix: undefined,
+  deployment: undefined,
   holdMs: undefined,
   retentionMs: validate.DAY_MS,
   maxRetentionMs: validate.WEEK_MS,

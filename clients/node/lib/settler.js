@@ -7,6 +7,7 @@
 
 const { randomBytes } = require("node:crypto");
 const { setTimeout: sleep } = require("node:timers/promises");
+const { Identity } = require("./identity.js");
 const { Store } = require("./store.js");
 const { TIMED_OUT, within } = require("./timeout.js");
 const validate = require("./validate.js");
@@ -42,8 +43,8 @@ class Settler {
   #tasks = new Set();
   #warned = new Set();
 
-  constructor(client, { commandTimeoutMs, settleForMs, retryForMs, waitMs }) {
-    this.#store = new Store(client, commandTimeoutMs);
+  constructor(client, { commandTimeoutMs, deployment, settleForMs, retryForMs, waitMs }) {
+    this.#store = new Store(client, commandTimeoutMs, new Identity(deployment));
     this.#settleForMs = settleForMs;
     this.#retryForMs = validate.period("retryForMs", retryForMs ?? (this.#store.followsCluster ? CLUSTER_RETRY_FOR_MS : 0));
     this.#waitMs = validate.period("waitMs", waitMs);

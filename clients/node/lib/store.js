@@ -1,7 +1,8 @@
-// Sends IDEM commands, each at most once and with a timeout. Connects on demand.
+// Sends IDEM commands, each at most once and with a timeout. Connects on demand, and only to one deployment.
 "use strict";
 
-const { driverFactory } = require("./drivers.js");
+const { LOOKUP_MS, driverFactory } = require("./drivers.js");
+const { Identity } = require("./identity.js");
 const { Router } = require("./router.js");
 const { inTime } = require("./timeout.js");
 
@@ -36,15 +37,26 @@ class Store {
   #node;
   #router;
   #timeoutMs;
+  #identity;
+  /** Selects the sentinel to ask first. A sentinel of another deployment would otherwise hide the others. */
+  #failedConnections = 0;
   /** Each node's connection for new commands. A replaced connection stays open until its commands have ended. */
   #current = new Map();
 
-  constructor(client, timeoutMs) {
+  constructor(client, timeoutMs, identity = new Identity()) {
     const { create, shards, followsCluster } = driverFactory(client);
     this.followsCluster = followsCluster;
     this.#node = { address: "", create };
-    this.#router = shards && new Router(shards);
+    this.#router = shards && new Router({ seeds: shards.seeds, readMap: async (seed) => this.#checkMap(await shards.readMap(seed)) });
     this.#timeoutMs = timeoutMs;
+    this.#identity = identity;
+  }
+
+  /** A map from another deployment would replace all known nodes. */
+  async #checkMap(map) {
+    const driver = map.createSource();
+    await inTime("deployment id", LOOKUP_MS, this.#identity.connect(driver)).finally(() => closeIfUnused({ commands: 0, driver }));
+    return map;
   }
 
   async begin({ key, fingerprint, owner, retentionMs, holdMs, retryable }) {
@@ -120,9 +132,10 @@ class Store {
   }
 
   #connect({ address, create }) {
-    const driver = create();
+    const driver = create(this.#failedConnections);
     const connection = { driver, commands: 0, connected: false };
-    connection.ready = inTime("connection", this.#timeoutMs, driver.connect()).then(() => (connection.connected = true));
+    connection.ready = inTime("connection", this.#timeoutMs, this.#identity.connect(driver)).then(() => (connection.connected = true));
+    connection.ready.catch(() => this.#failedConnections++);
     connection.unused = setTimeout(() => this.#disconnect(address), UNUSED_MS).unref();
     this.#current.set(address, connection);
     return connection;

@@ -66,7 +66,7 @@ async function settleAfterLoading(client, options) {
   await assert.rejects(once.runOnce("k", work), { code: /unsettled/ });
   const info = () => server.send("INFO", "everything").then(String, String);
   const isWaiting = client === LIBRARIES.ioredis && !options;
-  await until(async () => (isWaiting ? /connected_clients:[2-9]/ : /cmdstat_idem.*rejected_calls=[2-9]/).test(await info()));
+  await until(async () => (isWaiting ? /connected_clients:[2-9]/ : /errorstat_LOADING:count=([2-9]|\d\d)/).test(await info()));
   await server.stop();
   await server.start();
   await once.idle();

@@ -1,52 +1,16 @@
 // Shards: routing, moves and failovers.
 import assert from "node:assert/strict";
-import { execFile, execFileSync } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { inspect, promisify } from "node:util";
+import { inspect } from "node:util";
 import express from "express";
-import { Executor } from "idemd";
 import { idempotency } from "idemd/express";
-import { Server, internal, mustNotRun, require, serve, startProxy, treePath, until } from "./support.js";
-
-/** The clients keep the libraries' defaults: offline queues and resends. */
-const CLUSTERS = {
-  ioredis: ({ host, port }, { natMap, ...redisOptions } = {}) =>
-    new (require("ioredis").Cluster)([{ host, port }], { lazyConnect: true, natMap, redisOptions }),
-  "node-redis": ({ host, port }, { natMap, tls, ...login } = {}) =>
-    require("redis").createCluster({
-      rootNodes: [{ url: `redis${tls ? "s" : ""}://${host}:${port}` }],
-      nodeAddressMap: natMap,
-      defaults: { ...login, socket: tls && { tls: true, ...tls } },
-    }),
-};
-// The limits are far above the defaults, because a stalled machine must not fail a test.
-const PATIENT = { retryForMs: 100_000, waitMs: 100_000, commandTimeoutMs: 100_000 };
-const executor = (client, options) => new Executor(client, { prefix: "p:", settleForMs: 100_000, ...PATIENT, ...options });
-
-/** Repeats the command until it succeeds, because a shard may have no primary yet. */
-function shards(...words) {
-  const args = ["shards", ...words.map((word) => word.address ?? word)];
-  const run = () => promisify(execFile)(join(dirname(process.env.IDEMD), "idemctl"), args, { timeout: 60_000 });
-  return until(() => run().catch((error) => console.error(error.message)));
-}
-
-function startShard(t, size) {
-  const nodes = Array.from({ length: size }, () => new Server());
-  const peers = size > 1 ? ["--cluster-nodes", nodes.map(({ address }) => address).join()] : [];
-  t.after(() => nodes.forEach((node) => node.process.kill("SIGKILL")));
-  return Promise.all(nodes.map((node) => node.start(["--cluster-enabled", "yes", ...peers])));
-}
-
-/** Two shards. The first owns the tag `{b}`, and the second owns `{a}`. */
-async function startPair(t) {
-  const pair = [...(await startShard(t, 1)), ...(await startShard(t, 1))];
-  await shards("create", ...pair);
-  return pair;
-}
+import { CLUSTERS, PATIENT, executor, shards, startPair, startShard } from "./deployments.js";
+import { Server, internal, mustNotRun, serve, startProxy, treePath, until } from "./support.js";
 
 async function growAndDrainUnderLoad(t) {
   const [home, [second], [third]] = await Promise.all([3, 1, 1].map((size) => startShard(t, size)));

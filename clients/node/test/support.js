@@ -39,6 +39,8 @@ export const NO_HANDSHAKE = { protocol: 2, RESP: 2, enableReadyCheck: false, dis
 const HOST = `127.${100 + (process.pid >> 16)}.${(process.pid >> 8) & 255}.${process.pid & 255}`;
 let nextPort = 21_000;
 
+/** Tests also send commands to a server without an id. */
+const ANY_DEPLOYMENT = { connect: (driver) => driver.connect() };
 const children = [];
 process.on("exit", () => children.forEach((child) => child.kill("SIGKILL")));
 
@@ -50,7 +52,7 @@ export class Server {
   #store;
 
   constructor(login) {
-    this.#store = new Store(LIBRARIES.ioredis(this, login), 30_000);
+    this.#store = new Store(LIBRARIES.ioredis(this, login), 30_000, ANY_DEPLOYMENT);
   }
 
   /** By default the server does not sync. Its replies still survive SIGKILL, and a busy disk causes no timeouts. */
@@ -105,16 +107,21 @@ export class Server {
  * Forwards to `server` and lists the IDEM actions in `actions`. `faults[action]` breaks the connection at the next such
  * command: "reply" drops the reply, and "request" withholds the command until `deliver()`. `begins` lists the
  * arguments of each BEGIN from its owner on. The proxy itself answers the next BEGINs with the errors in `refusals`.
+ * New connections go to `target`, and `cut()` closes the open ones. With `hidesDeployment`, the server lacks that command.
  */
 export async function startProxy(server) {
-  const proxy = { host: HOST, port: nextPort++, actions: [], begins: [], refusals: [], faults: {} };
-  const connect = () => net.connect(server.port, server.host).on("error", () => {}).unref();
+  const proxy = { host: HOST, port: nextPort++, target: server, actions: [], begins: [], refusals: [], faults: {} };
+  const connect = () => net.connect(proxy.target.port, proxy.target.host).on("error", () => {}).unref();
+  const clients = [];
+  proxy.cut = () => clients.splice(0).forEach((client) => client.destroy());
   const listener = net.createServer((client) => {
+    clients.push(client);
     const upstream = connect().on("close", () => client.destroy());
     let fault;
     client.unref().on("error", () => {}).on("close", () => upstream.destroy());
     upstream.on("data", (data) => (fault ? client.destroy() : client.write(data)));
     client.on("data", (data) => {
+      if (proxy.hidesDeployment && data.includes("DEPLOYMENT")) return void upstream.write("*1\r\n$7\r\nUNKNOWN\r\n");
       for (const [action] of data.toString("latin1").matchAll(/BEGIN|COMPLETE|ABORT/g)) {
         proxy.actions.push(action);
         fault ??= proxy.faults[action];

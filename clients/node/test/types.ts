@@ -5,7 +5,7 @@ import { Executor, NotCompleted, Unstorable } from "idemd";
 import { idempotency, keepBody, skippedOnReplay } from "idemd/express";
 import { Cluster, Redis } from "ioredis";
 
-const once = new Executor(new Redis(), { prefix: "p:", retryForMs: 1, waitMs: 1, maxRetentionMs: 7_776_000_000 });
+const once = new Executor(new Redis(), { prefix: "p:", deployment: "0".repeat(32), retryForMs: 1, waitMs: 1, maxRetentionMs: 7_776_000_000 });
 new Executor(new Cluster([]), { prefix: "p:" });
 // @ts-expect-error: The prefix is required.
 new Executor(new Redis(), {});
@@ -29,6 +29,7 @@ const idempotent = idempotency<Request, Response>(new Redis(), {
   namespace: "shop",
   principal: (req) => req.get("user"),
   scope: () => "acme",
+  deployment: "0".repeat(32),
   keyHeader: "X-Key",
   replayHeaders: ["Location"],
   retryForMs: 1,

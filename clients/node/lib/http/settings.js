@@ -10,6 +10,7 @@ const DEFAULTS = {
   namespace: undefined,
   principal: undefined,
   scope: undefined,
+  deployment: undefined,
   keyHeader: "Idempotency-Key",
   keyRequired: true,
   replayHeaders: [],
