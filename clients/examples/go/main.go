@@ -13,6 +13,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -30,8 +31,24 @@ var server = redis.NewUniversalClient(&redis.UniversalOptions{
 	SentinelUsername: os.Getenv("IDEMD_USER"), SentinelPassword: os.Getenv("IDEMD_PASSWORD"),
 	ReadTimeout: time.Second, MaxRetries: -1, DialerRetries: 1, IsClusterMode: os.Getenv("IDEMD_SHARDS") != "",
 	// A short DialTimeout would end each search for the primary at a silent node. For TLS, use a tls.Dialer here.
-	Dialer: (&net.Dialer{Timeout: time.Second}).DialContext,
+	Dialer: (&net.Dialer{Timeout: time.Second}).DialContext, OnConnect: checkDeployment,
 })
+
+var pinnedDeployment atomic.Value
+
+// checkDeployment refuses a node of another deployment, which would run every operation again. It pins the first id that it sees.
+func checkDeployment(ctx context.Context, node *redis.Conn) error {
+	id, err := node.Do(ctx, "DEPLOYMENT").Text()
+	if err != nil {
+		return err
+	}
+	pinnedDeployment.CompareAndSwap(nil, cmp.Or(os.Getenv("IDEMD_DEPLOYMENT"), id))
+	if pinned := pinnedDeployment.Load(); pinned != id {
+		return fmt.Errorf("a node belongs to the deployment %s, not to %s; check the address, "+
+			"or after a restore, restart this client with the new deployment id", id, pinned)
+	}
+	return nil
+}
 
 // runOnce returns the result of work, which runs now or has run before. Failed work leaves the key pending.
 func runOnce(key, fingerprint string, work func() (string, error)) (string, error) {
