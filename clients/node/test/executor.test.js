@@ -156,7 +156,7 @@ both("a resolver, a codec or work of the wrong kind stores nothing", async ({ on
   const codecs = [...failures.flatMap((broken) => [{ encode: broken }, { decode: broken }]), { encode: (value) => value }, { encode() {} }];
   for (const [index, broken] of codecs.entries()) {
     const codec = { encode: JSON.stringify, decode: String, ...broken };
-    await assert.rejects(executor({ codec, settleForMs: 1 }).runOnce(String(index), () => ["receipt"]), Unstorable);
+    await assert.rejects(executor({ codec, settleForMs: 1, retryForMs: 60_000 }).runOnce(String(index), () => ["receipt"]), Unstorable);
     assert.equal(await state(index), "pending");
   }
   assert.deepEqual(await Promise.all(["dead", "generator", "function"].map(state)), ["pending", "missing", "pending"]);

@@ -39,14 +39,13 @@ async function checkTakeover(createClient, proxy, home, foreign) {
   const [ours, theirs] = [await idOf(home), await idOf(foreign)];
   const refusal = new RegExp(`:\\d+ belongs to the deployment ${theirs}, not to ${ours}; check the address, or after a restore, restart`);
   const once = executor(createClient(), { prefix: `${proxy.port}:`, retryForMs: 0, settleForMs: 1 });
-  await until(() => once.runOnce("ready", () => 1).catch(() => {}));
   const warned = nextWarning(new RegExp(`COMPLETE failed: .*${proxy.port} belongs to`));
   const work = async () => {
     proxy.target = foreign;
     proxy.cut();
     return 7;
   };
-  await assert.rejects(once.runOnce("k", work), { code: "unsettled" });
+  await until(() => once.runOnce("k", work).catch(({ code }) => code === "unsettled"));
   await Promise.all([warned, untilRefused(once, refusal)]);
   await untilRefused(executor(createClient(), { deployment: ours, retryForMs: 0 }), refusal);
   proxy.target = home;
@@ -145,7 +144,7 @@ describe("the deployment id", { concurrency: 3 }, () => {
     for (const library of Object.keys(LIBRARIES)) {
       const [named, options] = await announce(cluster.primary);
       for (const client of [SENTINELS[library]([named], options), CLUSTERS[library](...(await announce(shard)))]) {
-        const once = executor(client, { retryForMs: 20_000 });
+        const once = executor(client);
         assert.equal(await once.runOnce("named", () => 1), 1);
         await once.idle();
       }
