@@ -13,10 +13,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use idem_tls_errors::looks_like_tls;
+
 use crate::address::Address;
 use crate::certificates::Tls;
 use crate::connect::connect_any;
-use crate::explain::looks_like_tls;
 use crate::names::Names;
 use crate::peer::{Handshake, PEER_MAGIC, PeerAuth};
 use crate::stream::Stream;

@@ -24,7 +24,6 @@ mod async_stream;
 mod certificates;
 mod connect;
 mod dial;
-mod explain;
 #[cfg(feature = "tokio")]
 mod handshake_thread;
 mod names;
@@ -38,7 +37,7 @@ pub use address::{Address, NodeAddress};
 pub use async_stream::AsyncStream;
 pub use certificates::{ClientAuth, Tls, TlsFiles};
 pub use dial::{Dialer, Login};
-pub use explain::looks_like_tls;
+pub use idem_tls_errors::looks_like_tls;
 pub use peer::{Handshake, PEER_MAGIC, PeerAuth, Secrets};
 pub use stream::Stream;
 pub use uses::Uses;

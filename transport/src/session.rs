@@ -2,9 +2,8 @@
 
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 
+use idem_tls_errors::{is_plaintext, session_error};
 use rustls::Connection;
-
-use crate::explain::{is_plaintext, session_error};
 
 /// The plaintext of one write. This bounds the ciphertext that waits for a full socket.
 const WRITE_BYTES_MAX: usize = 64 << 10;

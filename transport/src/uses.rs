@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use idem_tls_errors::certificate_problem;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError as E, Error, RootCertStore};
-
-use crate::explain::certificate_problem;
 
 /// The uses that this side's certificate must allow. The default requires only valid dates.
 #[derive(Clone, Debug, Default)]

@@ -16,12 +16,12 @@
 
 use std::io::{self, ErrorKind};
 
+use idem_tls_errors::looks_like_tls;
 use ring::hmac::{self, HMAC_SHA256, Key};
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::Secrets;
 use crate::address::Address;
-use crate::explain::looks_like_tls;
 
 /// The first bytes of a greeting.
 pub const PEER_MAGIC: &[u8; 8] = b"IDEMPEER";

@@ -1,4 +1,6 @@
-//! Turns TLS failures into sentences for operators.
+//! Turns TLS failures into sentences for operators. All programs and the Rust client use them.
+
+#![forbid(unsafe_code)]
 
 use std::io;
 
@@ -10,12 +12,12 @@ pub fn looks_like_tls(bytes: &[u8]) -> bool {
 }
 
 /// Whether the other side sent something other than a TLS record.
-pub(crate) fn is_plaintext(error: &Error) -> bool {
+pub fn is_plaintext(error: &Error) -> bool {
     matches!(error, Error::InvalidMessage(InvalidMessage::InvalidContentType))
 }
 
 /// `peer` is "client" or "server".
-pub(crate) fn session_error(error: &Error, peer: &str) -> io::Error {
+pub fn session_error(error: &Error, peer: &str) -> io::Error {
     let text = match error {
         _ if is_plaintext(error) => {
             format!("the {peer} does not use TLS on this port; check the port and the TLS settings")
@@ -33,7 +35,8 @@ pub(crate) fn session_error(error: &Error, peer: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-pub(crate) fn certificate_problem(error: &CertificateError) -> String {
+/// The end of a sentence whose subject is the certificate.
+pub fn certificate_problem(error: &CertificateError) -> String {
     use CertificateError as E;
     match error {
         E::Expired | E::ExpiredContext { .. } => "has expired; renew it",
