@@ -1,13 +1,15 @@
 //! Turns a survey into the nodes' rows and a list of problems. `status` prints the result, and the console serves it.
 
+mod problem;
 mod problems;
+mod resources;
 mod shards;
 #[cfg(test)]
 mod tests;
 
 use serde::Serialize;
 
-pub(crate) use self::problems::{Problem, Severity};
+pub(crate) use self::problem::{Problem, Severity};
 pub(crate) use self::shards::ShardRow;
 use crate::survey::{Info, Node, Survey};
 

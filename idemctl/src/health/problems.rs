@@ -2,80 +2,15 @@
 //!
 //! The thresholds are those of `packaging/monitoring/alerts.yml`.
 
-use serde::{Serialize, Serializer};
-
-use crate::output::{counted, duration, shell_word, size};
+use super::Severity::{Critical, Notice, Warning};
+use super::problem::{Problem, problem};
+use super::resources::{of_health, of_resources};
+use crate::output::{counted, duration, shell_word};
 use crate::survey::{Info, Node, Replica, Survey};
-use Severity::{Critical, Notice, Warning};
 
 /// An abandoned operation with less time left is critical.
 const TIME_LEFT_MS_MIN: u64 = 3_600_000;
-const WRITE_WAIT_MS_MAX: u64 = 5000;
 const LAG_MS_MAX: u64 = 5000;
-const ACK_DELAY_MS_MAX: u64 = 200;
-const USED_PERCENT_MAX: u64 = 85;
-const CERTIFICATE_MS_MIN: u64 = 14 * 86_400_000;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Severity {
-    /// The deployment is healthy, but the operator should know.
-    Notice,
-    Warning,
-    /// Clients get errors, or an operation may soon run twice.
-    Critical,
-}
-
-impl Severity {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Notice => "notice",
-            Warning => "warning",
-            Critical => "critical",
-        }
-    }
-}
-
-impl Serialize for Severity {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.name())
-    }
-}
-
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct Problem {
-    pub(crate) severity: Severity,
-    /// One stable word. For a cluster node, it is the `cluster_state` or `cluster_health` of INFO.
-    pub(crate) kind: &'static str,
-    /// The nodes that have the problem. Empty for a problem of the whole deployment.
-    pub(crate) nodes: Vec<String>,
-    pub(crate) cause: String,
-    pub(crate) next: String,
-    /// Commands to copy.
-    pub(crate) commands: Vec<String>,
-}
-
-pub(super) fn problem(
-    severity: Severity,
-    kind: &'static str,
-    cause: impl Into<String>,
-    next: &str,
-) -> Problem {
-    Problem {
-        severity,
-        kind,
-        nodes: Vec::new(),
-        cause: cause.into(),
-        next: next.to_owned(),
-        commands: Vec::new(),
-    }
-}
-
-impl Problem {
-    fn with_command(mut self, command: String) -> Problem {
-        self.commands.push(command);
-        self
-    }
-}
 
 /// All problems, the most severe first. Nodes with the same problem share an entry.
 pub(super) fn find(survey: &Survey, arguments: &str) -> Vec<Problem> {
@@ -333,49 +268,6 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
     })
 }
 
-/// The problem that `cluster_health` names. `conflict` is also a state.
-fn of_health(health: &str) -> Option<Problem> {
-    let (kind, cause, next) = match health {
-        "recovering" => (
-            "recovering",
-            "A problem of this node has ended less than ten seconds ago.",
-            "Wait. Its log names the problem.",
-        ),
-        "damaged" => (
-            "damaged",
-            "The node has found a damaged file, and replaces it.",
-            "Do not restart it meanwhile. Check its disk, and begin a new archive.",
-        ),
-        "full" => (
-            "full",
-            "The disk lacks space for new operations.",
-            "Add space or lower wal-keep-bytes. Never delete files in the data directory.",
-        ),
-        "stopping" => (
-            "stopping",
-            "The node shuts down.",
-            "Start it again after its exit.",
-        ),
-        "unwritable" => (
-            "unwritable",
-            "The disk rejects writes.",
-            "Check the kernel log and the mount. After a new disk, start with an empty directory.",
-        ),
-        "stalled" => (
-            "stalled",
-            "The disk has not finished a write in time.",
-            "Check the kernel log and the volume, and move other writers off this disk.",
-        ),
-        "unreadable" => (
-            "unreadable",
-            "The log is too damaged for a start, and the node waits for a copy from the primary.",
-            "Wait, and check its disk. The copy needs a primary, and space beside the old files.",
-        ),
-        _ => return None,
-    };
-    Some(problem(Warning, kind, cause, next))
-}
-
 /// The problem of a replica that is not a voter.
 fn of_link(info: &Info) -> Option<Problem> {
     let (primary, lag_ms) = (info.upstream()?, info.number("replica_lag_ms"));
@@ -397,85 +289,4 @@ fn of_link(info: &Info) -> Option<Problem> {
             "Check its disk and its network, and do not promote it meanwhile.",
         )
     })
-}
-
-fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
-    let faults = [
-        (
-            "full",
-            info.is("aof_last_write_status", "err") || info.is("result_disk_full", "1"),
-        ),
-        ("stalled", info.number("wal_write_wait_ms") > WRITE_WAIT_MS_MAX),
-        ("damaged", info.number("damaged_files") > 0),
-    ];
-    let mut problems: Vec<Problem> = faults
-        .into_iter()
-        .filter(|(_, has)| *has)
-        .filter_map(|(kind, _)| of_health(kind))
-        .collect();
-    let is_almost_full = |used: u64, total: u64| total > 0 && used / USED_PERCENT_MAX > total / 100;
-    let (used, limit) = (info.number("used_memory"), info.number("maxmemory"));
-    if is_almost_full(used, limit) {
-        let cause = format!(
-            "The data uses {} of maxmemory, {}. At that limit, BEGIN gets OOM.",
-            size(used),
-            size(limit)
-        );
-        let severity = if used >= limit && info.is_serving() {
-            Critical
-        } else {
-            Notice
-        };
-        problems.push(problem(
-            severity,
-            "memory",
-            cause,
-            "Raise maxmemory with CONFIG SET. Deleting records would let operations run twice.",
-        ));
-    }
-    let (available, total) = (
-        info.number("disk_available_bytes"),
-        info.number("disk_size_bytes"),
-    );
-    if is_almost_full(total.saturating_sub(available), total) {
-        let cause = format!("The disk is more than {USED_PERCENT_MAX}% full.");
-        problems.push(problem(
-            Notice,
-            "disk",
-            cause,
-            "Add space or lower wal-keep-bytes.",
-        ));
-    }
-    if info.is("rdb_last_bgsave_status", "err") {
-        let cause = "The last snapshot has failed, so the log keeps growing.";
-        problems.push(problem(
-            Warning,
-            "snapshot",
-            cause,
-            "Fix the cause that the node's log names, and send BGSAVE.",
-        ));
-    }
-    if info.is_serving() && info.number("cluster_ack_delay_ms") > ACK_DELAY_MS_MAX {
-        let cause = format!(
-            "A member takes more than {ACK_DELAY_MS_MAX} ms to acknowledge, and every reply waits for it."
-        );
-        let slow = problem(
-            Notice,
-            "slow",
-            cause,
-            "Look for packet loss and slow disks. Fail over if the primary's link is the cause.",
-        );
-        problems.push(slow.with_command(format!("idemctl failover {arguments}")));
-    }
-    let expiry_ms = info.number("tls_cert_expiry_time").saturating_mul(1000);
-    if expiry_ms > 0 && expiry_ms < info.now_ms() + CERTIFICATE_MS_MIN {
-        let cause = "The node's certificate expires within 14 days.";
-        problems.push(problem(
-            Notice,
-            "certificate",
-            cause,
-            "Replace the certificate and key files, and send SIGHUP.",
-        ));
-    }
-    problems
 }

@@ -5,7 +5,7 @@ use idem_protocol::shard::{ShardId, SlotSet, Step};
 use serde::Serialize;
 
 use super::Severity::{Critical, Notice, Warning};
-use super::problems::problem;
+use super::problem::problem;
 use super::{NodeRow, Problem, Status};
 use crate::deployment::Deployment;
 use crate::dialer::describe;

@@ -140,6 +140,7 @@ fn the_server_has_every_info_field_that_idemctl_reads() {
     for file in [
         "health/mod.rs",
         "health/problems.rs",
+        "health/resources.rs",
         "survey/mod.rs",
         "survey/info.rs",
         "cmd/failover.rs",
