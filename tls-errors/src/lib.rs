@@ -6,6 +6,9 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
+/// The reply of a TLS port to a client without TLS, after `ERR`. Each program adds the name of its own setting.
+pub const TLS_REQUIRED: &str = "this port requires TLS";
+
 /// Whether `bytes` begin with a TLS alert or handshake record. No RESP message does.
 pub fn looks_like_tls(bytes: &[u8]) -> bool {
     matches!(bytes, [0x15 | 0x16, 3, ..])
@@ -16,13 +19,20 @@ pub fn is_plaintext(error: &Error) -> bool {
     matches!(error, Error::InvalidMessage(InvalidMessage::InvalidContentType))
 }
 
+/// The sentence for a client's I/O error, if tokio-rustls has made it from a TLS failure.
+pub fn client_error(error: &io::Error) -> Option<String> {
+    Some(session_error(error.get_ref()?.downcast_ref()?, "server").to_string())
+}
+
 /// `peer` is "client" or "server".
 pub fn session_error(error: &Error, peer: &str) -> io::Error {
     let text = match error {
         _ if is_plaintext(error) => {
             format!("the {peer} does not use TLS on this port; check the port and the TLS settings")
         }
-        Error::NoCertificatesPresented => format!("the {peer} sent no certificate, but one is required"),
+        Error::NoCertificatesPresented => {
+            format!("the {peer} sent no certificate, but one is required; give it a certificate and its key")
+        }
         Error::InvalidCertificate(error) => {
             format!("the {peer}'s certificate {}", certificate_problem(error))
         }
@@ -66,9 +76,15 @@ pub fn certificate_problem(error: &CertificateError) -> String {
 fn alert_meaning(alert: AlertDescription) -> String {
     use AlertDescription as A;
     match alert {
-        A::CertificateRequired => "requires a client certificate".to_owned(),
-        A::CertificateExpired => "rejected our certificate, which has expired or is not valid yet".to_owned(),
-        A::UnknownCA => "rejected our certificate, which is not signed by a CA that it trusts".to_owned(),
+        A::CertificateRequired => "requires a client certificate; set a certificate and its key".to_owned(),
+        A::CertificateExpired => {
+            "rejected our certificate, which has expired or is not valid yet; renew it, or check the clocks"
+                .to_owned()
+        }
+        A::UnknownCA => {
+            "rejected our certificate, which is not signed by a CA that it trusts; check its CA file"
+                .to_owned()
+        }
         A::BadCertificate | A::CertificateUnknown | A::UnsupportedCertificate | A::DecryptError => {
             format!("rejected our certificate ({alert:?}); check its names and its CA")
         }

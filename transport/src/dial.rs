@@ -13,7 +13,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use idem_tls_errors::looks_like_tls;
+use idem_tls_errors::{TLS_REQUIRED, looks_like_tls};
 
 use crate::address::Address;
 use crate::certificates::Tls;
@@ -252,7 +252,7 @@ fn read_ok(stream: &mut Stream, wait: Wait<'_>) -> io::Result<()> {
 
 fn explain(reply: &[u8]) -> String {
     let text = if looks_like_tls(reply) {
-        "this port requires TLS".to_owned()
+        TLS_REQUIRED.to_owned()
     } else {
         String::from_utf8_lossy(reply).replace(char::is_control, "")
     };
@@ -262,7 +262,7 @@ fn explain(reply: &[u8]) -> String {
         }
         Some("-NOPERM") => "; the link needs a user with +idemrepl",
         _ if reply == PEER_MAGIC => return "this is a peer port; use the node's client port".to_owned(),
-        _ if text.ends_with("requires TLS") => "; set tls-replication, or pass --tls to walctl fetch",
+        _ if text.ends_with(TLS_REQUIRED) => "; set tls-replication, or pass --tls to walctl fetch",
         _ => "",
     };
     format!("{}{advice}", text.trim_end_matches('.'))

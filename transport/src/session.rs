@@ -2,14 +2,11 @@
 
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 
-use idem_tls_errors::{is_plaintext, session_error};
+use idem_tls_errors::{TLS_REQUIRED, is_plaintext, session_error};
 use rustls::Connection;
 
 /// The plaintext of one write. This bounds the ciphertext that waits for a full socket.
 const WRITE_BYTES_MAX: usize = 64 << 10;
-
-/// A Redis client shows this line. It would report an alert as a protocol error.
-const TLS_REQUIRED: &[u8] = b"-ERR this port requires TLS\r\n";
 
 #[derive(Debug)]
 pub(crate) struct Session {
@@ -160,7 +157,8 @@ impl Session {
         if !std::mem::replace(&mut self.is_closed, true) {
             // The other side gets the reason if the socket has room for it.
             let _ = if self.awaits_hello() && is_plaintext(&error) {
-                socket.write_all(TLS_REQUIRED)
+                // A Redis client shows this line. It would report an alert as a protocol error.
+                socket.write_all(format!("-ERR {TLS_REQUIRED}\r\n").as_bytes())
             } else {
                 self.flush(socket)
             };

@@ -6,6 +6,7 @@ use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, ProtocolVersion, RedisResult};
 
 use crate::classify::NotSent;
+use crate::diagnosis::dial;
 use crate::error::Error;
 use crate::identity::Identity;
 
@@ -70,9 +71,7 @@ pub(crate) async fn open(
     replicas: u8,
     identity: &Identity,
 ) -> RedisResult<MultiplexedConnection> {
-    let mut connection = with_user_timeout(client.clone(), response_timeout)?
-        .get_multiplexed_async_connection_with_config(config)
-        .await?;
+    let mut connection = dial(&with_user_timeout(client.clone(), response_timeout)?, config).await?;
     check_identity(identity, &mut connection, &client).await?;
     if replicas > 0 {
         redis::cmd("CLIENT")

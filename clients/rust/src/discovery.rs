@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::classify::NotSent;
 use crate::connect::{address, check_identity};
+use crate::diagnosis::dial;
 use crate::error::Error;
 use crate::identity::Identity;
 
@@ -102,7 +103,7 @@ async fn ask(wanted: Wanted<'_>, node: &Client) -> RedisResult<Primary> {
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(Some(PROBE_TIMEOUT))
         .set_response_timeout(Some(PROBE_TIMEOUT));
-    let mut connection = node.get_multiplexed_async_connection_with_config(&config).await?;
+    let mut connection = dial(node, &config).await?;
     let info: InfoDict = redis::cmd("INFO")
         .arg(&["persistence", "replication"])
         .query_async(&mut connection)

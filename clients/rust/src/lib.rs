@@ -59,6 +59,7 @@ mod classify;
 mod codec;
 mod commands;
 mod connect;
+mod diagnosis;
 mod discovery;
 mod error;
 mod executor;
@@ -82,6 +83,8 @@ pub use idem_protocol::DeploymentId;
 pub use codec::{Codec, CodecError, Json};
 pub use commands::{AsyncIdempotencyCommands, IdempotencyCommands, IdempotencyPipeline};
 pub use connect::ServerAddress;
+#[doc(hidden)]
+pub use diagnosis::{diagnose, tls_problem};
 pub use error::{Error, ErrorKind};
 pub use executor::{
     AbandonedOperation, ExecuteError, ExecutorBuilder, Fingerprint, IdempotentExecutor, NotCompleted, Outcome,

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::classify::NotSent;
 use crate::connect::{address, check_identity};
+use crate::diagnosis::dial;
 use crate::discovery::{PROBE_TIMEOUT, with_address};
 use crate::identity::Identity;
 
@@ -134,9 +135,7 @@ async fn read(client: &Client, identity: &Identity) -> RedisResult<(Vec<Node>, V
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(Some(PROBE_TIMEOUT))
         .set_response_timeout(Some(PROBE_TIMEOUT));
-    let mut connection = client
-        .get_multiplexed_async_connection_with_config(&config)
-        .await?;
+    let mut connection = dial(client, &config).await?;
     let ranges: Vec<Value> = match redis::cmd("CLUSTER")
         .arg("SLOTS")
         .query_async(&mut connection)

@@ -12,6 +12,7 @@ use std::io;
 
 use redis::{RedisError, ServerError};
 
+use crate::diagnosis::{TLS_REQUIRED, tls_problem};
 use crate::error::{Error, ErrorKind};
 
 /// Maximum number of bytes that a message quotes from an error reply.
@@ -209,7 +210,9 @@ fn classify_reply(code: &str, detail: Option<&str>) -> Classification {
         {
             (ErrorKind::Unsupported, false)
         }
-        "ERR" if starts_with("max number of clients") => (ErrorKind::Connection, false),
+        "ERR" if starts_with("max number of clients") || starts_with(TLS_REQUIRED) => {
+            (ErrorKind::Connection, false)
+        }
         "ERR" if starts_with("the record has no deadline") => (ErrorKind::WrongType, false),
         "ERR" if starts_with("value is not an integer") => (ErrorKind::InvalidArgument, false),
         "ERR" => (ErrorKind::Server, false),
@@ -221,6 +224,9 @@ fn message(kind: ErrorKind, error: &RedisError, reply: Option<&ServerError>) -> 
     if NotSent::in_error(error).is_some() {
         // `NotSent::wrap` has already built and redacted the message.
         return error.to_string();
+    }
+    if let Some(problem) = tls_problem(error, "use rediss://") {
+        return problem;
     }
     match (kind, reply) {
         (ErrorKind::Unsupported, _) => {

@@ -295,8 +295,12 @@ fn oom_is_a_transient_no_space_error() {
     if !can_start("oom_is_a_transient_no_space_error") {
         return;
     }
-    let (idemd, _dir) = start_idemd("full", options().option("maxmemory", "1"));
+    let (idemd, _dir) = start_idemd("full", options());
     let mut connection = redis::Client::open(format!("redis://{}/", idemd.address())).unwrap();
+    redis::cmd("CONFIG")
+        .arg(("SET", "maxmemory", 1))
+        .exec(&mut connection)
+        .unwrap();
     let error = (0..1_000)
         .find_map(|number| {
             connection
