@@ -327,6 +327,36 @@ fn cluster_options() {
 }
 
 #[test]
+fn a_misspelt_option_gets_a_suggestion() {
+    for (typed, meant) in [
+        ("maxmemroy", "maxmemory"),
+        ("max_memory", "maxmemory"),
+        ("Port", "port"),
+        ("prot", "port"),
+        ("max-ttl", "idem-max-ttl-ms"),
+        ("cluster_node", "cluster-nodes"),
+    ] {
+        check_refused(
+            Some(&format!("{typed} = 1")),
+            &[],
+            &[&format!("did you mean {meant}?")],
+        );
+    }
+    check_refused(Some("nosuch = 1"), &[], &["--help"]);
+}
+
+#[test]
+fn a_limit_without_its_unit_stops_the_start() {
+    check_refused(Some("maxmemory = \"3\""), &[], &["maxmemory", "64kb", "gb"]);
+    check_refused(
+        None,
+        &["--idem-max-ttl-ms", "30"],
+        &["idem-max-ttl-ms", "86400000"],
+    );
+    assert!(load(None, &["--maxmemory", "64kb"]).is_ok());
+}
+
+#[test]
 fn refused_files() {
     check_refused(Some("prot = 1\n"), &[], &["prot", "unknown option", ":1:"]);
     check_refused(

@@ -29,7 +29,9 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 
 fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let (key, fingerprint, owner) = tokens(call)?;
-    let ttl_ms = call.positive(5, "ttl_ms", view.ttl_ms_max())?;
+    let ttl_ms = call
+        .positive(5, "ttl_ms", view.ttl_ms_max())
+        .map_err(|error| format!("{error}; the option idem-max-ttl-ms sets the maximum"))?;
     let (hold_ms, flags) = begin_options(call, ttl_ms)?;
     let now_ms = view.now().get();
     let live = view.idem(call.db, key)?.map(|(record, _)| record);

@@ -120,7 +120,7 @@ fn errors() {
         IDEM k ABORT f "" => -ERR owner must have
         IDEM k BEGIN f a 0 => -ERR value is not an integer or out of range ~ nothing
         IDEM k BEGIN f a -1 => -ERR value is not an integer or out of range
-        IDEM k BEGIN f a 604800001 => -ERR value is not an integer or out of range: ttl_ms is 1 to 604800000
+        IDEM k BEGIN f a 604800001 => -ERR value is not an integer or out of range: ttl_ms is 1 to 604800000; the option idem-max-ttl-ms sets the maximum
         IDEM k BEGIN f a +5 => -ERR value is not an integer or out of range
         IDEM k BEGIN f a " 5" => -ERR value is not an integer or out of range
         IDEM k BEGIN f a 05 => -ERR value is not an integer or out of range

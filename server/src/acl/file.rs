@@ -11,6 +11,11 @@ use crate::config::rewrite::replace_file;
 
 /// Reads all users, and warns about unprotected ones. The error names the file and its first invalid line.
 pub(crate) fn load(path: &Path, options: &Options) -> Result<Users, String> {
+    parse(path, options).inspect(warn_if_unprotected)
+}
+
+/// Like [`load`], without the warnings.
+pub(crate) fn parse(path: &Path, options: &Options) -> Result<Users, String> {
     let file = path.display();
     let text = read(path).map_err(|error| format!("{file}: {error}"))?;
     let (mut users, mut names) = (Users::default(), BTreeSet::new());
@@ -29,7 +34,6 @@ pub(crate) fn load(path: &Path, options: &Options) -> Result<Users, String> {
     if let Some(user) = users.automatic() {
         check_protected_mode(&user, options).map_err(|error| format!("{file}: {error}"))?;
     }
-    warn_if_unprotected(&users);
     Ok(users)
 }
 

@@ -20,7 +20,7 @@ mod users;
 
 pub(crate) use self::command_set::routes;
 pub use self::denials::{Denial, DenialLog, Reason};
-pub(crate) use self::file::{load, save};
+pub(crate) use self::file::{load, parse, save};
 pub(crate) use self::passwords::hex;
 pub use self::user::User;
 pub use self::users::{DEFAULT_USER, Users};

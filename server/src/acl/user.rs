@@ -1,9 +1,11 @@
 //! One user: its rules, and the check of a call against them.
 
+use std::collections::BTreeSet;
+
 use idem_protocol::command::{self, CommandId, Flags, Route};
 use idem_protocol::resp::Args;
 
-use super::command_set::CommandSet;
+use super::command_set::{CommandSet, routes};
 use super::denials::{Denial, Reason};
 use super::passwords::{Digest, Passwords};
 use super::patterns::{Access, Patterns, SYNTAX_ERROR, word};
@@ -178,6 +180,15 @@ impl User {
         }
     }
 
+    /// Whether `ACL LIST` would show the user all password digests.
+    pub(crate) fn may_list_users(&self) -> bool {
+        let spec = command::spec(CommandId::Acl);
+        self.commands.contains(Route {
+            spec,
+            subcommand: spec.subcommand(b"list"),
+        })
+    }
+
     /// Whether the user has `+idemrepl`.
     pub(crate) fn may_link(&self) -> bool {
         self.commands.contains(Route {
@@ -210,6 +221,23 @@ impl User {
             self.keys.rules('~'),
             self.channels.rules('&'),
         ]
+    }
+
+    /// The user's rights and its number of passwords. Unlike in [`User::line`], the order of the rules does not matter.
+    pub(crate) fn rights(&self) -> String {
+        let routes = routes()
+            .filter(|route| self.commands.contains(*route))
+            .map(|route| route.full_name());
+        let [_, keys, channels] = self.permissions();
+        let patterns = BTreeSet::from_iter(keys.split(' ').chain(channels.split(' ')));
+        let mut words: Vec<&str> = self.flags().chain(routes).collect();
+        words.extend(patterns);
+        format!(
+            "{} {} {}",
+            self.name,
+            self.password_hashes().count(),
+            words.join(" ")
+        )
     }
 
     /// The user's line in `ACL LIST` and in the users file.

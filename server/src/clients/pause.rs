@@ -40,6 +40,12 @@ impl Pause {
         self.0.map(|(end, _)| end)
     }
 
+    /// The scope and the milliseconds left of a running pause.
+    pub fn running(&self, now: UnixMs) -> Option<(PauseScope, u64)> {
+        let (end, scope) = self.0.filter(|(end, _)| now < *end)?;
+        Some((scope, end.get() - now.get()))
+    }
+
     /// Whether the command must wait. As in Redis, this also applies to a command that MULTI would only queue.
     pub fn blocks(&self, route: Route, session: &Session, now: UnixMs) -> bool {
         match self.0 {

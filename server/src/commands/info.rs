@@ -6,6 +6,7 @@ use idem_engine::{Node, Request, limits};
 use idem_protocol::command::args::is;
 use idem_protocol::resp::encode::Reply;
 
+use super::comparison;
 use super::context::Context;
 use super::reply::CommandResult;
 use crate::core::discovery::hides_role;
@@ -13,7 +14,7 @@ use crate::core::figures::SECTIONS;
 use crate::stats::Page;
 
 /// `INFO [section …]`. Unknown names are ignored. `all` and `everything` select all sections. As in Redis, no name and
-/// `default` omit Commandstats.
+/// `default` omit Commandstats. Only its own name selects Comparison, because that section reads files.
 pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &Node) -> CommandResult<'a> {
     let state = &*context.state;
     let names = limits::names(request.args.tail(1))?;
@@ -39,6 +40,13 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &No
                 };
                 text.extend([name, ":", value, "\r\n"]);
             }
+        }
+    }
+    if is_named(comparison::SECTION) {
+        let gap = if text.is_empty() { "" } else { "\r\n" };
+        text.extend([gap, "# ", comparison::SECTION, "\r\n"]);
+        for (name, value) in comparison::page(context).fields() {
+            text.extend([name, ":", value, "\r\n"]);
         }
     }
     Ok(Reply::Verbatim("txt", text.into()))

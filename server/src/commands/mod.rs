@@ -14,6 +14,7 @@ mod admission;
 mod client;
 mod client_list;
 mod cluster;
+mod comparison;
 mod config;
 mod connection;
 mod context;

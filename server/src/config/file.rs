@@ -15,7 +15,7 @@ use toml_edit::{Document, Item, Value};
 
 use super::Options;
 use super::error::ConfigError;
-use super::table::option;
+use super::table::{option, suggestion};
 
 /// Size limit of a configuration file. A file with every option needs under 1% of it.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -66,7 +66,7 @@ pub fn apply_text(name: &str, text: &str, options: &mut Options) -> Result<(), C
         let row = source.split([' ', '\t', '=', ':']).next().and_then(option);
         let hint = row.map(|row| format!(" (`{}`)", row.name)).unwrap_or_default();
         ConfigError::new(format!(
-            "{name}: invalid TOML at line {line}{hint}: {}",
+            "{name}: invalid TOML at line {line}{hint}: {}; write each option as name = \"value\"",
             error.message()
         ))
     })?;
@@ -77,7 +77,10 @@ pub fn apply_text(name: &str, text: &str, options: &mut Options) -> Result<(), C
             .and_then(toml_edit::Key::span)
             .map_or(1, |span| line_of(text, span.start));
         let error = |what: String| ConfigError::new(format!("{name}:{line}: {key}: {what}"));
-        let row = option(key).ok_or_else(|| error("unknown option".to_owned()))?;
+        let row = option(key).ok_or_else(|| {
+            let next = suggestion(key).unwrap_or_else(|| "; idemd --help lists the options".to_owned());
+            error(format!("unknown option{next}"))
+        })?;
         let value = value_text(item)
             .ok_or_else(|| error("the value must be a string, an integer or a boolean".to_owned()))?;
         (row.set)(options, &value).map_err(error)?;

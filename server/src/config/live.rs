@@ -18,8 +18,8 @@ use super::cluster::check_cluster_node;
 use super::error::ConfigError;
 use super::rewrite::rewrite;
 use super::settings::{fixed_option, settings};
-use super::table::{OptionRow, option};
-use super::validate::check;
+use super::table::{OptionRow, option, suggestion};
+use super::validate::{check, check_start};
 
 /// No valid option value is longer.
 const VALUE_BYTES_MAX: usize = 4096;
@@ -164,9 +164,11 @@ impl Configuration {
                     return Err(failed(&typed, "can't set immutable config"));
                 }
             } else {
-                return Err(
-                    format!("ERR Unknown option or number of arguments for CONFIG SET - '{typed}'").into(),
-                );
+                let next = suggestion(&typed).unwrap_or_default();
+                return Err(format!(
+                    "ERR Unknown option or number of arguments for CONFIG SET - '{typed}'{next}"
+                )
+                .into());
             }
         }
         let mut options = Options::clone(&self.options);
@@ -221,6 +223,8 @@ impl Configuration {
         let Some(path) = &self.file else {
             return Err("ERR The server is running without a config file".into());
         };
+        check_start(&self.options)
+            .map_err(|reason| format!("ERR Rewriting config file: the next start would fail: {reason}"))?;
         let rows: Vec<&OptionRow> = self.changed.iter().copied().filter_map(option).collect();
         rewrite(path, &rows, &self.options)
             .map_err(|reason| format!("ERR Rewriting config file: {reason}").into())

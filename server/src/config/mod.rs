@@ -44,6 +44,7 @@ pub fn load(flags: &Flags) -> Result<Options, ConfigError> {
     }
     flags.apply(&mut options)?;
     check(&options)?;
+    validate::check_start(&options)?;
     if !options.cluster_nodes.is_empty() {
         // CONFIG GET shows the default too.
         options.given_cluster_name = options.cluster_name().to_owned();

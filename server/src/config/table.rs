@@ -303,6 +303,20 @@ pub fn option(name: &str) -> Option<&'static OptionRow> {
     OPTIONS.iter().find(|row| row.name == name)
 }
 
+/// The option that the unknown `name` probably means, as the end of an error message.
+pub(super) fn suggestion(name: &str) -> Option<String> {
+    let name = name.to_ascii_lowercase().replace('_', "-");
+    let likeness = |row: &OptionRow| {
+        // A name without its prefix or its unit is as likely as a typing error.
+        let is_part = name.len() >= 6 && row.name.contains(&name);
+        strsim::normalized_damerau_levenshtein(&name, row.name) + if is_part { 0.3 } else { 0.0 }
+    };
+    let best = OPTIONS
+        .iter()
+        .max_by(|a, b| likeness(a).total_cmp(&likeness(b)))?;
+    (likeness(best) >= 0.6).then(|| format!("; did you mean {}?", best.name))
+}
+
 #[cfg(test)]
 mod tests {
     use super::{OPTIONS, option};

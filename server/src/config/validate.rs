@@ -1,6 +1,7 @@
 //! Checks that involve more than one option.
 
 use idem_engine::EvictionPolicy;
+use idem_protocol::idem::TTL_MS_CEILING;
 
 use super::cluster::{check_node_list, check_shard};
 use super::error::ConfigError;
@@ -48,6 +49,25 @@ pub fn check(options: &Options) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Rejects the values that stop almost every BEGIN, and that usually lack a unit. CONFIG SET accepts them, so that an
+/// operator can stop new operations or try out the errors.
+pub(super) fn check_start(options: &Options) -> Result<(), ConfigError> {
+    if (1..MAXMEMORY_MIN).contains(&options.maxmemory) {
+        return Err(ConfigError::new(format!(
+            "maxmemory is only {} bytes; give at least {} with a unit (kb, mb, gb), or 0 for no limit",
+            options.maxmemory,
+            format_size(MAXMEMORY_MIN),
+        )));
+    }
+    if options.idem_max_ttl_ms < MAX_TTL_MS_MIN {
+        return Err(ConfigError::new(format!(
+            "idem-max-ttl-ms is only {} milliseconds; give {MAX_TTL_MS_MIN} to {TTL_MS_CEILING}, where a day is 86400000",
+            options.idem_max_ttl_ms,
+        )));
+    }
+    Ok(())
+}
+
 /// Log messages for settings that are valid but probably unintended.
 pub fn warnings(options: &Options) -> Vec<String> {
     let mut warnings = Vec::from_iter(validate_tls::warning(options).map(str::to_owned));
@@ -62,12 +82,7 @@ pub fn warnings(options: &Options) -> Vec<String> {
             format_bytes(longest),
         ));
     }
-    if options.maxmemory != 0 && options.maxmemory < MAXMEMORY_WARN_BELOW {
-        warnings.push(format!(
-            "maxmemory is only {} bytes; check for a missing unit such as mb",
-            options.maxmemory
-        ));
-    }
+    warnings.extend(check_start(options).err().map(|error| error.to_string()));
     let evicts = options.maxmemory_policy != EvictionPolicy::NoEviction;
     if options.idem_evictable && evicts && options.maxmemory != 0 {
         warnings.push(
@@ -98,7 +113,9 @@ pub fn warnings(options: &Options) -> Vec<String> {
 }
 
 /// Below this limit, the server would reject almost every write.
-const MAXMEMORY_WARN_BELOW: u64 = 64 << 10;
+const MAXMEMORY_MIN: u64 = 64 << 10;
+/// A lower limit is a number of days or hours.
+const MAX_TTL_MS_MIN: u64 = 1000;
 
 fn format_bytes(bytes: usize) -> String {
     u64::try_from(bytes).map_or_else(|_| bytes.to_string(), format_size)

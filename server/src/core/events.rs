@@ -237,13 +237,14 @@ impl Serving<'_> {
         let (role, time) = (&self.state.role, self.state.clock.now());
         if self.timers.is_tick_due(now) {
             let mut has_more = false;
+            let is_waiting =
+                self.log.space.is_waited_for() || self.node.spiller().is_behind(self.node.keyspace());
+            self.state.stats.note_space_wait(is_waiting, now);
             // The tick can append a Clock record.
             if !role.is_paused() {
                 // A cluster detects a frozen disk by a late sync, but a command that waits for a spare causes no sync.
                 // Neither does a command that waits for a spill.
                 // The wait alone proves nothing: a large spare takes long on a healthy disk too.
-                let is_waiting =
-                    self.log.space.is_waited_for() || self.node.spiller().is_behind(self.node.keyspace());
                 if role.is_cluster_node() && is_waiting && !self.log.is_disk_full() {
                     self.node.probe_disk(time, self.log);
                 }

@@ -31,12 +31,12 @@ pub(super) fn lock_existing(dir: &Path) -> Result<Option<DirLock>, StartError> {
         }),
         Ok(metadata) if metadata.is_dir() => lock(dir).map(Some),
         Ok(_) => Err(StartError::usage(format!(
-            "dir: {} is not a directory",
+            "dir: {} is not a directory; name a directory, or a path that does not exist yet",
             dir.display()
         ))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => Err(StartError::usage(format!(
-            "dir: {}: a part of the path is not a directory",
+            "dir: {}: a part of the path is not a directory; correct the path",
             dir.display()
         ))),
         Err(error) => Err(cannot("access", dir, &error)),
@@ -71,7 +71,7 @@ pub(super) fn lock(dir: &Path) -> Result<DirLock, StartError> {
         LockError::Held => StartError {
             exit: Exit::Locked,
             message: format!(
-                "the data directory {} is in use by another process",
+                "the data directory {} is in use by another process; stop that server, or choose another --dir",
                 dir.display()
             ),
         },
@@ -114,7 +114,7 @@ pub(super) fn warn_empty_log(dir: &Path) {
 
 pub(super) fn cannot(what: &str, dir: &Path, error: &io::Error) -> StartError {
     StartError::failure(format!(
-        "cannot {what} the data directory {}: {error}",
+        "cannot {what} the data directory {}: {error}; check its owner, its permissions and its disk, or choose another --dir",
         dir.display()
     ))
 }

@@ -20,7 +20,7 @@ pub(super) fn load_tls(options: &Options) -> Result<Option<Tls>, StartError> {
         return Ok(None);
     }
     let tls = Tls::load(options.tls_files.clone(), options.tls_auth_clients)
-        .map_err(|error| StartError::usage(format!("cannot load the TLS certificates: {error}")))?;
+        .map_err(|error| StartError::usage(format!("cannot load the TLS certificates: {error}; check tls-cert-file, tls-key-file and tls-ca-cert-file")))?;
     check_certificate(&tls, options, None);
     let shared = tls.clone();
     reload::register("the TLS certificates", move || shared.reload());
@@ -134,6 +134,13 @@ pub(super) fn bind_tcp(address: SocketAddr, option: &str) -> Result<(Bound, Sock
             address,
             format!("{error}; choose another with --{option}, or any free port with --{option} 0"),
         ),
+        ErrorKind::AddrNotAvailable => cannot_listen(
+            address,
+            format!("{error}; set --bind to an address of this machine"),
+        ),
+        ErrorKind::PermissionDenied => {
+            cannot_listen(address, format!("{error}; choose a --{option} above 1023"))
+        }
         _ => cannot_listen(address, error),
     })?;
     let address = bound.address().map_err(|error| cannot_listen(address, error))?;

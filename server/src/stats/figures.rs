@@ -61,5 +61,9 @@ impl Stats {
                 "idem_wal_write_wait_seconds",
                 "Age of the unfinished log write, or 0.",
             );
+        page.lazy("wal_space_wait_ms", || {
+            self.space_wait_since
+                .map_or(0, |since| since.elapsed().as_millis())
+        });
     }
 }

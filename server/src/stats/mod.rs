@@ -89,6 +89,8 @@ pub struct Stats {
     log_bytes: u64,
     log_stalled: bool,
     write_wait: Duration,
+    /// Since this time, every tick has seen writes wait for a spare segment or a spill.
+    space_wait_since: Option<Instant>,
 }
 
 impl Stats {
@@ -120,6 +122,7 @@ impl Stats {
             log_bytes: 0,
             log_stalled: false,
             write_wait: Duration::ZERO,
+            space_wait_since: None,
         }
     }
 
@@ -232,6 +235,11 @@ impl Stats {
     /// sample, so they agree.
     pub(crate) fn write_wait(&self) -> Duration {
         self.write_wait
+    }
+
+    /// Notes whether writes wait for a spare segment or a spill. Such a wait has no unfinished log write.
+    pub(crate) fn note_space_wait(&mut self, is_waiting: bool, now: Instant) {
+        self.space_wait_since = is_waiting.then(|| self.space_wait_since.unwrap_or(now));
     }
 
     /// Sets [`Stats::write_wait`].

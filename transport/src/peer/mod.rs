@@ -7,6 +7,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fmt, io};
 
+use ring::hmac;
+
 pub use self::handshake::{Handshake, PEER_MAGIC};
 use crate::address::Address;
 use crate::certificates::{file_error, read_file};
@@ -32,6 +34,18 @@ impl Secrets {
     /// The number of different secrets: 1, or 2 during a rotation.
     pub fn count(&self) -> usize {
         1 + usize::from(self.0[0] != self.0[1])
+    }
+
+    /// A digest of `text` under each secret. Without the secret, a reader cannot test guesses of `text`.
+    pub fn digests(&self, text: &str) -> impl Iterator<Item = [u8; 8]> {
+        self.0[..self.count()].iter().map(move |secret| {
+            // The prefix keeps a digest from being a proof of the handshake.
+            let tag = hmac::sign(
+                &hmac::Key::new(hmac::HMAC_SHA256, secret),
+                format!("digest {text}").as_bytes(),
+            );
+            *tag.as_ref().first_chunk().expect("a tag has 32 bytes")
+        })
     }
 
     /// Like [`Secrets::read`], from the file's contents.

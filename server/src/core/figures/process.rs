@@ -4,6 +4,7 @@ use idem_engine::Node;
 use idem_engine::counters::ERROR_CODES;
 
 use crate::acl::Reason;
+use crate::clients::PauseScope;
 use crate::core::State;
 use crate::os::procfs;
 use crate::stats::{Metric, Page, approximate};
@@ -58,6 +59,13 @@ pub(super) fn clients(page: &mut Page, state: &State, _: &Node) {
         "Clients that wait for space, a pause or replicas.",
     );
     page.field("pubsub_clients", state.pubsub.client_count());
+    let (actions, left_ms) = match state.pause.running(state.clock.now()) {
+        None => ("none", 0),
+        Some((PauseScope::Writes, left_ms)) => ("write", left_ms),
+        Some((PauseScope::All, left_ms)) => ("all", left_ms),
+    };
+    page.field("paused_actions", actions);
+    page.field("paused_timeout_milliseconds", left_ms);
 }
 
 pub(super) fn stats(page: &mut Page, state: &State, node: &Node) {
