@@ -2,12 +2,18 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use idem_cli::{ConnectArgs, parse};
+use idem_client::redis::aio::MultiplexedConnection;
+use idem_client::redis::{self, RedisResult};
+use idem_protocol::ClusterId;
 
-use crate::dialer::{Dialer, normalize};
-use crate::exit::Result;
+use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, normalize};
+use crate::exit::{Error, Result};
+use crate::identity::{Identity, is_foreign};
 use crate::output::shell_word;
-use crate::survey::{self, Survey};
+use crate::survey::{self, FailureKind, Info, Survey, Unreachable};
+use crate::waiting::Wait;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(15);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -29,8 +35,16 @@ pub(crate) struct Connection {
     /// Give up after this long, such as 90s or 5m. The default is 15s, but no limit for `status --wait` and `nodes add`.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, help_heading = "Connection")]
     timeout: Option<u64>,
+    /// Refuse the nodes of any other deployment. `idemctl status` prints the id. The default is the first id that idemctl sees.
+    #[arg(long, value_name = "ID", value_parser = deployment_id, help_heading = "Connection")]
+    deployment: Option<ClusterId>,
     #[command(flatten, next_help_heading = "Connection")]
     connect: ConnectArgs,
+}
+
+fn deployment_id(text: &str) -> std::result::Result<ClusterId, &'static str> {
+    text.parse()
+        .map_err(|_| "expected the 32 hexadecimal digits that `idemctl status` prints")
 }
 
 /// One server, a primary with its replicas, or a cluster.
@@ -41,10 +55,13 @@ pub(crate) struct Deployment {
     /// The nodes of the last survey. They let a long command continue after its seed has died.
     known: Vec<String>,
     pub(crate) dialer: Dialer,
+    pub(crate) identity: Identity,
     /// The connection flags, for the commands that idemctl suggests.
     flags: String,
     /// `--timeout`.
     pub(crate) timeout: Option<Duration>,
+    /// The console shows the reason for a wait on its page, and not on stderr.
+    pub(crate) is_quiet: bool,
 }
 
 impl Deployment {
@@ -61,7 +78,13 @@ impl Deployment {
             dialer: Dialer::new(&target.connect, &seeds)?,
             seeds,
             known: Vec::new(),
-            flags: flags(&target.connect),
+            identity: Identity::new(target.deployment),
+            is_quiet: false,
+            flags: flags(&target.connect)
+                + &target
+                    .deployment
+                    .map(|id| format!(" --deployment {id}"))
+                    .unwrap_or_default(),
             timeout: target.timeout.map(Duration::from_millis),
         })
     }
@@ -75,6 +98,54 @@ impl Deployment {
         }
     }
 
+    /// For a first look at a shard that may belong elsewhere. The caller checks its record.
+    pub(crate) fn unpinned(&self) -> Deployment {
+        Deployment {
+            identity: Identity::ANY,
+            ..self.clone()
+        }
+    }
+
+    /// Connects, and checks the deployment id. Also returns the node's INFO.
+    pub(crate) async fn connect(
+        &self,
+        address: &str,
+        response_timeout: Duration,
+    ) -> RedisResult<(MultiplexedConnection, Info)> {
+        let (connection, text): (_, String) = self
+            .dialer
+            .open(address, response_timeout, &redis::cmd("INFO"))
+            .await?;
+        let info = Info::parse(&text);
+        self.identity.admit(info.deployment())?;
+        Ok((connection, info))
+    }
+
+    /// Fails if ADDR names several deployments. The first answer must not decide which one a command changes.
+    pub(crate) async fn require_one(&self) -> Result<()> {
+        if self.seeds.len() == 1 || self.identity.get().is_some() {
+            return Ok(());
+        }
+        let answers = join_all(self.seeds.iter().map(|seed| self.connect(seed, CONNECT_TIMEOUT))).await;
+        let mut errors = self
+            .seeds
+            .iter()
+            .zip(answers)
+            .filter_map(|(seed, answer)| Some((seed, answer.err()?)));
+        errors
+            .find(|(_, error)| is_foreign(error))
+            .map_or(Ok(()), |(seed, error)| {
+                Err(Error::new(format!(
+                    "ADDR names several deployments, so correct it or pass --deployment. {seed}: {}",
+                    describe(&error)
+                )))
+            })
+    }
+
+    pub(crate) fn wait(&self, limit: Option<Duration>) -> Wait {
+        Wait::new(limit, self.is_quiet)
+    }
+
     /// The addresses in ADDR.
     pub(crate) fn seeds(&self) -> &[String] {
         &self.seeds
@@ -86,9 +157,10 @@ impl Deployment {
     }
 
     /// Asks every node for its state. At least one node of the result has answered.
-    pub(crate) async fn survey(&mut self) -> std::result::Result<Survey, survey::Unreachable> {
+    pub(crate) async fn survey(&mut self) -> std::result::Result<Survey, Unreachable> {
         let survey = survey::take(
             &self.dialer,
+            &self.identity,
             self.seeds.iter().chain(&self.known).cloned().collect(),
         )
         .await?;
@@ -104,12 +176,18 @@ impl Deployment {
         Ok(survey)
     }
 
-    /// Like [`Deployment::survey`], but waits for a slow node. A refused connection or login fails at once.
+    /// Like [`Deployment::reach_any`], but fails if ADDR names several deployments.
     pub(crate) async fn reach(&mut self) -> Result<Survey> {
-        let began = tokio::time::Instant::now();
+        self.require_one().await?;
+        self.reach_any().await
+    }
+
+    /// Like [`Deployment::survey`], but waits for a slow node. A refused connection or login fails at once.
+    pub(crate) async fn reach_any(&mut self) -> Result<Survey> {
+        let mut wait = self.wait(Some(self.patience()));
         loop {
             match self.survey().await {
-                Err(no) if no.has_timed_out && !no.is_permanent && began.elapsed() < self.patience() => {}
+                Err(no) if no.has(FailureKind::TimedOut) && !no.is_permanent() => wait.tolerate(no.into())?,
                 other => return Ok(other?),
             }
         }
@@ -121,19 +199,17 @@ impl Deployment {
         limit: Option<Duration>,
         mut check: impl FnMut(Survey) -> Result<T>,
     ) -> Result<T> {
-        let began = tokio::time::Instant::now();
+        let mut wait = self.wait(limit);
         loop {
             let objection = match self.survey().await {
                 Ok(survey) => match check(survey) {
                     Ok(value) => return Ok(value),
                     Err(objection) => objection,
                 },
-                Err(unreachable) if unreachable.is_permanent => return Err(unreachable.into()),
+                Err(unreachable) if unreachable.is_permanent() => return Err(unreachable.into()),
                 Err(unreachable) => unreachable.into(),
             };
-            if limit.is_some_and(|limit| began.elapsed() >= limit) {
-                return Err(objection);
-            }
+            wait.tolerate(objection)?;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

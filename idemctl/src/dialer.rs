@@ -6,11 +6,13 @@ use std::time::Duration;
 use idem_cli::ConnectArgs;
 use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{
-    AsyncConnectionConfig, Client, ClientTlsConfig, ConnectionAddr, ErrorKind, IntoConnectionInfo,
-    RedisConnectionInfo, RedisError, RedisResult, TlsCertificates,
+    AsyncConnectionConfig, Client, ClientTlsConfig, Cmd, ConnectionAddr, ErrorKind, FromRedisValue,
+    IntoConnectionInfo, RedisConnectionInfo, RedisError, RedisResult, TlsCertificates,
 };
+use idem_client::{diagnose, tls_problem};
 
 use crate::exit::{Error, Result};
+use crate::identity::is_foreign;
 use crate::output::escaped;
 
 const PORT_DEFAULT: u16 = 6379;
@@ -46,17 +48,28 @@ impl Dialer {
         Ok(dialer)
     }
 
-    pub(crate) async fn connect(
+    /// Connects and sends `first`. Only the first reply shows that the server accepts this client.
+    pub(crate) async fn open<T: FromRedisValue>(
         &self,
         address: &str,
         response_timeout: Duration,
-    ) -> RedisResult<MultiplexedConnection> {
+        first: &Cmd,
+    ) -> RedisResult<(MultiplexedConnection, T)> {
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(CONNECT_TIMEOUT))
             .set_response_timeout(Some(response_timeout));
-        self.client(address)?
-            .get_multiplexed_async_connection_with_config(&config)
-            .await
+        let client = self.client(address)?;
+        let opened = async {
+            let mut connection = client
+                .get_multiplexed_async_connection_with_config(&config)
+                .await?;
+            let reply = first.query_async(&mut connection).await?;
+            Ok((connection, reply))
+        };
+        match opened.await {
+            Err(error) => Err(diagnose(&client, error).await),
+            opened => opened,
+        }
     }
 
     fn client(&self, address: &str) -> RedisResult<Client> {
@@ -133,26 +146,44 @@ fn certificates(args: &ConnectArgs) -> Result<TlsCertificates> {
     })
 }
 
-/// Whether the login or the user's rules caused the error. A retry does not help then.
+/// Whether TLS, the login or the user's rules caused the error. The node runs then, and a retry does not help.
 pub(crate) fn is_denied(error: &RedisError) -> bool {
-    error.kind() == ErrorKind::AuthenticationFailed
+    tls_problem(error, "").is_some()
+        || error.kind() == ErrorKind::AuthenticationFailed
         || matches!(error.code(), Some("NOAUTH" | "WRONGPASS" | "NOPERM"))
+}
+
+/// Whether the node has refused the connection at `maxclients`. Redis's reply has no code of its own.
+pub(crate) fn is_at_maxclients(error: &RedisError) -> bool {
+    error.detail() == Some("max number of clients reached")
 }
 
 /// The error as safe text, with advice where it is known.
 pub(crate) fn describe(error: &RedisError) -> String {
+    if let Some(problem) = tls_problem(error, "pass --tls and --cacert") {
+        return escaped(problem);
+    }
     match (error.code(), error.detail()) {
+        (_, Some(detail)) if is_foreign(error) => detail.to_owned(),
+        (_, Some(detail)) if is_at_maxclients(error) => {
+            format!("{detail}; close idle clients, or raise maxclients")
+        }
+        (Some("NOPERM"), Some(detail)) => escaped(format!(
+            "NOPERM {detail}; log in as a user with the rules of `operator` in security.md"
+        )),
         (Some("NOAUTH"), _) => {
             "the server needs a login; pass --user, and set REDISCLI_AUTH or pass --password-file".into()
         }
         _ if error.kind() == ErrorKind::AuthenticationFailed => {
-            "the server rejects the user or the password; without --user, the user is `default`. A TLS port needs --tls".into()
+            "the server rejects the user or the password; without --user, the user is `default`".into()
         }
         _ if error.kind() == ErrorKind::Parse => {
             "the reply is incomplete or not RESP; check the port and --tls".into()
         }
         (Some(code), Some(detail)) => escaped(format!("{code} {detail}")),
-        _ if error.is_timeout() => "no reply in time".into(),
+        _ if error.is_timeout() => "no reply in time; check the network, the process and CLIENT PAUSE".into(),
+        _ if error.is_connection_refusal() => format!("{error}; start the server, or check the address"),
+        _ if error.is_io_error() => escaped(format!("{error}; check the address and the server's log")),
         _ => escaped(error.to_string()),
     }
 }

@@ -40,6 +40,12 @@ impl Error {
         }
     }
 
+    /// Appends a sentence.
+    pub(crate) fn and(mut self, sentence: impl Display) -> Error {
+        self.message = format!("{}. {sentence}", self.message.trim_end_matches('.'));
+        self
+    }
+
     /// For `map_err`: puts `action` before another error.
     pub(crate) fn context<E: Display>(action: impl Display) -> impl FnOnce(E) -> Error {
         move |error| Error::new(format!("{action}: {error}"))

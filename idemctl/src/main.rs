@@ -14,6 +14,7 @@
 //! * Keys, results and all text from a server or a program are escaped before they are printed or served.
 //! * The password goes only to the given addresses, to their voters, to their primaries and to their shards. A replica can announce any
 //!   address, so idemctl never connects to one that it was not given.
+//! * Each connection for an operation or a change first checks the deployment id.
 //! * Data goes to stdout, everything else to stderr.
 //!
 //! # Deliberately absent
@@ -31,12 +32,14 @@ mod description;
 mod dialer;
 mod exit;
 mod health;
+mod identity;
 mod operation;
 mod output;
 mod primary;
 mod scan;
 mod shards;
 mod survey;
+mod waiting;
 
 use std::process::ExitCode;
 

@@ -8,8 +8,9 @@ use idem_client::redis::{self, Cmd, ErrorKind, FromRedisValue, RedisError, Redis
 use tokio::time::Instant;
 
 use crate::deployment::Deployment;
-use crate::dialer::{describe, join};
+use crate::dialer::{describe, is_denied, join};
 use crate::exit::{Error, Result};
+use crate::identity::is_foreign;
 use crate::operation::{Operation, idem};
 use crate::survey::Survey;
 
@@ -79,7 +80,7 @@ impl Primary {
         &mut self,
         mut work: impl AsyncFnMut(&mut Session) -> RedisResult<T>,
     ) -> Result<T> {
-        let mut failing_since = None;
+        let (mut failing_since, mut wait) = (None, self.deployment.wait(None));
         loop {
             let spent = failing_since.map_or(Duration::ZERO, |since: Instant| since.elapsed());
             let limit = self.deployment.patience().saturating_sub(spent);
@@ -100,10 +101,12 @@ impl Primary {
             self.session = None;
             self.address = redirect(&error);
             let failing_for = failing_since.get_or_insert_with(Instant::now).elapsed();
+            let objection = Error::new(format!("{address}: {}", describe(&error)));
             if !may_end_with_failover(&error) || failing_for >= self.deployment.patience() {
-                return Err(Error::new(format!("{address}: {}", describe(&error))));
+                return Err(objection);
             }
             if self.address.is_none() || failing_for >= RETRY_PAUSE {
+                wait.tolerate(objection)?;
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
@@ -117,7 +120,14 @@ impl Primary {
         let session = match &mut self.session {
             Some(session) => session,
             None => {
-                let connection = self.deployment.dialer.connect(address, RESPONSE_TIMEOUT).await?;
+                let (connection, info) = self.deployment.connect(address, RESPONSE_TIMEOUT).await?;
+                // The node could get another id while the connection lasts. A shard of 0.1.0 has slots and no id.
+                if self.deployment.identity.get().is_some()
+                    && info.deployment().is_none()
+                    && info.number("shard_slots") == 0
+                {
+                    return Err(std::io::Error::other("the node has no deployment id yet").into());
+                }
                 self.session.insert(Session { connection, db: 0 })
             }
         };
@@ -126,7 +136,9 @@ impl Primary {
 }
 
 fn may_end_with_failover(error: &RedisError) -> bool {
-    error.is_io_error()
+    (error.is_io_error() && !is_denied(error))
+        // The next survey may find the primary elsewhere.
+        || is_foreign(error)
         || error.is_connection_dropped()
         // The connection has ended within a reply.
         || error.kind() == ErrorKind::Parse

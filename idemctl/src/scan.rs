@@ -1,7 +1,7 @@
 //! Collects pending operations with IDEMSCAN.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use idem_client::Inspection;
 use idem_client::redis::{self, FromRedisValue, RedisResult, Value};
@@ -78,7 +78,7 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
     // The deadlines of the other shards keep running, so one that is down must not stop the scan.
     let mut deployment = primary.deployment.clone();
     deployment.timeout = Some(deployment.patience().min(SHARD_PATIENCE));
-    let began = Instant::now();
+    let mut wait = deployment.wait(Some(primary.deployment.patience()));
     loop {
         let has_no_slots = |id: &ShardId| roster.layout.slots.slots_of(*id).is_empty();
         let empty = Vec::from_iter(roster.shards.keys().copied().filter(has_no_slots));
@@ -117,11 +117,12 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
         };
         let moved = roster.layout.slots.newer_than(&before.layout.slots);
         let doubtful = owned(&before).within(&owned(&roster)).complement().with(&moved);
-        if doubtful.is_empty() || began.elapsed() >= primary.deployment.patience() {
-            all.gap =
-                (!doubtful.is_empty()).then(|| format!("the slots {doubtful} are moving, or have no owner"));
+        let moving = format!("the slots {doubtful} are moving, or have no owner; see `idemctl status`");
+        if doubtful.is_empty() || wait.is_over() {
+            all.gap = (!doubtful.is_empty()).then_some(moving);
             return Ok(all);
         }
+        wait.report([(String::new(), moving)]);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -3,7 +3,7 @@
 use idem_client::redis;
 use serde_json::json;
 
-use crate::cluster::{change, cluster_with_primary};
+use crate::cluster::{change, cluster_with_primary, one_cluster};
 use crate::deployment::{Deployment, Target};
 use crate::dialer::host_and_port;
 use crate::exit::{Error, Exit, Result};
@@ -25,9 +25,9 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let mut deployment = Deployment::new(&args.target)?;
     let survey = if args.force {
-        deployment.reach().await?
+        one_cluster(&mut deployment, args.to.as_deref()).await?
     } else {
-        cluster_with_primary(&mut deployment).await?
+        cluster_with_primary(&mut deployment, args.to.as_deref()).await?
     };
     let mut wanted = args
         .to
@@ -57,8 +57,9 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
             .primary()
             .filter(|(node, info)| is_new(&node.address) && info.is("cluster_state", "ok"));
         let primary = primary.map(|(node, info)| (node.address.clone(), info.number("cluster_epoch")));
-        primary
-            .ok_or_else(|| Error::unresolved("the failover has not finished in time; run `idemctl status`"))
+        primary.ok_or_else(|| {
+            Error::unresolved("the failover has not finished; `idemctl status` shows the nodes")
+        })
     };
     let (primary, epoch) = deployment
         .wait_for(Some(deployment.patience()), new_primary)

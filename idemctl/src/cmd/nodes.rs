@@ -7,7 +7,7 @@ use crate::cluster::{change, cluster_with_primary};
 use crate::deployment::{Deployment, Target};
 use crate::dialer::normalize;
 use crate::exit::{Error, Exit, Result};
-use crate::output::{Output, note};
+use crate::output::Output;
 use crate::survey::Survey;
 
 #[derive(Debug, clap::Args)]
@@ -31,21 +31,25 @@ pub(crate) struct RemoveArgs {
 pub(crate) async fn add(args: AddArgs, out: Output) -> Result<Exit> {
     let (address, peer_port) = args.node.split_at(args.node.find('@').unwrap_or(args.node.len()));
     let (address, mut deployment) = (normalize(address, "NODE")?, Deployment::new(&args.target)?);
-    let survey = cluster_with_primary(&mut deployment).await?;
+    let survey = cluster_with_primary(&mut deployment, Some(&address)).await?;
     if !survey.voters.iter().any(|voter| voter.address == address) {
         let mut command = redis::cmd("NODES");
         command.arg("ADD").arg(format!("{address}{peer_port}"));
         change(&deployment, &survey.require_primary()?.0.dialed, &command).await?;
     }
-    note(format!("waiting until {address} has caught up"));
     let has_caught_up = |survey: Survey| {
         let mut nodes = survey
             .answering()
             .filter(|(node, info)| node.address == address && info.is("cluster_state", "ok"));
         let id = nodes.find_map(|(node, _)| Some(node.voter.as_ref()?.id.clone()));
         id.ok_or_else(|| {
+            let node = survey.nodes.iter().find(|node| node.address == address);
+            let state = node.map_or("it is no voter yet", |node| match &node.info {
+                Ok(info) => info.get("cluster_state").unwrap_or("loading"),
+                Err(failure) => &failure.text,
+            });
             Error::unresolved(format!(
-                "{address} has not caught up in time; run `idemctl status`"
+                "{address} has not caught up ({state}); `idemctl status` has the details"
             ))
         })
     };
@@ -59,7 +63,7 @@ pub(crate) async fn add(args: AddArgs, out: Output) -> Result<Exit> {
 
 pub(crate) async fn remove(args: RemoveArgs, out: Output) -> Result<Exit> {
     let mut deployment = Deployment::new(&args.target)?;
-    let survey = cluster_with_primary(&mut deployment).await?;
+    let survey = cluster_with_primary(&mut deployment, Some(&args.node)).await?;
     let (voter, (primary, info)) = (survey.voter(&args.node)?, survey.require_primary()?);
     let (address, id) = (&voter.address, &voter.id);
     if info.is("cluster_node_id", id) {

@@ -2,12 +2,12 @@
 
 use std::fmt::{self, Display};
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::deployment::{Deployment, POLL_INTERVAL, Target};
 use crate::exit::{Exit, Result};
 use crate::health::{NodeRow, Problem, Severity, ShardRow, Status};
-use crate::output::{Output, counted, note, size, table};
+use crate::output::{Output, counted, size, table};
 
 const HELP: &str = "\
 The exit code is 2 if a problem is critical or a warning, such as an abandoned operation. A notice does not count. \
@@ -16,36 +16,41 @@ The number of abandoned operations can lag by a minute. --json prints one object
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// Return when everything is healthy.
+    /// Return when everything is healthy. Meanwhile, print each new problem on stderr.
     #[arg(long)]
     wait: bool,
     /// Ignore abandoned operations, for example during a rolling upgrade.
     #[arg(long)]
     nodes_only: bool,
+    /// Ignore differences in users and options, while a rolling restart changes them.
+    #[arg(long)]
+    allow_differences: bool,
     #[command(flatten)]
     target: Target,
 }
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let mut deployment = Deployment::new(&args.target)?;
-    let (began, mut reported) = (Instant::now(), Vec::new());
+    let mut wait = deployment.wait(deployment.timeout);
     loop {
         let survey = match args.wait {
-            true => {
-                let left = deployment
-                    .timeout
-                    .map(|limit| limit.saturating_sub(began.elapsed()));
-                deployment.wait_for(left, Ok).await?
-            }
-            false => deployment.reach().await?,
+            false => deployment.reach_any().await?,
+            true => match deployment.survey().await {
+                Err(no) if !no.is_permanent() => {
+                    wait.tolerate(no.into())?;
+                    sleep(POLL_INTERVAL).await;
+                    continue;
+                }
+                other => other?,
+            },
         };
-        let mut status = Status::of(&survey, &deployment.arguments(&survey));
-        status.add_shards(&survey, &deployment).await;
-        status.ignore(|problem| args.nodes_only && problem.kind == "abandoned");
-        if !args.wait
-            || status.is_healthy()
-            || deployment.timeout.is_some_and(|limit| began.elapsed() >= limit)
-        {
+        let (mut status, _) = Status::gather(&survey, &deployment).await;
+        status.ignore(|problem| match problem.kind {
+            "abandoned" => args.nodes_only,
+            "options" | "users" => args.allow_differences,
+            _ => false,
+        });
+        if !args.wait || status.is_healthy() || wait.is_over() {
             out.print(&status, &status)?;
             return Ok(Exit::fine_if(status.is_healthy()));
         }
@@ -53,12 +58,19 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
             .problems
             .iter()
             .filter(|problem| problem.severity > Severity::Notice);
-        let mut kinds = Vec::from_iter(problems.map(|problem| problem.kind));
-        kinds.dedup();
-        if kinds != reported {
-            note(format!("waiting: {}", kinds.join(", ")));
-            reported = kinds;
-        }
+        wait.report(problems.map(|problem| {
+            let Problem { cause, next, .. } = problem;
+            let alone = if problem.needs_operator() {
+                " Waiting does not end this."
+            } else {
+                ""
+            };
+            let title = problem.title();
+            (
+                format!("{title} {next}"),
+                format!("{title}: {cause}{alone} {next}"),
+            )
+        }));
         sleep(POLL_INTERVAL).await;
     }
 }
@@ -74,6 +86,9 @@ impl Display for Status {
             )?,
             Some(name) => write!(f, "Cluster {name}: {}", self.health)?,
             None => write!(f, "Server: {}", self.health)?,
+        }
+        if let Some(id) = &self.deployment {
+            write!(f, "\nDeployment: {id}")?;
         }
         f.write_str("\n\n")?;
         if !self.shards.is_empty() {
@@ -130,10 +145,7 @@ fn cells(node: &NodeRow) -> [String; 7] {
 
 impl Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.severity.name(), self.kind)?;
-        if !self.nodes.is_empty() {
-            write!(f, " on {}", self.nodes.join(", "))?;
-        }
+        write!(f, "{}: {}", self.severity.name(), self.title())?;
         write!(f, "\n  Cause: {}\n  Next:  {}", self.cause, self.next)?;
         self.commands
             .iter()

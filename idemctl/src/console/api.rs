@@ -35,6 +35,7 @@ impl Api {
     /// Fails if no node answers, so that a wrong address or password shows in the terminal.
     pub(super) async fn new(mut deployment: Deployment) -> Result<Api> {
         let survey = deployment.reach().await?;
+        deployment.is_quiet = true;
         deployment.timeout.get_or_insert(PATIENCE);
         Ok(Api {
             last: RefCell::new((deployment, survey)),
@@ -55,9 +56,13 @@ impl Api {
     async fn status(&self) -> Result<Value> {
         let mut deployment = self.last.borrow().0.clone();
         let survey = deployment.survey().await?;
-        let mut status = Status::of(&survey, &deployment.arguments(&survey));
-        let others = status.add_shards(&survey, &deployment).await;
-        let primaries = Vec::from_iter(survey.primary().map(|(_, info)| info).into_iter().chain(&others));
+        let (status, others) = Status::gather(&survey, &deployment).await;
+        let primaries = Vec::from_iter(
+            [&survey]
+                .into_iter()
+                .chain(&others)
+                .filter_map(|shard| Some(shard.primary()?.1)),
+        );
         let value = json!({ "status": status, "counters": counters(&primaries) });
         self.last.replace((deployment, survey));
         Ok(value)

@@ -66,7 +66,12 @@ pub(crate) struct Args {
 /// Returns only after an error at the start.
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let api = Api::new(Deployment::new(&args.target)?).await?;
-    let listening = || Error::context(format!("cannot listen on port {}", args.port));
+    let listening = || {
+        Error::context(format!(
+            "choose another --port, because idemctl cannot listen on port {}",
+            args.port
+        ))
+    };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port))
         .await
         .map_err(listening())?;

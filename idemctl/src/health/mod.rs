@@ -1,5 +1,6 @@
 //! Turns a survey into the nodes' rows and a list of problems. `status` prints the result, and the console serves it.
 
+mod differences;
 mod problem;
 mod problems;
 mod resources;
@@ -11,12 +12,15 @@ use serde::Serialize;
 
 pub(crate) use self::problem::{Problem, Severity};
 pub(crate) use self::shards::ShardRow;
+use crate::deployment::Deployment;
 use crate::survey::{Info, Node, Survey};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Status {
     /// `healthy`, `degraded`, or `critical`.
     pub(crate) health: &'static str,
+    /// `None` while no node has an id.
+    pub(crate) deployment: Option<String>,
     pub(crate) cluster: Option<String>,
     pub(crate) primary: Option<String>,
     pub(crate) nodes: Vec<NodeRow>,
@@ -55,8 +59,18 @@ pub(crate) struct Operations {
 }
 
 impl Status {
+    /// The status of the whole deployment. Also returns the surveys of the other shards.
+    pub(crate) async fn gather(survey: &Survey, deployment: &Deployment) -> (Status, Vec<Survey>) {
+        let mut status = Status::of(survey, &deployment.arguments(survey));
+        let others = status.add_shards(survey, deployment).await;
+        status.add_problems(differences::between_nodes(&Vec::from_iter(
+            [survey].into_iter().chain(&others),
+        )));
+        (status, others)
+    }
+
     /// `arguments` are ADDR and the connection flags, for the suggested commands.
-    pub(crate) fn of(survey: &Survey, arguments: &str) -> Status {
+    fn of(survey: &Survey, arguments: &str) -> Status {
         let (problems, primary) = (problems::find(survey, arguments), survey.primary());
         let mut nodes: Vec<NodeRow> = survey.nodes.iter().map(|node| row(node, &problems)).collect();
         for replica in primary.iter().flat_map(|(_, info)| info.replicas()) {
@@ -76,6 +90,10 @@ impl Status {
         }
         Status {
             health: health(&problems),
+            deployment: survey
+                .answering()
+                .find_map(|(_, info)| info.deployment())
+                .map(|id| id.to_string()),
             cluster: survey.cluster.clone(),
             primary: primary.map(|(node, _)| node.address.clone()),
             nodes,

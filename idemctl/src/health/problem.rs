@@ -59,6 +59,39 @@ pub(super) fn problem(
 }
 
 impl Problem {
+    /// The kind and the nodes.
+    pub(crate) fn title(&self) -> String {
+        match self.nodes.is_empty() {
+            true => self.kind.to_owned(),
+            false => format!("{} on {}", self.kind, self.nodes.join(", ")),
+        }
+    }
+
+    /// Whether the problem stays until an operator acts.
+    pub(crate) fn needs_operator(&self) -> bool {
+        [
+            "abandoned",
+            "conflict",
+            "few-voters",
+            "foreign",
+            "no-slots",
+            "options",
+            "removed",
+            "replaced",
+            "several-primaries",
+            "shards-unknown",
+            "ttl",
+            "unsaved-users",
+            "unverified",
+            "users",
+        ]
+        .contains(&self.kind)
+    }
+
+    pub(super) fn on(self, nodes: Vec<String>) -> Problem {
+        Problem { nodes, ..self }
+    }
+
     pub(super) fn with_command(mut self, command: String) -> Problem {
         self.commands.push(command);
         self

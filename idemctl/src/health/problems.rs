@@ -3,10 +3,11 @@
 //! The thresholds are those of `packaging/monitoring/alerts.yml`.
 
 use super::Severity::{Critical, Notice, Warning};
+use super::differences::after_restart;
 use super::problem::{Problem, problem};
 use super::resources::{of_health, of_resources};
 use crate::output::{counted, duration, shell_word};
-use crate::survey::{Info, Node, Replica, Survey};
+use crate::survey::{Failure, FailureKind, Info, Node, Replica, Survey};
 
 /// An abandoned operation with less time left is critical.
 const TIME_LEFT_MS_MIN: u64 = 3_600_000;
@@ -45,7 +46,13 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
             problems
         }
         [] => {
-            let next = if survey.cluster.is_some() {
+            let is_hidden = |node: &Node| {
+                let kind = node.info.as_ref().err().map(|failure| failure.kind);
+                matches!(kind, Some(FailureKind::Unverified | FailureKind::AtMaxclients))
+            };
+            let next = if survey.nodes.iter().any(is_hidden) {
+                "Fix the problems of the nodes. The primary may be a node that rejects idemctl, so promote no other."
+            } else if survey.cluster.is_some() {
                 "Fix the problems of the nodes. A primary needs a majority of the voters, including a member."
             } else {
                 "Start the primary, or wait until it has loaded. If it is lost for good, promote a replica with REPLICAOF NO ONE."
@@ -148,6 +155,43 @@ fn of_operations(primary: &Info, arguments: &str) -> Vec<Problem> {
     problems
 }
 
+/// The problem of a node without an answer. Only a node that may be lost gets the advice to start it empty.
+pub(super) fn of_failure(failure: &Failure, is_heard: bool, is_cluster: bool) -> Problem {
+    let (kind, cause, next) = match failure.kind {
+        FailureKind::Foreign => (
+            "foreign",
+            "Another deployment answers at this address",
+            "Correct ADDR or the node's name, or stop that server. Clients without a pinned id could run operations twice there.",
+        ),
+        FailureKind::Unverified => (
+            "unverified",
+            "The node runs, but idemctl cannot verify it or log in",
+            "Correct the node's certificate, CA file or users, and keep its directory. SIGHUP reloads certificates, and ACL LOAD users.",
+        ),
+        FailureKind::AtMaxclients => (
+            "maxclients",
+            "The node refuses new connections",
+            "Close idle clients, or raise maxclients with CONFIG SET on an open connection.",
+        ),
+        _ if is_heard => (
+            "unreachable",
+            "The cluster hears this node, but idemctl does not",
+            "Check the firewall. After CLIENT PAUSE, send CLIENT UNPAUSE.",
+        ),
+        _ if is_cluster => (
+            "down",
+            "The node does not answer",
+            "Start the node, or check its network. If its disk is lost, start it with an empty directory.",
+        ),
+        _ => (
+            "down",
+            "The node does not answer",
+            "Start the server, or check its network. Its log says why it has stopped.",
+        ),
+    };
+    problem(Warning, kind, format!("{cause}: {}.", failure.text), next)
+}
+
 fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
     let reported = node
         .voter
@@ -156,28 +200,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
         .map(|voter| &*voter.health);
     let info = match &node.info {
         Ok(info) => info,
-        Err(reason) if reported.is_some() => {
-            let cause = format!("The cluster hears this node, but idemctl does not: {reason}.");
-            return vec![problem(
-                Warning,
-                "unreachable",
-                cause,
-                "Check the firewall, the certificate and the users of this node.",
-            )];
-        }
-        Err(reason) => {
-            let next = if survey.cluster.is_some() {
-                "Start the node, or check its network. If its disk is lost, start it with an empty directory."
-            } else {
-                "Start the server, or check its network. Its log says why it has stopped."
-            };
-            return vec![problem(
-                Warning,
-                "down",
-                format!("The node does not answer: {reason}."),
-                next,
-            )];
-        }
+        Err(failure) => return vec![of_failure(failure, reported.is_some(), survey.cluster.is_some())],
     };
     if info.is_loading() {
         // Only the other nodes know the health of a node that has no log open.
@@ -200,17 +223,21 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
         .get("cluster_name")
         .filter(|name| Some(*name) != survey.cluster.as_deref())
     {
-        let cause = format!("The node belongs to the cluster {name}.");
+        let cause = format!(
+            "The node has the cluster-name {name}, not {}.",
+            survey.cluster.as_deref().unwrap_or_default()
+        );
         return vec![problem(
             Warning,
             "foreign",
             cause,
-            "Check ADDR, and the node's cluster-name.",
+            "Correct ADDR, or restart the node with the right cluster-name.",
         )];
     }
     let mut problems = Vec::from_iter(of_state(node, info, arguments));
     problems.extend(info.get("cluster_health").and_then(of_health));
     problems.extend(of_link(info));
+    problems.extend(after_restart(info));
     for problem in of_resources(info, arguments) {
         if !problems.iter().any(|known| known.kind == problem.kind) {
             problems.push(problem);

@@ -2,12 +2,15 @@
 
 use super::Severity::{Critical, Notice, Warning};
 use super::problem::{Problem, problem};
-use crate::output::size;
+use crate::output::{duration, size};
 use crate::survey::Info;
 
 const WRITE_WAIT_MS_MAX: u64 = 5000;
 const ACK_DELAY_MS_MAX: u64 = 200;
 const USED_PERCENT_MAX: u64 = 85;
+/// The server refuses to start with lower limits, but CONFIG SET accepts them.
+const MAXMEMORY_MIN: u64 = 64 << 10;
+const MAX_TTL_MS_MIN: u64 = 1000;
 const CERTIFICATE_MS_MIN: u64 = 14 * 86_400_000;
 
 /// The problem that `cluster_health` names. `conflict` is also a state.
@@ -59,7 +62,12 @@ pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
             "full",
             info.is("aof_last_write_status", "err") || info.is("result_disk_full", "1"),
         ),
-        ("stalled", info.number("wal_write_wait_ms") > WRITE_WAIT_MS_MAX),
+        (
+            "stalled",
+            info.number("wal_write_wait_ms")
+                .max(info.number("wal_space_wait_ms"))
+                > WRITE_WAIT_MS_MAX,
+        ),
         ("damaged", info.number("damaged_files") > 0),
     ];
     let mut problems: Vec<Problem> = faults
@@ -69,13 +77,14 @@ pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
         .collect();
     let is_almost_full = |used: u64, total: u64| total > 0 && used / USED_PERCENT_MAX > total / 100;
     let (used, limit) = (info.number("used_memory"), info.number("maxmemory"));
-    if is_almost_full(used, limit) {
+    let is_tiny = (1..MAXMEMORY_MIN).contains(&limit);
+    if is_tiny || is_almost_full(used, limit) {
         let cause = format!(
             "The data uses {} of maxmemory, {}. At that limit, BEGIN gets OOM.",
             size(used),
             size(limit)
         );
-        let severity = if used >= limit && info.is_serving() {
+        let severity = if (is_tiny || used >= limit) && info.is_serving() {
             Critical
         } else {
             Notice
@@ -87,6 +96,7 @@ pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
             "Raise maxmemory with CONFIG SET. Deleting records would let operations run twice.",
         ));
     }
+    problems.extend(of_admission(info));
     let (available, total) = (
         info.number("disk_available_bytes"),
         info.number("disk_size_bytes"),
@@ -129,6 +139,46 @@ pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
             "certificate",
             cause,
             "Replace the certificate and key files, and send SIGHUP.",
+        ));
+    }
+    problems
+}
+
+/// The settings that keep clients from a primary. On a replica, they wait for the next failover.
+fn of_admission(info: &Info) -> Vec<Problem> {
+    let (mut problems, severity) = (Vec::new(), if info.is_serving() { Critical } else { Warning });
+    let pause_ms = info.number("paused_timeout_milliseconds");
+    if pause_ms > 0 {
+        let cause = format!(
+            "CLIENT PAUSE holds back all writes for another {}.",
+            duration(pause_ms)
+        );
+        problems.push(problem(
+            severity,
+            "client-pause",
+            cause,
+            "Send CLIENT UNPAUSE, unless a failover tool has set the pause.",
+        ));
+    }
+    let (clients, limit) = (info.number("connected_clients"), info.number("maxclients"));
+    if limit > 0 && clients >= limit {
+        let cause =
+            format!("idemctl has taken the last of {limit} connections, so the node refuses new ones.");
+        problems.push(problem(
+            severity,
+            "maxclients",
+            cause,
+            "Close idle clients, or raise maxclients with CONFIG SET.",
+        ));
+    }
+    let ttl_ms = info.number("data_option_idem-max-ttl-ms");
+    if (1..MAX_TTL_MS_MIN).contains(&ttl_ms) {
+        let cause = format!("BEGIN gets an error for every TTL above {ttl_ms} milliseconds.");
+        problems.push(problem(
+            severity,
+            "ttl",
+            cause,
+            "Raise idem-max-ttl-ms with CONFIG SET. A day is 86400000.",
         ));
     }
     problems

@@ -1,17 +1,20 @@
 //! The status of a sharded deployment: that of each shard, and the check that each slot has exactly one owner.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::join_all;
 use idem_protocol::shard::{ShardId, SlotSet, Step};
 use serde::Serialize;
 
 use super::Severity::{Critical, Notice, Warning};
 use super::problem::problem;
+use super::problems::of_failure;
 use super::{NodeRow, Problem, Status};
 use crate::deployment::Deployment;
 use crate::dialer::describe;
-use crate::output::counted;
+use crate::output::{counted, shell_word};
 use crate::shards::{Roster, addresses, ask};
-use crate::survey::{Info, Survey};
+use crate::survey::{FailureKind, Survey, Unreachable};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct ShardRow {
@@ -24,9 +27,17 @@ pub(crate) struct ShardRow {
     pub(crate) keys: Option<u64>,
 }
 
+/// A sign of life from a shard. Such a shard must not get the advice to adopt its slots.
+enum Sighting<'a> {
+    /// A node runs at one of the shard's addresses.
+    Running,
+    /// A node runs at this address of ADDR, which the other shards do not know.
+    At(&'a str),
+}
+
 impl Status {
-    /// If `survey` is that of a shard, adds all other shards. Returns the INFO of their primaries.
-    pub(crate) async fn add_shards(&mut self, survey: &Survey, deployment: &Deployment) -> Vec<Info> {
+    /// If `survey` is that of a shard, adds all other shards. Returns their surveys.
+    pub(super) async fn add_shards(&mut self, survey: &Survey, deployment: &Deployment) -> Vec<Survey> {
         let Some(address) = survey.shard_node() else {
             return Vec::new();
         };
@@ -48,29 +59,39 @@ impl Status {
                     .answering()
                     .any(|(_, info)| info.is("shard_id", &id.to_string()))
             };
-            let survey = shard
-                .survey()
-                .await
-                .ok()
-                .filter(is_own)
-                .ok_or_else(|| addresses(entry))?;
-            Ok((Status::of(&survey, &shard.arguments(&survey)), survey))
+            let survey = shard.survey().await.and_then(|survey| match is_own(&survey) {
+                true => Ok((Status::of(&survey, &shard.arguments(&survey)), survey)),
+                false => Err(Unreachable(Vec::new())),
+            });
+            (id, addresses(entry), survey)
         }));
-        let mut primaries = Vec::new();
-        for outcome in surveys.await {
+        let (mut others, mut sightings) = (Vec::new(), BTreeMap::new());
+        for (id, addresses, outcome) in surveys.await {
+            // ADDR can name a node of this shard that does not answer. Its problem belongs here.
+            self.nodes
+                .retain(|node| node.role != "unknown" || !addresses.contains(&node.address));
+            self.ignore(|problem| {
+                problem.kind == "down" && problem.nodes.iter().all(|node| addresses.contains(node))
+            });
             match outcome {
                 Ok((other, survey)) => {
-                    primaries.extend(survey.primary().map(|(_, info)| info.clone()));
                     self.absorb(other);
+                    sightings.insert(id, Sighting::Running);
+                    others.push(survey);
                 }
-                Err::<_, Vec<String>>(addresses) => {
-                    self.nodes.extend(addresses.into_iter().map(|address| NodeRow {
-                        address,
-                        role: "unknown",
-                        state: "shard-down".to_owned(),
-                        ..NodeRow::default()
-                    }))
+                Err(unreachable) => {
+                    if unreachable.has(FailureKind::Unverified) || unreachable.has(FailureKind::AtMaxclients)
+                    {
+                        sightings.insert(id, Sighting::Running);
+                    }
+                    self.absorb_unreachable(addresses, &unreachable);
                 }
+            }
+        }
+        for named in survey.other_shards.iter().filter_map(Survey::shard_node) {
+            match find_roster(deployment, named).await {
+                Ok((id, _)) => _ = sightings.entry(id).or_insert(Sighting::At(named)),
+                Err(problem) => self.add_problems([problem.on(vec![named.to_owned()])]),
             }
         }
         // The answers come from different moments, so a move between two of them can look like a wrong owner.
@@ -79,11 +100,11 @@ impl Status {
                 roster.refresh(deployment).await;
             }
         }
-        self.add_problems(
-            ownership_problems(&roster)
-                .into_iter()
-                .chain(shard_problems(&roster)),
-        );
+        self.add_problems(ownership_problems(&roster).into_iter().chain(shard_problems(
+            &roster,
+            &sightings,
+            &deployment.of_shard(vec![address.to_owned()]).arguments(survey),
+        )));
         self.shards
             .extend(roster.rows().into_iter().map(|(id, state, slots)| ShardRow {
                 id: id.to_string(),
@@ -92,7 +113,27 @@ impl Status {
                 slots: slots.to_string(),
                 keys: state.map(|state| state.keys),
             }));
-        primaries
+        others
+    }
+
+    /// Adds the nodes of a shard that does not answer. [`shard_problems`] explains those that are down.
+    fn absorb_unreachable(&mut self, addresses: Vec<String>, unreachable: &Unreachable) {
+        for address in addresses {
+            let failure = unreachable.0.iter().find(|(failed, _)| *failed == address);
+            let problem =
+                failure.map(|(_, failure)| of_failure(failure, false, false).on(vec![address.clone()]));
+            let problem = problem.filter(|problem| problem.kind != "down");
+            self.nodes.push(NodeRow {
+                address,
+                role: "unknown",
+                state: problem
+                    .as_ref()
+                    .map_or("shard-down", |problem| problem.kind)
+                    .to_owned(),
+                ..NodeRow::default()
+            });
+            self.add_problems(problem);
+        }
     }
 
     /// Names the shard in each problem that names no node.
@@ -131,7 +172,7 @@ impl Status {
 
 /// The shard at `address` and its deployment, or the reason why that shard cannot speak for a deployment.
 async fn find_roster(deployment: &Deployment, address: &str) -> Result<(ShardId, Roster), Problem> {
-    let first = ask(&deployment.dialer, address).await.map_err(|error| {
+    let first = ask(deployment, address).await.map_err(|error| {
         let cause = format!("{address} does not list the other shards: {}.", describe(&error));
         problem(
             Warning,
@@ -199,7 +240,12 @@ fn ownership_problems(roster: &Roster) -> Vec<Problem> {
         .collect()
 }
 
-fn shard_problems(roster: &Roster) -> Vec<Problem> {
+/// `arguments` are those of a living shard.
+fn shard_problems(
+    roster: &Roster,
+    sightings: &BTreeMap<ShardId, Sighting<'_>>,
+    arguments: &str,
+) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (id, state) in &roster.shards {
         let state = match state {
@@ -210,21 +256,35 @@ fn shard_problems(roster: &Roster) -> Vec<Problem> {
                     "The shard {id} has {} and no primary: {reason}.",
                     counted(slots, "slot")
                 );
-                let next = match slots {
-                    _ if roster.layout.successor(*id).is_some() => {
-                        "Its adoption was interrupted. Repeat `idemctl shards adopt`."
-                    }
-                    0 => "Start its nodes, or run `idemctl shards remove`.",
-                    _ => {
-                        "Start its nodes. If it is lost, a new shard needs `idemctl shards adopt`; see \"A shard is lost\" in runbook.md."
-                    }
+                let (next, new) = match (sightings.get(id), slots) {
+                    _ if roster.layout.successor(*id).is_some() => (
+                        "Its adoption was interrupted. Repeat `idemctl shards adopt`.",
+                        None,
+                    ),
+                    (Some(Sighting::Running), _) => ("Fix the problems of its nodes.", None),
+                    (Some(Sighting::At(new)), _) => (
+                        "It runs at a new address. Tell the other shards with `idemctl shards add`.",
+                        Some(*new),
+                    ),
+                    (None, 0) => (
+                        "Start its nodes. If it runs at a new address, run `idemctl shards add`. Otherwise run `idemctl shards remove`.",
+                        Some("NEW"),
+                    ),
+                    (None, _) => (
+                        "Start its nodes. If it runs at a new address, run `idemctl shards add`, which loses nothing. Only if its data is lost, follow \"A shard is lost\" in runbook.md.",
+                        Some("NEW"),
+                    ),
                 };
-                problems.push(problem(
+                let mut down = problem(
                     if slots > 0 { Critical } else { Warning },
                     "shard-down",
                     cause,
                     next,
-                ));
+                );
+                down.commands.extend(
+                    new.map(|new| format!("idemctl shards add {} --to {arguments}", shell_word(new))),
+                );
+                problems.push(down);
                 continue;
             }
         };
@@ -237,7 +297,7 @@ fn shard_problems(roster: &Roster) -> Vec<Problem> {
                 Warning,
                 "shard-link",
                 cause,
-                "Check the peer port, cluster-secret-file and the certificates.",
+                "Check the peer port, cluster-secret-file and the certificates. After a change of address, run `idemctl shards add`.",
             )
         }));
         // The problem `no-owner` explains the move of an old copy.

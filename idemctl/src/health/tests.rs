@@ -6,7 +6,7 @@ use idem_cluster::role::ClusterState;
 use idem_testsuite::docs::check_table;
 
 use super::Status;
-use crate::survey::{Answer, Info, Survey, Voter};
+use crate::survey::{Answer, Failure, FailureKind, Info, Survey, Voter};
 
 const SERVER: &str = "server_name:idemd idemd_version:0.1.0 server_time_usec:1800000000000000 loading:0 used_memory:734003200 \
                       maxmemory:3221225472 disk_available_bytes:64424509440 disk_size_bytes:107374182400 idem_records:1200 \
@@ -43,11 +43,17 @@ fn status(base: &str, nodes: &[&str]) -> Status {
                 .to_owned(),
         });
     let voters: Vec<Voter> = voters.collect();
+    let failure = |kind, text: &str| {
+        Err(Failure {
+            kind,
+            text: text.to_owned(),
+        })
+    };
     let answers = names.map(|(name, fields)| Answer {
         address: format!("{name}:1"),
         info: match *fields {
-            DOWN => Err("Connection refused (os error 111)".to_owned()),
-            HIDDEN => Err("no reply in time".to_owned()),
+            DOWN => failure(FailureKind::Down, "Connection refused (os error 111)"),
+            HIDDEN => failure(FailureKind::TimedOut, "no reply in time"),
             _ => Ok(info(name, fields)),
         },
         voters: voters.clone(),

@@ -12,11 +12,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use idem_client::redis::Cmd;
 use idem_protocol::shard::{Layout, ShardEntry, ShardId, SlotSet, refusal};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 pub(crate) use self::state::{ShardState, ask, find_primary};
 use crate::deployment::Deployment;
-use crate::dialer::{describe, is_denied, join};
+use crate::dialer::{describe, is_at_maxclients, is_denied, join};
 use crate::exit::{Error, Result};
 
 /// The server answers a change within five seconds.
@@ -37,12 +37,13 @@ pub(crate) async fn retry<T>(
     deployment: &Deployment,
     mut attempt: impl AsyncFnMut() -> Result<Result<T>>,
 ) -> Result<T> {
-    let began = Instant::now();
+    let mut wait = deployment.wait(Some(deployment.patience()));
     loop {
         match attempt().await? {
-            Err(_) if began.elapsed() < deployment.patience() => sleep(POLL_INTERVAL).await,
+            Err(objection) => wait.tolerate(objection)?,
             result => return result,
         }
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -54,8 +55,9 @@ pub(crate) async fn wait_for_primary(
     addresses: &[String],
     id: Option<ShardId>,
 ) -> Result<ShardState> {
+    deployment.require_one().await?;
     retry(deployment, async || {
-        match find_primary(&deployment.dialer, addresses, id).await {
+        match find_primary(deployment, addresses, id).await {
             Err(no) if no.is_permanent => Err(no.into()),
             Ok(state) if !state.is_committed => Ok(Err(Error::unresolved(format!(
                 "{} has not committed its last change; run `idemctl status`",
@@ -86,12 +88,13 @@ pub(crate) async fn change(deployment: &Deployment, shard: &ShardState, command:
 pub(crate) async fn send(deployment: &Deployment, address: &str, command: &Cmd) -> Result<Result<()>> {
     let sent = async {
         command
-            .exec_async(&mut deployment.dialer.connect(address, CHANGE_TIMEOUT).await?)
+            .exec_async(&mut deployment.connect(address, CHANGE_TIMEOUT).await?.0)
             .await
     };
     let Err(error) = sent.await else { return Ok(Ok(())) };
     let text = format!("{address}: {}", describe(&error));
     let is_refused = error.code() == Some("ERR")
+        && !is_at_maxclients(&error)
         && ![refusal::NOT_PRIMARY, refusal::UNCOMMITTED, refusal::BUSY]
             .contains(&error.detail().unwrap_or_default());
     match (is_denied(&error), is_refused) {
@@ -147,7 +150,7 @@ impl Roster {
                     .get(&id)
                     .and_then(|old| Some(old.as_ref().ok()?.dialed.clone()));
                 let addresses = Vec::from_iter(dialed.into_iter().chain(addresses(entry)));
-                (id, find_primary(&deployment.dialer, &addresses, Some(id)).await)
+                (id, find_primary(deployment, &addresses, Some(id)).await)
             }));
             let answers = answers.await;
             if answers.is_empty() {

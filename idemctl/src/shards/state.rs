@@ -8,8 +8,10 @@ use futures_util::stream::FuturesUnordered;
 use idem_client::redis::{self, ErrorKind, FromRedisValue, RedisResult, Value};
 use idem_protocol::shard::{Layout, Move, Ownership, ShardEntry, ShardId, SlotSet};
 
-use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, is_denied};
+use crate::deployment::Deployment;
+use crate::dialer::{CONNECT_TIMEOUT, describe, is_at_maxclients, is_denied};
 use crate::exit::Error;
+use crate::identity::is_foreign;
 use crate::output::escaped;
 
 #[derive(Clone, Debug, Default)]
@@ -62,12 +64,11 @@ impl ShardState {
     }
 }
 
-pub(crate) async fn ask(dialer: &Dialer, address: &str) -> RedisResult<ShardState> {
-    let mut connection = dialer.connect(address, CONNECT_TIMEOUT).await?;
-    let fields: BTreeMap<String, Value> = redis::cmd("SHARDS")
-        .arg("STATE")
-        .query_async(&mut connection)
-        .await?;
+pub(crate) async fn ask(deployment: &Deployment, address: &str) -> RedisResult<ShardState> {
+    let mut command = redis::cmd("SHARDS");
+    command.arg("STATE");
+    let (_, fields): (_, BTreeMap<String, Value>) =
+        deployment.dialer.open(address, CONNECT_TIMEOUT, &command).await?;
     fn field<T: FromRedisValue>(fields: &BTreeMap<String, Value>, name: &str) -> RedisResult<T> {
         Ok(T::from_redis_value_ref(fields.get(name).unwrap_or(&Value::Nil))?)
     }
@@ -81,16 +82,20 @@ pub(crate) async fn ask(dialer: &Dialer, address: &str) -> RedisResult<ShardStat
         .transpose()
         .map_err(|_| invalid)?;
     let unreachable: BTreeMap<String, String> = field(&fields, "unreachable")?;
+    let record = bytes("record")?
+        .map(|bytes| Ownership::decode(&bytes))
+        .transpose()
+        .map_err(|_| invalid)?;
+    deployment
+        .identity
+        .admit(record.as_ref().map(|record| record.layout.deployment))?;
     Ok(ShardState {
         dialed: address.to_owned(),
         shard: field::<String>(&fields, "shard")?.parse().map_err(|_| invalid)?,
         is_serving: field(&fields, "serving")?,
         is_committed: field(&fields, "committed")?,
         entry: alone.and_then(|layout| layout.shards.into_values().next()),
-        record: bytes("record")?
-            .map(|bytes| Ownership::decode(&bytes))
-            .transpose()
-            .map_err(|_| invalid)?,
+        record,
         keys: field(&fields, "keys")?,
         foreign_keys: field(&fields, "foreign_keys")?,
         progress: field(&fields, "progress")?,
@@ -106,7 +111,7 @@ pub(crate) async fn ask(dialer: &Dialer, address: &str) -> RedisResult<ShardStat
 /// No node has answered as the primary.
 #[derive(Debug, Default)]
 pub(crate) struct NoPrimary {
-    /// A node has rejected the login, or is not a shard.
+    /// A node has failed TLS or the login, is not a shard, or is a seed of another deployment.
     pub(crate) is_permanent: bool,
     reasons: BTreeSet<String>,
 }
@@ -125,7 +130,7 @@ impl From<NoPrimary> for Error {
 
 /// Asks `addresses` and the nodes that they name at the same time, so that a silent node delays nothing.
 pub(crate) async fn find_primary(
-    dialer: &Dialer,
+    deployment: &Deployment,
     addresses: &[String],
     id: Option<ShardId>,
 ) -> Result<ShardState, NoPrimary> {
@@ -133,7 +138,7 @@ pub(crate) async fn find_primary(
     let (mut pending, mut next) = (FuturesUnordered::new(), addresses.to_vec());
     loop {
         for address in next.drain(..).filter(|address| asked.insert(address.clone())) {
-            pending.push(async move { (ask(dialer, &address).await, address) });
+            pending.push(async move { (ask(deployment, &address).await, address) });
         }
         let Some((answer, address)) = pending.next().await else {
             return Err(no);
@@ -147,12 +152,12 @@ pub(crate) async fn find_primary(
                 next = state.addresses();
                 "it does not serve as the primary".to_owned()
             }
-            Err(error) if error.code() == Some("ERR") => {
+            Err(error) if error.code() == Some("ERR") && !is_denied(&error) && !is_at_maxclients(&error) => {
                 no.is_permanent = true;
                 "it is not a shard; start it with --cluster-enabled yes".to_owned()
             }
             Err(error) => {
-                no.is_permanent |= is_denied(&error);
+                no.is_permanent |= is_denied(&error) || (is_foreign(&error) && id.is_none());
                 describe(&error)
             }
         };

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use idem_protocol::ClusterId;
+
 use crate::dialer::join;
 use crate::output::escaped;
 
@@ -26,7 +28,7 @@ impl Info {
         let fields = text.lines().filter_map(|line| line.split_once(':'));
         Info(
             fields
-                .map(|(name, value)| (name.to_owned(), escaped(value)))
+                .map(|(name, value)| (escaped(name), escaped(value)))
                 .collect(),
         )
     }
@@ -42,6 +44,18 @@ impl Info {
     /// 0 for a missing field.
     pub(crate) fn number(&self, name: &str) -> u64 {
         self.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
+    }
+
+    /// The rest of each field name that begins with `prefix`.
+    pub(crate) fn names_after(&self, prefix: &str) -> impl Iterator<Item = &str> {
+        self.0.keys().filter_map(move |name| name.strip_prefix(prefix))
+    }
+
+    /// Version 0.1.0 lacks the field. Without shards, the replication id of its primary begins with the same id.
+    pub(crate) fn deployment(&self) -> Option<ClusterId> {
+        let is_whole = self.is_serving() && self.is("cluster_enabled", "0");
+        let old = || self.get("master_replid").filter(|_| is_whole)?.get(..32);
+        self.get("deployment_id").or_else(old)?.parse().ok()
     }
 
     /// The role and the figures of a loading server describe an empty log.

@@ -1,15 +1,17 @@
 //! Asks every node for its state, and merges the answers into one picture.
 
 mod info;
+mod shards;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use idem_client::redis::{self, RedisResult};
+use idem_client::redis::{self, RedisError, RedisResult};
 
 pub(crate) use self::info::{Info, Replica, Voter};
-use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, is_denied};
+use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, is_at_maxclients, is_denied};
 use crate::exit::{Error, Result};
+use crate::identity::{Identity, is_foreign};
 
 /// A survey connects to at most this many addresses.
 const ADDRESSES_MAX: usize = 64;
@@ -18,24 +20,75 @@ const ADDRESSES_MAX: usize = 64;
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) address: String,
-    /// The error says why the node has not answered.
-    pub(crate) info: std::result::Result<Info, String>,
+    pub(crate) info: std::result::Result<Info, Failure>,
     pub(crate) voters: Vec<Voter>,
 }
 
-/// No node has answered.
+/// The reason why an address has given no usable answer.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) kind: FailureKind,
+    pub(crate) text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FailureKind {
+    /// The connection was refused or lost.
+    Down,
+    /// The node may only be busy.
+    TimedOut,
+    AtMaxclients,
+    /// TLS or the login has failed, or the server is not idemd.
+    Unverified,
+    /// The node belongs to another deployment.
+    Foreign,
+}
+
+impl From<RedisError> for Failure {
+    fn from(error: RedisError) -> Failure {
+        let kind = match &error {
+            error if is_foreign(error) => FailureKind::Foreign,
+            error if is_denied(error) => FailureKind::Unverified,
+            error if is_at_maxclients(error) => FailureKind::AtMaxclients,
+            error if error.is_timeout() => FailureKind::TimedOut,
+            _ => FailureKind::Down,
+        };
+        Failure {
+            kind,
+            text: describe(&error),
+        }
+    }
+}
+
+/// No node has answered. The list has each address with its failure.
 #[derive(Debug)]
-pub(crate) struct Unreachable {
-    /// A node has rejected the login, or is not idemd.
-    pub(crate) is_permanent: bool,
-    /// A node has neither answered nor refused the connection. It may only be busy.
-    pub(crate) has_timed_out: bool,
-    reasons: Vec<String>,
+pub(crate) struct Unreachable(pub(crate) Vec<(String, Failure)>);
+
+impl Unreachable {
+    pub(crate) fn has(&self, kind: FailureKind) -> bool {
+        self.0.iter().any(|(_, failure)| failure.kind == kind)
+    }
+
+    /// Whether waiting cannot help.
+    pub(crate) fn is_permanent(&self) -> bool {
+        self.has(FailureKind::Unverified)
+            || self
+                .0
+                .iter()
+                .all(|(_, failure)| failure.kind == FailureKind::Foreign)
+    }
 }
 
 impl From<Unreachable> for Error {
     fn from(unreachable: Unreachable) -> Error {
-        Error::new(format!("cannot connect to {}", unreachable.reasons.join("; ")))
+        let reasons = unreachable
+            .0
+            .iter()
+            .map(|(address, failure)| format!("{address}: {}", failure.text));
+        Error::new(format!(
+            "cannot connect to {}",
+            Vec::from_iter(reasons).join("; ")
+        ))
     }
 }
 
@@ -45,7 +98,7 @@ pub(crate) struct Node {
     pub(crate) address: String,
     /// The address that idemctl has used.
     pub(crate) dialed: String,
-    pub(crate) info: std::result::Result<Info, String>,
+    pub(crate) info: std::result::Result<Info, Failure>,
     /// The node's entry in [`Survey::voters`].
     pub(crate) voter: Option<Voter>,
 }
@@ -58,30 +111,33 @@ pub(crate) struct Survey {
     pub(crate) voters: Vec<Voter>,
     /// The `cluster-name` of the first cluster node that has answered.
     pub(crate) cluster: Option<String>,
+    /// The other shards that ADDR names.
+    pub(crate) other_shards: Vec<Survey>,
 }
 
 /// Asks `addresses`, and then the voters and primaries that they name.
 pub(crate) async fn take(
     dialer: &Dialer,
+    identity: &Identity,
     mut addresses: Vec<String>,
 ) -> std::result::Result<Survey, Unreachable> {
     let (mut answers, mut asked) = (Vec::<Answer>::new(), BTreeSet::new());
-    let (mut is_permanent, mut has_timed_out) = (false, false);
     while !addresses.is_empty() {
         addresses.retain(|address| asked.len() < ADDRESSES_MAX && asked.insert(address.clone()));
         let replies = join_all(addresses.iter().map(|address| ask(dialer, address))).await;
         for (address, reply) in std::mem::take(&mut addresses).into_iter().zip(replies) {
+            // The order of the addresses decides which id is the first.
+            let reply = reply.and_then(|reply| identity.admit(reply.0.deployment()).map(|()| reply));
             let (info, voters) = match reply {
                 Ok((info, voters)) if info.is("server_name", "idemd") => (Ok(info), voters),
                 Ok(_) => {
-                    is_permanent = true;
-                    (Err("the server is not idemd".to_owned()), Vec::new())
+                    let (kind, text) = (
+                        FailureKind::Unverified,
+                        "the server is not idemd; check the address".to_owned(),
+                    );
+                    (Err(Failure { kind, text }), Vec::new())
                 }
-                Err(error) => {
-                    is_permanent |= is_denied(&error);
-                    has_timed_out |= error.is_timeout();
-                    (Err(describe(&error)), Vec::new())
-                }
+                Err(error) => (Err(error.into()), Vec::new()),
             };
             addresses.extend(voters.iter().map(|voter| voter.address.clone()));
             addresses.extend(info.as_ref().ok().and_then(Info::upstream));
@@ -93,21 +149,19 @@ pub(crate) async fn take(
         }
     }
     if answers.iter().any(|answer| answer.info.is_ok()) {
-        return Ok(Survey::new(answers));
+        return Ok(shards::by_shard(answers));
     }
-    let reasons = answers
+    let failures = answers
         .into_iter()
-        .filter_map(|answer| Some(format!("{}: {}", answer.address, answer.info.err()?)));
-    Err(Unreachable {
-        is_permanent,
-        has_timed_out,
-        reasons: reasons.collect(),
-    })
+        .filter_map(|answer| Some((answer.address, answer.info.err()?)));
+    Err(Unreachable(failures.collect()))
 }
 
 async fn ask(dialer: &Dialer, address: &str) -> RedisResult<(Info, Vec<Voter>)> {
-    let mut connection = dialer.connect(address, CONNECT_TIMEOUT).await?;
-    let info = Info::parse(&redis::cmd("INFO").query_async::<String>(&mut connection).await?);
+    let mut command = redis::cmd("INFO");
+    command.arg(("default", "comparison"));
+    let (mut connection, text): (_, String) = dialer.open(address, CONNECT_TIMEOUT, &command).await?;
+    let info = Info::parse(&text);
     if !info.is_cluster_node() || info.is_loading() {
         return Ok((info, Vec::new()));
     }
@@ -149,7 +203,7 @@ impl Survey {
                 // Two addresses can lead to one process.
                 Ok(info) => processes.insert(info.get("run_id").map(String::from)),
                 // A cluster does not miss a node that it has removed.
-                Err(_) => voter.is_some() || voters.is_empty(),
+                Err(failure) => voter.is_some() || voters.is_empty() || failure.kind == FailureKind::Foreign,
             };
             if is_listed {
                 let shown = voter.as_ref().map_or(&address, |voter| &voter.address).clone();
@@ -168,6 +222,7 @@ impl Survey {
             nodes,
             voters,
             cluster,
+            other_shards: Vec::new(),
         }
     }
 
@@ -175,6 +230,11 @@ impl Survey {
         self.nodes
             .iter()
             .filter_map(|node| Some((node, node.info.as_ref().ok()?)))
+    }
+
+    /// This survey, and those of the other shards in ADDR.
+    pub(crate) fn shards(&self) -> impl Iterator<Item = &Survey> {
+        [self].into_iter().chain(&self.other_shards)
     }
 
     /// If the nodes are a shard: the address of the node that knows the most about it.

@@ -4,8 +4,11 @@
 
 mod cluster;
 mod console;
+mod identity;
 mod incident;
 mod pending;
 mod resolve;
 mod support;
+mod tls;
+mod truth;
 mod usage;

@@ -132,12 +132,17 @@ fn idemctl_never_connects_to_an_address_that_a_replica_announces() {
 fn the_server_has_every_info_field_that_idemctl_reads() {
     let site = Site::create();
     let mut cluster = Cluster::three(&site.options().option("cluster-enabled", "yes"));
-    let mut fields: String = cluster.nodes.iter().map(|node| node.ask("INFO")).collect();
+    let mut fields: String = cluster
+        .nodes
+        .iter()
+        .map(|node| node.ask("INFO default comparison"))
+        .collect();
     cluster.kill_together(0..3);
     cluster[0].start();
     fields += &cluster[0].ask("NODES; INFO");
     let mut count = 0;
     for file in [
+        "health/differences.rs",
         "health/mod.rs",
         "health/problems.rs",
         "health/resources.rs",

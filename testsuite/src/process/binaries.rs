@@ -37,6 +37,12 @@ pub fn idemctl() -> &'static Path {
     PATH.get_or_init(|| located("idemctl"))
 }
 
+/// The path of `idem-gateway`, built with the test's profile.
+pub fn gateway() -> &'static Path {
+    static PATH: OnceLock<PathBuf> = OnceLock::new();
+    PATH.get_or_init(|| located("idem-gateway"))
+}
+
 /// The path of a workspace example, built with the test's profile.
 pub fn example(name: &str) -> PathBuf {
     static BUILT: OnceLock<()> = OnceLock::new();

@@ -10,7 +10,7 @@ use idem_protocol::shard::ShardId;
 
 use super::{advise_adoption, print_shards, wait_for_links, with_layout};
 use crate::deployment::{Connection, Deployment};
-use crate::dialer::normalize;
+use crate::dialer::{describe, is_denied, normalize};
 use crate::exit::{Error, Result};
 use crate::output::{Output, note};
 use crate::shards::adoption::{self, Pair};
@@ -52,7 +52,7 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
     let deployment = Deployment::at(args.to.as_ref().unwrap_or(&args.new[0]), &args.connection)?;
     let mut news = Vec::new();
     for address in &args.new {
-        news.push(wait_for_primary(&deployment, &[normalize(address, "NEW")?], None).await?);
+        news.push(wait_for_primary(&deployment.unpinned(), &[normalize(address, "NEW")?], None).await?);
     }
     let first = match news.iter().find(|new| args.all_lost && new.record.is_some()) {
         Some(restored) => restored.clone(),
@@ -64,12 +64,17 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
             "--to must name a living shard, and not a restored one; without any, pass --all-lost",
         ));
     }
+    let dialed = first.dialed.clone();
     let mut roster = Roster::of(first)?;
+    deployment
+        .identity
+        .admit(Some(roster.layout.deployment))
+        .map_err(|error| Error::new(format!("{dialed}: {}", describe(&error))))?;
     roster.refresh(&deployment).await;
     for record in news.iter().filter_map(|new| new.record.as_ref()) {
         if record.layout.deployment != roster.layout.deployment {
             return Err(Error::unresolved(format!(
-                "the shard {} belongs to another deployment",
+                "the shard {} belongs to another deployment; restore a backup of this one, or use an empty shard",
                 record.shard
             )));
         }
@@ -150,12 +155,10 @@ async fn check_dead(
     let nodes = addresses(&roster.layout.shards[&dead])
         .into_iter()
         .filter(|address| !reused.contains(address));
-    let answers = join_all(
-        nodes.map(async |address| match ask(&deployment.dialer, &address).await {
-            Ok(state) => (state.shard == dead).then_some(address),
-            Err(error) => error.code().map(|_| address),
-        }),
-    );
+    let answers = join_all(nodes.map(async |address| match ask(deployment, &address).await {
+        Ok(state) => (state.shard == dead).then_some(address),
+        Err(error) => (error.code().is_some() || is_denied(&error)).then_some(address),
+    }));
     let by_idemctl = answers.await.into_iter().flatten().next();
     let sees_it = |state: &&ShardState| {
         let knows_it = state

@@ -48,7 +48,7 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
     let deployment = Deployment::at(&args.addr.join(","), &args.connection)?;
     let mut states = Vec::new();
     for address in deployment.seeds() {
-        states.push(wait_for_primary(&deployment, std::slice::from_ref(address), None).await?);
+        states.push(wait_for_primary(&deployment.unpinned(), std::slice::from_ref(address), None).await?);
     }
     // The shard with the lowest id names the deployment, and changes first. It thus rejects each other list for that name.
     let name = states
@@ -56,6 +56,11 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
         .map(|state| state.shard)
         .min()
         .expect("clap requires an address");
+    deployment.identity.admit(Some(name)).map_err(|_| {
+        Error::new(format!(
+            "these shards would form the deployment {name}; omit --deployment"
+        ))
+    })?;
     let mut seen = BTreeSet::new();
     let is_from_earlier_run = |id| {
         states
@@ -69,7 +74,9 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
                 "belongs to a shard that is already listed; name one node of each shard"
             }
             Some(record) if record.restored_from.is_some() => "is restored; use `idemctl shards adopt`",
-            Some(record) if record.layout.deployment != name => "already belongs to another deployment",
+            Some(record) if record.layout.deployment != name => {
+                "already belongs to another deployment; check the address, or empty its directories"
+            }
             None if state.expected_shard.is_some_and(|id| !is_from_earlier_run(id)) => IS_EXPECTED,
             None if state.foreign_keys > 0 && states.len() > 1 => {
                 "has keys, so it must be the only shard here; add the others afterwards"
@@ -98,7 +105,7 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
 
 pub(super) async fn add(args: AddArgs, out: Output) -> Result<()> {
     let deployment = Deployment::at(&args.to, &args.connection)?;
-    let new = wait_for_primary(&deployment, &[normalize(&args.new, "NEW")?], None).await?;
+    let new = wait_for_primary(&deployment.unpinned(), &[normalize(&args.new, "NEW")?], None).await?;
     let mut roster = Roster::find(&deployment).await?;
     let problem = match &new.record {
         Some(record) if record.restored_from.is_some() => Some("is restored; use `idemctl shards adopt`"),

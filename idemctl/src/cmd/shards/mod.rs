@@ -48,9 +48,7 @@ fn with_layout(subcommand: &str, layout: &Layout) -> Cmd {
 
 /// Adds the way out to an error about a shard that does not answer.
 fn advise_adoption(error: Error) -> Error {
-    Error::unresolved(format!(
-        "{error}. If it is lost, name a restored or empty successor for every lost shard in one `idemctl shards adopt`"
-    ))
+    error.and("If it runs at a new address, run `idemctl shards add NEW --to ADDR`. If it is lost, name a restored or empty successor for every lost shard in one `idemctl shards adopt`")
 }
 
 /// Waits until each shard gets hints from the primaries of the `new` shards, and they from each shard that answers.

@@ -1,0 +1,220 @@
+//! `status` is not healthy when writes fail or nodes differ, and it says what it waits for.
+
+use std::fs;
+
+use idem_testsuite::cluster::{Cluster, Timeouts};
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::process::Strace;
+use idem_testsuite::process::namespace::SmallDisk;
+use idem_testsuite::require::{not_permitted, skip};
+use idem_testsuite::site::Site;
+use idem_testsuite::wait::wait_until;
+
+use crate::support::{check, idemctl, run, shell};
+
+#[track_caller]
+fn wait_for_problem(node: &Node, text: &str) {
+    wait_until(&format!("status reports {text}"), || {
+        let output = idemctl(node, "status ADDR");
+        output.code == Some(2) && output.stdout.contains(text)
+    });
+}
+
+#[test]
+fn each_setting_that_stops_begin_is_critical() {
+    let node = Node::primary(options());
+    let mut open = node.client();
+    for (stop, kind, resume) in [
+        ("CLIENT PAUSE 600000 WRITE", "client-pause", "CLIENT UNPAUSE"),
+        ("CONFIG SET maxmemory 3", "memory", "CONFIG SET maxmemory 0"),
+        (
+            "CONFIG SET idem-max-ttl-ms 30",
+            "ttl",
+            "CONFIG SET idem-max-ttl-ms 604800000",
+        ),
+        (
+            "CONFIG SET maxclients 2",
+            "maxclients",
+            "CONFIG SET maxclients 100",
+        ),
+    ] {
+        assert_eq!(open.ask(stop).as_error(), None);
+        wait_for_problem(&node, &format!("critical: {kind} on"));
+        open.ask(resume);
+        check(&idemctl(&node, "status ADDR --wait"), 0, "healthy");
+    }
+    open.ask("CLIENT PAUSE 600000 ALL");
+    check(&idemctl(&node, "status ADDR --timeout 1ms"), 1, "CLIENT PAUSE");
+    open.ask("CLIENT UNPAUSE");
+    assert_eq!(node.ask("DBSIZE"), "0", "status writes nothing");
+    assert!(
+        node.ask("IDEM k BEGIN f o 2592000000")
+            .contains("idem-max-ttl-ms")
+    );
+    node.ask(&format!(
+        "SET k {}; CONFIG SET maxmemory 100kb",
+        "x".repeat(200 << 10)
+    ));
+    check(&idemctl(&node, "status ADDR"), 2, "critical: memory");
+
+    // The reply to AUTH is that error too, and must not read as a wrong password.
+    open.ask("CONFIG SET maxclients 1 requirepass secret");
+    let status = format!("REDISCLI_AUTH=secret idemctl status {}", node.address);
+    check(&run(shell(node.dir.path()).arg(status)), 1, "raise maxclients");
+}
+
+#[test]
+fn a_full_disk_is_critical() {
+    let mut node = Node::new("small", options());
+    let disk = match SmallDisk::mount(node.dir.path(), 24 << 20) {
+        Ok(disk) => disk,
+        Err(reason) => return not_permitted("status-full-disk", &reason),
+    };
+    node.options = node.options.clone().through(disk.enter());
+    node.start();
+    fs::write(disk.host_path().join("filler"), vec![0; 24 << 20]).unwrap_err();
+    let write = format!("SET bulk {}", "x".repeat(512 << 10));
+    wait_until("BEGIN is refused", || {
+        node.ask(&format!("{write}; DEL k; IDEM k BEGIN f o 60000"))
+            .rsplit("; ")
+            .next()
+            .unwrap()
+            .contains("Reads still work")
+    });
+    check(&idemctl(&node, "status ADDR"), 2, "critical: full");
+}
+
+#[test]
+fn a_stalled_sync_and_a_stalled_allocation_are_critical() {
+    if !Strace::available() {
+        return skip("status-stalled", "strace is missing or not permitted");
+    }
+    let stalled = [("wal", 1), ("housekeeping", 12 << 20)].map(|(thread, bytes)| {
+        let node = Node::primary(options());
+        let log = node.dir.path().join("strace");
+        let stall = Strace::attach_thread(
+            node.server().pid(),
+            thread,
+            &log,
+            &["fdatasync:delay_enter=60000000"],
+        );
+        let mut client = node.client();
+        client.send(&[b"SET", b"k", &vec![0; bytes]]).unwrap();
+        (stall, client, node)
+    });
+    for (.., node) in &stalled {
+        wait_for_problem(node, "critical: stalled");
+    }
+}
+
+#[test]
+fn a_wait_names_its_reason_at_once_and_only_once() {
+    let stopped = Node::new("stopped", options());
+    for command in ["status ADDR --wait", "shards create ADDR"] {
+        let output = idemctl(&stopped, &format!("{command} --timeout 1s"));
+        check(
+            &output,
+            1,
+            "start the server, or check the address. Gave up after",
+        );
+        assert_eq!(output.stderr.matches("waiting: ").count(), 1, "{output:?}");
+    }
+}
+
+#[test]
+fn monitoring_sees_differences_and_the_guide_rotates_a_password_for_good() {
+    let site = Site::create();
+    let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(options()));
+    for node in &mut nodes {
+        let users = node.dir.path().join("users.acl");
+        fs::copy(site.dir.path().join("users.acl"), &users).unwrap();
+        let options = node.options.clone().option("users-file", users);
+        node.options = options
+            .option("cluster-secret-file", &site.secret_file)
+            .login("tester", "tester");
+    }
+    let mut cluster = Cluster::of(nodes).start();
+    let (dir, addresses) = (
+        site.dir.path(),
+        cluster.addresses().map(|address| address.to_string()),
+    );
+    let status = |flags: &str| {
+        let line = format!(
+            "REDISCLI_AUTH=CHANGE-monitoring idemctl status {} --user monitoring {flags}",
+            addresses[0]
+        );
+        run(shell(dir).arg(line))
+    };
+    check(&status("--wait"), 0, "healthy");
+
+    cluster[2].ask("CONFIG SET idem-max-ttl-ms 86400000");
+    let [a, b, c] = &addresses;
+    check(&status(""), 2, "idem-max-ttl-ms differs: 604800000 on ");
+    check(
+        &status("--wait --timeout 3s"),
+        2,
+        &format!("86400000 on {c}. Waiting does not end this."),
+    );
+    check(&status("--wait --allow-differences"), 0, "healthy");
+    cluster[2].ask("CONFIG SET idem-max-ttl-ms 604800000");
+
+    for change in ["+get", "resetpass >other", ">second"] {
+        cluster[1].ask(&format!("ACL SETUSER payments {change}"));
+        check(&status(""), 2, &format!("warning: users on {b}"));
+        check(&status(""), 2, &format!("warning: unsaved-users on {b}"));
+        cluster[1].ask("ACL LOAD");
+    }
+    // The order of the rules is no difference.
+    cluster[1].ask("ACL SETUSER payments +idem; ACL SAVE");
+    check(&status("--wait"), 0, "healthy");
+    let seen = cluster[0].ask("AUTH monitoring CHANGE-monitoring; INFO comparison");
+    assert!(seen.contains("passwords_keyed_digests") && !seen.contains("passwords_digest"));
+    let (file, moved) = (cluster[0].dir.path().join("users.acl"), dir.join("moved"));
+    fs::rename(&file, &moved).unwrap();
+    check(&status(""), 2, "a restart would fail");
+    fs::rename(&moved, &file).unwrap();
+
+    let guide = include_str!("../../../docs/guides/security.md");
+    let rotation = guide
+        .lines()
+        .find(|line| line.contains("To rotate a password"))
+        .unwrap();
+    for command in rotation.split('`').filter(|part| part.starts_with("ACL ")) {
+        let command = command.replace('\'', "").replace("OLD", "CHANGE-payments");
+        for node in &cluster.nodes {
+            assert_eq!(
+                node.ask(&format!("AUTH operator CHANGE-operator; {command}")),
+                "OK; OK"
+            );
+        }
+    }
+    check(&status("--wait"), 0, a);
+    cluster[2].kill_and_start();
+    assert_eq!(cluster[2].ask("AUTH payments NEW"), "OK");
+    assert!(
+        cluster[2]
+            .ask("AUTH payments CHANGE-payments")
+            .contains("WRONGPASS")
+    );
+
+    check(&status("--wait"), 0, "healthy");
+    cluster[2].ask("ACL SETUSER monitoring resetpass >other");
+    check(&status(""), 2, &format!("unverified on {c}"));
+}
+
+#[test]
+fn config_set_suggests_a_name_and_rewrite_saves_no_file_that_stops_the_start() {
+    let mut node = Node::new("configured", options());
+    let file = node.dir.path().join("idemd.toml");
+    fs::write(&file, "").unwrap();
+    node.options = node.options.clone().option("config", file);
+    node.start();
+    assert!(
+        node.ask("CONFIG SET max-memory 1gb")
+            .ends_with("did you mean maxmemory?")
+    );
+    assert!(
+        node.ask("CONFIG SET maxmemory 3; CONFIG REWRITE")
+            .contains("the next start would fail")
+    );
+}
