@@ -127,5 +127,5 @@ fn idemctl_refuses_another_deployment() {
         std::fs::write(files.join("swapped"), "").unwrap();
         check(&running.join().unwrap(), 1, &refusal);
     });
-    assert_eq!(own.ask("EXISTS k"), "1");
+    assert_eq!(own.ask("EXISTS k"), ":1");
 }

@@ -46,15 +46,13 @@ fn each_setting_that_stops_begin_is_critical() {
     open.ask("CLIENT PAUSE 600000 ALL");
     check(&idemctl(&node, "status ADDR --timeout 1ms"), 1, "CLIENT PAUSE");
     open.ask("CLIENT UNPAUSE");
-    assert_eq!(node.ask("DBSIZE"), "0", "status writes nothing");
+    assert_eq!(node.ask("DBSIZE"), ":0", "status writes nothing");
     assert!(
         node.ask("IDEM k BEGIN f o 2592000000")
             .contains("idem-max-ttl-ms")
     );
-    node.ask(&format!(
-        "SET k {}; CONFIG SET maxmemory 100kb",
-        "x".repeat(200 << 10)
-    ));
+    open.call(&[b"SET", b"k", &vec![0; 200 << 10]]).unwrap();
+    open.ask("CONFIG SET maxmemory 100kb");
     check(&idemctl(&node, "status ADDR"), 2, "critical: memory");
 
     // The reply to AUTH is that error too, and must not read as a wrong password.
@@ -73,13 +71,10 @@ fn a_full_disk_is_critical() {
     node.options = node.options.clone().through(disk.enter());
     node.start();
     fs::write(disk.host_path().join("filler"), vec![0; 24 << 20]).unwrap_err();
-    let write = format!("SET bulk {}", "x".repeat(512 << 10));
-    wait_until("BEGIN is refused", || {
-        node.ask(&format!("{write}; DEL k; IDEM k BEGIN f o 60000"))
-            .rsplit("; ")
-            .next()
-            .unwrap()
-            .contains("Reads still work")
+    let mut client = node.client();
+    wait_until("a write is refused", || {
+        let reply = client.call(&[b"SET", b"k", &vec![0; 512 << 10]]).unwrap();
+        reply.as_error().is_some_and(|error| error.starts_with("MISCONF"))
     });
     check(&idemctl(&node, "status ADDR"), 2, "critical: full");
 }

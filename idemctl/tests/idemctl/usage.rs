@@ -140,6 +140,7 @@ fn the_server_has_every_info_field_that_idemctl_reads() {
     cluster.kill_together(0..3);
     cluster[0].start();
     fields += &cluster[0].ask("NODES; INFO");
+    fields += &Node::primary(options()).ask("INFO");
     let mut count = 0;
     for file in [
         "health/differences.rs",
