@@ -24,12 +24,12 @@ pub(super) fn of_health(health: &str) -> Option<Problem> {
         "damaged" => (
             "damaged",
             "The node has found a damaged file, and replaces it.",
-            "Do not restart it meanwhile. Check its disk, and begin a new archive.",
+            "Do not restart it or replace another node meanwhile. If it lasts, follow \"A file is damaged\" in runbook.md.",
         ),
         "full" => (
             "full",
             "The disk lacks space for new operations.",
-            "Add space or lower wal-keep-bytes. Never delete files in the data directory.",
+            "Add space or lower wal-keep-bytes. \"The disk is full\" in runbook.md lists the files that you may delete.",
         ),
         "stopping" => (
             "stopping",

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use idem_client::redis;
 use idem_protocol::shard::ShardId;
 use indicatif::HumanBytes;
 
@@ -64,7 +63,5 @@ pub(crate) async fn check(deployment: &Deployment, roster: &Roster, moves: &[Pla
 }
 
 async fn info(deployment: &Deployment, address: &str) -> Option<Info> {
-    let mut connection = deployment.dialer.connect(address, CONNECT_TIMEOUT).await.ok()?;
-    let text: String = redis::cmd("INFO").query_async(&mut connection).await.ok()?;
-    Some(Info::parse(&text))
+    Some(deployment.connect(address, CONNECT_TIMEOUT).await.ok()?.1)
 }

@@ -127,7 +127,9 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
     }
     drop(bar);
     if slots > 0 {
-        note("back up all shards now, because an older backup lacks the keys that its shard has received");
+        note(
+            "check the backup of each shard, because an older copy lacks the keys that its shard has received",
+        );
     }
     print_shards(&roster, out)
 }
