@@ -2,9 +2,11 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync } from "node:fs";
+import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
+import { createServer } from "node:tls";
 import express from "express";
 import { idempotency } from "idemd/express";
 import { CLUSTERS, executor, shards, startPair, startShard } from "./deployments.js";
@@ -14,7 +16,8 @@ const SENTINELS = {
   ioredis: (sentinels, { tls, natMap } = {}) =>
     LIBRARIES.ioredis({}, { name: "idem", sentinels, natMap, tls, sentinelTLS: tls, enableTLSForSentinelMode: true }),
   "node-redis": (sentinelRootNodes, { tls, natMap } = {}) => {
-    const options = () => ({ socket: tls && { tls: true, ...tls } });
+    // For maintenance notifications, node-redis resolves the host name without `lookup`.
+    const options = () => ({ maintNotifications: "disabled", socket: tls && { tls: true, ...tls } });
     return require("redis").createSentinel({ name: "idem", sentinelRootNodes, nodeAddressMap: natMap, nodeClientOptions: options(), sentinelClientOptions: options() });
   },
 };
@@ -130,12 +133,12 @@ describe("the deployment id", { concurrency: 3 }, () => {
     execFileSync("openssl", ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", key, "-out", cert, ...subject], { stdio: "pipe" });
     const [shard] = await startShard(t, 1);
     await shards("create", shard);
-    const lookup = (_name, { all }, done) => done(null, all ? [{ address: home.host, family: 4 }] : home.host, 4);
+    const lookup = (_name, { all }, done) => setImmediate(done, null, all ? [{ address: home.host, family: 4 }] : home.host, 4);
     const tls = { ca: readFileSync(cert), lookup };
     // The nodes themselves cannot resolve these names, so an address map announces them, and the test terminates TLS.
     async function announce(node) {
-      const listener = require("node:tls").createServer({ key: readFileSync(key), cert: tls.ca }, (socket) => {
-        require("node:stream").pipeline(socket.unref(), require("node:net").connect(at(node)).unref(), socket, () => {});
+      const listener = createServer({ key: readFileSync(key), cert: tls.ca }, (socket) => {
+        socket.unref().on("error", () => {}).pipe(net.connect(at(node)).unref().on("error", () => {})).pipe(socket);
       });
       await new Promise((resolve) => listener.listen(0, home.host, resolve).unref());
       const named = { host: "a.idem.test.", port: listener.address().port };
