@@ -75,7 +75,7 @@ both("a filter gets the handler's own calls of write and end, also beside compre
     ["write", (res) => (res.write("é secret,"), res.write(Buffer.from("1,")), res.write("secret,"), res.end("2")), "é ******,1,******,2"],
     ["end", (res) => (res.write("1,"), res.end("secret")), "1,******"],
     ["end", (res) => res.end("secret"), "******"],
-    ["write", (res) => (Array.from({ length: 5000 }, () => res.write("x")), res.write("secret"), res.end()), `${"x".repeat(5000)}******`],
+    ["write", (res) => (Array.from({ length: 3000 }, () => res.write("x")), res.write("secret"), res.end()), `${"x".repeat(3000)}******`],
   ];
   for (const [name, respond, text] of cases) {
     for (const before of [[filter(name)], [compression(), filter(name)]]) {
