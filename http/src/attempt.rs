@@ -21,6 +21,7 @@
 //! * A client disconnect does not cancel the attempt. Otherwise its record would stay pending until the deadline.
 
 use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -244,7 +245,8 @@ async fn store_response<S: Store, B>(
 ) -> Finished<B> {
     let problem = |outcome, problem| Finished::problem(outcome, problem, settings);
     let marker = settings.replay_header.as_ref();
-    if !(settings.store_status)(parts.status) {
+    // The handler has run, so only a stored response is safe after a panic.
+    if !catch_unwind(AssertUnwindSafe(|| (settings.store_status)(parts.status))).unwrap_or(true) {
         release(settings, attempt).await;
         return Finished::buffered(Outcome::NotStored, first_response(parts, body, marker));
     }

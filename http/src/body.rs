@@ -9,11 +9,13 @@ use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, EXPECT};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, EXPECT};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, response};
 use http_body::Body;
 use http_body_util::BodyExt;
 use tokio::task::coop::consume_budget;
+
+use crate::codings;
 
 /// Initial buffer size for a body of unknown length.
 const INITIAL_CAPACITY: usize = 4096;
@@ -37,6 +39,7 @@ pub(crate) enum ResponseError {
     Informational,
     EventStream,
     Encoded,
+    Partial,
     Trailers,
     TooLarge,
     /// The stored header values exceed 8192 bytes in total.
@@ -153,20 +156,21 @@ fn append(bytes: &mut Vec<u8>, mut data: impl Buf) {
     }
 }
 
-/// Buffers a response body of at most `limit` bytes. Rejects responses that cannot be replayed.
+/// Buffers a response body of at most `limit` bytes, and decompresses it. Rejects responses that cannot be replayed.
 pub(crate) async fn capture<B: Body>(
     response: Response<B>,
     limit: usize,
 ) -> Result<(response::Parts, Bytes), ResponseError> {
-    let (parts, body) = response.into_parts();
+    let (mut parts, body) = response.into_parts();
     if parts.status.is_informational() {
         return Err(ResponseError::Informational);
     }
     if parts.headers.get_all(CONTENT_TYPE).iter().any(is_event_stream) {
         return Err(ResponseError::EventStream);
     }
-    if is_encoded(&parts.headers) {
-        return Err(ResponseError::Encoded);
+    // Its body has no meaning without `Content-Range`, which is not stored.
+    if parts.status == StatusCode::PARTIAL_CONTENT {
+        return Err(ResponseError::Partial);
     }
     if has_no_body(parts.status) {
         return Ok((parts, Bytes::new()));
@@ -192,6 +196,10 @@ pub(crate) async fn capture<B: Body>(
         }
         append(&mut bytes, data);
     }
+    let bytes = codings::decode(&mut parts.headers, bytes, limit).map_err(|_| ResponseError::Encoded)?;
+    if bytes.len() > limit {
+        return Err(ResponseError::TooLarge);
+    }
     Ok((parts, Bytes::from(bytes)))
 }
 
@@ -210,14 +218,4 @@ fn is_event_stream(value: &HeaderValue) -> bool {
         .next()
         .unwrap_or_default();
     name.trim_ascii().eq_ignore_ascii_case(b"text/event-stream")
-}
-
-/// Whether interpreting the body needs a header that is not stored. An inner compression layer does not trigger this,
-/// because the service removes `Accept-Encoding`.
-fn is_encoded(headers: &HeaderMap) -> bool {
-    headers.contains_key(CONTENT_RANGE)
-        || headers
-            .get_all(CONTENT_ENCODING)
-            .iter()
-            .any(|value| !value.as_bytes().trim_ascii().eq_ignore_ascii_case(b"identity"))
 }

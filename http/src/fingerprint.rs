@@ -3,14 +3,17 @@
 //! Each field is length-prefixed, so `("a:b", "c")` and `("a", "b:c")` differ. Golden vectors pin the order and
 //! encoding. A change would turn every retry of a stored request into a conflict.
 //!
-//! `Content-Type` is the only hashed header. Other headers that affect the response belong in the scope. The namespace
-//! replaces the host.
+//! The only hashed headers are `Content-Type` and the method overrides. Other headers that affect the response belong in
+//! the scope. The namespace replaces the host.
 
-use http::Uri;
+use http::{HeaderMap, Uri};
 use sha2::{Digest, Sha256};
 
 use crate::limits::FIELD_BYTES_MAX;
 use crate::principal::Principal;
+
+/// With these headers, frameworks run a POST as another method.
+const METHOD_OVERRIDES: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];
 
 /// SHA-256 over fields with an 8-byte big-endian length prefix. An absent field is eight `ff` bytes, so it differs from
 /// an empty field.
@@ -78,8 +81,9 @@ pub(crate) struct Fingerprint<'a> {
 }
 
 impl Fingerprint<'_> {
-    pub(crate) fn hex(&self) -> String {
-        FieldHash::new()
+    /// Appends the name and the value of each method override in `headers`.
+    pub(crate) fn hex(&self, headers: &HeaderMap) -> String {
+        let mut hash = FieldHash::new()
             .field(self.method.as_bytes())
             .field(self.path.as_bytes())
             .optional(self.query.map(str::as_bytes))
@@ -87,8 +91,13 @@ impl Fingerprint<'_> {
             .field(self.body)
             .field(self.namespace.as_bytes())
             .principal(self.principal)
-            .field(self.scope.as_bytes())
-            .hex()
+            .field(self.scope.as_bytes());
+        for name in METHOD_OVERRIDES {
+            for value in headers.get_all(name) {
+                hash = hash.field(name.as_bytes()).field(value.as_bytes());
+            }
+        }
+        hash.hex()
     }
 }
 
@@ -165,8 +174,20 @@ mod tests {
                 include_str!("../testdata/fingerprint-bytes.hex"),
             ),
         ] {
-            assert_eq!(request.hex(), expected.trim_end());
+            assert_eq!(request.hex(&HeaderMap::new()), expected.trim_end());
         }
+        let mut headers = HeaderMap::new();
+        for (name, value) in [
+            ("x-method-override", ""),
+            ("x-http-method", "put"),
+            ("x-http-method-override", "DELETE"),
+            ("x-http-method-override", "PATCH"),
+            ("x-other", "PUT"),
+        ] {
+            headers.append(name, value.parse().unwrap());
+        }
+        let expected = include_str!("../testdata/fingerprint-overrides.hex");
+        assert_eq!(base(&ada).hex(&headers), expected.trim_end());
     }
 
     /// Changes each field, and also moves bytes between neighbouring fields.
@@ -251,7 +272,12 @@ mod tests {
             base(&shifted),
             base(&eve),
         ] {
-            assert!(seen.insert(request.hex()), "{} {}", request.method, request.path);
+            assert!(
+                seen.insert(request.hex(&HeaderMap::new())),
+                "{} {}",
+                request.method,
+                request.path
+            );
         }
     }
 }

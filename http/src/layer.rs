@@ -34,7 +34,7 @@ impl<S: Store> IdempotencyLayer<S> {
     /// * `scope` returns the tenant in 1 to 8192 bytes; any other length gives 500. Never take the tenant from a header
     ///   that the client controls. Append headers that affect the response, such as `Accept` or an API version.
     ///
-    /// Both closures run before BEGIN. The layer does not catch their panics.
+    /// Both closures run before BEGIN. A panic in either gives 500.
     ///
     /// # Errors
     /// The namespace is empty or longer than 8192 bytes.
@@ -273,7 +273,7 @@ impl<S: Store> Builder<S> {
     /// Selects the statuses to store. Default: all.
     ///
     /// For an excluded status, the layer sends ABORT, so the next request with the key runs the handler again. Exclude
-    /// a status only if the handler had no effect when it returns that status.
+    /// a status only if the handler had no effect when it returns that status. After a panic in this closure, the layer stores the response.
     pub fn store_status<F>(mut self, store_status: F) -> Self
     where
         F: Fn(StatusCode) -> bool + Send + Sync + 'static,

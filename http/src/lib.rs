@@ -58,6 +58,7 @@
 
 mod attempt;
 mod body;
+mod codings;
 mod extensions;
 mod fingerprint;
 mod key;

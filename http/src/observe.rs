@@ -42,7 +42,7 @@ impl Outcome {
 
 /// Records a request's outcome on drop, so that panics and cancelled attempts are counted too.
 ///
-/// A request without an outcome is not counted. It was cancelled, or a closure panicked, before BEGIN.
+/// A request without an outcome is not counted. It was cancelled before BEGIN.
 pub(crate) struct OutcomeRecorder {
     span: Option<Span>,
     outcome: Option<Outcome>,

@@ -2,6 +2,8 @@
 //!
 //! Four problems have a `type`: the key is invalid or reused, or its operation is in progress or abandoned. The rest use
 //! `about:blank`. No document quotes the request.
+//!
+//! Stripe's SDKs raise an error only for a document with the member `error`, whatever its status is.
 
 use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -19,12 +21,14 @@ const METHODS: &str = "POST, PUT, PATCH, DELETE";
 /// An error response that the layer generates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Problem {
-    /// An outer layer has already begun the same operation.
+    /// An outer layer has already begun an operation with this key.
     NestedLayer,
     Method,
     Unauthenticated,
     /// The named closure (`principal` or `scope`) returned an invalid value.
     InvalidCaller(&'static str),
+    /// One of those closures panicked.
+    CallerPanicked,
     Key(KeyError),
     /// The named request field is too long.
     FieldTooLong(&'static str),
@@ -59,11 +63,16 @@ impl Problem {
             None => "about:blank".to_owned(),
         };
         // No JSON escaping is needed: `problem_base` and the header name were validated, and the rest is constant.
-        let title = self.title(status);
+        let (title, detail) = (self.title(status), self.detail());
+        let kind = match self.type_suffix() {
+            Some(_) => "idempotency_error",
+            None if status.is_server_error() => "api_error",
+            None => "invalid_request_error",
+        };
         let mut body = format!(
-            "{{\"type\":\"{type_uri}\",\"title\":\"{title}\",\"status\":{},\"detail\":\"{}\"}}",
+            "{{\"type\":\"{type_uri}\",\"title\":\"{title}\",\"status\":{},\"detail\":\"{detail}\",\
+             \"error\":{{\"type\":\"{kind}\",\"message\":\"{detail}\"}}}}",
             status.as_u16(),
-            self.detail()
         );
         if settings.key_header != IDEMPOTENCY_KEY {
             body = body.replace("Idempotency-Key", settings.key_header.as_str());
@@ -116,6 +125,7 @@ impl Problem {
             Problem::Reused => settings.profile.reused(),
             Problem::NestedLayer
             | Problem::InvalidCaller(_)
+            | Problem::CallerPanicked
             | Problem::Stored(_)
             | Problem::Unstorable(_)
             | Problem::Timeout
@@ -155,6 +165,9 @@ impl Problem {
                 "The service is misconfigured: the scope is empty or too long."
             }
             Problem::InvalidCaller(_) => "The service is misconfigured: the principal is too long.",
+            Problem::CallerPanicked => {
+                "The callback for the principal or the scope panicked. The handler did not run."
+            }
             Problem::Key(KeyError::Missing) => "Send one Idempotency-Key header.",
             Problem::Key(KeyError::Repeated) => "There is more than one Idempotency-Key header.",
             Problem::Key(KeyError::Empty) => "The Idempotency-Key is empty.",
@@ -211,8 +224,9 @@ fn unstorable_detail(error: ResponseError) -> &'static str {
         }
         ResponseError::EventStream => "The handler returned text/event-stream, which cannot be replayed.",
         ResponseError::Encoded => {
-            "The handler returned Content-Encoding or Content-Range, which cannot be replayed."
+            "The handler ran, but its Content-Encoding is not valid gzip, deflate, br or zstd."
         }
+        ResponseError::Partial => "The handler returned 206 Partial Content, which cannot be replayed.",
         ResponseError::Trailers => "The handler returned trailers, which cannot be replayed.",
         ResponseError::TooLarge => "The handler ran, but its response body is over the limit.",
         ResponseError::Headers => "The handler ran, but the headers to store exceed 8192 bytes.",

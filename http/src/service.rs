@@ -7,6 +7,7 @@
 
 use std::fmt;
 use std::future::{Future, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -14,7 +15,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, CONTENT_TYPE};
 use http::request::Parts;
-use http::{Method, Request, Response};
+use http::{HeaderValue, Method, Request, Response};
 use http_body::Body;
 use idem_client::Store;
 use tower_service::Service;
@@ -174,6 +175,10 @@ where
     }
 }
 
+/// A request extension: the key for which a layer has begun an operation.
+#[derive(Clone)]
+struct CoveredKey(String);
+
 /// Validates a request, buffers its body and computes its operation key.
 async fn accept<S, B>(
     policy: &Policy<S>,
@@ -186,7 +191,8 @@ where
     if ![Method::POST, Method::PUT, Method::PATCH, Method::DELETE].contains(&parts.method) {
         return Err(Problem::Method);
     }
-    let (principal, scope) = caller(policy, &parts)?;
+    let (principal, scope) =
+        catch_unwind(AssertUnwindSafe(|| caller(policy, &parts))).unwrap_or(Err(Problem::CallerPanicked))?;
     let key = key::parse(&parts.headers, &policy.settings.key_header).map_err(Problem::Key)?;
     let content_type = content_type(&parts)?;
     if let Some(field) = too_long(original_uri(&parts), content_type) {
@@ -209,17 +215,24 @@ where
     };
     let operation = OperationKey::new(
         key::storage_key(&policy.namespace, &principal, &scope, &key),
-        fingerprint.hex(),
+        fingerprint.hex(&parts.headers),
     );
-    // If an outer layer began the same operation, BEGIN would reply `pending` and the outer layer would store the 409.
-    // Different operations may nest, for example when a handler calls another marked route.
-    let outer = parts.extensions.insert(operation.clone());
-    if outer.is_some_and(|outer| outer.storage_key() == operation.storage_key()) {
+    // An outer layer with the same settings has this operation pending. With other settings, its replays would bypass
+    // the authorization between both layers. A handler may still call another marked route with another key.
+    if parts
+        .extensions
+        .get::<CoveredKey>()
+        .is_some_and(|outer| outer.0 == key)
+    {
         return Err(Problem::NestedLayer);
     }
-    // Store the response uncompressed, because a retry may accept other encodings. An outer compression layer has
-    // already seen the header.
-    parts.headers.remove(ACCEPT_ENCODING);
+    parts.extensions.insert(CoveredKey(key));
+    parts.extensions.insert(operation.clone());
+    // A retry may accept other encodings, and a missing header would allow all. An outer compression layer has already
+    // seen the client's value.
+    parts
+        .headers
+        .insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     Ok((operation, Request::from_parts(parts, body)))
 }
 
@@ -245,5 +258,5 @@ fn content_type(parts: &Parts) -> Result<Option<&[u8]>, Problem> {
     if values.next().is_some() {
         return Err(Problem::RepeatedContentType);
     }
-    Ok(first.map(http::HeaderValue::as_bytes))
+    Ok(first.map(HeaderValue::as_bytes))
 }

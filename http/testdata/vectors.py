@@ -46,6 +46,14 @@ write(
     "fingerprint-bytes.hex",
     fields(b"DELETE", b"/a%2Fb/", b"", b"", b"\x00\xff\r\n", b"n", *MINIMAL, ACUTE),
 )
+write(
+    "fingerprint-overrides.hex",
+    fields(
+        *(b"POST", b"/payments", b"dry=1", b"application/json", b'{"amount":5}', b"shop", *ADA, b"acme"),
+        *(b"x-http-method-override", b"DELETE", b"x-http-method-override", b"PATCH"),
+        *(b"x-http-method", b"put", b"x-method-override", b""),
+    ),
+)
 
 write("derived-key.txt", fields(b"idem:http:v1:{00}", b"ff", b"bank: charge"))
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
-use idem_http::IdempotencyLayer;
 use metrics::{Counter, CounterFn, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use tower::ServiceExt;
 use tracing::field::{Field, Visit};
@@ -17,8 +16,7 @@ use tracing::{Event, Subscriber};
 
 use crate::abandoned::abandoned;
 use crate::support::{
-    Fault, Gate, TestStore, builder, channel_body, marked, numbered_service, poll_once, post, principal,
-    send, tenant,
+    Fault, Gate, TestStore, builder, channel_body, marked, numbered_service, poll_once, post, send,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -134,7 +132,7 @@ fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
     (counted, recorded)
 }
 
-/// A disconnect, outer timeout or closure panic before BEGIN is not counted. A dropped attempt is.
+/// A disconnect or an outer timeout before BEGIN is not counted. A dropped attempt is.
 #[test]
 fn only_started_attempts_count_as_failed() {
     let counters = Counters::default();
@@ -151,16 +149,6 @@ fn only_started_attempts_count_as_failed() {
         let (_feed, body) = channel_body();
         let waited = tokio::time::timeout(Duration::from_millis(5), send(&service, post("/", "k", body)));
         assert!(waited.await.is_err());
-        for panicking in [
-            IdempotencyLayer::builder(TestStore::new(), "tests", |_| panic!("deliberate panic"), tenant),
-            IdempotencyLayer::builder(TestStore::new(), "tests", principal, |_| {
-                panic!("deliberate panic")
-            }),
-        ] {
-            let (service, _) = numbered_service(panicking.instrument(true));
-            let panicked = tokio::spawn(async move { send(&service, post("/", "k", "")).await }).await;
-            assert!(panicked.unwrap_err().is_panic());
-        }
         assert_eq!(runs.count(), 0);
     };
     let gate = Gate::new();

@@ -6,6 +6,8 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod abandoned;
+mod callbacks;
+mod codings;
 mod concurrent;
 mod failover;
 mod instrumentation;

@@ -385,12 +385,12 @@ async fn frame_sizes_do_not_affect_the_fingerprint() {
 }
 
 #[tokio::test]
-async fn the_handler_gets_the_request_without_accept_encoding() {
+async fn the_handler_gets_the_request_with_accept_encoding_identity() {
     let service = marked(builder(TestStore::new()), |request| async move {
         assert_eq!(request.uri(), "/payments?dry=1");
         assert_eq!(request.headers()["x-user"], "ada");
         assert_eq!(request.headers()["idempotency-key"], "k");
-        assert!(!request.headers().contains_key("accept-encoding"));
+        assert_eq!(request.headers()["accept-encoding"], "identity");
         Response::new(request.into_body())
     });
     let mut request = request("PATCH", "/payments?dry=1", "k", "bytes");

@@ -183,8 +183,8 @@ async fn streams_and_upgrades_are_refused() {
 }
 
 #[tokio::test]
-async fn encoded_bodies_and_oversized_headers_are_refused() {
-    for value in ["gzip", "br", "identity, gzip"] {
+async fn undecodable_bodies_and_oversized_headers_are_refused() {
+    for value in ["gzip", "br", "zstd", "compress", "identity, gzip"] {
         check(
             with(CONTENT_ENCODING, value, chunks([data(1)])),
             100,
@@ -193,12 +193,10 @@ async fn encoded_bodies_and_oversized_headers_are_refused() {
         .await;
     }
     check(with(CONTENT_ENCODING, "identity", chunks([data(1)])), 100, Ok(())).await;
-    check(
-        with(CONTENT_RANGE, "bytes 0-0/9", chunks([data(1)])),
-        100,
-        Err("Content-Range"),
-    )
-    .await;
+    let mut ranged = with(CONTENT_RANGE, "bytes 0-0/9", chunks([data(1)]));
+    *ranged.status_mut() = http::StatusCode::PARTIAL_CONTENT;
+    check(ranged, 100, Err("Partial Content")).await;
+    check(with(CONTENT_RANGE, "items 0-0/9", chunks([data(1)])), 100, Ok(())).await;
     check(with(ETAG, &"e".repeat(8193), chunks([data(1)])), 100, Err("8192")).await;
     for (values, expected) in [(255, Ok(())), (256, Err("more than 255 values"))] {
         let mut response = Response::new(chunks([data(1)]));

@@ -9,14 +9,13 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post as on_post};
 use http::{HeaderValue, StatusCode};
-use idem_http::IdempotencyLayer;
 use tower::ServiceExt;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::CompressionLayer;
 use tower_http::decompression::RequestDecompressionLayer;
 
 use crate::support::{
-    Runs, TestResponse, TestStore, builder, collect, numbered, post, principal, request, tenant, with_timeout,
+    Runs, TestResponse, TestStore, builder, collect, numbered, post, request, with_timeout,
 };
 
 async fn send(router: &Router, request: Request) -> TestResponse {
@@ -294,9 +293,4 @@ async fn different_operations_can_nest() {
         assert_eq!(response.body, "201 201 201");
     }
     assert_eq!(runs.count(), 2);
-    // Layers with different namespaces can also nest.
-    let inner = IdempotencyLayer::new(store.clone(), "inner", principal, tenant).unwrap();
-    let outer = IdempotencyLayer::new(store, "gateway", principal, tenant).unwrap();
-    let router = Router::new().route("/", handler(&runs).route_layer(inner).route_layer(outer));
-    assert_eq!(send(&router, post("/", "k", "")).await.status, 201);
 }

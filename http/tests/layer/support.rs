@@ -358,6 +358,15 @@ impl TestResponse {
                 "{document}"
             );
         }
+        let kind = match (document["type"] == "about:blank", self.status) {
+            (false, _) => "idempotency_error",
+            (true, 500..) => "api_error",
+            (true, _) => "invalid_request_error",
+        };
+        assert_eq!(
+            document["error"],
+            serde_json::json!({"type": kind, "message": document["detail"]})
+        );
         document
     }
 
