@@ -1,9 +1,10 @@
 //! Finds the principal and the scope of a covered request.
 
 use std::fmt::Write;
+use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{CONTENT_LENGTH, EXPECT, HOST, RANGE};
+use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_LENGTH, EXPECT, HOST, RANGE};
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
@@ -14,7 +15,8 @@ use tokio::time::timeout;
 use crate::config::{Options, PrincipalSource, Scope};
 use crate::headers::{self, FORWARDED_HOST, Peer};
 use crate::reply::{Problem, Reply, full};
-use crate::upstream::{Upstream, relay};
+use crate::tls::Certificates;
+use crate::upstream::{Relayed, Upstream, relay};
 
 const ORIGINAL_METHOD: HeaderName = HeaderName::from_static("x-original-method");
 const ORIGINAL_URI: HeaderName = HeaderName::from_static("x-original-uri");
@@ -39,20 +41,20 @@ pub(crate) struct Callers {
 }
 
 impl Callers {
-    pub(crate) fn new(options: &Options) -> Result<Callers, String> {
+    pub(crate) fn new(certificates: &Arc<Certificates>, options: &Options) -> Callers {
         let source = match &options.principal {
             PrincipalSource::AuthUrl(url) => Source::AuthUrl(
-                Box::new(Upstream::new(url, options)?),
+                Box::new(Upstream::new(url, certificates, options)),
                 options.principal_header.clone(),
             ),
             PrincipalSource::Header(name) => Source::Header(name.clone()),
             PrincipalSource::Credential(name) => Source::Credential(name.clone()),
         };
-        Ok(Callers {
+        Callers {
             source,
             scope: options.scope.clone(),
             response_timeout: options.response_timeout,
-        })
+        }
     }
 
     /// The error is the response for the client.
@@ -136,7 +138,12 @@ impl Callers {
         match timeout(self.response_timeout, server.send(question)).await {
             Ok(Ok(answer)) if answer.status().is_success() => return Ok(answer.into_parts().0.headers),
             Ok(Ok(answer)) if matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
-                return Err(Box::new(relay(answer)));
+                let mut refusal = relay(answer);
+                // The backend's own refusal would have had CORS headers, but an auth-url rarely sets them.
+                if !refusal.headers().contains_key(ACCESS_CONTROL_ALLOW_ORIGIN) {
+                    refusal.extensions_mut().remove::<Relayed>();
+                }
+                return Err(Box::new(refusal));
             }
             Ok(Ok(answer)) => tracing::warn!(
                 "the auth-url answered {}; expected 2xx, 401 or 403",

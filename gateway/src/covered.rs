@@ -12,10 +12,9 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use http::header::EXPECT;
+use http::header::{EXPECT, LOCATION, TRAILER};
 use http::uri::Authority;
 use http::{HeaderValue, Request, StatusCode};
-use idem_client::RedisStore;
 use idem_http::{
     ConfigError, Effect, IdempotencyLayer, LayerBody, OperationKey, RETENTION_CEILING, Unfinished,
 };
@@ -25,15 +24,17 @@ use tower::{Layer, ServiceExt};
 
 use crate::caller::{Caller, Callers};
 use crate::config::Options;
-use crate::headers::{OPERATION, Peer};
+use crate::headers::{self, OPERATION, Peer};
 use crate::reply::{Problem, Reply, boxed};
 use crate::resolver::Resolver;
+use crate::store::ReloadableStore;
+use crate::tls::Certificates;
 use crate::upstream::{Upstream, relay};
 use crate::watched::Upload;
 
 pub(crate) struct Covered {
     callers: Callers,
-    layer: IdempotencyLayer<RedisStore>,
+    layer: IdempotencyLayer<ReloadableStore>,
     backend: Arc<Backend>,
     client_timeout: Duration,
     response_timeout: Duration,
@@ -44,6 +45,7 @@ pub(crate) struct Covered {
 struct Backend {
     upstream: Arc<Upstream>,
     release_status: Vec<StatusCode>,
+    forward_key: bool,
     /// During a shutdown: a request that is sent later might not finish before the exit.
     send_until: OnceLock<Instant>,
 }
@@ -51,7 +53,8 @@ struct Backend {
 impl Covered {
     pub(crate) fn new(
         upstream: Arc<Upstream>,
-        store: RedisStore,
+        store: ReloadableStore,
+        certificates: &Arc<Certificates>,
         options: &Options,
     ) -> Result<Covered, String> {
         let mut builder = IdempotencyLayer::builder(
@@ -67,7 +70,7 @@ impl Covered {
             },
         )
         .key_header(options.key_header.clone())
-        .replay_headers(options.replay_headers.iter().cloned())
+        .replay_headers(options.replay_headers.iter().cloned().chain([LOCATION]))
         .profile(options.profile)
         .max_retention(RETENTION_CEILING)
         .retention(options.retention)
@@ -84,7 +87,7 @@ impl Covered {
             builder = builder.retry_for(retry_for);
         }
         if let Some(url) = &options.resolve_url {
-            let resolver = Arc::new(Resolver::new(url, options)?);
+            let resolver = Arc::new(Resolver::new(url, certificates, options));
             builder = builder.resolve_abandoned(move |abandoned| Arc::clone(&resolver).resolve(abandoned));
         }
         // An alert on an increase needs the series before its first event.
@@ -93,11 +96,12 @@ impl Covered {
         }
         let release_status = options.release_status.iter().flatten().copied().collect();
         Ok(Covered {
-            callers: Callers::new(options)?,
+            callers: Callers::new(certificates, options),
             layer: builder.build().map_err(|error| explain(&error))?,
             backend: Arc::new(Backend {
                 upstream,
                 release_status,
+                forward_key: options.forward_key,
                 send_until: OnceLock::new(),
             }),
             client_timeout: options.client_timeout,
@@ -181,7 +185,13 @@ impl Backend {
         let operation =
             HeaderValue::try_from(operation).expect("hexadecimal digits are a valid header value");
         request.headers_mut().insert(OPERATION, operation);
-        request.headers_mut().remove(EXPECT);
+        // The layer has read the whole body, and has dropped its trailers.
+        headers::remove_if(request.headers_mut(), |name| {
+            name == EXPECT
+                || name == TRAILER
+                || headers::asks_for_retries(name)
+                || !self.forward_key && headers::is_key(name)
+        });
         let response = match self.send_until.get() {
             Some(end) if Instant::now() >= *end => Err(Problem::Stopping),
             _ => self.upstream.send(request.map(boxed)).await,

@@ -3,17 +3,19 @@
 use std::sync::Arc;
 
 use http::request::Parts;
-use http::{HeaderName, Request};
+use http::{HeaderName, HeaderValue, Request};
 use hyper::body::Incoming;
-use idem_client::RedisStore;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::config::Options;
+use crate::cors::Cors;
 use crate::covered::Covered;
 use crate::headers::{self, Peer};
 use crate::passthrough::{Passthrough, WebSocket};
 use crate::reply::{Problem, Reply};
 use crate::skip::SkippedPaths;
+use crate::store::ReloadableStore;
+use crate::tls::Certificates;
 use crate::upstream::Upstream;
 use crate::watched::Upload;
 
@@ -24,18 +26,25 @@ pub(crate) struct Gateway {
     key_header: HeaderName,
     require_key: bool,
     skipped: SkippedPaths,
+    cors_origins: Vec<HeaderValue>,
 }
 
 impl Gateway {
-    pub(crate) fn new(store: RedisStore, options: &Options) -> Result<Gateway, String> {
-        let upstream = Arc::new(Upstream::new(&options.upstream, options)?);
+    pub(crate) fn new(
+        store: ReloadableStore,
+        certificates: &Arc<Certificates>,
+        options: &Options,
+    ) -> Result<Gateway, String> {
+        Problem::register_counters();
+        let upstream = Arc::new(Upstream::new(&options.upstream, certificates, options));
         Ok(Gateway {
-            covered: Covered::new(Arc::clone(&upstream), store, options)?,
+            covered: Covered::new(Arc::clone(&upstream), store, certificates, options)?,
             passthrough: Passthrough::new(Arc::clone(&upstream), options),
             upstream,
             key_header: options.key_header.clone(),
             require_key: options.require_key,
             skipped: SkippedPaths::new(&options.skip),
+            cors_origins: options.cors_origins.clone(),
         })
     }
 
@@ -45,8 +54,26 @@ impl Gateway {
         request: Request<Incoming>,
         peer: &Peer,
         permit: &Arc<OwnedSemaphorePermit>,
+    ) -> Reply {
+        let (parts, body) = request.into_parts();
+        let cors = Cors::of(&parts, &self.cors_origins);
+        let mut reply = self
+            .route(parts, body, peer, permit)
+            .await
+            .unwrap_or_else(Problem::reply);
+        if let Some(cors) = cors {
+            cors.apply(&mut reply);
+        }
+        reply
+    }
+
+    async fn route(
+        &self,
+        mut parts: Parts,
+        body: Incoming,
+        peer: &Peer,
+        permit: &Arc<OwnedSemaphorePermit>,
     ) -> Result<Reply, Problem> {
-        let (mut parts, body) = request.into_parts();
         // These two come first, because `Connection` can name any header for removal.
         let (is_covered, websocket) = (self.covers(&parts), WebSocket::requested(&mut parts, permit));
         let host = headers::prepare(&mut parts, peer, self.upstream.authority())?;

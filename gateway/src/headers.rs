@@ -21,7 +21,7 @@ const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto")
 
 /// The other end of a client connection.
 pub(crate) struct Peer {
-    address: HeaderValue,
+    pub(crate) address: HeaderValue,
     protocol: HeaderValue,
     /// The peer is one of `--trusted-proxies`.
     pub(crate) is_trusted: bool,
@@ -52,7 +52,8 @@ pub(crate) fn prepare(
     peer: &Peer,
     default_host: &Authority,
 ) -> Result<Authority, Problem> {
-    if request.method == Method::CONNECT || !request.uri.path().starts_with('/') {
+    let is_about_server = request.method == Method::OPTIONS && request.uri.path() == "*";
+    if request.method == Method::CONNECT || !(request.uri.path().starts_with('/') || is_about_server) {
         return Err(Problem::BadRequest("The request target must be a path."));
     }
     let host =
@@ -111,6 +112,23 @@ fn host(request: &Parts, default_host: &Authority) -> Option<Authority> {
         (None, None) => (request.version == Version::HTTP_10).then(|| default_host.clone())?,
     };
     (!host.as_str().contains('@') && !host.host().is_empty()).then_some(host)
+}
+
+/// Go's HTTP client, and thus Caddy and Traefik, resends a request with such a header when a reused connection closes.
+pub(crate) fn is_key(name: &HeaderName) -> bool {
+    matches!(name.as_str(), "idempotency-key" | "x-idempotency-key")
+}
+
+/// With such a header, a client makes Envoy or Linkerd repeat a request.
+pub(crate) fn asks_for_retries(name: &HeaderName) -> bool {
+    [
+        "x-envoy-retr",
+        "x-envoy-max-retries",
+        "x-envoy-hedge-",
+        "l5d-retry-",
+    ]
+    .iter()
+    .any(|prefix| has_prefix(name, prefix))
 }
 
 /// The header's value, unless it is missing or repeated.

@@ -17,22 +17,26 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
 
 use crate::config::Options;
 use crate::gateway::Gateway;
+use crate::half_close::Input;
 use crate::headers::Peer;
-use crate::reply::{Problem, Reply, boxed};
-use crate::tls;
-use crate::upstream::BUFFER_BYTES;
+use crate::reply::{Reply, boxed};
+use crate::tls::{self, Certificates};
+use crate::upstream::{BUFFER_BYTES, HEADERS_MAX};
 use crate::watched::{Progress, Watched};
 
 const HTTP2_STREAMS_MAX: u32 = 100;
+/// After SIGTERM, an HTTP/2 connection without requests gets two such periods to acknowledge GOAWAY.
+const STOPPING_PERIOD: Duration = Duration::from_millis(250);
+/// After the end of its input, a connection stays open this long for the response to an uncovered request.
+const HALF_CLOSED_TIME: Duration = Duration::from_secs(1);
 
 pub(crate) struct Listener {
     gateway: Arc<Gateway>,
     http: auto::Builder<TokioExecutor>,
-    tls: Option<TlsAcceptor>,
+    certificates: Arc<Certificates>,
     trusted_proxies: Vec<IpNet>,
     client_timeout: Duration,
     permits: Arc<Semaphore>,
@@ -46,19 +50,20 @@ struct Connection {
     peer: Peer,
     permit: Arc<OwnedSemaphorePermit>,
     has_new_request: AtomicBool,
-    /// The responses that an HTTP/2 connection owes. `None` for HTTP/1.1, where the kernel notices a client that does not read.
+    /// The responses that an HTTP/2 connection owes. `None` after a request in HTTP/1, where the kernel notices a client that does not read.
     streams: Mutex<Option<Vec<Weak<Progress>>>>,
 }
 
 impl Connection {
     async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Result<Reply, Infallible> {
         self.has_new_request.store(true, Relaxed);
-        let progress = (request.version() == Version::HTTP_2).then(|| self.add_stream());
-        let reply = self
-            .gateway
-            .handle(request, &self.peer, &self.permit)
-            .await
-            .unwrap_or_else(Problem::reply);
+        let progress = if request.version() == Version::HTTP_2 {
+            Some(self.add_stream())
+        } else {
+            *self.streams.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            None
+        };
+        let reply = self.gateway.handle(request, &self.peer, &self.permit).await;
         Ok(match progress {
             Some(progress) => reply.map(|body| boxed(Watched::response(body, progress))),
             None => reply,
@@ -94,28 +99,31 @@ pub(crate) async fn accept(socket: &TcpListener) -> (TcpStream, std::net::Socket
 }
 
 impl Listener {
-    pub(crate) fn new(gateway: Arc<Gateway>, options: &Options) -> Result<Listener, String> {
+    pub(crate) fn new(gateway: Arc<Gateway>, certificates: Arc<Certificates>, options: &Options) -> Listener {
         let mut http = auto::Builder::new(TokioExecutor::new());
         http.http1()
             .timer(TokioTimer::new())
             .header_read_timeout(options.client_timeout)
+            .half_close(true)
+            .preserve_header_case(true)
+            .max_headers(HEADERS_MAX)
             .max_buf_size(BUFFER_BYTES);
         http.http2()
             .timer(TokioTimer::new())
             .max_concurrent_streams(HTTP2_STREAMS_MAX)
+            .max_header_list_size(u32::try_from(BUFFER_BYTES).expect("the constant is small"))
             .max_send_buf_size(BUFFER_BYTES)
             .keep_alive_interval(options.client_timeout)
             .keep_alive_timeout(options.client_timeout);
-        let identity = options.tls_cert_file.as_ref().zip(options.tls_key_file.as_ref());
-        Ok(Listener {
+        Listener {
             gateway,
             http,
-            tls: identity.map(|(cert, key)| tls::acceptor(cert, key)).transpose()?,
+            certificates,
             trusted_proxies: options.trusted_proxies.clone(),
             client_timeout: options.client_timeout,
             permits: Arc::new(Semaphore::new(options.max_connections as usize)),
             stopping: watch::Sender::new(false),
-        })
+        }
     }
 
     /// Dropping the future closes `socket`, but no connection.
@@ -133,10 +141,10 @@ impl Listener {
                 .any(|network| network.contains(&address));
             let connection = Connection {
                 gateway: Arc::clone(&self.gateway),
-                peer: Peer::new(address, self.tls.is_some(), is_trusted),
+                peer: Peer::new(address, self.certificates.server().is_some(), is_trusted),
                 permit: Arc::new(permit.expect("the semaphore is never closed")),
                 has_new_request: AtomicBool::new(false),
-                streams: Mutex::default(),
+                streams: Mutex::new(Some(Vec::new())),
             };
             tokio::spawn(Arc::clone(self).open(stream, connection, self.stopping.subscribe()));
         }
@@ -152,7 +160,7 @@ impl Listener {
         self: Arc<Self>,
         stream: TcpStream,
         connection: Connection,
-        stopping: watch::Receiver<bool>,
+        mut stopping: watch::Receiver<bool>,
     ) {
         // These fail only if the client has already left.
         let socket = SockRef::from(&stream);
@@ -160,13 +168,25 @@ impl Listener {
         let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(Duration::from_secs(30)));
         // The kernel then also drops a client that has stopped reading.
         let _ = socket.set_tcp_user_timeout(Some(self.client_timeout));
-        match &self.tls {
-            None => self.converse(stream, connection, stopping).await,
-            Some(tls) => {
-                if let Ok(Ok(stream)) = timeout(self.client_timeout, tls.accept(stream)).await {
-                    Box::pin(self.converse(stream, connection, stopping)).await;
+        let Some(acceptor) = self.certificates.server() else {
+            return self.converse(stream, connection, stopping).await;
+        };
+        let handshake = tokio::select! {
+            handshake = timeout(self.client_timeout, acceptor.accept(stream)) => handshake,
+            _ = stopping.changed() => return,
+        };
+        match handshake {
+            Ok(Ok(stream)) => Box::pin(self.converse(stream, connection, stopping)).await,
+            // A probe that only connects and closes has no TLS error.
+            Ok(Err(error)) => {
+                if let Some(reason) = tls::explain(&error, "client") {
+                    tracing::warn!(
+                        "a TLS handshake with {:?} failed: {reason}",
+                        connection.peer.address
+                    );
                 }
             }
+            Err(_) => {}
         }
     }
 
@@ -176,19 +196,26 @@ impl Listener {
     {
         let connection = Arc::new(connection);
         let service = hyper::service::service_fn(|request| Arc::clone(&connection).respond(request));
-        let mut serving = pin!(
-            self.http
-                .serve_connection_with_upgrades(TokioIo::new(stream), service)
-        );
+        let (reader, writer) = tokio::io::split(stream);
+        let (reader, input) = Input::pair(reader);
+        let stream = TokioIo::new(tokio::io::join(reader, writer));
+        let mut serving = pin!(self.http.serve_connection_with_upgrades(stream, service));
+        // Closing the connection also ends an uncovered request at the backend. A covered one runs on in any case.
+        let mut has_left = pin!(async {
+            input.ended().await;
+            drop(connection.peer.own_permit.acquire().await);
+            sleep(HALF_CLOSED_TIME).await;
+        });
         // hyper has no timeout before the first byte, for an idle HTTP/2 connection, or for a closed flow-control window.
-        let (mut is_closing, mut was_drained) = (false, false);
+        let (mut is_stopping, mut is_closing, mut was_drained) = (false, false, false);
         loop {
             tokio::select! {
                 biased;
                 // An error of the connection concerns only its client.
                 _ = &mut serving => return,
-                _ = stopping.changed(), if !is_closing => {}
-                () = sleep(self.client_timeout) => {
+                () = &mut has_left => return,
+                _ = stopping.changed(), if !is_stopping => is_stopping = true,
+                () = sleep(if is_stopping { STOPPING_PERIOD } else { self.client_timeout }) => {
                     let mut has_stalled = false;
                     if let Some(streams) = connection.open_streams() {
                         let is_stalled = |stream: &Arc<Progress>| {
@@ -197,7 +224,7 @@ impl Listener {
                         // Behind a load balancer, the other streams belong to other users, so they may finish.
                         has_stalled = streams.iter().any(is_stalled);
                         // The last frames of finished responses have had a whole period.
-                        if was_drained || has_stalled && streams.iter().all(is_stalled) {
+                        if was_drained && streams.is_empty() || has_stalled && streams.iter().all(is_stalled) {
                             return;
                         }
                         was_drained = is_closing && streams.is_empty();

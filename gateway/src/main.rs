@@ -15,18 +15,21 @@
 //! * Log lines contain no keys, principals, paths or passwords.
 //!
 //! # Deliberately absent
-//! Load balancing, retries, caching, rewriting of paths, and a default principal.
+//! Load balancing, retries, caching, rewriting of paths, and a default principal or scope.
 #![forbid(unsafe_code)]
 
 mod caller;
 mod config;
+mod cors;
 mod covered;
 mod gateway;
+mod half_close;
 mod headers;
 mod listener;
 mod logging;
 mod passthrough;
 mod recorder;
+mod reload;
 mod reply;
 mod resolver;
 mod run;
@@ -48,7 +51,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let result = match config::parse(std::env::args_os().collect()) {
-        Ok(Invocation::Run(options)) => run::run(&options),
+        Ok(Invocation::Run(options)) => run::run(&options.into()),
         Ok(Invocation::Print(text)) => {
             // A closed pipe is not a failure.
             let _ = std::io::stdout().write_all(&text);

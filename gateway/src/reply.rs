@@ -8,6 +8,8 @@ use http::{HeaderValue, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 
+use crate::tls;
+
 pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
 pub(crate) type Body = UnsyncBoxBody<Bytes, BoxError>;
 pub(crate) type Reply = Response<Body>;
@@ -25,7 +27,8 @@ pub(crate) fn full(bytes: impl Into<Bytes>) -> Body {
 /// An error and its causes on one line. hyper's own message is only a category.
 pub(crate) fn explain(error: &(dyn Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| (*error).source());
-    Vec::from_iter(causes.map(ToString::to_string)).join(": ")
+    tls::explain(error, "server")
+        .unwrap_or_else(|| Vec::from_iter(causes.map(ToString::to_string)).join(": "))
 }
 
 /// A response that the gateway generates. The layer has further ones.
@@ -44,9 +47,27 @@ pub(crate) enum Problem {
 }
 
 impl Problem {
-    /// Also counts the problem.
-    pub(crate) fn reply(self) -> Reply {
-        let (status, label, detail) = match self {
+    /// An alert on an increase needs the series before its first event.
+    pub(crate) fn register_counters() {
+        use Problem::{AuthFailed, Overloaded, Unreachable, UpstreamFailed, UpstreamTimeout};
+        for problem in [
+            AuthFailed,
+            Overloaded,
+            Unreachable,
+            UpstreamFailed,
+            UpstreamTimeout,
+        ] {
+            problem.count(0);
+        }
+    }
+
+    fn count(self, events: u64) {
+        metrics::counter!("idem_gateway_errors_total", "reason" => self.describe().1).increment(events);
+    }
+
+    /// The status, the metric's label and the detail.
+    fn describe(self) -> (StatusCode, &'static str, &'static str) {
+        match self {
             Problem::BadRequest(detail) => (StatusCode::BAD_REQUEST, "bad_request", detail),
             Problem::SlowClient => (
                 StatusCode::REQUEST_TIMEOUT,
@@ -83,10 +104,22 @@ impl Problem {
                 "upstream_timeout",
                 "The backend did not respond in time: outcome unknown.",
             ),
+        }
+    }
+
+    /// Also counts the problem.
+    pub(crate) fn reply(self) -> Reply {
+        self.count(1);
+        let (status, _, detail) = self.describe();
+        // Stripe's SDKs raise an error only for a document with the member `error`.
+        let kind = if status.is_server_error() {
+            "api_error"
+        } else {
+            "invalid_request_error"
         };
-        metrics::counter!("idem_gateway_errors_total", "reason" => label).increment(1);
         let document = serde_json::json!({
             "type": "about:blank", "title": status.canonical_reason(), "status": status.as_u16(), "detail": detail,
+            "error": {"type": kind, "message": detail},
         });
         let mut reply = Response::new(full(document.to_string()));
         *reply.status_mut() = status;

@@ -12,6 +12,7 @@ use serde::Deserialize;
 use crate::caller::Caller;
 use crate::config::Options;
 use crate::reply::{BoxError, Reply, full};
+use crate::tls::Certificates;
 use crate::upstream::Upstream;
 
 #[derive(Deserialize)]
@@ -35,15 +36,15 @@ pub(crate) struct Resolver {
 }
 
 impl Resolver {
-    pub(crate) fn new(url: &Uri, options: &Options) -> Result<Resolver, String> {
-        Ok(Resolver {
-            server: Upstream::new(url, options)?,
+    pub(crate) fn new(url: &Uri, certificates: &Arc<Certificates>, options: &Options) -> Resolver {
+        Resolver {
+            server: Upstream::new(url, certificates, options),
             // JSON can take six bytes for one. The headers have at most 8 KiB.
             answer_bytes_max: options
                 .max_response_bytes
                 .saturating_add(16 << 10)
                 .saturating_mul(6),
-        })
+        }
     }
 
     /// The layer limits the time of this call.

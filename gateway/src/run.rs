@@ -19,7 +19,9 @@ use crate::gateway::Gateway;
 use crate::listener::Listener;
 use crate::recorder::Recorder;
 use crate::status::Status;
-use crate::{logging, store};
+use crate::store::{self, ReloadableStore};
+use crate::tls::Certificates;
+use crate::{logging, reload};
 
 const BACKLOG: u32 = 4096;
 
@@ -30,7 +32,7 @@ pub(crate) enum Failure {
     Runtime(String),
 }
 
-pub(crate) fn run(options: &Options) -> Result<(), Failure> {
+pub(crate) fn run(options: &Arc<Options>) -> Result<(), Failure> {
     logging::install();
     // Each client can need two file descriptors, and the usual soft limit is 1024.
     let mut files = getrlimit(Resource::Nofile);
@@ -53,7 +55,10 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     result
 }
 
-async fn serve(options: &Options) -> Result<(), Failure> {
+async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
+    let handle = |kind| signal(kind).map_err(failed("handle signals"));
+    // Until this line, SIGHUP ends the process.
+    let hangup = handle(SignalKind::hangup())?;
     let recorder = Recorder::default();
     let status = Arc::new(Status {
         metrics: recorder.clone(),
@@ -62,10 +67,20 @@ async fn serve(options: &Options) -> Result<(), Failure> {
     if options.metrics_port.is_some() {
         metrics::set_global_recorder(recorder).expect("the process has one recorder");
     }
-    let store = store::open(options).map_err(Failure::Usage)?;
-    let gateway = Arc::new(Gateway::new(store.clone(), options).map_err(Failure::Usage)?);
-    let listener = Arc::new(Listener::new(Arc::clone(&gateway), options).map_err(Failure::Usage)?);
-    let handle = |kind| signal(kind).map_err(failed("handle signals"));
+    let store = ReloadableStore::open(options).map_err(Failure::Usage)?;
+    let certificates = Arc::new(Certificates::load(options).map_err(Failure::Usage)?);
+    let gateway = Arc::new(Gateway::new(store.clone(), &certificates, options).map_err(Failure::Usage)?);
+    let listener = Arc::new(Listener::new(
+        Arc::clone(&gateway),
+        Arc::clone(&certificates),
+        options,
+    ));
+    tokio::spawn(reload::on_each(
+        hangup,
+        certificates,
+        store.clone(),
+        Arc::clone(options),
+    ));
     let (mut terminate, mut interrupt) = (handle(SignalKind::terminate())?, handle(SignalKind::interrupt())?);
 
     let (socket, address) = bind(options.listen)?;
@@ -80,7 +95,9 @@ async fn serve(options: &Options) -> Result<(), Failure> {
     let _ = sd_notify::notify(&[NotifyState::Ready]);
 
     let probe = async {
+        let ready = metrics::gauge!("idem_gateway_ready");
         store::wait_until_usable(&store, options).await;
+        ready.set(1);
         status.is_ready.store(true, Relaxed);
         std::future::pending().await
     };

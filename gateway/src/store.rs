@@ -1,16 +1,96 @@
 //! The connection to idemd.
 
 use std::path::Path;
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use idem_client::redis::{Client, ClientTlsConfig, TlsCertificates};
-use idem_client::{BeginOptions, Error, ErrorKind, RETENTION_MAX, RedisStore, ServerAddress, Store};
+use idem_client::redis::{Client, ClientTlsConfig, ConnectionInfo, TlsCertificates};
+use idem_client::{Begin, BeginOptions, Error, ErrorKind, RETENTION_MAX, RedisStore, ServerAddress, Store};
+use idem_transport::TlsFiles;
 
 use crate::config::Options;
-use crate::tls::in_file;
+use crate::tls::{Checked, in_file};
 
-/// Validates the addresses and certificates. Opens no connection. No error quotes an address, which may have a password.
-pub(crate) fn open(options: &Options) -> Result<RedisStore, String> {
+/// A store whose password and certificates can change. The repeats of an unanswered COMPLETE use the new ones too.
+#[derive(Clone)]
+pub(crate) struct ReloadableStore(Arc<RwLock<RedisStore>>);
+
+impl ReloadableStore {
+    /// Validates the addresses and certificates. Opens no connection.
+    pub(crate) fn open(options: &Options) -> Result<ReloadableStore, String> {
+        Checked::read(files(options))?.publish("store");
+        let store = open(options, nodes(options, &options.store)?)?;
+        Ok(ReloadableStore(Arc::new(RwLock::new(store))))
+    }
+
+    /// Reads the files again, and takes the users and passwords of `urls`.
+    pub(crate) async fn reload(&self, options: &Options, urls: &[String]) -> Result<(), String> {
+        let checked = Checked::read(files(options))?.valid_now()?;
+        let (old, new) = (nodes(options, &options.store)?, nodes(options, urls)?);
+        let place = |node: &ConnectionInfo| (node.addr().to_string(), node.redis_settings().db());
+        if !old.iter().map(place).eq(new.iter().map(place)) {
+            return Err(
+                "the addresses or the database of `store` have changed, which needs a restart".to_owned(),
+            );
+        }
+        let (old, new) = (self.current(), open(options, new)?);
+        // If both fail, the store is down or has already revoked the old login.
+        if let Err(error) = probe(&new, options.retention).await
+            && probe(&old, options.retention).await.is_ok()
+        {
+            return Err(error.to_string());
+        }
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = new;
+        checked.publish("store");
+        Ok(())
+    }
+
+    fn current(&self) -> RedisStore {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+impl Store for ReloadableStore {
+    fn is_cluster(&self) -> bool {
+        self.current().is_cluster()
+    }
+
+    async fn begin(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        ttl: Duration,
+        options: BeginOptions,
+    ) -> Result<Begin, Error> {
+        self.current().begin(key, fingerprint, owner, ttl, options).await
+    }
+
+    async fn complete(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        result: &[u8],
+    ) -> Result<bool, Error> {
+        self.current().complete(key, fingerprint, owner, result).await
+    }
+
+    async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
+        self.current().abort(key, fingerprint, owner).await
+    }
+}
+
+fn files(options: &Options) -> TlsFiles {
+    TlsFiles {
+        cert: options.store_cert_file.clone(),
+        key: options.store_key_file.clone(),
+        ca: options.store_ca_cert_file.clone(),
+    }
+}
+
+/// No error quotes a URL, which may have a password.
+fn nodes(options: &Options, urls: &[String]) -> Result<Vec<ConnectionInfo>, String> {
     let read = |path: Option<&Path>| {
         path.map(|path| std::fs::read(path).map_err(in_file(path)))
             .transpose()
@@ -29,7 +109,7 @@ pub(crate) fn open(options: &Options) -> Result<RedisStore, String> {
         .map(read_password)
         .transpose()?;
     let mut nodes = Vec::new();
-    for url in &options.store {
+    for url in urls {
         let mut client = url.into_client().map_err(|error| format!("--store: {error}"))?;
         if certificates.root_cert.is_some() || certificates.client_tls.is_some() {
             client = Client::build_with_tls(client.get_connection_info().clone(), certificates.clone())
@@ -43,6 +123,10 @@ pub(crate) fn open(options: &Options) -> Result<RedisStore, String> {
             });
         nodes.push(node.set_redis_settings(login));
     }
+    Ok(nodes)
+}
+
+fn open(options: &Options, mut nodes: Vec<ConnectionInfo>) -> Result<RedisStore, String> {
     let store = match &options.cluster_name {
         Some(name) => RedisStore::open_cluster(name, nodes),
         None if options.store_shards => RedisStore::open_shards(nodes),
@@ -59,7 +143,7 @@ fn read_password(path: &Path) -> Result<String, String> {
 }
 
 /// Returns once the store accepts the layer's commands. Logs each new reason why it does not.
-pub(crate) async fn wait_until_usable(store: &RedisStore, options: &Options) {
+pub(crate) async fn wait_until_usable(store: &ReloadableStore, options: &Options) {
     let mut logged = String::new();
     while let Err(error) = probe(store, options.retention).await {
         let advice = match error.kind() {
@@ -81,7 +165,7 @@ pub(crate) async fn wait_until_usable(store: &RedisStore, options: &Options) {
     tracing::info!("the store accepts commands");
 }
 
-async fn probe(store: &RedisStore, retention: Duration) -> Result<(), Error> {
+async fn probe(store: &impl Store, retention: Duration) -> Result<(), Error> {
     let key = format!("{}probe", idem_http::STORAGE_PREFIX);
     // Only BEGIN shows whether the server allows more than its default. ABORT then removes the record.
     if retention > RETENTION_MAX {

@@ -10,23 +10,31 @@ use std::time::Duration;
 
 use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::uri::{self, Authority};
-use http::{Request, Response, Uri, Version};
+use http::{HeaderValue, Method, Request, Response, Uri, Version};
+use http_body::Body as _;
 use hyper::body::Incoming;
-use hyper_rustls::{HttpsConnectorBuilder, MaybeHttpsStream};
+use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
 use crate::config::Options;
+use crate::headers;
 use crate::reply::{Body, BoxError, Problem, Reply, boxed, explain};
-use crate::{headers, tls};
+use crate::tls::Certificates;
 
 /// Bounds the buffers of one connection, and thus the size of a message's head.
 pub(crate) const BUFFER_BYTES: usize = 64 << 10;
+
+/// hyper's default of 100 would fail a response with many cookies, after the work has run.
+pub(crate) const HEADERS_MAX: usize = 1000;
+
+/// A response extension: a server has sent this response, so it is neither a replay nor an error of the gateway.
+#[derive(Clone)]
+pub(crate) struct Relayed;
 
 type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
 
@@ -36,30 +44,16 @@ pub(crate) struct Upstream {
 }
 
 impl Upstream {
-    pub(crate) fn new(url: &Uri, options: &Options) -> Result<Upstream, String> {
-        let builder = match (url.scheme_str(), &options.upstream_ca_cert_file) {
-            (Some("https"), None) => HttpsConnectorBuilder::new()
-                .with_provider_and_native_roots(rustls::crypto::ring::default_provider())
-                .map_err(|error| {
-                    format!("cannot load the system's CAs: {error}; set --upstream-ca-cert-file")
-                })?,
-            (_, file) => {
-                let roots = Arc::new(tls::roots(file.as_deref())?);
-                let config = ClientConfig::builder().with_root_certificates(roots);
-                HttpsConnectorBuilder::new().with_tls_config(config.with_no_client_auth())
-            }
-        };
+    pub(crate) fn new(url: &Uri, certificates: &Arc<Certificates>, options: &Options) -> Upstream {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_keepalive(Some(Duration::from_secs(30)));
-        let (https, limit) = (
-            builder.https_or_http().enable_http1().wrap_connector(tcp),
-            options.connect_timeout(),
-        );
+        let (certificates, limit) = (Arc::clone(certificates), options.connect_timeout());
         // The limit includes the TLS handshake.
         let connector = tower::service_fn(move |url: Uri| {
-            let connecting = tokio::time::timeout(limit, https.clone().oneshot(url));
+            let https = HttpsConnector::from((tcp.clone(), certificates.client()));
+            let connecting = tokio::time::timeout(limit, https.oneshot(url));
             async move { connecting.await.map_err(|_| "the connect timed out")? }
         });
         let client = Client::builder(TokioExecutor::new())
@@ -71,11 +65,16 @@ impl Upstream {
                 usize::MAX
             })
             .http1_max_buf_size(BUFFER_BYTES)
+            .http1_max_headers(HEADERS_MAX)
+            .http1_preserve_header_case(true)
+            // A proxy must repair both forms (RFC 9112, section 5).
+            .http1_allow_obsolete_multiline_headers_in_responses(true)
+            .http1_allow_spaces_after_header_name_in_responses(true)
             .build(BoxCloneSyncService::new(connector));
-        Ok(Upstream {
+        Upstream {
             url: url.clone(),
             client,
-        })
+        }
     }
 
     pub(crate) fn url(&self) -> &Uri {
@@ -92,6 +91,12 @@ impl Upstream {
         (uri.scheme, uri.authority) = (self.url.scheme().cloned(), Some(self.authority().clone()));
         *request.uri_mut() = Uri::from_parts(uri).map_err(|_| Problem::Unreachable)?;
         *request.version_mut() = Version::HTTP_11;
+        // hyper sends no length for an empty body from HTTP/2 or from chunks, and some servers then reply 411.
+        if request.body().is_end_stream()
+            && [Method::POST, Method::PUT, Method::PATCH].contains(request.method())
+        {
+            request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(0));
+        }
         self.client.request(request).await.map_err(|error| {
             tracing::warn!("a request to {} failed: {}", self.authority(), explain(&error));
             if error.is_connect() {
@@ -111,5 +116,6 @@ pub(crate) fn relay(mut response: Response<Incoming>) -> Reply {
     }
     headers::remove_hop_by_hop(response.headers_mut());
     *response.version_mut() = Version::HTTP_11;
+    response.extensions_mut().insert(Relayed);
     response.map(boxed)
 }

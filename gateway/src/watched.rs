@@ -43,6 +43,19 @@ pub(crate) struct Watched<B> {
     pub(crate) progress: Arc<Progress>,
     /// After an HTTP/2 reset with NO_ERROR, hyper ends a request body as if it were complete.
     needs_end_of_stream: bool,
+    is_response: bool,
+}
+
+/// Data that keeps its response's [`Progress`] alive. HTTP/2 drops a body long before a slow client has its last frame.
+struct Unsent {
+    data: Bytes,
+    _progress: Arc<Progress>,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
 }
 
 /// The body of a client's request.
@@ -54,6 +67,7 @@ impl Upload {
             body,
             progress: Progress::new(false),
             needs_end_of_stream: version == Version::HTTP_2,
+            is_response: false,
         }
     }
 }
@@ -65,6 +79,7 @@ impl<B> Watched<B> {
             body,
             progress,
             needs_end_of_stream: false,
+            is_response: true,
         }
     }
 }
@@ -85,6 +100,12 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Body for Watched<B> {
         Poll::Ready(match frame {
             None if self.needs_end_of_stream && !self.body.is_end_stream() => {
                 Some(Err("the client reset its request".into()))
+            }
+            Some(Ok(frame)) if self.is_response => {
+                let _progress = Arc::clone(&self.progress);
+                Some(Ok(
+                    frame.map_data(|data| Bytes::from_owner(Unsent { data, _progress }))
+                ))
             }
             frame => frame.map(|frame| frame.map_err(Into::into)),
         })

@@ -40,7 +40,7 @@ gateway() {
     on 1 'systemd-analyze security --threshold=20 idem-gateway | tail -1'
     wait_until in_network curl --noproxy '*' -sSf http://127.0.0.1:9122/readyz
     "${pay[@]}"
-    on 1 systemctl restart idem-gateway
+    on 1 'systemctl reload idem-gateway && systemctl restart idem-gateway'
     prints "idempotent-replayed: true" "${pay[@]}"
     on 1 'systemctl disable --now idem-gateway'
     prints Result=success on 1 systemctl show idem-gateway --property Result

@@ -42,7 +42,7 @@ tlsSecret: ""
 gateway:
   enabled: false
   replicas: 2
-  # Options of idem-gateway. It requires upstream, namespace and principal.
+  # Options of idem-gateway. It requires upstream, namespace, principal and scope.
   options: {}
   resources:
     requests: {cpu: 250m, memory: 256Mi}

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, Parser, value_parser};
-use http::{HeaderName, StatusCode, Uri};
+use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use idem_http::Profile;
 use ipnet::IpNet;
 
@@ -51,8 +51,8 @@ pub(crate) struct Options {
     /// The proxies that may set the principal and X-Forwarded-* headers: addresses or CIDR ranges
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = values::network)]
     pub(crate) trusted_proxies: Vec<IpNet>,
-    /// The tenant: host, header=NAME of the auth-url's answer, or fixed=TEXT
-    #[arg(long, value_name = "SOURCE", default_value = "host", value_parser = values::scope)]
+    /// The tenant: host, header=NAME of the auth-url's answer, or fixed=TEXT. With host, a retry under another host name runs again
+    #[arg(long, value_name = "SOURCE", value_parser = values::scope)]
     pub(crate) scope: Scope,
     /// Reply 400 to a POST, PUT, PATCH or DELETE without a key
     #[arg(long, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
@@ -62,7 +62,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "PATTERN", value_parser = values::pattern)]
     pub(crate) skip: Vec<String>,
     /// Free the key after these statuses of the backend (300 to 499, 503), which must mean that the request had no effect; `none` for no status
-    #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "401,403,429", value_parser = values::release_status)]
+    #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "307,308,401,403,429", value_parser = values::release_status)]
     pub(crate) release_status: Vec<Option<StatusCode>>,
     /// Ask this URL about the outcome of an abandoned operation
     #[arg(long, value_name = "URL", value_parser = values::url)]
@@ -70,7 +70,14 @@ pub(crate) struct Options {
     /// The request header that has the key
     #[arg(long, value_name = "NAME", default_value = "Idempotency-Key")]
     pub(crate) key_header: HeaderName,
-    /// Also store and replay these response headers, typically Location
+    /// Also send Idempotency-Key and X-Idempotency-Key to the backend. A proxy in Go behind the gateway, such as Caddy, can then run a request twice
+    #[arg(long, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
+          default_missing_value = "yes", value_parser = values::switch)]
+    pub(crate) forward_key: bool,
+    /// Pages from these origins may read replays and the gateway's errors, also with cookies: https://HOST, or `*` for any page without cookies
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = values::browser_origin)]
+    pub(crate) cors_origins: Vec<HeaderValue>,
+    /// Also store and replay these response headers. Location is always stored
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub(crate) replay_headers: Vec<HeaderName>,
     /// A key that is reused for another request gets 409 (standard) or 422 (ietf)

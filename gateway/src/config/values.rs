@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use http::{HeaderName, StatusCode, Uri};
+use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use ipnet::IpNet;
 
 /// `--principal`
@@ -65,6 +65,21 @@ pub(super) fn url(text: &str) -> Result<Uri, String> {
 pub(super) fn origin(text: &str) -> Result<Uri, String> {
     let url = Some(url(text)?).filter(|url| url.path() == "/" && url.query().is_none());
     url.ok_or_else(|| "the gateway does not rewrite paths; remove the path and the query".to_owned())
+}
+
+/// Accepts only the form that a browser sends, because another spelling would silently never match.
+pub(super) fn browser_origin(text: &str) -> Result<HeaderValue, String> {
+    let is_serialized = |url: Uri| match (url.scheme_str(), url.port_u16()) {
+        (None, _) | (Some("http"), Some(80)) | (Some("https"), Some(443)) => false,
+        (Some(scheme), port) => {
+            let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+            text == format!("{scheme}://{}{port}", url.host().unwrap_or_default()).to_ascii_lowercase()
+        }
+    };
+    let is_valid = text == "*" || !text.contains('*') && text.parse().is_ok_and(is_serialized);
+    text.parse().ok().filter(|_| is_valid).ok_or_else(|| {
+        "expected * or an origin such as https://shop.example, in lower case and without a path, wildcard or default port".to_owned()
+    })
 }
 
 pub(super) fn network(text: &str) -> Result<IpNet, String> {

@@ -87,7 +87,7 @@ pub fn round(testbed: &Testbed, options: &Options, round: usize) -> Result<Proxy
         let gateway = start(&testbed.gateway, |address| {
             let flags = format!(
                 "--listen {address} --upstream http://{} --store redis://{} --namespace bench --principal credential=Authorization \
-                 --threads 1 --metrics-port 0",
+                 --scope fixed=bench --threads 1 --metrics-port 0",
                 backend.address,
                 store.address()
             );
