@@ -263,3 +263,69 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a certificate that expires within 14 days."
           description: Replace the certificate and key files, then send SIGHUP.
+
+  # The job of a gateway must begin with `idem-gateway`. IdemCertificateExpiring covers its certificates too.
+  - name: idem-gateway
+    interval: 15s
+    rules:
+      - alert: IdemGatewayDown
+        expr: up{job=~"idem-gateway.*"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer scrapes."
+          description: Check the service log; the exit code 2 means an invalid option or file.
+
+      - alert: IdemGatewayNotReady
+        expr: idem_gateway_ready == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has not reached its store since its start."
+          description: Read the reason after "the store is unusable" in its log.
+
+      - alert: IdemGatewayStoreUnavailable
+        expr: increase(idem_http_outcomes_total{job=~"idem-gateway.*",outcome="unavailable"}[2m]) > 0
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} keeps replying 503 to covered requests."
+          description: Run idemctl status, and follow "The gateway" in runbook.md.
+
+      - alert: IdemGatewayBackendUnreachable
+        expr: increase(idem_gateway_errors_total{reason="unreachable"}[2m]) > 0
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot connect to its backend."
+          description: Start the backend, or fix the cause that the log names. Clients can retry safely.
+
+      - alert: IdemGatewayAuthFailing
+        expr: increase(idem_gateway_errors_total{reason="auth_failed"}[2m]) > 0
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} gets no valid answer from its auth-url."
+          description: Make the auth-url answer 2xx, 401 or 403 in time.
+
+      - alert: IdemGatewayOverloaded
+        expr: increase(idem_gateway_errors_total{reason="overloaded"}[2m]) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has too many covered requests in flight."
+          description: Look for a slow backend or slow uploads, then add gateways or raise max-detached.
+
+      - alert: IdemGatewayUnknownOutcomes
+        expr: increase(idem_http_outcomes_total{job=~"idem-gateway.*",outcome="failed"}[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has sent requests without storing their responses, so their keys stay pending."
+          description: Follow "The gateway" in runbook.md.
+
+      - alert: IdemGatewayReloadFailed
+        expr: idem_gateway_reload_failed == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} still uses old certificates or an old password."
+          description: Fix the cause after "cannot reload" in its log, then send SIGHUP again.

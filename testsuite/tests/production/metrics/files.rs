@@ -67,7 +67,12 @@ fn targets(dashboard: &Value) -> impl Iterator<Item = &Value> {
 /// All expressions. The labels of a legend follow its expression.
 fn queries(dashboard: &Value) -> Vec<String> {
     let mut queries = Vec::new();
-    for alert in ALERTS.split("- alert: ").skip(1) {
+    // The gateway's tests check its alerts.
+    for alert in ALERTS
+        .split("- alert: ")
+        .skip(1)
+        .filter(|alert| !alert.starts_with("IdemGateway"))
+    {
         assert!(alert.contains("description: "), "{alert}");
         let expression = alert.lines().find_map(|line| line.trim().strip_prefix("expr: "));
         queries.push(expression.expect("an alert has an expression").to_owned());

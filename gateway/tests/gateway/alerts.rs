@@ -1,0 +1,67 @@
+//! promtool evaluates the gateway's alerts on the series of a real gateway.
+
+use std::process::Command;
+
+use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::site::Site;
+use idem_testsuite::wait::wait_until;
+use serde_json::json;
+
+use crate::support::{Gateway, store};
+use crate::tls::tls_flags;
+
+const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/monitoring/alerts.yml");
+
+/// Each fault changes one series that a healthy gateway exports, from minute 5 on.
+#[test]
+fn each_fault_fires_its_alert_and_no_other() {
+    if !is_installed("promtool") {
+        return skip("the gateway's alerts", "promtool is missing");
+    }
+    let (store, site) = (store(), Site::create());
+    let gateway = Gateway::start(&store, store.address, &tls_flags(&site));
+    wait_until("the gateway is ready", || gateway.page("/readyz").status() == 200);
+    let page = gateway.page("/metrics").body + "up 1\n";
+    let healthy = Vec::from_iter(
+        page.lines()
+            .filter(|line| !line.starts_with('#'))
+            .filter_map(|line| line.split_once(' ')),
+    );
+    let faults = [
+        ("up", "0x9", "IdemGatewayDown"),
+        ("idem_gateway_ready", "0x9", "IdemGatewayNotReady"),
+        ("\"unavailable", "1+1x9", "IdemGatewayStoreUnavailable"),
+        ("\"unreachable", "1+1x9", "IdemGatewayBackendUnreachable"),
+        ("\"auth_failed", "1+1x9", "IdemGatewayAuthFailing"),
+        ("\"overloaded", "1+1x9", "IdemGatewayOverloaded"),
+        ("\"failed", "1x9", "IdemGatewayUnknownOutcomes"),
+        ("idem_gateway_reload_failed", "1x9", "IdemGatewayReloadFailed"),
+        ("idem_tls_certificate", "86400x9", "IdemCertificateExpiring"),
+    ];
+    let tests = faults.map(|(part, faulty, alert)| {
+        assert!(include_str!("../../../docs/guides/runbook.md").contains(alert), "{alert}");
+        let series = healthy.iter().map(|(series, value)| {
+            let is_faulty = series.split(['{', '=']).any(|word| word.starts_with(part));
+            let (name, labels) = series.split_once('{').unwrap_or((series, "}"));
+            let later = if is_faulty { faulty.to_owned() } else { format!("{value}x9") };
+            json!({"series": format!("{name}{{job=\"idem-gateway\",{labels}"), "values": format!("{value}x4 {later}")})
+        });
+        let fired = json!([{"labels": format!("{{alertname=\"{alert}\"}}"), "value": 1}]);
+        let checks = [("4m", json!([])), ("10m", fired)].map(|(time, samples)| {
+            json!({"expr": "count by (alertname) (ALERTS{alertstate=\"firing\"})", "eval_time": time, "exp_samples": samples})
+        });
+        json!({"interval": "1m", "input_series": Vec::from_iter(series), "promql_expr_test": checks})
+    });
+    let path = site.dir.path().join("tests.yml");
+    std::fs::write(&path, json!({"rule_files": [RULES], "tests": tests}).to_string()).unwrap();
+    let output = Command::new("promtool")
+        .args(["test", "rules"])
+        .arg(path)
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+    );
+}
