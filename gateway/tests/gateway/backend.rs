@@ -81,6 +81,17 @@ impl Backend {
             .collect()
     }
 
+    /// The requests to `/echo` since the last call.
+    pub(crate) fn take_seen(&self) -> Vec<serde_json::Value> {
+        let path = self.state.path().join("seen");
+        let lines = std::fs::read_to_string(&path).unwrap_or_default();
+        std::fs::write(path, "").unwrap();
+        lines
+            .lines()
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect()
+    }
+
     /// The number of runs with this body.
     pub(crate) fn runs(&self, body: &str) -> usize {
         self.all_runs().iter().filter(|run| run.1 == body).count()

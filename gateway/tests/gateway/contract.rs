@@ -42,7 +42,7 @@ fn check(name: &str) {
         return;
     };
     let (store, address) = (store(), backend.address);
-    let flags = format!("--principal auth-url=http://{address}/whoami --replay-headers Location");
+    let flags = format!("--principal auth-url=http://{address}/whoami");
     let site = Site {
         gateway: Gateway::start(&store, address, &flags),
         second: Gateway::start(
@@ -101,6 +101,7 @@ fn another_request_with_the_key_conflicts(site: &Site) {
         request("/%70ayments", "reused"),
         request("/payments;a", "reused"),
         request("/payments", "reused").method("PUT"),
+        request("/payments", "reused").set("x-http-method-override", "DELETE"),
         request("/payments", "reused").set("content-type", "text/plain"),
     ] {
         site.gateway.call(&other).assert_problem(409, "problem:reused");
@@ -148,9 +149,11 @@ fn the_status_decides_about_the_key(site: &Site) {
             site.backend.runs(query),
         )
     };
-    for status in [200, 204, 303, 400, 401, 403, 404, 409, 422, 429, 500, 503] {
+    for status in [
+        200, 204, 303, 307, 308, 400, 401, 403, 404, 409, 422, 429, 500, 503,
+    ] {
         let (first, second, runs) = twice(&format!("status={status}"));
-        let is_stored = ![401, 403, 429].contains(&status);
+        let is_stored = ![307, 308, 401, 403, 429].contains(&status);
         assert_eq!(
             (first.status(), second.status(), second.is_replay()),
             (status, status, is_stored)

@@ -130,7 +130,10 @@ fn the_backend_sees_only_end_to_end_headers_and_the_gateways_operation() {
             seen.header("idempotency-operation").as_deref(),
             is_covered.then_some("238be00db7359675f949f0ae5cfb4bdf0e5d38aeb0ddd1d7592b45e92dbde77b")
         );
-        assert_eq!(seen.header("accept-encoding").is_some(), !is_covered);
+        assert_eq!(
+            seen.header("accept-encoding").unwrap(),
+            if is_covered { "identity" } else { "gzip" }
+        );
         assert_eq!(
             ["connection", "x-private", "keep-alive"].map(|name| reply.header(name)),
             [None, None, None]

@@ -13,7 +13,10 @@ use crate::support::{Gateway, store};
 use crate::wire::Message;
 
 /// The task ends when the connection closes. `window` is that of each response.
-async fn connect(gateway: &Gateway, window: u32) -> (SendRequest<Bytes>, JoinHandle<Result<(), h2::Error>>) {
+pub(crate) async fn connect(
+    gateway: &Gateway,
+    window: u32,
+) -> (SendRequest<Bytes>, JoinHandle<Result<(), h2::Error>>) {
     let socket = tokio::net::TcpStream::connect(gateway.address).await.unwrap();
     let (client, connection) = h2::client::Builder::new()
         .initial_window_size(window)
@@ -23,7 +26,7 @@ async fn connect(gateway: &Gateway, window: u32) -> (SendRequest<Bytes>, JoinHan
     (client.ready().await.unwrap(), tokio::spawn(connection))
 }
 
-fn uncovered() -> Request<()> {
+pub(crate) fn uncovered() -> Request<()> {
     Request::post("http://shop.example/").body(()).unwrap()
 }
 

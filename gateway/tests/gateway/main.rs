@@ -1,16 +1,22 @@
 //! Tests the `idem-gateway` binary from outside, with a real idemd.
 #![allow(clippy::unwrap_used)]
 
+mod alerts;
 mod backend;
 mod callers;
+mod clients;
 mod contract;
+mod differential;
 mod hostile;
 mod http2;
 mod kills;
 mod outcomes;
 mod process;
+mod proxies;
 mod shards;
+mod signals;
 mod streams;
 mod support;
 mod tls;
+mod transparency;
 mod wire;

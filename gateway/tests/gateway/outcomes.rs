@@ -190,10 +190,7 @@ fn release_status_replaces_the_default_list() {
 fn the_resolve_url_decides_about_an_abandoned_operation() {
     let (backend, resolver, store) = (Scripted::start(), Scripted::start(), store());
     let first = Gateway::start(&store, backend.address, "--hold-ms 4000");
-    let flags = format!(
-        "--resolve-url http://{}/resolve?v=1 --replay-headers location",
-        resolver.address
-    );
+    let flags = format!("--resolve-url http://{}/resolve?v=1", resolver.address);
     let gateway = Gateway::start(&store, backend.address, &flags);
     let [done, lost] = ["done", "lost"].map(|key| Message::post("/pay?a=1", key, "").method("PUT"));
     let operations = [&done, &lost].map(|request| {

@@ -29,10 +29,17 @@ fn an_invalid_option_is_named() {
         "--store redis://app:Zq9x@a",
         "--namespace n",
         "--principal credential=a",
+        "--scope host",
     ];
     for (change, words) in [
         ("--principal", "--principal"),
         ("--namespace", "--namespace"),
+        ("--scope", "--scope"),
+        ("--deployment 12", "--deployment"),
+        ("--cors-origins https://a/", "without a path"),
+        ("--cors-origins https://a:443", "default port"),
+        ("--cors-origins https://*.a", "wildcard"),
+        ("--cors-origins null", "an origin such as"),
         (
             "--principal cookie=a",
             "auth-url=URL, header=NAME or credential=NAME",
@@ -66,7 +73,7 @@ fn an_invalid_option_is_named() {
         ("--response-timeout-ms 0", "--response-timeout-ms"),
         ("--skip hooks", "a path such as"),
         ("--tls-cert-file a.pem", "--tls-key-file"),
-        ("--tls-cert-file a.pem --tls-key-file missing.pem", "missing.pem"),
+        ("--tls-cert-file a.pem --tls-key-file missing.pem", "a.pem"),
     ] {
         let name = change.split(' ').next().unwrap();
         let others = Vec::from_iter(valid.into_iter().filter(|flag| !flag.starts_with(name)));

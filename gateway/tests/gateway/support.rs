@@ -44,6 +44,7 @@ impl Gateway {
             ("--metrics-port", "0"),
             ("--namespace", "shop"),
             ("--principal", "credential=Authorization"),
+            ("--scope", "host"),
             ("--retry-for-ms", "60000"),
         ] {
             if !flags.split_whitespace().any(|flag| flag == name) {
@@ -110,6 +111,16 @@ impl Gateway {
 
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(self.log.path()).unwrap()
+    }
+
+    /// Sends SIGHUP, and returns the log lines of the reload.
+    pub(crate) fn reload(&self) -> String {
+        let before = self.log().len();
+        self.process.signal(rustix::process::Signal::HUP);
+        wait_until("the reload finishes", || {
+            self.log()[before..].contains("reload has finished")
+        });
+        self.log().split_off(before)
     }
 
     /// The peak of the resident memory.

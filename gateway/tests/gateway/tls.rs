@@ -50,7 +50,7 @@ fn post_http2(url: String, site: &Site) -> std::thread::JoinHandle<Bytes> {
     })
 }
 
-fn tls_flags(site: &Site) -> String {
+pub(crate) fn tls_flags(site: &Site) -> String {
     format!(
         "--tls-cert-file {} --tls-key-file {}",
         site.identity.cert.display(),
@@ -112,9 +112,22 @@ fn the_gateway_verifies_the_backend_and_logs_in_to_the_store_over_tls() {
         ))
     };
     let request = Message::post("/pay", "k", "pay");
-    start(&stranger)
-        .call(&request)
-        .assert_problem(502, "was not sent");
+    let distrusting = start(&stranger);
+    distrusting.call(&request).assert_problem(502, "was not sent");
+    assert!(
+        distrusting
+            .log()
+            .contains("the server's certificate is not signed by a trusted CA")
+    );
+    let _ = server.connect().call(&request);
+    idem_testsuite::wait::wait_until("the listener logs both failures", || {
+        [
+            "the client rejected our certificate",
+            "the client does not use TLS",
+        ]
+        .iter()
+        .all(|words| server.log().contains(words))
+    });
     let gateway = start(&site);
     let (seen, first) = backend.exchange(&gateway, &request, &response(201, "", "paid"));
     assert_eq!(

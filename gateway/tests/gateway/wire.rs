@@ -69,9 +69,10 @@ impl Message {
     pub(crate) fn assert_problem(&self, status: u16, words: &str) {
         assert!(self.status() == status && self.body.contains(words), "{self:?}");
         assert_eq!(self.header("content-type").unwrap(), "application/problem+json");
+        let document: serde_json::Value = serde_json::from_str(&self.body).unwrap();
         assert_eq!(
-            serde_json::from_str::<serde_json::Value>(&self.body).unwrap()["status"],
-            status
+            (&document["status"], &document["error"]["message"]),
+            (&status.into(), &document["detail"])
         );
     }
 

@@ -1,5 +1,7 @@
 """A backend on Django. ../README.md describes it."""
 
+import gzip
+import json
 import os
 import time
 import uuid
@@ -7,7 +9,7 @@ from pathlib import Path
 
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
-from django.http import HttpResponse
+from django.http import HttpResponse, StreamingHttpResponse
 from django.urls import path
 
 STATE = Path(os.environ["STATE"])
@@ -34,6 +36,28 @@ def payments(request):
     return response
 
 
+def echo(request):
+    headers = {name.lower(): value for name, value in request.headers.items()}
+    body = request.environ["wsgi.input"].read().hex()
+    with open(STATE / "seen", "a") as seen:
+        print(json.dumps({"method": request.method, "uri": request.environ["RAW_URI"], "headers": headers, "body": body}), file=seen)
+    query = request.GET
+    if request.path != "/echo":
+        response = HttpResponse(status=int(query["redirect"]))
+    else:
+        status, accepted, mode = int(query["status"]), headers.get("accept-encoding", ""), query["gzip"]
+        zipped = mode == "always" or mode and "gzip" in accepted or mode == "unless-refused" and not accepted
+        body = b"x" * int(query["bytes"])
+        body = b"" if status == 204 or request.method == "HEAD" else gzip.compress(body) if zipped else body
+        response = StreamingHttpResponse([body], status=status) if query["chunked"] == "1" else HttpResponse(body, status=status)
+        if zipped:
+            response["Content-Encoding"] = "gzip"
+    response["Location"] = "/echo?" + request.environ["QUERY_STRING"]
+    for index in range(int(query["cookies"])):
+        response.set_cookie(f"c{index}", index)
+    return response
+
+
 settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
-urlpatterns = [path("whoami", whoami), path("payments", payments)]
+urlpatterns = [path("whoami", whoami), path("payments", payments), path("echo", echo), path("echo/moved", echo)]
 application = get_wsgi_application()

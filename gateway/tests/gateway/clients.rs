@@ -1,0 +1,51 @@
+//! Chromium and Stripe's SDKs before the gateway. The scripts are in `tests/clients`.
+
+use std::time::Duration;
+
+use idem_testsuite::clients::Library;
+use idem_testsuite::nodes::reserve_port;
+use idem_testsuite::process::program;
+use idem_testsuite::require::{is_installed, skip};
+
+use crate::support::{Gateway, store};
+
+/// The script serves the backend itself, so that it decides when the backend responds. `library` selects the interpreter.
+fn run(library: Library, script: &str) {
+    if let Some(reason) = library.missing() {
+        return skip(script, &reason);
+    }
+    let (store, (_backend_port, backend), (_page_port, page)) = (store(), reserve_port(), reserve_port());
+    let gateway = Gateway::start(
+        &store,
+        backend,
+        &format!("--cors-origins http://{page} --upstream-idle-ms 0"),
+    );
+    let mut command = library.interpreter();
+    command.arg(format!("{}/tests/clients/{script}", env!("CARGO_MANIFEST_DIR")));
+    command.args([gateway.address, backend, page].map(|address| address.port().to_string()));
+    let output = program::run_for(&mut command, b"", Duration::from_secs(120));
+    assert_eq!(
+        (output.code, &*output.stdout),
+        (Some(0), "ok\n"),
+        "{}",
+        output.stderr
+    );
+}
+
+#[test]
+fn a_page_on_another_origin_reads_replays_and_errors() {
+    if !is_installed("chromium") {
+        return skip("browser.cjs", "chromium is missing");
+    }
+    run(Library::Ioredis, "browser.cjs");
+}
+
+#[test]
+fn stripes_node_sdk_retries_and_raises() {
+    run(Library::Ioredis, "stripe_sdk.cjs");
+}
+
+#[test]
+fn stripes_python_sdk_retries_and_raises() {
+    run(Library::RedisPy, "stripe_sdk.py");
+}

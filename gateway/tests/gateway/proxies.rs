@@ -1,0 +1,111 @@
+//! Real proxies between the gateway and its backend.
+
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Command, Stdio};
+
+use idem_testsuite::nodes::reserve_port;
+use idem_testsuite::process::kill::Process;
+use idem_testsuite::require::skip;
+use idem_testsuite::wait::wait_until;
+use tempfile::TempDir;
+
+use crate::backend::Scripted;
+use crate::support::{Gateway, store};
+use crate::wire::Message;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Kind {
+    Caddy,
+    Nginx,
+}
+
+/// Both kinds reuse their connections to the backend, and otherwise have their default settings.
+pub(crate) struct Proxy {
+    pub(crate) address: SocketAddr,
+    _process: Process,
+    _dir: TempDir,
+}
+
+impl Proxy {
+    /// Returns `None` if the program is not installed.
+    pub(crate) fn start(kind: Kind, backend: SocketAddr) -> Option<Proxy> {
+        let ((_port, address), dir) = (reserve_port(), TempDir::new().unwrap());
+        let (words, config) = match kind {
+            Kind::Caddy => (
+                "caddy run --adapter caddyfile --config config",
+                format!(
+                    "{{\nadmin off\n}}\n:{} {{\nbind 127.0.0.1\nreverse_proxy {backend}\n}}\n",
+                    address.port()
+                ),
+            ),
+            Kind::Nginx => (
+                "nginx -e stderr -p . -c config",
+                format!(
+                    "daemon off; master_process off; pid pid; events {{}} http {{ access_log off; \
+                     client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t; scgi_temp_path t; \
+                     upstream backend {{ server {backend}; keepalive 4; }} server {{ listen {address}; location / {{ \
+                     proxy_pass http://backend; proxy_http_version 1.1; proxy_set_header Connection ''; \
+                     proxy_set_header Host $http_host; proxy_buffer_size 8k; }} }} }}"
+                ),
+            ),
+        };
+        std::fs::write(dir.path().join("config"), config).unwrap();
+        let (program, arguments) = words.split_once(' ').unwrap();
+        let mut command = Command::new(program);
+        command
+            .args(arguments.split(' '))
+            .current_dir(&dir)
+            .stderr(Stdio::null());
+        command.envs(["HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"].map(|name| (name, dir.path())));
+        let Ok(_process) = command.spawn().map(Process::new) else {
+            skip(&format!("the gateway before {program}"), "the program is missing");
+            return None;
+        };
+        wait_until("the proxy listens", || TcpStream::connect(address).is_ok());
+        Some(Proxy {
+            address,
+            _process,
+            _dir: dir,
+        })
+    }
+}
+
+/// The backend acts on a reused connection, and closes it without a response.
+#[test]
+fn a_proxy_behind_the_gateway_does_not_repeat_a_request() {
+    let store = store();
+    for (kind, method, flags) in [
+        (Kind::Caddy, "POST", ""),
+        (Kind::Caddy, "DELETE", ""),
+        (Kind::Nginx, "POST", ""),
+        (Kind::Caddy, "POST", "--forward-key"),
+    ] {
+        let backend = Scripted::start();
+        let Some(proxy) = Proxy::start(kind, backend.address) else {
+            continue;
+        };
+        let gateway = Gateway::start(&store, proxy.address, flags);
+        let mut client = gateway.connect();
+        client
+            .write(Message::post("/", "k", "").method("GET").encode())
+            .unwrap();
+        let mut server = backend.accept();
+        server
+            .read()
+            .and_then(|_| server.write("HTTP/1.1 204 X\r\n\r\n"))
+            .unwrap();
+        assert_eq!(client.read().unwrap().status(), 204);
+        let request = Message::post("/", &format!("{kind:?}{method}{flags}"), "").method(method);
+        client
+            .write(request.set("x-idempotency-key", "k").encode())
+            .unwrap();
+        server.read().unwrap();
+        drop(server);
+        // The second request shows that this set-up provokes the fault.
+        if !flags.is_empty() {
+            assert!(backend.answer("").header("idempotency-key").is_some());
+        }
+        client.read().unwrap().assert_problem(502, "outcome unknown");
+        backend.assert_idle();
+    }
+}

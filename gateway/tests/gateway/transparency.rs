@@ -1,0 +1,120 @@
+//! Unusual messages that work without the gateway, and that curl or the real backends cannot produce.
+
+use std::io::BufRead;
+use std::net::Shutdown;
+
+use crate::backend::{Scripted, response};
+use crate::support::{Gateway, store};
+use crate::wire::Message;
+
+#[test]
+fn a_client_that_closes_its_sending_side_gets_its_response() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "");
+    let [(mut covered, mut running), (_, mut abandoned)] = ["POST", "GET"].map(|method| {
+        let mut client = gateway.connect();
+        client
+            .write(Message::post("/", "k", "pay").method(method).encode())
+            .unwrap();
+        client.0.get_ref().shutdown(Shutdown::Write).unwrap();
+        (client, backend.accept())
+    });
+    // The gateway gives up on the later, uncovered request first.
+    abandoned.read_until_closed();
+    running
+        .read()
+        .and_then(|_| running.write(response(201, "", "paid")))
+        .unwrap();
+    assert_eq!(covered.read().unwrap().body, "paid");
+    covered.read_until_closed();
+}
+
+#[test]
+fn old_spellings_of_headers_and_the_asterisk_target_pass() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "");
+    let options = Message::post("*", "k", "").method("OPTIONS");
+    assert_eq!(
+        backend
+            .exchange(&gateway, &options, &response(204, "", ""))
+            .0
+            .start,
+        options.start
+    );
+    let mut client = gateway.connect();
+    client
+        .write(Message::post("/", "k", "").set("SOAPAction", "pay").encode())
+        .unwrap();
+    let mut server = backend.accept();
+    let has_line = |reader: &mut dyn BufRead, wanted: &str| {
+        reader
+            .lines()
+            .map(Result::unwrap)
+            .take_while(|line| !line.is_empty())
+            .filter(|line| line == wanted)
+            .count()
+            == 1
+    };
+    assert!(has_line(&mut server.0, "SOAPAction: pay"));
+    server
+        .write(response(201, "x-spaced : 1\r\nX-OLDStyle: a\r\n b\r\n", ""))
+        .unwrap();
+    assert!(has_line(&mut client.0, "X-OLDStyle: a b"));
+}
+
+#[test]
+fn no_header_lets_a_service_mesh_repeat_a_covered_request() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "--forward-key");
+    let names = [
+        "x-envoy-retry-on",
+        "x-envoy-max-retries",
+        "x-envoy-hedge-on-per-try-timeout",
+        "l5d-retry-http",
+    ];
+    let request = names.iter().fold(Message::post("/", "k", ""), |request, name| {
+        request.set(name, "1")
+    });
+    let (seen, _) = backend.exchange(&gateway, &request, &response(201, "", ""));
+    assert!(names.iter().all(|name| seen.header(name).is_none()), "{seen:?}");
+}
+
+#[test]
+fn only_listed_origins_get_cors_headers_and_only_on_the_gateways_responses() {
+    let (backend, store) = (Scripted::start(), store());
+    let [listed, any] = ["https://a,https://b", "*"]
+        .map(|list| Gateway::start(&store, backend.address, &format!("--cors-origins {list}")));
+    let request = |origin| Message::post("/", "k", "").set("origin", origin);
+    let cors = |response: Message| {
+        [
+            "access-control-allow-origin",
+            "access-control-allow-credentials",
+            "vary",
+        ]
+        .map(|name| response.header(name).unwrap_or_default())
+    };
+    assert_eq!(
+        cors(
+            backend
+                .exchange(&listed, &request("https://b"), &response(201, "", ""))
+                .1
+        ),
+        ["", "", ""]
+    );
+    assert_eq!(
+        cors(listed.call(&request("https://b"))),
+        ["https://b", "true", "Origin"]
+    );
+    assert_eq!(cors(listed.call(&request("https://b.evil"))), ["", "", "Origin"]);
+    assert_eq!(cors(any.call(&request("https://b.evil"))), ["*", "", "Origin"]);
+    let guarded = Gateway::start(
+        &store,
+        backend.address,
+        &format!(
+            "--cors-origins https://b --principal auth-url=http://{}",
+            backend.address
+        ),
+    );
+    let (_, refusal) = backend.exchange(&guarded, &request("https://b"), &response(401, "", ""));
+    assert_eq!(cors(refusal), ["https://b", "true", "Origin"]);
+}
