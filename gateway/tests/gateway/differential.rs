@@ -84,7 +84,8 @@ impl Case {
             (has_body, "@-"),
             (is_chunked, "-HTransfer-Encoding: chunked"),
             (
-                has_body && version == "--http1.1" && rng.chance(30),
+                // curl 7.88 can hang after `Expect` with chunks, also without the gateway.
+                has_body && !is_chunked && version == "--http1.1" && rng.chance(30),
                 "-HExpect: 100-continue",
             ),
             (
@@ -142,7 +143,7 @@ impl Case {
             self.version
         };
         let mut curl = Command::new("curl");
-        curl.args(["-qsSkgiL", "--noproxy", "*", "--compressed", "-b", "", version]);
+        curl.args(["-qsSkgiLm20", "--noproxy", "*", "--compressed", "-b", "", version]);
         curl.args([
             "-HHost: shop.example",
             "-HAuthorization: Bearer ada",
