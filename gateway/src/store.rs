@@ -5,7 +5,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use idem_client::redis::{Client, ClientTlsConfig, ConnectionInfo, TlsCertificates};
-use idem_client::{Begin, BeginOptions, Error, ErrorKind, RETENTION_MAX, RedisStore, ServerAddress, Store};
+use idem_client::{
+    Begin, BeginOptions, Error, ErrorKind, Identity, RETENTION_MAX, RedisStore, ServerAddress, Store,
+};
 use idem_transport::TlsFiles;
 
 use crate::config::Options;
@@ -20,6 +22,7 @@ impl ReloadableStore {
     pub(crate) fn open(options: &Options) -> Result<ReloadableStore, String> {
         Checked::read(files(options))?.publish("store");
         let store = open(options, nodes(options, &options.store)?)?;
+        let store = store.with_identity(options.deployment.map(Identity::pinned).unwrap_or_default());
         Ok(ReloadableStore(Arc::new(RwLock::new(store))))
     }
 
@@ -33,7 +36,8 @@ impl ReloadableStore {
                 "the addresses or the database of `store` have changed, which needs a restart".to_owned(),
             );
         }
-        let (old, new) = (self.current(), open(options, new)?);
+        let old = self.current();
+        let new = open(options, new)?.with_identity(old.identity().clone());
         // If both fail, the store is down or has already revoked the old login.
         if let Err(error) = probe(&new, options.retention).await
             && probe(&old, options.retention).await.is_ok()

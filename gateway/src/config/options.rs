@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, Parser, value_parser};
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
+use idem_client::DeploymentId;
 use idem_http::Profile;
 use ipnet::IpNet;
 
@@ -39,7 +40,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
           default_missing_value = "yes", value_parser = values::switch)]
     pub(crate) store_shards: bool,
-    /// The name of this deployment. After a change, every request can run again
+    /// Use only the store with this deployment id, which idemctl status prints [default: the first id that the gateway sees]
+    #[arg(long, value_name = "ID", value_parser = values::deployment)]
+    pub(crate) deployment: Option<DeploymentId>,
+    /// The name of this service. After a change, every request can run again
     #[arg(long, value_name = "NAME")]
     pub(crate) namespace: String,
     /// The source of the caller's identity: auth-url=URL, header=NAME or credential=NAME

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
+use idem_client::DeploymentId;
 use ipnet::IpNet;
 
 /// `--principal`
@@ -80,6 +81,11 @@ pub(super) fn browser_origin(text: &str) -> Result<HeaderValue, String> {
     text.parse().ok().filter(|_| is_valid).ok_or_else(|| {
         "expected * or an origin such as https://shop.example, in lower case and without a path, wildcard or default port".to_owned()
     })
+}
+
+pub(super) fn deployment(text: &str) -> Result<DeploymentId, String> {
+    text.parse()
+        .map_err(|_| "expected the 32 hexadecimal digits that idemctl status prints".to_owned())
 }
 
 pub(super) fn network(text: &str) -> Result<IpNet, String> {

@@ -6,6 +6,7 @@ mod backend;
 mod callers;
 mod clients;
 mod contract;
+mod deployment;
 mod differential;
 mod hostile;
 mod http2;

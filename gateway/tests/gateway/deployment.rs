@@ -1,0 +1,111 @@
+//! The store's addresses lead to other servers.
+
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+use idem_testsuite::nodes::{Node, options, reserve_port};
+use idem_testsuite::shards::{Shard, Shards};
+use idem_testsuite::wait::wait_until;
+
+use crate::backend::{Scripted, response};
+use crate::support::{Gateway, store};
+use crate::wire::Message;
+
+#[test]
+fn a_foreign_deployment_at_the_stores_address_runs_nothing_twice() {
+    let (backend, mut store) = (Scripted::start(), store());
+    let (old, request) = (store.ask("DEPLOYMENT"), Message::post("/", "k", ""));
+    let pinning = Gateway::start(&store, backend.address, "--retry-for-ms 0");
+    wait_until("the gateway is ready", || pinning.page("/readyz").status() == 200);
+    backend.exchange(&pinning, &request, &response(201, "", "paid"));
+    store.kill();
+    store.wipe();
+    store.start();
+    let new = store.ask("DEPLOYMENT");
+    let configured = Gateway::start(
+        &store,
+        backend.address,
+        &format!("--retry-for-ms 0 --deployment {old}"),
+    );
+    for gateway in [&pinning, &configured] {
+        for _ in ["before a reload", "after it"] {
+            gateway.call(&request).assert_problem(503, "did not run");
+            gateway.reload();
+        }
+        assert!(
+            gateway
+                .log()
+                .contains(&format!("belongs to the deployment {new}, not to {old}"))
+        );
+    }
+    assert_eq!(
+        (configured.page("/readyz").status(), store.ask("DBSIZE")),
+        (503, ":0".into())
+    );
+    backend.assert_idle();
+    let moved = Gateway::start(&store, backend.address, &format!("--deployment {new}"));
+    assert_eq!(
+        backend
+            .exchange(&moved, &request, &response(201, "", ""))
+            .1
+            .status(),
+        201
+    );
+}
+
+/// Stands for a host name: each new connection goes to the current target, and stays there.
+fn name(target: SocketAddr) -> (SocketAddr, Arc<Mutex<SocketAddr>>) {
+    let (listener, target) = (
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+        Arc::new(Mutex::new(target)),
+    );
+    let named = (listener.local_addr().unwrap(), Arc::clone(&target));
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let Ok(server) = TcpStream::connect(*target.lock().unwrap()) else {
+                continue;
+            };
+            for (mut from, mut to) in [
+                (client.try_clone().unwrap(), server.try_clone().unwrap()),
+                (server, client),
+            ] {
+                std::thread::spawn(move || {
+                    let _ = std::io::copy(&mut from, &mut to);
+                    to.shutdown(Shutdown::Both)
+                });
+            }
+        }
+    });
+    named
+}
+
+#[test]
+fn the_gateway_recovers_after_two_shards_have_swapped_their_addresses() {
+    let mut names = Vec::new();
+    let shards = Shards::of([(); 2].map(|()| {
+        let mut node = Node::new("shard", options().option("cluster-enabled", "yes"));
+        let (address, target) = name(node.address);
+        node.options = node
+            .options
+            .clone()
+            .option("peer-port", node.peer_port.to_string())
+            .option("announce", format!("{address}@{}", node.peer_port));
+        names.push((address, target));
+        Shard::Single(Box::new(node))
+    }));
+    shards.create(&[0, 1]);
+    let swap = || std::mem::swap(&mut *names[0].1.lock().unwrap(), &mut *names[1].1.lock().unwrap());
+    // No backend listens, so a request that the store admits gets 502 and frees its key.
+    let (_port, backend) = reserve_port();
+    swap();
+    let gateway = Gateway::with_flags(&format!(
+        "--upstream http://{backend} --store redis://{} --store-shards --retry-for-ms 0",
+        names[0].0
+    ));
+    let all_get = |status| {
+        (0..16).all(|key| gateway.call(&Message::post("/", &key.to_string(), "")).status() == status)
+    };
+    assert!(all_get(503));
+    swap();
+    wait_until("both shards admit requests", || all_get(502));
+}
