@@ -135,15 +135,15 @@ async fn name_for(target: Arc<Mutex<SocketAddr>>) -> SocketAddr {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_connection_to_the_wrong_shard_is_replaced_at_once() {
-    let [mut named, other] = [(); 2].map(|()| Shard::new(1, &options(), None));
-    let node = &mut named.nodes_mut()[0];
+    let mut node = Node::new("named", options().option("cluster-enabled", "yes"));
     let (own, target) = (node.address, Arc::new(Mutex::new(node.address)));
-    let name = name_for(Arc::clone(&target)).await;
-    node.options = node
+    let (name, peer_port) = (name_for(Arc::clone(&target)).await, node.peer_port.to_string());
+    let announcing = node
         .options
         .clone()
-        .option("announce", format!("{name}@{}", node.peer_port));
-    let shards = Shards::of([named, other]);
+        .option("announce", format!("{name}@{peer_port}"));
+    node.options = announcing.option("peer-port", peer_port);
+    let shards = Shards::of([Shard::Single(Box::new(node)), Shard::new(1, &options(), None)]);
     shards.create(&[0, 1]);
     let (store, key) = (
         RedisStore::open_shards([url(shards[1].primary())]).unwrap(),
