@@ -8,7 +8,7 @@ const VALUE: &str = "-ERR value is ";
 /// The command with `$` for the argument, the values just outside the range, and the start and end of the error.
 #[rustfmt::skip]
 const RANGES: &[(&str, &str, &str, &str)] = &[
-    ("IDEM k BEGIN f o $", "0 604800001", INTEGER, "ttl_ms is 1 to 604800000"),
+    ("IDEM k BEGIN f o $", "0 604800001", INTEGER, "ttl_ms is 1 to 604800000; the option idem-max-ttl-ms sets the maximum"),
     ("IDEM k BEGIN f o 500 HOLD $", "0 501", INTEGER, "hold_ms is 1 to 500"),
     ("IDEM k BEGIN $ o 500", "", "-ERR ", "fingerprint must have 1 to 128 bytes"),
     ("IDEM k COMPLETE f $ r", "", "-ERR ", "owner must have 1 to 128 bytes"),
