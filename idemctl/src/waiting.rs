@@ -42,11 +42,11 @@ impl Wait {
 
     /// Reports the reason for another attempt, or fails with it after the limit.
     pub(crate) fn tolerate(&mut self, objection: Error) -> Result<()> {
+        self.report([(objection.to_string(), objection.to_string())]);
         if self.is_over() {
             let waited = duration(u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX));
             return Err(objection.and(format!("Gave up after {waited}; --timeout changes that limit")));
         }
-        self.report([(objection.to_string(), objection.to_string())]);
         Ok(())
     }
 }

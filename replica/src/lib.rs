@@ -16,7 +16,7 @@
 //! * A replica continues only if its log is a prefix of the primary's log. Both sides check this.
 //! * The follower passes on only whole records with a valid CRC, layout, lsn and time.
 //! * The log on disk is the only buffer. A slow replica costs the primary one frame and one message of memory.
-//! * A full resync loses nothing: an old log that has more than the copy moves to `diverged/`.
+//! * After a full resync, an old log that has more than the copy moves to `diverged/`.
 //!
 //! # Deliberately absent
 //!

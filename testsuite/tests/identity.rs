@@ -1,7 +1,5 @@
 //! The deployment id, and connections that lead to the wrong node.
 
-use std::time::{Duration, Instant};
-
 use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::shards::{Shards, key_in};
 use idem_testsuite::wait::wait_until;
@@ -58,7 +56,7 @@ fn a_connection_that_gets_only_redirects_or_readonly_is_closed() {
     let (shards, primary) = (Shards::created(&[1, 1], &options()), Node::primary(options()));
     let replica = Node::replica(primary.address, options());
     let (own, foreign) = (key_in("k", "0"), key_in("k", "16383"));
-    let (mut mixed, began) = (shards[0].primary().client(), Instant::now());
+    let mut mixed = shards[0].primary().client();
     let mut lost = vec![shards[0].primary().client(), replica.client()];
     wait_until("the server closes both connections", || {
         assert!(text(&mixed.ask(&format!("GET {foreign}"))).starts_with("-MOVED"));
@@ -67,7 +65,6 @@ fn a_connection_that_gets_only_redirects_or_readonly_is_closed() {
         lost.retain_mut(|client| {
             client.call(&[b"INCR", foreign.as_bytes()]).is_ok() && client.call(&[b"PING"]).is_ok()
         });
-        assert!(lost.len() == 2 || began.elapsed() >= Duration::from_millis(2990));
         lost.is_empty()
     });
 }

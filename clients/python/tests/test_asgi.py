@@ -227,6 +227,7 @@ async def raises(*_):
         (Problem.TIMEOUT, StreamingResponse(endless(b""))),
         (Problem.EVENT_STREAM, StreamingResponse(endless(b""), media_type="text/event-stream")),
         (Problem.INFORMATIONAL, raw(101)),
+        (Problem.PARTIAL, raw(206)),
         (Problem.TRAILERS, raw(200, trailers=True)),
         (Problem.ENCODED, raw(200, [(b"content-encoding", b"gzip")])),
         (Problem.ENCODED, raw(200, [(b"content-encoding", b"br")])),
@@ -431,3 +432,10 @@ def test_method_overrides_are_in_the_fingerprint(server):
     assert hash_fields(*bare) == FINGERPRINT
     overrides = "x-http-method", "a", "x-http-method", "b", "x-method-override", "c"
     assert server.inspect(KEY)["fingerprint"].decode() == hash_fields(*bare, *overrides)
+
+
+def test_fastapi_cannot_drop_the_middleware_of_an_included_route(server):
+    middleware = [Middleware(GZipMiddleware), Middleware(IdempotencyMiddleware, policy=policy(server))]
+    router = APIRouter(routes=[Route("/pay", lambda _: Response(), methods=["POST"], middleware=middleware)])
+    with pytest.raises(TypeError, match="would drop the IdempotencyMiddleware of '/pay'"):
+        FastAPI().include_router(router)

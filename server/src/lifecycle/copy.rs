@@ -38,11 +38,15 @@ pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf) {
         any_remains.await.unwrap_or(false)
     };
     while dir.join(Dir::Diverged.path()).is_dir() && expire(false).await {
-        let room = {
+        let is_space_short = {
             let core = shared.core.borrow();
-            Room::of(&core.node, core.state.config.options())
+            // During a repair, these files may be the last intact copies. They then stay until clients are refused.
+            match core.state.scrubber.is_repairing() {
+                true => core.node.spiller().is_paused(),
+                false => Room::of(&core.node, core.state.config.options()).disk_bytes == 0,
+            }
         };
-        if room.disk_bytes == 0 {
+        if is_space_short {
             tracing::warn!(
                 "disk space is getting short; removing the result files in diverged/. Its logs stay"
             );

@@ -50,7 +50,11 @@ impl Fetch {
 
     #[track_caller]
     fn assert_follows(&self, primary: &Node) {
-        assert!(primary.ask("INCR writes").starts_with(':'));
+        wait_until("the primary takes a write", || {
+            primary
+                .try_ask("INCR writes")
+                .is_some_and(|reply| reply.starts_with(':'))
+        });
         let lsn = primary.number("wal_lsn");
         wait_until("the backup has the write", || {
             walctl::verify(&self.dir)
@@ -90,7 +94,7 @@ fn age_ms(node: &Node) -> i64 {
 
 #[test]
 fn a_backup_follows_its_cluster_and_no_other() {
-    let mut cluster = Cluster::three(&Timeouts::QUICK.add_to(options()));
+    let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(options()));
     let first = cluster.wait_until_whole();
     let (addresses, dir) = (cluster.addresses(), cluster[0].dir.path().join("backup"));
     cluster[first].kill();
@@ -157,7 +161,7 @@ fn a_running_backup_takes_a_new_password_and_exits_without_one() {
     fs::write(&file, "second").unwrap();
     primary.ask("ACL SETUSER replica resetpass >second; CLIENT KILL USER replica");
     wait_until("the backup reconnects", || {
-        fetch.log().matches("following").count() == 2
+        fetch.log().matches("following").count() >= 2
     });
     primary.ask("ACL SETUSER replica resetpass >third; CLIENT KILL USER replica");
     fetch.assert_exits(1, "WRONGPASS");

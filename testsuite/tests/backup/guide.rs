@@ -127,7 +127,6 @@ fn a_cluster_is_deployed_backed_up_and_restored() {
         &(variables.clone() + &block("backup-login") + &block("backup-start")),
     );
     wait_for_backup(&mut machines, &variables);
-    assert!(operate(&mut machines, &block("drill")).contains("receipt"));
 
     machines.copy(OUTSIDE, "payments/payments.*", 1);
     let application = "REDISCLI_AUTH=$(cat payments.password) redis-cli -e -h $A -p 6380 --user payments \
@@ -142,6 +141,8 @@ fn a_cluster_is_deployed_backed_up_and_restored() {
             .count()
     };
     assert_eq!(replays(&mut machines), 1);
+    assert!(operate(&mut machines, &block("drill")).contains("receipt"));
+    assert_eq!(replays(&mut machines), 2);
 
     let old = deployment(&mut machines);
     wait_for_backup(&mut machines, &variables);
@@ -173,7 +174,9 @@ fn shards_are_restored_after_moves_and_a_failover() {
         } else {
             ""
         };
-        format!("{single}echo 'cluster-enabled = true' >> /etc/idemd/idemd.toml")
+        // A busy machine must not cause a failover between BEGIN and COMPLETE.
+        let options = "cluster-enabled=true member-timeout-ms=50000 failover-timeout-ms=60000";
+        format!("{single}printf '%s\\n' {options} >> /etc/idemd/idemd.toml")
     });
     let send = |machines: &mut Machines, command: &str| {
         let script = format!(

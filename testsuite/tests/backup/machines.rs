@@ -75,12 +75,12 @@ impl Machines {
 
     fn localize(&self, n: u8, text: &str) -> String {
         let mut text = text
-            .replace("/run/credentials/idem-gateway.service", "/etc/idem-gateway")
             .replace("%d", "/etc/idem-gateway")
             .replace("/usr/share/doc/idemd", &format!("{REPOSITORY}/docs"))
             .replace("/usr/share/idemd", &format!("{REPOSITORY}/packaging"))
             .replace("/usr/bin", &programs().to_string_lossy())
             .replace("-o idemd -g idemd", "")
+            .replace("-g idem-gateway-files", "")
             .replace("127.0.0.1:", &format!("{}{n}:", self.network))
             .replace("10.0.0.", &self.network);
         for path in ["etc/idem", "etc/systemd", "var/lib/idemd", "var/backups/idemd"] {
@@ -92,7 +92,7 @@ impl Machines {
     /// Runs a script in the machine's working directory. Returns its output if every command has succeeded.
     pub(super) fn try_on(&mut self, n: u8, script: &str) -> Result<String, String> {
         let script = format!(
-            "exec 2>&1; systemctl() {{ echo; echo \"{REQUEST}$*\"; read -r; }}; scp() {{ cp \"$@\"; }}; chown() {{ :; }}\n{}",
+            "exec 2>&1; systemctl() {{ echo; echo \"{REQUEST}$*\"; read -r; }}; scp() {{ cp \"$@\"; }}; chown() {{ :; }}; groupadd() {{ :; }}\n{}",
             self.localize(n, script)
         );
         let path = format!("{}:{}", programs().display(), std::env::var("PATH").unwrap());

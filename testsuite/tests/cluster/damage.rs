@@ -197,7 +197,7 @@ fn a_full_copy_does_not_replace_the_last_intact_copy_of_a_result() {
 
 #[test]
 fn replacing_both_replicas_in_turn_loses_no_result_of_a_damaged_primary() {
-    let mut cluster = Cluster::three(&options().option("scrub-interval-seconds", "0"));
+    let mut cluster = Cluster::three(&patient().option("scrub-interval-seconds", "0"));
     fill_all(&cluster, 30);
     let primary = cluster.settle();
     FileKind::Results.damage(&cluster[primary]);

@@ -179,7 +179,7 @@ fn full_resync_survives_a_kill_at_every_step() {
 }
 
 #[test]
-fn a_replica_that_was_away_too_long_resyncs_and_keeps_its_old_copy() {
+fn a_replica_that_was_away_too_long_resyncs_and_keeps_no_second_copy() {
     let mut scenario = Scenario::full_resync();
     scenario.proxy.allow(COPY_BYTES / 4);
     scenario.replica.start();

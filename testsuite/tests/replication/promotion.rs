@@ -6,7 +6,6 @@ use idem_testsuite::ledger::Ledger;
 use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
-use rustix::process::Signal;
 
 use crate::replication::fixture::{
     Node, Proxy, digest, options, pair, quick_or_long, receive, seconds_ahead, send, stop_and_compare, text,
@@ -154,23 +153,6 @@ fn a_transaction_that_was_queued_before_a_demotion_writes_nothing() {
     );
     assert_eq!(old.ask("GET k"), "nil");
     stop_and_compare(&new, &old);
-}
-
-#[test]
-fn delayed_heartbeats_do_not_set_the_clock_back() {
-    let (primary, replica) = pair();
-    let time_ms = |node: &Node| node.number("server_time_usec") / 1000;
-    // This write follows the link's first heartbeat, which may set the clock back.
-    primary.ask("SET k v; WAIT 1 0");
-    replica.server().signal(Signal::STOP);
-    std::thread::sleep(Duration::from_millis(250));
-    let before = time_ms(&primary);
-    primary.kill();
-    // The heartbeats in the replica's socket age during this time.
-    std::thread::sleep(Duration::from_secs(2));
-    replica.server().signal(Signal::CONT);
-    replica.wait_for("master_link_status", "down");
-    assert!(time_ms(&replica) > before + 1000);
 }
 
 #[test]

@@ -150,6 +150,7 @@ fn print_move(planned: &Planned, verb: &str, out: Output) -> Result<()> {
 /// Waits until every shard answers, and none takes part in a move. Fails after `--timeout` without progress.
 async fn wait_until_idle(deployment: &Deployment, roster: &mut Roster, bar: &ProgressBar) -> Result<()> {
     let (mut last, mut changed_at) = (Vec::new(), Instant::now());
+    let mut wait = deployment.wait(None);
     loop {
         roster.wait_for_answers(deployment, &[]).await?;
         let busy = Vec::from_iter(
@@ -161,6 +162,11 @@ async fn wait_until_idle(deployment: &Deployment, roster: &mut Roster, bar: &Pro
             return Ok(());
         };
         bar.set_message(format!("{} {}%", open.step.name(), (state.progress * 100) >> 32));
+        // Without a terminal, there is no bar.
+        if bar.is_hidden() {
+            let text = format!("{} moves the slots {}", state.dialed, open.slots);
+            wait.report([(open.id.to_string(), text)]);
+        }
         let now = Vec::from_iter(
             busy.iter()
                 .map(|(state, open)| (open.id, open.step, state.progress)),

@@ -48,11 +48,13 @@ class Response:
         """Raises `ProblemError` if the status or a header rules out a replay."""
         if self.status < 200:
             raise ProblemError(Problem.INFORMATIONAL)
+        if self.status == 206:
+            raise ProblemError(Problem.PARTIAL)
         for name, value in self.headers:
             token = value.partition(b";")[0].strip().lower()
             if name == b"content-type" and token == b"text/event-stream":
                 raise ProblemError(Problem.EVENT_STREAM)
-            if name == b"content-range" or (name == b"content-encoding" and token not in _ENCODINGS):
+            if name == b"content-encoding" and token not in _ENCODINGS:
                 raise ProblemError(Problem.ENCODED)
 
     def decompressed(self, limit: int) -> "Response":

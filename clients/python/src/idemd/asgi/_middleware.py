@@ -1,6 +1,10 @@
 """The wrapper for the application of one route."""
 
-from starlette.routing import Match, Router
+from functools import cache, wraps
+from importlib.util import find_spec
+from typing import Any
+
+from starlette.routing import Match, Route, Router
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from .._http._exchange import passes_through
@@ -19,6 +23,7 @@ class IdempotencyMiddleware:
         if not isinstance(policy, Policy):
             raise TypeError("IdempotencyMiddleware needs an idemd.asgi.Policy")
         check_application(app)
+        _guard_include_router()
         self.app = app
         self._policy = policy
         self._checked = False
@@ -50,3 +55,28 @@ def _reaches_a_route(app: object, scope: Scope) -> bool:
         if match is Match.FULL:
             return _reaches_a_route(route, {**scope, **child_scope})
     return app.default != app.not_found
+
+
+@cache
+def _guard_include_router() -> None:
+    """FastAPI builds a plain route of an included router again, without its middleware. It has no hook for that."""
+    if not find_spec("fastapi"):
+        return
+    from fastapi import APIRouter
+
+    include = APIRouter.include_router
+
+    @wraps(include)
+    def include_router(self: Any, router: Any, *args: Any, **kwargs: Any) -> None:
+        for route in router.routes:
+            app = route if isinstance(route, Route) else None
+            while app is not None and not isinstance(app, IdempotencyMiddleware):
+                app = getattr(app, "app", None)
+            if app is not None and app is not route.endpoint:
+                raise TypeError(
+                    f"include_router would drop the IdempotencyMiddleware of {route.path!r}; "
+                    "use idemd.fastapi.idempotent_route, or mount the router"
+                )
+        include(self, router, *args, **kwargs)
+
+    APIRouter.include_router = include_router  # type: ignore[method-assign]
