@@ -42,6 +42,8 @@ export interface Options<Req, Res> extends BeginOptions {
   keyRequired?: boolean;
   /** More response headers to store, such as `Location`. Cookies, authentication and hop-by-hop headers are refused. */
   replayHeaders?: readonly string[];
+  /** Values of the handler that earlier middleware reads but never filters by, such as `res.locals.id`, `req.plan` or `header.x-cost`. */
+  loggedOnly?: readonly string[];
   /** When an unfinished request counts as abandoned. Default: 2 × `responseTimeoutMs` + 60 s, at most the retention. */
   holdMs?: number;
   /** How long the server keeps a response: 1 ms to `maxRetentionMs`. Default: one day. */

@@ -107,6 +107,49 @@ both("a logger, on-headers, compression and a session see each response once", a
   assert.deepEqual(lines, ["200 ran\n", "200 undefined\n", "200 ran\n"]);
 });
 
+both("a replay is cut off if a filter reads a value that only the handler sets", async (start) => {
+  const warnings = [];
+  const onWarning = ({ message }) => warnings.push(message);
+  process.on("warning", onWarning);
+  const flags = [
+    ["res.locals.hide", (res) => (res.locals.hide = true), (res) => res.locals.hide],
+    ["res.hide", (res) => (res.hide = true), (res) => res.hide],
+    ["req.hide", (res) => (res.req.hide = true), (res) => res.req.hide],
+    ["header.x-a", (res) => res.set("x-a", "1"), (res) => res.get("X-A")],
+    ["header.x-b", (res) => res.set("x-b", "1"), (res) => res.getHeaders()["x-b"]],
+  ];
+  for (const [name, set, get] of flags) {
+    const hide = (end, res) => (body) => (res.removeHeader("content-length"), end(get(res) ? redactText(body) : body));
+    const handler = (req, res) => (set(res), account(req, res));
+    for (const wrap of [hide, (end, res) => (body) => tick(body).then(hide(end, res))]) {
+      const app = await start(handler, { before: [replace("end", wrap)] });
+      check(await app.post(), 201, REDACTED);
+      await assert.rejects(app.post(), { code: "ECONNRESET" });
+    }
+    await until(() => warnings.some((text) => text.includes(`read ${name},`) && text.includes("skippedOnReplay")));
+    await checkBoth(await start(handler, { before: [compression()], inside: skippedOnReplay(replace("end", hide)) }), 201, REDACTED);
+  }
+  process.off("warning", onWarning);
+});
+
+both("compression, a session and loggers replay a handler that sets locals and unstored headers", async (start) => {
+  const logger = replace("end", (end, res) => (body) => (JSON.stringify([res.locals, res.getHeaders(), res.locals.id, res.get("x-kept")]), end(body)));
+  const before = [
+    morgan((_, __, res) => res.locals.token, { stream: { write() {} } }),
+    compression({ threshold: 0 }),
+    session({ secret: "s", resave: false, saveUninitialized: true }),
+    logger,
+  ];
+  const handler = (_req, res) => {
+    Object.assign(res.locals, { id: 1, token: "private" });
+    res.cookie("c", "private").set({ "x-note": "private", "x-kept": "1", "cache-control": "no-store", vary: "origin" }).json(1);
+  };
+  const app = await start(handler, { before, loggedOnly: ["res.locals.id"], replayHeaders: ["x-kept"] });
+  const [first, replay] = await checkBoth(app, 200, undefined, { headers: { "accept-encoding": "gzip" } });
+  assert.doesNotMatch(JSON.stringify(replay), /private/);
+  assert.deepEqual([first["idempotent-unstored"], replay["idempotent-unstored"], await isStored(app, "private")], [undefined, undefined, false]);
+});
+
 both("the response of an earlier timeout is sent and not stored", async (start) => {
   const [running, resume] = [gate(), gate()];
   const timeout = (_req, res, next) => (running.then(() => res.status(504).json({ id: 0 })), next());

@@ -13,7 +13,8 @@ const { warnFailure } = require("../callback.js");
 const { decompress } = require("./codings.js");
 const { hasNoBody } = require("./envelope.js");
 const { Problem } = require("./problem.js");
-const { WRITES_HEADER, describeWrites } = require("./writes.js");
+const { UNSTORED_HEADER, describeChanges, snapshot } = require("./unstored.js");
+const { WRITES_HEADER, describeWrites, mayFilter } = require("./writes.js");
 
 const FORWARDED = [
   "statusCode", "statusMessage", "headersSent", "writableEnded", "setHeader", "appendHeader", "removeHeader", "hasHeader",
@@ -30,6 +31,7 @@ function capture(handler, req, res, limit) {
   const restore = { res: req.res, next: req.next, headers: req.headers };
   const buffered = cloneResponse(req, res);
   forward(res, buffered);
+  let before;
   return new Promise((resolve, reject) => {
     bufferOutput(buffered, limit, resolve, reject);
     const fail = (error) => {
@@ -43,10 +45,12 @@ function capture(handler, req, res, limit) {
     const headers = { ...req.headers, "accept-encoding": "identity" };
     // `sendFile` and `render` report their errors to `req.next`.
     Object.assign(req, { res: buffered, next: fail, headers });
+    before = mayFilter(res) && snapshot(req, buffered);
     activeBuffer.run(buffered, async () => handler(req, buffered, fail)).catch(fail);
   }).then((sent) => {
     const { status, headers, body, writes } = decompress(sent, limit);
-    return { status, headers: { ...headers, [WRITES_HEADER]: describeWrites(res, writes) }, body };
+    const changes = before ? describeChanges(before, snapshot(req, buffered)) : undefined;
+    return { status, headers: { ...headers, [WRITES_HEADER]: describeWrites(res, writes), [UNSTORED_HEADER]: changes }, body };
   }).finally(() => {
     Object.assign(req, restore);
     // A logger may read data that the handler or a filter has left on the response.

@@ -16,7 +16,8 @@ const { operationKey } = require("./keys.js");
 const { Problem } = require("./problem.js");
 const { accept, headerValues } = require("./request.js");
 const { checkSettings } = require("./settings.js");
-const { WRITES_HEADER, sendBody } = require("./writes.js");
+const { UNSTORED_HEADER, guardReplay } = require("./unstored.js");
+const { WRITES_HEADER, mayFilter, sendBody } = require("./writes.js");
 
 function idempotency(client, options) {
   if (options instanceof ServerResponse) refuse(`call idempotent = idempotency(client, options) at start-up, then ${USAGE}`);
@@ -84,7 +85,7 @@ class Layer {
       settings.onOutcome(response.outcome, error.cause);
     }
     if (!isRunning) discardUnread(req);
-    send(res, response, settings.replayHeader);
+    send(res, response, settings);
   }
 
   #counted(task) {
@@ -149,7 +150,7 @@ class Layer {
   }
 
   #encode(response) {
-    return envelope.encode(response, new Set([...this.#settings.replayHeaders, WRITES_HEADER]));
+    return envelope.encode(response, new Set([...this.#settings.replayHeaders, WRITES_HEADER, UNSTORED_HEADER]));
   }
 
   async #store(attempt, response) {
@@ -165,13 +166,13 @@ class Layer {
 }
 
 /** Earlier middleware that has replaced `writeHead`, `write` or `end` sees each response here, and only here. */
-function send(res, { outcome, status, headers, body }, replayHeader) {
+function send(res, { outcome, status, headers, body }, { replayHeader, loggedOnly }) {
   // Earlier middleware, such as a request timeout, may have responded.
   if (res.headersSent) return;
   // A first response started with a copy of all headers, and its handler may have removed some.
   const isFirst = outcome === "executed" || outcome === "not_stored";
   for (const name of isFirst ? res.getHeaderNames() : envelope.STORED_HEADERS) res.removeHeader(name);
-  const omitted = ["content-length", "transfer-encoding", "trailer", WRITES_HEADER, replayHeader && replayHeader.toLowerCase()];
+  const omitted = ["content-length", "transfer-encoding", "trailer", WRITES_HEADER, UNSTORED_HEADER, replayHeader && replayHeader.toLowerCase()];
   for (const [name, value] of Object.entries(headers)) {
     if (!omitted.includes(name)) res.setHeader(name, value);
   }
@@ -180,6 +181,7 @@ function send(res, { outcome, status, headers, body }, replayHeader) {
   const hasLength = "content-length" in headers || res.hasHeader("content-length");
   if (hasLength && !envelope.hasNoBody(status)) res.setHeader("content-length", body.length);
   res.statusCode = status;
+  if (UNSTORED_HEADER in headers && outcome === "replayed" && mayFilter(res)) guardReplay(res, headers, loggedOnly);
   sendBody(res, body, headers[WRITES_HEADER]);
 }
 

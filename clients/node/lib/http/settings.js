@@ -14,6 +14,7 @@ const DEFAULTS = {
   keyHeader: "Idempotency-Key",
   keyRequired: true,
   replayHeaders: [],
+  loggedOnly: [],
   retryForMs: undefined,
   waitMs: 0,
   holdMs: undefined,
@@ -49,6 +50,7 @@ function checkSettings(options) {
   validate.type("problemBase", settings.problemBase, "string");
   if (!["standard", "ietf"].includes(settings.profile)) throw new RangeError('profile must be "standard" or "ietf"');
   validate.type("keyRequired", settings.keyRequired, "boolean");
+  if (!Array.isArray(settings.loggedOnly)) throw new TypeError('loggedOnly must be an array of names such as "res.locals.id"');
   validateHeaderName(settings.keyHeader, "keyHeader");
   if (challenge !== undefined) validateHeaderValue("WWW-Authenticate", challenge);
   if (replayHeader !== false) validateHeaderName(replayHeader, "replayHeader");

@@ -12,10 +12,11 @@ const WRITES_HEADER = "idempotent-writes";
 const WRITES_MAX = 512;
 
 const isReplaced = (res, name) => res[name] !== ServerResponse.prototype[name];
+const mayFilter = (res) => isReplaced(res, "write") || isReplaced(res, "end");
 
 /** `writes` is a list of `{ isText, length }`. Returns the header's value, or undefined if `sendBody` needs none. */
 function describeWrites(res, writes) {
-  if (!isReplaced(res, "write") && !isReplaced(res, "end")) return undefined;
+  if (!mayFilter(res)) return undefined;
   if (writes.length === 1 && !writes[0].isText && writes[0].length > 0) return undefined;
   const [kept, rest] = [writes.slice(0, -1).slice(0, WRITES_MAX), writes.slice(WRITES_MAX, -1)];
   if (rest.length > 0) kept.push({ isText: rest.every(({ isText }) => isText), length: rest.reduce((sum, { length }) => sum + length, 0) });
@@ -37,4 +38,4 @@ function sendBody(res, body, description) {
   else res.end();
 }
 
-module.exports = { WRITES_HEADER, describeWrites, sendBody };
+module.exports = { WRITES_HEADER, describeWrites, mayFilter, sendBody };
