@@ -8,6 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 from asgi_client import ADA, FINGERPRINT, KEY, call, check, golden, layer, policy, raw, request
+from asgiref.wsgi import WsgiToAsgi
+from django.core.handlers.asgi import ASGIHandler
 from fastapi import APIRouter, FastAPI
 from starlette.applications import Starlette
 from starlette.authentication import requires
@@ -403,6 +405,7 @@ def test_authorization_behind_the_middleware_is_rejected(server):
     for endpoint, inner in [
         (guarded, []),
         (type("Pay", (HTTPEndpoint,), {"post": guarded}), []),
+        (type("Pay", (HTTPEndpoint,), {"dispatch": never}), []),
         (never, [login]),
         (never, [Middleware(closure)]),
         (never, [covered]),
@@ -439,3 +442,20 @@ def test_fastapi_cannot_drop_the_middleware_of_an_included_route(server):
     router = APIRouter(routes=[Route("/pay", lambda _: Response(), methods=["POST"], middleware=middleware)])
     with pytest.raises(TypeError, match="would drop the IdempotencyMiddleware of '/pay'"):
         FastAPI().include_router(router)
+
+
+def test_a_foreign_application_is_rejected_but_a_plain_endpoint_works(server):
+    class Plain:
+        async def __call__(self, scope, receive, send):
+            await Response(status_code=201)(scope, receive, send)
+
+    django = ASGIHandler.__new__(ASGIHandler)
+    for app in (django, django.handle, WsgiToAsgi(never), type("Other", (Plain,), {"url_map": {}})()):
+        with pytest.raises(TypeError, match="whole application"):
+            layer(server, app)
+    covered = [Middleware(IdempotencyMiddleware, policy=policy(server))]
+    for app in (layer(server, Plain()), Starlette(routes=[Mount("", Plain(), middleware=covered)])):
+        with pytest.raises(TypeError, match="whole application"):
+            call(app)
+    app = Starlette(routes=[Route("/payments", Plain(), middleware=covered)])
+    assert ["idempotent-replayed" in call(app).headers for _ in range(2)] == [False, True]

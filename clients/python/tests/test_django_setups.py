@@ -21,7 +21,7 @@ import ninja
 from django.contrib.auth.decorators import login_required
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
 from django.db import transaction
-from django.http import HttpResponse
+from django.http import Http404, HttpResponse
 from django.test import Client, override_settings
 from django.urls import clear_url_caches, path
 from django.utils.decorators import method_decorator
@@ -59,12 +59,16 @@ def own_login(view):
     return wrapper
 
 
-@pytest.mark.parametrize("decorator", [gzip_page, login_required, csrf_protect, own_login])
+def fixed_login(view):
+    return lambda request: view(request)
+
+
+@pytest.mark.parametrize("decorator", [gzip_page, login_required, csrf_protect, own_login, fixed_login])
 def test_a_decorator_below_idempotent_is_rejected(cover, decorator):
     with pytest.raises(TypeError, match=r"skip the decorator.*directly above def"):
         cover(decorator(never))
 
-    for name in ("post", "create"):
+    for name in ("post", "create", "form_valid", "form_invalid"):
         view = cover(type("Pay", (View,), {"post": never, name: method_decorator(decorator)(never)}))
         with pytest.raises(TypeError, match="skip the decorator"):
             post(view.as_view())
@@ -189,3 +193,49 @@ def test_rest_framework_checks_object_permissions_before_a_replay(cover):
     assert [post(Payment.as_view(), "PUT", Revoked=each).status_code for each in ("", "", "1")] == [200, 200, 403]
     with pytest.raises(ImproperlyConfigured, match="define get_object"):
         post(Opaque.as_view(), "PUT")
+
+
+def test_an_object_permission_can_hide_a_replay_but_a_deleted_object_cannot(cover):
+    class Hide(permissions.BasePermission):
+        def has_object_permission(self, request, view, payment):
+            if request.headers["State"] == "hidden":
+                raise Http404
+            return True
+
+    @cover
+    class Payment(views.APIView):
+        permission_classes = (Hide,)
+
+        def get_object(self):
+            if self.request.headers["State"] == "deleted":
+                raise Http404
+            self.check_object_permissions(self.request, 1)
+
+        def put(self, request):
+            return response.Response(1)
+
+    states = ("", "hidden", "deleted")
+    assert [post(Payment.as_view(), "PUT", State=each).status_code for each in states] == [200, 404, 200]
+
+
+def test_dispatch_cannot_avoid_the_handler(cover):
+    @cover
+    class Visible(View):
+        post = refund = never
+
+        def dispatch(self, request):
+            return self.refund(request) if "Refund" in request.headers else super().dispatch(request)
+
+    @cover
+    class Hidden(View):
+        def post(self, request):
+            return HttpResponse(status=201)
+
+        def dispatch(self, request):
+            return HttpResponse() if "Refund" in request.headers else super().dispatch(request)
+
+    with pytest.raises(TypeError, match="would run refund unprotected"):
+        post(Visible.as_view(), Refund="1")
+    with pytest.raises(TypeError, match="answered POST unprotected"):
+        post(Hidden.as_view(), Refund="1")
+    assert post(Hidden.as_view()).status_code == 201

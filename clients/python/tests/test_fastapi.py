@@ -164,3 +164,11 @@ def test_a_covered_router_accepts_no_unprotected_route(server):
 def test_a_decorated_endpoint_is_rejected(server):
     with pytest.raises(TypeError, match=r"skip the decorator requires.*dependency"):
         application(server, requires("payer")(lambda request: 1))
+
+
+def test_a_route_class_on_the_application_is_rejected(server):
+    route_class = idempotent_route(policy(server))
+    with pytest.raises(TypeError, match=r"app\.router\.route_class"):
+        FastAPI().route_class = route_class
+    with pytest.raises(TypeError, match="route_class"):
+        FastAPI(route_class=route_class)

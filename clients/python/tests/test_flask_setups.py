@@ -72,7 +72,7 @@ def test_outer_decorators_filter_once_and_authorize_each_time(policy):
     def envelope(view):
         def wrapper():
             allowed or flask.abort(403)
-            return {"data": view()["id"]}
+            return {"data": flask.make_response(view()).json.get("id")}
 
         return wrapper
 
@@ -218,3 +218,38 @@ def test_the_options_for_redirects(policy):
     app.post("/pay/")(cover(lambda: flask.redirect("/receipt", 303)))
     assert [post(app, path).status_code for path in ("/old", "/pay", "/pay/")] == [307, 308, 303]
     assert post(app, "/pay/").location == "/receipt"
+
+
+@pytest.mark.parametrize("reject", [lambda _: flask.abort(404), lambda _: ("", 404), lambda value: value["id"]])
+def test_a_check_after_the_view_stops_a_replay(policy, reject):
+    def check(view):
+        return lambda: reject(view()) if "Revoked" in flask.request.headers else view()
+
+    app = flask.Flask("shop")
+    app.register_error_handler(TypeError, lambda _: ("", 404))
+    app.post("/pay")(check(idempotent(policy)(lambda: PAYMENT)))
+    assert [post(app).status_code, post(app, Revoked="1").status_code] == [200, 404]
+
+
+def test_a_known_serializer_may_fail_on_a_replay(policy):
+    app = flask.Flask("shop")
+    serialize = flask_restful.marshal_with({"id": flask_restful.fields.Integer(attribute=lambda value: value["id"])})
+    app.post("/pay")(serialize(idempotent(policy)(lambda: PAYMENT)))
+    assert [post(app).json for _ in range(2)] == [{"id": 1}] * 2
+
+
+@pytest.mark.parametrize("always", [False, True])
+def test_a_replay_has_the_body_that_after_request_produced(policy, always):
+    app = flask.Flask("shop")
+    app.post("/pay")(idempotent(policy)(lambda: flask.g.setdefault("hide", True) and PAYMENT))
+
+    @app.after_request
+    def redact(response):
+        if always or "hide" in flask.g:
+            response.set_data(flask.json.dumps({"data": response.json.get("id")}))
+        response.headers["Access-Control-Allow-Origin"] = "*"
+        return response
+
+    for each in (post(app), post(app)):
+        assert (each.json, each.headers["Access-Control-Allow-Origin"]) == ({"data": 1}, "*")
+        assert "Idempotent-Filtered" not in each.headers

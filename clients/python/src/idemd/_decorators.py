@@ -1,9 +1,11 @@
 """Finds decorators between an adapter and the work. A replay skips them, and any of them could authorize."""
 
 import inspect
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from functools import partial
+from traceback import walk_tb
+from types import FrameType
 from typing import Any
 
 # The wrappers from these modules never authorize: they open a transaction, check arguments, or serialize.
@@ -32,6 +34,12 @@ def reject_decorators(function: object, advice: str) -> None:
                 f"a replay would skip the decorator {decorator.partition('.<locals>')[0]} of {name}, "
                 f"and any authorization in it; {advice}"
             )
+
+
+def serializer_raised(error: Exception, callers: Collection[FrameType]) -> bool:
+    """`callers` are the frames that called the covered view. The innermost one that saw `error` has raised it."""
+    frames = [frame for frame, _ in walk_tb(error.__traceback__) if frame in callers]
+    return bool(frames) and frames[-1].f_globals.get("__name__") in _HARMLESS
 
 
 def layers(function: Any) -> Iterator[Any]:
@@ -65,11 +73,17 @@ def _is_wrapper(layer: Any) -> bool:
     if hasattr(layer, "__wrapped__"):
         return True
     # A decorator without `functools.wraps` leaves only a reference to the function.
+    return any(is_being_defined(each) or _may_wrap(layer, each) for each in references(layer))
+
+
+def _may_wrap(layer: Any, value: Any) -> bool:
     code = getattr(layer, "__code__", None)
-    return any(
-        is_being_defined(each) or (code and code.co_flags & inspect.CO_VARARGS and _was_passed_in(each, code))
-        for each in references(layer)
-    )
+    if not code or not _was_passed_in(value, code):
+        return False
+    if code.co_flags & inspect.CO_VARARGS:
+        return True
+    # A factory may pass a helper to a view. A function without parameters cannot take the arguments of a wrapper.
+    return not is_being_defined(layer) and bool(inspect.signature(value).parameters or not code.co_argcount)
 
 
 def _was_passed_in(value: object, code: Any) -> bool:

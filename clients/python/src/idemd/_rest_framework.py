@@ -2,7 +2,7 @@
 
 import inspect
 import json
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
@@ -24,9 +24,21 @@ def check_object_permissions(view: Any, request: Any, transactions: AbstractCont
         ) from None
     lookup = getattr(view, "lookup_url_kwarg", None) or getattr(view, "lookup_field", None)
     if request.method != "POST" or lookup is None or lookup in view.kwargs:
-        # The first request may have deleted the object.
-        with suppress(Http404), transactions:
-            view.get_object()
+        check, found = view.check_object_permissions, False
+
+        def note_and_check(*args: Any, **kwargs: Any) -> Any:
+            nonlocal found
+            found = True
+            return check(*args, **kwargs)
+
+        view.check_object_permissions = note_and_check
+        try:
+            with transactions:
+                view.get_object()
+        except Http404:
+            # The first request may have deleted the object. If the object exists, a permission is hiding it.
+            if found:
+                raise
 
 
 def with_data(view: Any, replay: Any) -> Any:

@@ -3,6 +3,9 @@
 request ─▶ middleware ─▶ login, CSRF ─▶ BEGIN ─▶ view ─▶ commit ─▶ rendering ─▶ COMPLETE
 """
 
+import ast
+import inspect
+import textwrap
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -29,7 +32,7 @@ from ._http._blocking import (
     read_head,
 )
 from ._http._exchange import passes_through
-from ._http._keys import OperationKey, Principal, operation_in, storage_key
+from ._http._keys import OPERATION, OperationKey, Principal, operation_in, storage_key
 from ._http._problems import METHODS
 from ._http._request import Head
 from ._http._response import NO_BODY, Response
@@ -41,6 +44,9 @@ View = TypeVar("View", bound=Callable[..., Any])
 
 _NINJA_CALL = "idemd.ninja"
 _ADVICE = "put idempotent directly above def; on a method, use method_decorator(idempotent(policy))"
+_DISPATCH_ADVICE = "give that work its own covered view; to reject a request, raise PermissionDenied"
+# The generic views of Django and REST framework delegate to these methods.
+_ACTIONS = ("create", "update", "partial_update", "destroy", "form_valid", "form_invalid")
 
 
 def operation_key(request: HttpRequest) -> OperationKey:
@@ -78,20 +84,53 @@ def _cover_class(policy: Policy, view_class: Any) -> Any:
     @wraps(inner)
     def dispatch(self: Any, request: Any, *args: Any, **kwargs: Any) -> Any:
         name = request.method.lower()
-        if request.method in METHODS and not passes_through(policy, _head(policy, request)):
-            if hasattr(self, name):
-                # The generic views of REST framework delegate to these methods.
-                for action in ("create", "update", "partial_update", "destroy"):
-                    reject_decorators(getattr(self, action, None), _ADVICE)
-                setattr(self, name, _cover_function(policy, getattr(self, name), exempt))
+        if request.method not in METHODS or passes_through(policy, _head(policy, request)):
+            with _atomic_requests(exempt):
                 return inner(self, request, *args, **kwargs)
-            if has_own_dispatch and not any(hasattr(self, each.lower()) for each in METHODS):
-                raise TypeError(f"idempotent cannot cover {view_class.__name__}.dispatch; move the work into {name}")
+        if detour := _detour(self.__class__):
+            raise TypeError(f"{view_class.__name__}.dispatch would run {detour} unprotected; {_DISPATCH_ADVICE}")
+        if hasattr(self, name):
+            for action in _ACTIONS:
+                reject_decorators(getattr(self, action, None), _ADVICE)
+            setattr(self, name, _cover_function(policy, getattr(self, name), exempt))
+            return _passed_adapter(request, inner(self, request, *args, **kwargs))
+        if has_own_dispatch and not any(hasattr(self, each.lower()) for each in METHODS):
+            raise TypeError(f"idempotent cannot cover {view_class.__name__}.dispatch; move the work into {name}")
         with _atomic_requests(exempt):
-            return inner(self, request, *args, **kwargs)
+            return _passed_adapter(request, inner(self, request, *args, **kwargs))
 
     view_class.dispatch = _without_atomic_requests(dispatch)
     return view_class
+
+
+@cache
+def _detour(view_class: Any) -> str | None:
+    """Finds `return self.other(…)` in a `dispatch` of the application, if `other` is not covered."""
+    bases = [
+        vars(each) for each in view_class.__mro__ if not each.__module__.startswith(("django.", "rest_framework."))
+    ]
+    others = {name for base in bases for name, value in base.items() if not hasattr(value, "_idempotent")}
+    others -= {"dispatch", "handle_no_permission", "handle_exception", "finalize_response", "http_method_not_allowed"}
+    for dispatch in (base["dispatch"] for base in bases if "dispatch" in base):
+        try:
+            tree = ast.parse(textwrap.dedent(inspect.getsource(dispatch)))
+        except (OSError, SyntaxError, TypeError):
+            continue  # `_passed_adapter` still reports the detour.
+        values = [node.value for node in ast.walk(tree) if isinstance(node, ast.Return)]
+        while values:
+            match values.pop():
+                case ast.IfExp(_, first, second):
+                    values += first, second
+                case ast.Call(ast.Attribute(ast.Name("self"), name)):
+                    if name in others and name not in view_class.http_method_names:
+                        return name
+    return None
+
+
+def _passed_adapter(request: Any, response: Any) -> Any:
+    if 200 <= getattr(response, "status_code", 0) < 300 and OPERATION not in request.META:
+        raise TypeError(f"dispatch answered {request.method} unprotected, without its handler; {_DISPATCH_ADVICE}")
+    return response
 
 
 def _cover_function(policy: Policy, view: Callable[..., Any], exempt: Collection[str]) -> Any:
@@ -137,6 +176,7 @@ def _cover_function(policy: Policy, view: Callable[..., Any], exempt: Collection
 
         return respond() if outer else call.finish(respond)
 
+    vars(covered)["_idempotent"] = True
     # Ninja calls these functions when it creates the operation.
     vars(covered)["_ninja_contribute_to_operation"] = [
         _join_ninja,

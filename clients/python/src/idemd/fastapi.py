@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from functools import wraps
 from typing import Any, SupportsIndex
 
-from fastapi import APIRouter, Request, Response
+from fastapi import APIRouter, FastAPI, Request, Response
 from fastapi.routing import APIRoute
 from starlette.concurrency import run_in_threadpool
 from starlette.routing import WebSocketRoute
@@ -138,4 +138,24 @@ class _RouteClassSetter:
         vars(router)["route_class"] = route_class
 
 
+class _ApplicationSetter:
+    """FastAPI ignores `app.route_class`, and keeps an unknown option in `app.extra` without using it."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __get__(self, app: FastAPI | None, owner: type) -> Any:
+        if app is None or self._name not in vars(app):
+            raise AttributeError(self._name)
+        return vars(app)[self._name]
+
+    def __set__(self, app: FastAPI, value: Any) -> None:
+        route_class = value.get("route_class") if isinstance(value, dict) else value
+        if isinstance(route_class, type) and issubclass(route_class, _CoveredRoute):
+            raise TypeError("FastAPI ignores the route_class of an application; set app.router.route_class")
+        vars(app)[self._name] = value
+
+
 APIRouter.route_class = _RouteClassSetter()  # type: ignore[assignment]
+for _name in ("route_class", "extra"):
+    setattr(FastAPI, _name, _ApplicationSetter(_name))

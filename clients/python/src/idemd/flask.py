@@ -1,6 +1,6 @@
 """Covers a Flask view.
 
-request ─▶ before_request ─▶ decorators ─▶ BEGIN ─▶ view ─▶ decorators ─▶ COMPLETE ─▶ after_request
+request ─▶ before_request ─▶ decorators ─▶ BEGIN ─▶ view ─▶ decorators ─▶ after_request ─▶ COMPLETE
 
 A decorator can authorize or serialize, so BEGIN is inside all decorators, and COMPLETE is outside them.
 """
@@ -11,15 +11,16 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial, wraps
 from io import BytesIO
+from types import FrameType
 from typing import Any
 from weakref import WeakKeyDictionary
 
 from flask import Flask, Request, current_app, request, request_started
 from flask.views import MethodView
 from werkzeug import Response as FlaskResponse
-from werkzeug.exceptions import Forbidden, Unauthorized
+from werkzeug.exceptions import HTTPException
 
-from ._decorators import is_being_defined, layers, module_of, reject_decorators
+from ._decorators import is_being_defined, layers, module_of, reject_decorators, serializer_raised
 from ._http._blocking import (
     BlockingExchange,
     Policy,
@@ -33,11 +34,12 @@ from ._http._exchange import passes_through
 from ._http._keys import OperationKey, Principal, operation_in, storage_key
 from ._http._problems import METHODS
 from ._http._request import Head
-from ._http._response import Response
+from ._http._response import FILTERED, Response
 
 __all__ = ["OperationKey", "Policy", "Principal", "idempotent", "operation_key", "storage_key"]
 
 _CALL = "idemd.call"
+_PROCESS = "idemd.process"
 # The functions that `idempotent` was applied to. The value is true if it was applied with `@`.
 _bare_views: WeakKeyDictionary[Any, bool] = WeakKeyDictionary()
 
@@ -48,6 +50,7 @@ class _Call:
 
     acquired: BlockingExchange | None = None
     answer: Response | None = None
+    callers: list[FrameType] = field(default_factory=list)
     cleanup: ExitStack = field(default_factory=ExitStack)
 
 
@@ -84,6 +87,9 @@ def idempotent(policy: Policy) -> Callable[[Callable[..., Any]], Callable[..., A
             exchange = BlockingExchange(policy, head, _read_response)
             call.answer = exchange.begin(request, _read_body)
             if call.answer:
+                frame = inspect.currentframe()
+                while frame and (frame := frame.f_back):
+                    call.callers.append(frame)
                 return _native(call.answer)
             call.acquired = exchange
             call.cleanup.enter_context(plain_bytes(request.environ, request))
@@ -99,6 +105,7 @@ def _wrap_dispatch(app: Flask, **_: object) -> None:
     """A decorator cannot see its application, and Flask has no hook around all decorators of a view."""
     if "idemd" not in app.extensions:
         vars(app)["dispatch_request"] = partial(_dispatch, app.dispatch_request)
+        vars(app)["process_response"] = partial(_process_response, app.process_response)
         app.extensions["idemd"] = True
 
 
@@ -118,8 +125,10 @@ def _dispatch(inner: Callable[..., Any], *args: Any) -> Any:
         response, failed = current_app.make_response(value), False
     except Exception as error:
         # A serializer may fail on the finished response that it got instead of the view's value.
-        if call.answer and not isinstance(error, Unauthorized | Forbidden):
-            return _native(call.answer)
+        if call.answer and not isinstance(error, HTTPException):
+            if serializer_raised(error, call.callers):
+                return _replay(_native(call.answer))
+            error.add_note("idemd: a replay gives the outer decorators a finished Response; they must accept one")
         if not call.acquired:
             raise
         # This call raises the error again if the application has no handler for it.
@@ -127,11 +136,56 @@ def _dispatch(inner: Callable[..., Any], *args: Any) -> Any:
         failed = response.status_code >= 500
     finally:
         del request.environ[_CALL]
+        call.callers.clear()
         if failed and call.acquired:
             call.acquired.fail()
     if call.answer:
-        return merge_answer(_native(call.answer), response)
-    return _complete(call.acquired, response) if call.acquired and not failed else response
+        answer = _native(call.answer)
+        return _replay(answer) if merge_answer(answer, response) is answer else response
+    if not call.acquired or failed:
+        return response
+    result = call.acquired.buffer(response)
+    if isinstance(result, bytes):
+        request.environ[_PROCESS] = partial(_filter_and_complete, call.acquired)
+    return _with_result(result, response)
+
+
+def _process_response(inner: Callable[..., Any], response: FlaskResponse) -> Any:
+    process = request.environ.pop(_PROCESS, None)
+    return process(inner, response) if process else inner(response)
+
+
+def _filter_and_complete(exchange: BlockingExchange, process: Callable[..., Any], response: FlaskResponse) -> Any:
+    """An `after_request` function may redact by a flag that the view has set. A replay lacks that flag."""
+    try:
+        original = exchange.snapshot(response)
+        # The adapter can undo gzip, but not Brotli.
+        with plain_bytes(request.environ, request, "gzip" if request.accept_encodings["gzip"] else "identity"):
+            response = process(response)
+    except Exception:
+        exchange.fail()
+        raise
+    result = exchange.complete_filtered(original, response)
+    response = _with_result(result, response)
+    return process(response) if isinstance(result, Response) else response
+
+
+def _replay(response: FlaskResponse) -> FlaskResponse:
+    if response.headers.pop(FILTERED.decode(), None):
+        request.environ[_PROCESS] = _keep_body
+    return response
+
+
+def _keep_body(process: Callable[..., Any], response: FlaskResponse) -> Any:
+    """The stored body has passed `after_request`, so these functions get a copy. They may reject it or add headers."""
+    copy = current_app.response_class(response.get_data(), response.status, list(response.headers))
+    try:
+        return merge_answer(response, process(copy))
+    except KeyError as error:
+        # A filter may miss the field that it removed from the first response.
+        if isinstance(error, HTTPException):
+            raise
+        return response
 
 
 def _reject_bare_view() -> None:
@@ -149,8 +203,7 @@ def _reject_bare_view() -> None:
                 )
 
 
-def _complete(exchange: BlockingExchange, response: FlaskResponse) -> FlaskResponse:
-    result = exchange.complete(response)
+def _with_result(result: Response | bytes, response: FlaskResponse) -> FlaskResponse:
     if isinstance(result, Response):
         response.close()
         return _native(result)

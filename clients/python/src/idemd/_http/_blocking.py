@@ -10,7 +10,7 @@ from ._exchange import Exchange
 from ._policy import BasePolicy
 from ._problems import Problem, ProblemError
 from ._request import Head, encode_path
-from ._response import NO_BODY, Response
+from ._response import FILTERED, NO_BODY, Response
 
 
 class Policy(BasePolicy):
@@ -42,7 +42,7 @@ def read_head(policy: Policy, environ: MutableMapping[str, Any], path: str, raw_
 
 
 @contextmanager
-def plain_bytes(environ: MutableMapping[str, Any], request: object) -> Iterator[None]:
+def plain_bytes(environ: MutableMapping[str, Any], request: object, encoding: str = "identity") -> Iterator[None]:
     """Asks for an uncompressed response, because a retry may accept other encodings."""
 
     def accept(value: str | None) -> None:
@@ -55,7 +55,7 @@ def plain_bytes(environ: MutableMapping[str, Any], request: object) -> Iterator[
             vars(request).pop("headers", None)
 
     original = environ.get("HTTP_ACCEPT_ENCODING")
-    accept("identity")
+    accept(encoding)
     try:
         yield
     finally:
@@ -67,11 +67,14 @@ def merge_answer(answer: Any, filtered: Any) -> Any:
 
     A stored body has passed these decorators already. Only their rejection counts, and their headers, as for CORS.
     """
-    if filtered.status_code in (401, 403) and filtered.status_code != answer.status_code:
+    if 400 <= filtered.status_code < 500 and filtered.status_code != answer.status_code:
         return filtered
+    own = {"content-type", "content-length", "content-encoding", *(name.lower() for name, _ in answer.headers.items())}
+    # Only Flask repeats a header, such as Set-Cookie.
+    add = getattr(answer.headers, "add", answer.headers.__setitem__)
     for name, value in filtered.headers.items():
-        if name not in answer.headers and name.lower() not in ("content-type", "content-length", "content-encoding"):
-            answer.headers[name] = value
+        if name.lower() not in own:
+            add(name, value)
     return answer
 
 
@@ -141,14 +144,36 @@ class BlockingExchange:
 
     def complete(self, response: Any) -> Response | bytes:
         """Returns the body if the view's response may be sent, and otherwise the response to send instead."""
+        return self._buffered(response, lambda each: Blocking.run(self._exchange.complete(each)) or each.body)
+
+    def buffer(self, response: Any) -> Response | bytes:
+        """Like `complete`, but stores nothing."""
+        return self._buffered(response, lambda each: each.body)
+
+    def complete_filtered(self, original: Response, response: Any) -> Response | bytes:
+        """Like `complete`. The filters of the application have turned `original` into `response`."""
+
+        def store(final: Response) -> Response | bytes:
+            limit, stored = self._policy.max_response_bytes, original
+            changed = final.decompressed(limit).body != original.decompressed(limit).body
+            if changed and original.status not in self._policy._released:
+                stored = Response(final.status, [*final.headers, (FILTERED, b"true")], final.body)
+            return Blocking.run(self._exchange.complete(stored)) or final.body
+
+        return self._buffered(response, store)
+
+    def snapshot(self, response: Any) -> Response:
+        """Copies a response that `buffer` has accepted."""
+        return self._read(self._policy, response)
+
+    def _buffered(self, response: Any, then: Callable[[Response], Response | bytes]) -> Response | bytes:
         # A view must not be able to mark a first response as a replay.
         if self._policy.replay_header and self._policy.replay_header in response.headers:
             del response.headers[self._policy.replay_header]
         try:
-            buffered = self._read(self._policy, response)
+            return then(self._read(self._policy, response))
         except ProblemError as error:
             return self._exchange.problem(error.problem)
         except Exception:
             self.fail()
             raise
-        return Blocking.run(self._exchange.complete(buffered)) or buffered.body

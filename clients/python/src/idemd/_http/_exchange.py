@@ -16,7 +16,7 @@ from ._keys import FIELD_BYTES_MAX, OPERATION, OperationKey, Principal, hash_fie
 from ._policy import BasePolicy
 from ._problems import METHODS, Problem, ProblemError
 from ._request import Head
-from ._response import Response
+from ._response import FILTERED, Response
 
 log = logging.getLogger("idemd")
 
@@ -127,7 +127,7 @@ class Exchange:
         return principal, tenant
 
     def _envelope(self, response: Response) -> bytes:
-        return response.decompressed(self._policy.max_response_bytes).encode(self._policy._extra_names)
+        return response.decompressed(self._policy.max_response_bytes).encode([*self._policy._extra_names, FILTERED])
 
     def _replay(self, response: Response) -> Response:
         if marker := self._policy._marker:

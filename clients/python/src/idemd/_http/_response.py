@@ -20,6 +20,8 @@ from ._problems import Problem, ProblemError
 EXTRA = 5
 BODY_BYTES_MAX = 1024 * 1024
 STORED_HEADERS = (b"content-type", b"content-language", b"etag", b"last-modified")
+# This stored header marks a body that has passed Flask's `after_request` functions.
+FILTERED = b"idempotent-filtered"
 NO_BODY = (204, 205, 304)
 TOKEN = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,255}")
 

@@ -34,7 +34,7 @@ class IdempotencyMiddleware:
             return await self.app(scope, receive, send)
         if not self._checked:
             # Only a request tells the endpoint.
-            check_application(self.app, scope.get("endpoint"))
+            check_application(self.app, scope.get("endpoint"), isinstance(scope.get("route"), Route))
             self._checked = True
         if not _reaches_a_route(self.app, scope):
             # No handler runs. A stored redirect to the path with a slash would block the request that follows it.

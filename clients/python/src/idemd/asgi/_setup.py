@@ -3,27 +3,35 @@
 import inspect
 
 from starlette.applications import Starlette
+from starlette.endpoints import HTTPEndpoint
 from starlette.middleware.exceptions import ExceptionMiddleware
 from starlette.middleware.gzip import GZipMiddleware
-from starlette.routing import Router, WebSocketRoute
+from starlette.responses import Response
+from starlette.routing import Route, Router, WebSocketRoute
+from starlette.staticfiles import StaticFiles
 
-from .._decorators import references, reject_decorators
+from .._decorators import layers, references, reject_decorators
 from .._http._problems import METHODS
 
 _ADVICE = "authorize in a middleware before IdempotencyMiddleware, or in principal"
+_FRAMEWORKS = ("a2wsgi.", "asgiref.wsgi.", "channels.", "django.core.handlers.", "falcon.", "litestar.", "quart.")
+_ROUTING = ("add_route", "router", "routes", "url_map", "wsgi_app", "wsgi_application")
 
 
-def check_application(app: object, endpoint: object = None) -> None:
-    """`endpoint` is the endpoint of the route that has `app`, if the route is known."""
+def check_application(app: object, endpoint: object = None, in_route: bool = True) -> None:
+    """`endpoint` belongs to the route that has `app`, if the route is known. `in_route` is false outside a `Route`."""
     middleware = None
     while not isinstance(app, Router) and not _is_whole(app) and hasattr(app, "app"):
         if not isinstance(app, GZipMiddleware) and type(app).__name__ != "RequestBodyLimitMiddleware":
             middleware = middleware or app
         app = app.app
-    if _is_whole(app):
+    # Outside a route, an object of an unknown class can only be an application.
+    known = inspect.isfunction(next(layers(app), None)) and not inspect.ismethod(app)
+    known = known or app is endpoint or isinstance(app, Router | Response | StaticFiles)
+    if _is_whole(app) or not (in_route or known):
         raise TypeError(
             "IdempotencyMiddleware cannot wrap a whole application, because a replay would skip its authorization; "
-            "use Route(..., middleware=[...]) or idemd.fastapi.idempotent_route"
+            "use Route(..., middleware=[...]), idemd.fastapi.idempotent_route, idemd.django or idemd.flask"
         )
     if isinstance(app, Router):
         if app.middleware_stack != app.app:
@@ -43,8 +51,11 @@ def check_application(app: object, endpoint: object = None) -> None:
             if type(route).__module__.startswith("fastapi.") or hasattr(route, "dependant"):
                 raise TypeError("a replay would skip the dependencies of a route; use idemd.fastapi.idempotent_route")
             if not isinstance(route, WebSocketRoute):
-                check_application(getattr(route, "app", None), getattr(route, "endpoint", None))
+                inner = getattr(route, "app", None)
+                check_application(inner, getattr(route, "endpoint", None), isinstance(route, Route))
     elif isinstance(endpoint, type):
+        if issubclass(endpoint, HTTPEndpoint) and endpoint.dispatch is not HTTPEndpoint.dispatch:
+            raise TypeError(f"a replay would skip {endpoint.__name__}.dispatch, and any authorization in it; {_ADVICE}")
         for name in ("dispatch", *METHODS):
             reject_decorators(getattr(endpoint, name.lower(), None), _ADVICE)
     else:
@@ -53,4 +64,12 @@ def check_application(app: object, endpoint: object = None) -> None:
 
 def _is_whole(app: object) -> bool:
     # `add_middleware` passes a chain that ends in the application's ExceptionMiddleware.
-    return isinstance(app, Starlette | ExceptionMiddleware) or type(app).__module__.startswith("fastapi.")
+    if isinstance(app, Starlette | ExceptionMiddleware) or type(app).__module__.startswith("fastapi."):
+        return True
+    if inspect.ismethod(app):
+        app = app.__self__
+    if not callable(app) or isinstance(app, type | Router):
+        return False
+    return any(f"{each.__module__}.".startswith(_FRAMEWORKS) for each in type(app).__mro__) or any(
+        inspect.getattr_static(app, name, None) is not None for name in _ROUTING
+    )
