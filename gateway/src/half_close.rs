@@ -52,6 +52,16 @@ impl<R: AsyncRead + Unpin> AsyncRead for Input<R> {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.lock()).poll_read(context, into)
+        let mut reader = self.lock();
+        let was_peeked = !reader.buffer().is_empty();
+        ready!(Pin::new(&mut *reader).poll_read(context, into))?;
+        // Without a second read, the two readers would take turns and move a whole upload byte by byte.
+        if was_peeked && into.remaining() > 0 {
+            return Poll::Ready(match Pin::new(&mut *reader).poll_read(context, into) {
+                Poll::Ready(result) => result,
+                Poll::Pending => Ok(()),
+            });
+        }
+        Poll::Ready(Ok(()))
     }
 }
