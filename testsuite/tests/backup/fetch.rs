@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use idem_testsuite::cluster::{Cluster, Timeouts};
+use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, assert_same_directories, options, outrun_the_log, write_kib};
 use idem_testsuite::process::binaries;
 use idem_testsuite::process::kill::Process;
@@ -235,4 +236,25 @@ fn a_renewal_removes_no_other_directory_and_no_record_that_the_primary_lacks() {
     primary.start();
     Fetch::start(&[primary.address], &dir, "--renew-after 100ms").assert_exits(7, "keep this backup");
     assert!(!walctl::dump(&dir, &["--key", "writes"]).lines.is_empty());
+}
+
+#[test]
+fn a_renewal_does_not_replace_an_intact_result_file_with_a_damaged_one() {
+    let primary = Node::primary(options());
+    let dir = primary.dir.path().join("backup");
+    let result = "r".repeat(4096);
+    primary.ask(&format!("IDEM k BEGIN f o 600000; IDEM k COMPLETE f o {result}"));
+    primary.wait_for("results_in_memory_bytes", "0");
+    assert_eq!(primary.ask("SAVE"), "OK");
+    Fetch::start(&[primary.address], &dir, "--renew-after 1d").assert_follows(&primary);
+
+    files::flip(&files::result_files(&primary.data).pop().unwrap(), 2048);
+    let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 500ms");
+    wait_until("the renewal ends", || {
+        fetch.log().contains("renewed") || fetch.log().contains("cannot renew")
+    });
+    assert!(fetch.log().contains("damaged result file") && !fetch.log().contains("renewed"));
+    fetch.assert_follows(&primary);
+    drop(fetch);
+    assert_eq!(check(&dir, "5m"), 0);
 }

@@ -15,7 +15,7 @@ use idem_replica::{Address, LinkError};
 
 use self::backup::{Backup, copy_into, copy_params};
 use self::nodes::Nodes;
-use self::renewal::Renewal;
+use self::renewal::{Damage, Renewal};
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::{Output, note, object};
 use crate::{output_guard, parse};
@@ -98,13 +98,13 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 note!("cannot resume {dir}: {reason}");
                 renewal.begin(&link);
                 drop(link);
-                let new = renewal.finish(&backup, &mut nodes)?;
+                let new = renewal.finish(&backup, &mut nodes, Damage::Accept)?;
                 backup = renewal.replace(backup, new)?;
             }
             (None, Some(renewal)) => {
                 backup.follow(link, until, |link| renewal.poll(link))?;
                 if renewal.has_ended() {
-                    match renewal.finish(&backup, &mut nodes) {
+                    match renewal.finish(&backup, &mut nodes, Damage::Refuse) {
                         Ok(new) => backup = renewal.replace(backup, new)?,
                         Err(error) => note!("cannot renew {dir}, so it keeps growing: {error}"),
                     }

@@ -13,6 +13,8 @@ use idem_replica::BACKUP_MARKER;
 use idem_replica::history::{Relation, compare};
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::lock::{DirLock, LOCK_WAIT};
+use idem_wal::results::marks;
+use idem_wal::storage::DiskStorage;
 
 use super::backup::{Backup, copy_into, copy_params};
 use super::nodes::{Link, Nodes};
@@ -23,6 +25,15 @@ use crate::output_guard::{file_id, publish};
 
 /// A full copy loads the primary, so a failed one is not repeated at once.
 const RETRY_AFTER_MS: u64 = 600_000;
+
+/// What happens to a new copy that has inherited a damaged result file from the primary.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Damage {
+    /// The old copy still follows, and it may hold the only intact file.
+    Refuse,
+    /// The old copy cannot resume, so a refusal would leave every new record without a backup.
+    Accept,
+}
 
 pub(super) struct Renewal {
     dir: PathBuf,
@@ -91,7 +102,7 @@ impl Renewal {
     }
 
     /// Waits for the copy, and lets it catch up with `old`. A failure removes the copy.
-    pub(super) fn finish(&mut self, old: &Backup, nodes: &mut Nodes<'_>) -> Result<Backup> {
+    pub(super) fn finish(&mut self, old: &Backup, nodes: &mut Nodes<'_>, damage: Damage) -> Result<Backup> {
         let thread = self.copying.take().expect("a copy has begun");
         let finish = || {
             let mut new = thread.join().expect("the copy does not panic")?;
@@ -106,6 +117,12 @@ impl Renewal {
                 if new.end() >= until {
                     break;
                 }
+            }
+            let storage = DiskStorage::open(&self.new).context(self.new.display())?;
+            if damage == Damage::Refuse && !marks::list(&storage).is_empty() {
+                return Err(Error::usage(
+                    "the primary has a damaged result file; follow \"A file is damaged\" in runbook.md",
+                ));
             }
             match compare(&old.hello(), &new.hello()) {
                 Relation::Prefix => Ok(new),
