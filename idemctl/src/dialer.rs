@@ -175,7 +175,7 @@ pub(crate) fn describe(error: &RedisError) -> String {
             "the server needs a login; pass --user, and set REDISCLI_AUTH or pass --password-file".into()
         }
         _ if error.kind() == ErrorKind::AuthenticationFailed => {
-            "the server rejects the user or the password; without --user, the user is `default`".into()
+            "the server rejects the user or the password; check the password, and --user, whose default is `default`".into()
         }
         _ if error.kind() == ErrorKind::Parse => {
             "the reply is incomplete or not RESP; check the port and --tls".into()

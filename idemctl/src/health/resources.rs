@@ -11,6 +11,7 @@ const USED_PERCENT_MAX: u64 = 85;
 /// The server refuses to start with lower limits, but CONFIG SET accepts them.
 const MAXMEMORY_MIN: u64 = 64 << 10;
 const MAX_TTL_MS_MIN: u64 = 1000;
+const BACKUP_AGE_MS_MAX: u64 = 300_000;
 const CERTIFICATE_MS_MIN: u64 = 14 * 86_400_000;
 
 /// The problem that `cluster_health` names. `conflict` is also a state.
@@ -130,6 +131,13 @@ pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
             "Look for packet loss and slow disks. Fail over if the primary's link is the cause.",
         );
         problems.push(slow.with_command(format!("idemctl failover {arguments}")));
+    }
+    // A node that has never fed a backup reports -1, which is no number here.
+    let backup_age_ms = info.number("backup_age_ms");
+    if info.is_serving() && backup_age_ms > BACKUP_AGE_MS_MAX {
+        let cause = format!("No backup has been current for {}.", duration(backup_age_ms));
+        let next = "Read the log of walctl fetch, and start it again.";
+        problems.push(problem(Notice, "backup", cause, next));
     }
     let expiry_ms = info.number("tls_cert_expiry_time").saturating_mul(1000);
     if expiry_ms > 0 && expiry_ms < info.now_ms() + CERTIFICATE_MS_MIN {
