@@ -160,7 +160,7 @@ mod tests {
         );
         assert_eq!(
             error.unwrap_err(),
-            "f.toml: invalid TOML at line 2 (`port`): duplicate key"
+            "f.toml: invalid TOML at line 2 (`port`): duplicate key; write each option as name = \"value\""
         );
     }
 

@@ -114,7 +114,8 @@ fn the_application_can_run_no_other_command_and_use_no_other_key() {
                 &call.replacen("payments:1", "refunds:1", 1),
                 "-NOPERM No permissions to access a key",
             );
-        } else {
+        } else if name != "deployment" {
+            // Every user may ask for the deployment id.
             let (reply, error) = (
                 ask(&mut app, &call),
                 format!("NOPERM User app has no permissions to run the '{name}' command"),
