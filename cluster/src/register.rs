@@ -158,6 +158,8 @@ pub struct NodeStatus {
     pub is_healthy: bool,
     /// It cannot allocate a spare, so it is using up its remaining log space.
     pub lacks_space: bool,
+    /// On a shard: the end of the log up to which its disk has room for an import.
+    pub import_limit: Option<Lsn>,
     /// It has met a history without its committed records. This only informs the operator.
     pub has_conflict: bool,
     /// It replaces a damaged file, and its log must grow for that.

@@ -127,7 +127,7 @@ async fn ask(wanted: Wanted<'_>, node: &Client) -> RedisResult<Primary> {
     // The name comes first, so that a node of another cluster is not pinned.
     check_identity(identity, &mut connection, node).await?;
     if info.get::<String>("role").as_deref() == Some("master") {
-        return Ok(if state == "ok" {
+        return Ok(if matches!(&*state, "ok" | "damaged") {
             Primary::ThisNode
         } else {
             Primary::Unknown

@@ -173,6 +173,11 @@ impl Coordinator {
             .map(|(status, at)| (*status, self.now - *at))
     }
 
+    /// Whether this node has a damaged file. A more severe problem hides that in [`Coordinator::status`].
+    pub fn is_repairing(&self) -> bool {
+        self.log.is_repairing
+    }
+
     /// This node's report.
     pub fn status(&self) -> NodeStatus {
         NodeStatus {
@@ -184,6 +189,7 @@ impl Coordinator {
                 .or(self.log.is_repairing.then_some(Problem::Damaged)),
             is_healthy: self.health.is_healthy(self.now),
             lacks_space: self.log.lacks_space,
+            import_limit: self.log.import_limit,
             has_conflict: false,
             needs_record: self.log.needs_record,
             has_caught_up: self.has_caught_up,

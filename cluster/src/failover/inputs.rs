@@ -38,6 +38,8 @@ pub struct LogState {
     pub is_full: bool,
     /// The disk has no room for another spare. This comes before `is_full`.
     pub lacks_space: bool,
+    /// On a shard: the end of the log up to which the disk has room for an import.
+    pub import_limit: Option<Lsn>,
     /// The node replaces a damaged file, and the log must grow for that.
     pub needs_record: bool,
     /// A replica could need records that are damaged on this disk.

@@ -40,7 +40,7 @@ pub(crate) async fn add(args: AddArgs, out: Output) -> Result<Exit> {
     let has_caught_up = |survey: Survey| {
         let mut nodes = survey
             .answering()
-            .filter(|(node, info)| node.address == address && info.is("cluster_state", "ok"));
+            .filter(|(node, info)| node.address == address && info.is_working());
         let id = nodes.find_map(|(node, _)| Some(node.voter.as_ref()?.id.clone()));
         id.ok_or_else(|| {
             let node = survey.nodes.iter().find(|node| node.address == address);

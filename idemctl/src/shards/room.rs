@@ -1,5 +1,5 @@
-//! Estimates whether the keys of planned moves fit on their targets. A target's primary also stops an import by itself,
-//! but only after the copy has cost both shards work, and it does not know the space of its replicas.
+//! Estimates whether the keys of planned moves fit on their targets. A target also stops an import by itself,
+//! but only after the copy has cost both shards work.
 
 use std::collections::BTreeMap;
 
@@ -50,8 +50,8 @@ pub(crate) async fn check(deployment: &Deployment, roster: &Roster, moves: &[Pla
                 if let Some(room) = room.filter(|room| *room < need) {
                     return Err(Error::unresolved(format!(
                         "{address} would receive about {} for its {what}, and has room for {}; nothing was moved. \
-                         Add a shard or {cure}. If the estimate is too high, pass --force: the target's primary stops an \
-                         import when its own space is short, but a smaller replica can fill up",
+                         Add a shard or {cure}. If the estimate is too high, pass --force: the target stops an \
+                         import when its space is short",
                         HumanBytes(need),
                         HumanBytes(room)
                     )));

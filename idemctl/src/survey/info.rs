@@ -71,7 +71,12 @@ impl Info {
     pub(crate) fn is_serving(&self) -> bool {
         self.is("role", "master")
             && !self.is_loading()
-            && matches!(self.get("cluster_state"), None | Some("ok" | "paused"))
+            && (self.is_working() || matches!(self.get("cluster_state"), None | Some("paused")))
+    }
+
+    /// Whether this cluster node is a working primary, member or witness.
+    pub(crate) fn is_working(&self) -> bool {
+        matches!(self.get("cluster_state"), Some("ok" | "damaged"))
     }
 
     /// The server's clock in Unix milliseconds.

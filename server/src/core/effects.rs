@@ -68,6 +68,11 @@ impl Serving<'_> {
                 synced: node.synced(),
                 is_full,
                 lacks_space: self.log.lacks_space() || node.spiller().is_paused(),
+                import_limit: self
+                    .state
+                    .sharding
+                    .as_ref()
+                    .and_then(|sharding| sharding.import_limit),
                 is_damaged: self.state.scrubber.repair.is_log_damaged(),
                 is_repairing: self.state.scrubber.is_repairing(),
                 needs_record: self.needs_record(),

@@ -262,6 +262,7 @@ impl Serving<'_> {
             self.state.stats.set_write_wait(self.backend.commit.busy_for());
             self.tick_results(now);
             self.tick_scrubber(now);
+            self.measure_room();
             self.timers.ticked(now, has_more);
             self.state.stats.sample(now, self.node.counters().commands);
         }

@@ -15,10 +15,10 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-use super::loads;
 use super::log::ServerLog;
 use super::shards::{Job, may_append};
 use super::shared::Shared;
+use super::{Core, loads};
 use crate::os::clock::boot_time;
 use crate::results::{READS_PER_TURN, Room};
 use crate::shards::Link;
@@ -233,14 +233,22 @@ async fn import(shared: &Shared, id: MoveId, link: &mut Link) -> io::Result<()> 
     }
 }
 
-async fn append(shared: &Shared, id: MoveId, mut records: &[u8], sent: UnixMs) -> io::Result<()> {
-    let room = {
-        let core = shared.core.borrow();
-        Room::of(&core.node, core.state.config.options())
-    };
-    if let Some(reason) = room.refuses_import(records.len() as u64) {
-        return Err(io::Error::other(reason));
+/// Fails if this node or a member lacks room for `bytes` more.
+fn check_room(core: &Core, bytes: u64) -> Result<(), String> {
+    if let Some(reason) = Room::of(&core.node, core.state.config.options()).refuses_import(bytes) {
+        return Err(reason.to_owned());
     }
+    let (cluster, end) = (core.state.role.cluster(), core.node.appended().plus(bytes));
+    match cluster.and_then(|cluster| cluster.member_without_room(end)) {
+        Some(replica) => Err(format!(
+            "the disk of the target's replica {replica} would be too full for its own clients; free space there, or add a shard"
+        )),
+        None => Ok(()),
+    }
+}
+
+async fn append(shared: &Shared, id: MoveId, mut records: &[u8], sent: UnixMs) -> io::Result<()> {
+    check_room(&shared.core.borrow(), records.len() as u64).map_err(io::Error::other)?;
     loop {
         let imported = with_core_and_wake(shared, |core| match core.may_append {
             true => core

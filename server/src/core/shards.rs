@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use idem_cluster::role::RoleMachine;
+use idem_protocol::Lsn;
 use idem_protocol::shard::{Hint, MoveId, ShardId, ShardNode};
 use idem_shard::{Effect, Inputs, Peer, Request, Shard};
 use idem_transport::{NodeAddress, Stream};
@@ -16,6 +17,7 @@ use super::timers::Timers;
 use super::{Ending, moves};
 use crate::clients::Wait;
 use crate::os::clock::boot_time;
+use crate::results::Room;
 use crate::shards::{Connector, Subscriptions};
 
 /// The error of a server without `cluster-enabled` whose log has an Ownership record.
@@ -41,6 +43,8 @@ pub(crate) struct Sharding {
     jobs: UnboundedSender<Job>,
     /// Wakes the tasks that wait for a cleanup, after each event.
     pub(super) progress: Rc<Notify>,
+    /// [`Room::import_limit`] at the last tick. The primary gets it with this node's status.
+    pub(super) import_limit: Option<Lsn>,
 }
 
 /// One side of a transfer.
@@ -77,6 +81,7 @@ pub(crate) fn start(shared: &Rc<Shared>, ports: Ports) {
         connector,
         jobs,
         progress,
+        import_limit: None,
     }));
     serving.note_shard_nodes();
     serving.advance_shard();
@@ -115,6 +120,13 @@ impl Serving<'_> {
         // A replaced node shares its address with its successor for a short time.
         nodes.dedup_by_key(|node| (node.host.clone(), node.port));
         sharding.shard.set_nodes(nodes);
+    }
+
+    pub(super) fn measure_room(&mut self) {
+        if let Some(sharding) = &mut self.state.sharding {
+            let room = Room::of(self.node, self.state.config.options());
+            sharding.import_limit = Some(room.import_limit(self.node.appended()));
+        }
     }
 
     pub(super) fn note_hint(&mut self, peer: &Peer, outcome: Result<Hint, String>) {

@@ -43,8 +43,9 @@ fn check_cluster(state: ClusterState, is_outdated: bool) -> Result<(), &'static 
     match state {
         // A switchover delays commands for less than a second.
         ClusterState::Paused => Ok(()),
-        ClusterState::Ok if !is_outdated => Ok(()),
-        ClusterState::Ok | ClusterState::Syncing => {
+        // A damaged node still answers correctly, and it may be the primary.
+        ClusterState::Ok | ClusterState::Damaged if !is_outdated => Ok(()),
+        ClusterState::Ok | ClusterState::Damaged | ClusterState::Syncing => {
             Err("syncing: this node has not caught up with the primary")
         }
         ClusterState::Forming => Err("forming: this node does not belong to a cluster yet"),
@@ -77,7 +78,7 @@ mod tests {
     fn each_cluster_state_is_ready_or_names_itself() {
         for state in ClusterState::ALL {
             match check_cluster(state, false) {
-                Ok(()) => assert!(["ok", "paused"].contains(&state.name())),
+                Ok(()) => assert!(["ok", "damaged", "paused"].contains(&state.name())),
                 Err(reason) => assert!(reason.starts_with(state.name()), "{reason}"),
             }
         }

@@ -1,6 +1,7 @@
 //! The space that imports and safety copies may take. They stop well before the node would refuse its clients.
 
 use idem_engine::Node;
+use idem_protocol::Lsn;
 use idem_wal::storage::Dir;
 
 use super::{reserve_bytes, spare_bytes};
@@ -34,6 +35,11 @@ impl Room {
             disk_bytes: rooms.min().unwrap_or(u64::MAX),
             memory_bytes: limit.map(|limit| (limit - limit / 10).saturating_sub(node.used_bytes())),
         }
+    }
+
+    /// The end of the log up to which an import fits, if the log ends at `end`. A result also takes space in its file.
+    pub(crate) fn import_limit(self, end: Lsn) -> Lsn {
+        end.checked_plus(self.disk_bytes / 2).unwrap_or(Lsn::MAX)
     }
 
     /// The reason why the target of a move must not take `bytes` more.

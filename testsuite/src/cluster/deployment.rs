@@ -182,7 +182,9 @@ impl Cluster {
             let epoch = reports.values().map(|report| report.epoch).max();
             found = reports
                 .iter()
-                .find(|(_, report)| report.is_primary && report.is_ok && Some(report.epoch) == epoch)
+                .find(|(_, report)| {
+                    report.is_primary && (report.is_ok || report.is_damaged) && Some(report.epoch) == epoch
+                })
                 .map(|(index, _)| *index)
                 .filter(|primary| condition(*primary, &reports));
             if found.is_none() {
@@ -264,6 +266,7 @@ impl IndexMut<usize> for Cluster {
 struct Report {
     is_primary: bool,
     is_ok: bool,
+    is_damaged: bool,
     epoch: u64,
     version: u64,
     members: usize,
@@ -280,6 +283,7 @@ impl Report {
         Some(Report {
             is_primary: field("role")? == "master",
             is_ok: field("cluster_state")? == "ok",
+            is_damaged: field("cluster_state")? == "damaged",
             epoch: field("cluster_epoch")?.parse().ok()?,
             version: field("cluster_version")?.parse().ok()?,
             members: field("cluster_members")?.parse().ok()?,

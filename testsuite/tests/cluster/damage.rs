@@ -237,7 +237,7 @@ fn known_damage_outlasts_a_restart_and_keeps_the_other_nodes_in_the_cluster() {
             .any(|name| name.extension().is_some_and(|end| end == "damaged"))
     });
     cluster[damaged].kill_and_start();
-    cluster.wait_until_whole();
+    cluster[damaged].wait_for("cluster_state", "damaged");
     assert_eq!(cluster[damaged].info("cluster_health"), "damaged");
     wait_until("the primary knows of it", || {
         cluster[primary].ask("NODES").contains("damaged")
@@ -247,7 +247,11 @@ fn known_damage_outlasts_a_restart_and_keeps_the_other_nodes_in_the_cluster() {
         cluster[other].info("cluster_node_id")
     ));
     assert!(refusal.contains("repairs a damaged file"), "{refusal}");
+    // A damaged primary still serves.
+    assert!(cluster[primary].ask("GET op:0").starts_with("-IOERR"));
+    cluster[primary].wait_for("cluster_state", "damaged");
     assert_eq!(cluster[primary].ask("DEL op:0"), ":1");
+    cluster.wait_until_whole();
     cluster[damaged].wait_for("cluster_health", "ok");
 }
 

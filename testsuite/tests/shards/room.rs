@@ -52,27 +52,41 @@ fn check_drain_fails(shards: &Shards, words: &str) {
         }
     });
     let log = shards[1].primary().server().stderr();
-    assert!(
-        log.contains(words) && !log.contains("disk space is short"),
-        "{log}"
-    );
+    assert!(log.contains(words), "{log}");
+    for node in shards[1].nodes() {
+        let log = node.server().stderr();
+        assert!(!log.contains("disk space is short"), "{log}");
+    }
     assert_eq!(shards[0].record().owned.len(), 8192);
 }
 
 #[test]
 fn a_drain_that_does_not_fit_the_disk_stops_before_clients_are_refused() {
+    drain_to_small_disks(1, 0, "the target's disk would be too full");
+}
+
+#[test]
+fn a_drain_that_does_not_fit_the_disks_of_the_replicas_stops_too() {
+    drain_to_small_disks(3, 1, "the disk of the target's replica");
+}
+
+/// The target has `count` nodes. Those from `first_small` on have small disks.
+fn drain_to_small_disks(count: usize, first_small: usize, words: &str) {
     for disk_mib in if is_long() {
         Vec::from_iter(24..=44)
     } else {
         vec![34, 40]
     } {
-        let [source, mut target] = [(); 2].map(|()| Shard::new(1, &options(), None));
-        let node = &mut target.nodes_mut()[0];
-        let disk = match SmallDisk::mount(node.dir.path(), disk_mib << 20) {
-            Ok(disk) => disk,
-            Err(reason) => return not_permitted("shards-room", &reason),
-        };
-        node.options = node.options.clone().through(disk.enter());
+        let [source, mut target] = [1, count].map(|count| Shard::new(count, &options(), None));
+        let mut disks = Vec::new();
+        for node in &mut target.nodes_mut()[first_small..] {
+            let disk = match SmallDisk::mount(node.dir.path(), disk_mib << 20) {
+                Ok(disk) => disk,
+                Err(reason) => return not_permitted("shards-room", &reason),
+            };
+            node.options = node.options.clone().through(disk.enter());
+            disks.push(disk);
+        }
         let shards = Shards::of([source, target]);
         shards.create(&[0, 1]);
         fill(&shards, 36);
@@ -83,7 +97,7 @@ fn a_drain_that_does_not_fit_the_disk_stops_before_clients_are_refused() {
                 "{refused:?}"
             );
         }
-        check_drain_fails(&shards, "too full for its own clients");
+        check_drain_fails(&shards, words);
     }
 }
 

@@ -45,6 +45,8 @@ impl NodeState {
 pub enum ClusterState {
     /// The node is a working primary, a member that follows one, or a witness that sees one.
     Ok,
+    /// The node works as in `Ok`, but it has a damaged file, and its repair may need every other node.
+    Damaged,
     /// The primary is switching over.
     Paused,
     /// The primary reaches too few members.
@@ -63,8 +65,9 @@ pub enum ClusterState {
 
 impl ClusterState {
     /// Every state.
-    pub const ALL: [ClusterState; 8] = [
+    pub const ALL: [ClusterState; 9] = [
         ClusterState::Ok,
+        ClusterState::Damaged,
         ClusterState::Paused,
         ClusterState::NoReplicas,
         ClusterState::Forming,
@@ -78,6 +81,7 @@ impl ClusterState {
     pub fn name(self) -> &'static str {
         match self {
             ClusterState::Ok => "ok",
+            ClusterState::Damaged => "damaged",
             ClusterState::Paused => "paused",
             ClusterState::NoReplicas => "noreplicas",
             ClusterState::Forming => "forming",
@@ -169,6 +173,15 @@ impl<'a> Overview<'a> {
         }
     }
 
+    /// The first member whose disk has no room for an import that extends the log to `end`.
+    pub fn member_without_room(self, end: Lsn) -> Option<Address> {
+        let lacks_room =
+            |(status, _): (NodeStatus, Duration)| status.import_limit.is_some_and(|limit| limit < end);
+        let mut members = self.topology.register.members.iter();
+        let member = members.find(|node| self.coordinator.status_of(**node).is_some_and(lacks_room))?;
+        self.topology.address_of(*member)
+    }
+
     /// Whether another node waits for a new record.
     pub fn peer_needs_record(self) -> bool {
         self.coordinator.peer_needs_record()
@@ -241,17 +254,19 @@ impl<'a> Overview<'a> {
         let (register, is_voter) = (&self.topology.register, self.topology.voter(id).is_some());
         // A joining node is not a voter either, but it has no log.
         let has_joined = self.was_voter || self.coordinator.status().log_epoch > 0;
+        let working = match self.coordinator.is_repairing() {
+            true => ClusterState::Damaged,
+            false => ClusterState::Ok,
+        };
         match self.service {
             _ if self.has_conflict => ClusterState::Conflict,
-            Some(Service::Open) => ClusterState::Ok,
+            Some(Service::Open) => working,
             Some(Service::Paused) => ClusterState::Paused,
             Some(Service::Refusing | Service::TimedOut) => ClusterState::NoReplicas,
             None if register.epoch == 0 || !(is_voter || has_joined) => ClusterState::Forming,
             None if !is_voter => ClusterState::Removed,
             None if !self.is_primary_acting() => ClusterState::Electing,
-            None if self.is_witness() || (register.members.contains(&id) && self.is_following) => {
-                ClusterState::Ok
-            }
+            None if self.is_witness() || (register.members.contains(&id) && self.is_following) => working,
             None => ClusterState::Syncing,
         }
     }

@@ -34,6 +34,7 @@ impl Process {
                 synced: engine.synced(),
                 is_full: false,
                 lacks_space: self.lacks_space,
+                import_limit: None,
                 is_damaged: self.is_damaged,
                 is_repairing: false,
                 needs_record: false,
