@@ -7,7 +7,8 @@ use crate::cluster::{change, cluster_with_primary, one_cluster};
 use crate::deployment::{Deployment, Target};
 use crate::dialer::host_and_port;
 use crate::exit::{Error, Exit, Result};
-use crate::output::Output;
+use crate::health::between_nodes;
+use crate::output::{Output, note};
 use crate::survey::Survey;
 
 #[derive(Debug, clap::Args)]
@@ -29,6 +30,13 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     } else {
         cluster_with_primary(&mut deployment, args.to.as_deref()).await?
     };
+    // A rolling restart needs a failover between nodes that differ, so this is no error.
+    for difference in between_nodes(&[&survey]) {
+        note(format!(
+            "clients may notice the failover. {} {}",
+            difference.cause, difference.next
+        ));
+    }
     let mut wanted = args
         .to
         .map(|name| survey.voter(&name).map(|voter| voter.address.clone()))
@@ -55,7 +63,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let new_primary = |survey: Survey| {
         let primary = survey
             .primary()
-            .filter(|(node, info)| is_new(&node.address) && info.is("cluster_state", "ok"));
+            .filter(|(node, info)| is_new(&node.address) && info.is_working());
         let primary = primary.map(|(node, info)| (node.address.clone(), info.number("cluster_epoch")));
         primary.ok_or_else(|| {
             Error::unresolved("the failover has not finished; `idemctl status` shows the nodes")

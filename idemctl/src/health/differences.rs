@@ -11,7 +11,7 @@ use crate::survey::{Info, Node, Survey};
 type Answered<'a> = (&'a Node, &'a Info);
 
 /// `surveys` has one entry per shard.
-pub(super) fn between_nodes(surveys: &[&Survey]) -> Vec<Problem> {
+pub(crate) fn between_nodes(surveys: &[&Survey]) -> Vec<Problem> {
     let all = Vec::from_iter(surveys.iter().flat_map(|survey| compared(survey)));
     let is_data_node = |(node, _): &Answered<'_>| !node.voter.as_ref().is_some_and(|voter| voter.is_witness);
     let mut problems = options(

@@ -10,6 +10,7 @@ mod tests;
 
 use serde::Serialize;
 
+pub(crate) use self::differences::between_nodes;
 pub(crate) use self::problem::{Problem, Severity};
 pub(crate) use self::shards::ShardRow;
 use crate::deployment::Deployment;

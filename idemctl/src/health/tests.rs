@@ -79,7 +79,7 @@ fn cases() -> Vec<(String, Status)> {
         (
             "notices",
             on_primary(
-                "idem_expired_pending_records:3 used_memory:3000000000 disk_available_bytes:9000000000 cluster_ack_delay_ms:450 tls_cert_expiry_time:1800090000",
+                "idem_expired_pending_records:3 used_memory:3000000000 disk_available_bytes:9000000000 cluster_ack_delay_ms:450 backup_age_ms:400000 tls_cert_expiry_time:1800090000",
             ),
         ),
         ("out-of-memory", on_primary("used_memory:3221225472")),

@@ -4,8 +4,8 @@ use std::fs;
 
 use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::process::Strace;
 use idem_testsuite::process::namespace::SmallDisk;
+use idem_testsuite::process::{Client, Strace};
 use idem_testsuite::require::{not_permitted, skip};
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::wait_until;
@@ -102,6 +102,62 @@ fn a_stalled_sync_and_a_stalled_allocation_are_critical() {
     }
 }
 
+/// The second COMPLETE waits until the first result is spilled.
+fn complete_large_results(client: &mut Client) {
+    for key in ["a", "b"] {
+        assert_eq!(
+            client.ask(&format!("IDEM {key} BEGIN f o 600000")).as_error(),
+            None
+        );
+    }
+    let result = vec![0; 2 << 20];
+    client
+        .call(&[b"IDEM", b"a", b"COMPLETE", b"f", b"o", &result])
+        .unwrap();
+    client
+        .send(&[b"IDEM", b"b", b"COMPLETE", b"f", b"o", &result])
+        .unwrap();
+}
+
+#[test]
+fn a_stalled_spill_is_critical() {
+    if !Strace::available() {
+        return skip("status-stalled-spill", "strace is missing or not permitted");
+    }
+    let node = Node::primary(options().option("result-memory-bytes", "1"));
+    let (log, stall) = (
+        node.dir.path().join("strace"),
+        "pwrite64,write:delay_enter=60000000",
+    );
+    let _stall = Strace::attach_thread(node.server().pid(), "idem-spill", &log, &[stall]);
+    let mut client = node.client();
+    complete_large_results(&mut client);
+    wait_for_problem(&node, "critical: stalled");
+}
+
+#[test]
+fn results_that_cannot_be_written_are_critical() {
+    if !Strace::available() {
+        return skip("status-failed-spill", "strace is missing or not permitted");
+    }
+    let node = Node::primary(options().option("result-memory-bytes", "1"));
+    let (log, fault) = (node.dir.path().join("strace"), "pwrite64,write:error=ENOSPC");
+    let _fault = Strace::attach_thread(node.server().pid(), "idem-spill", &log, &[fault]);
+    let mut client = node.client();
+    complete_large_results(&mut client);
+    wait_for_problem(&node, "critical: full");
+}
+
+#[test]
+fn a_paused_member_is_a_problem_before_the_cluster_has_noticed_it() {
+    let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(options()));
+    let primary = cluster.wait_until_whole();
+    let [paused, _] = cluster.others(primary);
+    cluster.pause(paused);
+    let status = idemctl(&cluster[primary], "status ADDR");
+    check(&status, 2, &format!("on {}", cluster[paused].address));
+}
+
 #[test]
 fn a_wait_names_its_reason_at_once_and_only_once() {
     let stopped = Node::new("stopped", options());
@@ -151,6 +207,8 @@ fn monitoring_sees_differences_and_the_guide_rotates_a_password_for_good() {
         &format!("86400000 on {c}. Waiting does not end this."),
     );
     check(&status("--wait --allow-differences"), 0, "healthy");
+    let failover = format!("REDISCLI_AUTH=tester idemctl failover {a} --user tester");
+    check(&run(shell(dir).arg(failover)), 0, "idem-max-ttl-ms differs");
     cluster[2].ask("CONFIG SET idem-max-ttl-ms 604800000");
 
     for change in ["+get", "resetpass >other", ">second"] {
