@@ -7,7 +7,7 @@
 //! every key again, so each node must report the cluster's name and the pinned id.
 
 use std::collections::BTreeSet;
-use std::io;
+use std::fmt::Display;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -18,8 +18,8 @@ use tokio::time::{sleep, timeout};
 use crate::classify::NotSent;
 use crate::connect::{address, check_identity};
 use crate::diagnosis::dial;
-use crate::error::Error;
-use crate::identity::Identity;
+use crate::error::{self, Error};
+use crate::identity::{Identity, other_deployment};
 
 /// The limit for each connect and each reply. A node may name a primary that has stopped responding.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,11 +39,12 @@ enum Primary {
     Unknown,
 }
 
-/// Waits at most `limit` for a primary. `nodes` must not be empty.
+/// Waits at most `limit` for a primary, but fails as soon as all `nodes` have refused. `nodes` must not be empty.
 pub(crate) async fn find_primary(
     wanted: Wanted<'_>,
     nodes: &[Client],
     limit: Duration,
+    cluster: impl Display,
 ) -> RedisResult<Client> {
     let mut failures = vec![None; nodes.len()];
     let searches = nodes
@@ -53,16 +54,17 @@ pub(crate) async fn find_primary(
     if let Ok(found) = timeout(limit, select_ok(searches)).await {
         return found.map(|(primary, _)| primary);
     }
-    let mut text =
-        "found no primary that accepts commands; check the addresses, and NODES on a node".to_owned();
-    // A rejected certificate or password would otherwise look like a slow failover.
+    let mut text = format!(
+        "found no primary that accepts commands in {cluster}; check the addresses, and NODES on a node"
+    );
+    // The causes come first. A rejected certificate or password would otherwise look like a slow failover.
     for failure in failures.iter().flatten().collect::<BTreeSet<_>>() {
-        text = format!("{text}; {failure}");
+        text = format!("{failure}; {text}");
     }
-    Err(io::Error::new(io::ErrorKind::TimedOut, text).into())
+    Err(NotSent::error(error::ErrorKind::Timeout, text))
 }
 
-/// Ends only with a primary or a permanent error. Keeps the message of the last error in `failure`.
+/// Ends only with a primary, or with an error that a failover cannot end. Keeps the message of the last error in `failure`.
 async fn poll(wanted: Wanted<'_>, node: &Client, failure: &mut Option<String>) -> RedisResult<Client> {
     loop {
         match resolve(wanted, node).await {
@@ -71,7 +73,7 @@ async fn poll(wanted: Wanted<'_>, node: &Client, failure: &mut Option<String>) -
             Err(error) => {
                 let classified = Error::from(error.clone());
                 *failure = Some(classified.to_string());
-                if !classified.is_transient() {
+                if !classified.may_end_with_failover() {
                     return Err(error);
                 }
             }
@@ -86,7 +88,8 @@ async fn resolve(wanted: Wanted<'_>, node: &Client) -> RedisResult<Option<Client
         Primary::ThisNode => Some(node.clone()),
         Primary::At(host, port) => {
             let named = with_address(node, host, port)?;
-            matches!(probe(wanted, &named).await?, Primary::ThisNode).then_some(named)
+            let view = probe(wanted, &named).await.map_err(NotSent::at_one_node)?;
+            matches!(view, Primary::ThisNode).then_some(named)
         }
         Primary::Unknown => None,
     })
@@ -118,11 +121,8 @@ async fn ask(wanted: Wanted<'_>, node: &Client) -> RedisResult<Primary> {
         return Err((ErrorKind::InvalidClientConfig, text).into());
     };
     if let Some(other) = info.get::<String>("cluster_name").filter(|other| other != name) {
-        // The error is transient, because the other listed nodes may be right.
-        return Err(io::Error::other(format!(
-            "the node belongs to the cluster `{other}`, not to `{name}`"
-        ))
-        .into());
+        let text = format!("the node belongs to the cluster `{other}`, not to `{name}`");
+        return Err(NotSent::from_error(&other_deployment(text), address(node)));
     }
     // The name comes first, so that a node of another cluster is not pinned.
     check_identity(identity, &mut connection, node).await?;

@@ -16,8 +16,8 @@ pub struct Error {
     kind: ErrorKind,
     message: Cow<'static, str>,
     may_have_run: bool,
-    /// The server denied the connection, not the command.
-    pub(crate) is_failed_login: bool,
+    /// The connection or its login failed, so no server has judged the command.
+    pub(crate) is_failed_connect: bool,
     #[source]
     pub(crate) source: Option<redis::RedisError>,
 }
@@ -56,8 +56,10 @@ pub enum ErrorKind {
     Overloaded,
     /// The server cannot read the stored result (`IOERR`). The key stays, so the work does not run again. Transient.
     Unreadable,
-    /// The address leads to another deployment than the pinned one. Nothing was sent. Transient, because names move.
+    /// The store's addresses lead to another deployment than the pinned one. Nothing was sent. Transient, because names move.
     OtherDeployment,
+    /// TLS failed at the store's addresses. Nothing was sent. Transient, because certificates are renewed.
+    Tls,
 }
 
 impl Error {
@@ -67,7 +69,7 @@ impl Error {
             kind,
             message: message.into(),
             may_have_run,
-            is_failed_login: false,
+            is_failed_connect: false,
             source: None,
         }
     }
@@ -77,19 +79,24 @@ impl Error {
         Error::new(ErrorKind::InvalidArgument, message, false)
     }
 
-    /// Whether a COMPLETE or ABORT with this error must be repeated. The same credentials were valid for the BEGIN, so a
-    /// failed login usually means that a restarted or promoted node lacks the user until the operator adds it.
+    /// Whether a COMPLETE or ABORT with this error must be repeated. The same settings were valid for the BEGIN, so a
+    /// failed connect can end: an address leads elsewhere, or a promoted node lacks the user until the operator adds it.
     pub(crate) fn is_unanswered(&self) -> bool {
-        self.is_transient() || self.may_have_run || self.is_failed_login
+        self.is_transient() || self.may_have_run || self.is_failed_connect
     }
 
     /// Whether `retry_for` repeats a BEGIN with this error. Another node would be out of memory too.
     pub(crate) fn may_end_with_failover(&self) -> bool {
-        use ErrorKind::{Connection, NoReplicas, NoSpace, NotWritable, OtherDeployment, Timeout};
+        use ErrorKind::{Connection, NoReplicas, NoSpace, NotWritable, Timeout};
         matches!(
             self.kind,
-            Connection | Timeout | NotWritable | NoSpace | NoReplicas | OtherDeployment
+            Connection | Timeout | NotWritable | NoSpace | NoReplicas
         )
+    }
+
+    /// Whether a node has refused the connection until an operator acts.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self.kind, ErrorKind::OtherDeployment | ErrorKind::Tls)
     }
 
     /// Another copy of a repeated command may have run, or may still run.
@@ -106,6 +113,7 @@ impl Error {
     /// Whether the same call may succeed later.
     pub fn is_transient(&self) -> bool {
         self.may_end_with_failover()
+            || self.is_refusal()
             || matches!(
                 self.kind,
                 ErrorKind::NoMemory | ErrorKind::Overloaded | ErrorKind::Unreadable

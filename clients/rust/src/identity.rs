@@ -63,6 +63,6 @@ impl Identity {
     }
 }
 
-fn other_deployment(message: String) -> Error {
+pub(crate) fn other_deployment(message: String) -> Error {
     Error::new(ErrorKind::OtherDeployment, message, false)
 }

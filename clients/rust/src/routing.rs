@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use crate::classify::NotSent;
 use crate::connect::{address, check_identity};
 use crate::diagnosis::dial;
 use crate::discovery::{PROBE_TIMEOUT, with_address};
+use crate::error::Error;
 use crate::identity::Identity;
 
 /// The delay before the next node is asked too. A silent node therefore costs only this long.
@@ -38,6 +40,8 @@ struct Map {
     suspects: BTreeSet<Node>,
     read_at: Option<Instant>,
     reads: usize,
+    /// The last read has failed at every node, with errors that a failover cannot end.
+    is_refused: bool,
 }
 
 pub(crate) struct Routing {
@@ -72,6 +76,15 @@ impl Routing {
         self.map().nodes.contains(node)
     }
 
+    /// Keeps the refusal of a node only if all nodes refuse.
+    pub(crate) fn judge(&self, error: RedisError) -> RedisError {
+        if self.map().is_refused {
+            error
+        } else {
+            NotSent::at_one_node(error)
+        }
+    }
+
     /// The primary of `slot`.
     ///
     /// # Errors
@@ -90,22 +103,31 @@ impl Routing {
             (map.read_at, map.reads) = (Some(Instant::now()), map.reads.wrapping_add(1));
             (known, self.candidates(&map))
         };
+        let may_recover = &AtomicBool::new(false);
         let reads = (0..).zip(candidates).map(|(index, client)| {
             async move {
                 sleep(HEDGE_DELAY * index).await;
                 read(&client, identity)
                     .await
                     .map_err(|error| NotSent::wrap(error, address(&client)))
+                    .inspect_err(|error| {
+                        may_recover.fetch_or(
+                            Error::from(error.clone()).may_end_with_failover(),
+                            Ordering::Relaxed,
+                        );
+                    })
             }
             .boxed()
         });
-        match select_ok(reads).await {
+        let found = select_ok(reads).await;
+        self.map().is_refused = found.is_err() && !may_recover.load(Ordering::Relaxed);
+        match found {
             Ok(((primaries, nodes), _)) => {
                 let (mut map, primary) = (self.map(), Arc::clone(&primaries[usize::from(slot)]));
                 (map.primaries, map.nodes, map.suspects) = (primaries, nodes, BTreeSet::new());
                 Ok(primary)
             }
-            Err(error) => known.ok_or(error),
+            Err(error) => known.ok_or_else(|| self.judge(error)),
         }
     }
 

@@ -3,9 +3,12 @@
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
+use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::nodes::{Node, options, reserve_port};
 use idem_testsuite::shards::{Shard, Shards};
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::site::Site;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
+use rustix::process::Signal;
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
@@ -51,6 +54,46 @@ fn a_foreign_deployment_at_the_stores_address_runs_nothing_twice() {
             .status(),
         201
     );
+}
+
+/// The first gateway has sent no BEGIN to the old deployment. The second has lost the reply to one.
+#[test]
+fn after_a_restore_requests_fail_at_once_and_sigterm_does_not_wait() {
+    let (backend, site, request) = (Scripted::start(), Site::create(), Message::post("/", "k", ""));
+    let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(site.options()));
+    let [ca, cert, key] =
+        [&site.identity.ca, &site.identity.cert, &site.identity.key].map(|path| path.display());
+    let [a, b, c] = cluster
+        .addresses()
+        .map(|node| format!("--store rediss://gateway:CHANGE-gateway@{node}"));
+    let gateways = [(); 2].map(|()| {
+        let gateway = Gateway::with_flags(&format!(
+            "--upstream http://{} --cluster-name idem {a} {b} {c} --store-ca-cert-file {ca} --store-cert-file {cert} --store-key-file {key}",
+            backend.address
+        ));
+        wait_until("the gateway is ready", || gateway.page("/readyz").status() == 200);
+        gateway
+    });
+    let (old, mut lost) = (cluster.wait_until_whole(), gateways[1].connect());
+    cluster.pause(cluster.others(old)[0]);
+    lost.write(request.encode()).unwrap();
+    wait_until("the primary has executed BEGIN", || {
+        cluster[old].number("idem_acquired") == 1
+    });
+    cluster.kill_together(0..3);
+    cluster.resume(cluster.others(old)[0]);
+    cluster.nodes.iter().for_each(Node::wipe);
+    (0..3).for_each(|index| cluster[index].start());
+    cluster.wait_until_whole();
+    for gateway in &gateways {
+        gateway.call(&request).assert_problem(503, "did not run");
+        let log = gateway.log();
+        let line = log.lines().rfind(|line| line.contains("BEGIN")).unwrap();
+        assert!(line.contains("belongs to the deployment") && !line.contains("in time"));
+        gateway.process.signal(Signal::TERM);
+        assert_eq!(gateway.process.wait_exit(TIMEOUT).unwrap().code(), Some(0));
+    }
+    lost.read().unwrap().assert_problem(503, "did not run");
 }
 
 /// Stands for a host name: each new connection goes to the current target, and stays there.

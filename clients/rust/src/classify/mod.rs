@@ -17,6 +17,7 @@ use crate::error::{Error, ErrorKind};
 
 /// Maximum number of bytes that a message quotes from an error reply.
 const DETAIL_BYTES: usize = 256;
+const USE_TLS: &str = "use rediss://";
 
 /// Marks an I/O error as a failure to connect.
 ///
@@ -29,9 +30,8 @@ pub(crate) struct NotSent {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot connect to {address}: {text}")]
+#[error("{text}")]
 struct ConnectError {
-    address: String,
     text: String,
     #[source]
     marker: NotSent,
@@ -43,21 +43,34 @@ impl NotSent {
         if NotSent::in_error(&error).is_some() {
             return error;
         }
-        NotSent::from_error(&Error::from(error), address)
+        let known = match tls_problem(&error, USE_TLS) {
+            Some(problem) => Error::new(ErrorKind::Tls, problem, false),
+            None => Error::from(error),
+        };
+        NotSent::from_error(&known, address)
     }
 
     /// Like [`NotSent::wrap`], for an error that is already classified.
     pub(crate) fn from_error(known: &Error, address: impl Display) -> RedisError {
-        let kind = match known.kind() {
+        NotSent::error(known.kind(), format!("cannot connect to {address}: {known}"))
+    }
+
+    /// Turns the refusal of one node into a failed connection, because another node may take over. Keeps other errors.
+    pub(crate) fn at_one_node(error: RedisError) -> RedisError {
+        match Error::from(error.clone()) {
+            known if known.is_refusal() => NotSent::error(ErrorKind::Connection, known.to_string()),
+            _ => error,
+        }
+    }
+
+    /// An error with the mark.
+    pub(crate) fn error(kind: ErrorKind, text: String) -> RedisError {
+        let io_kind = match kind {
             ErrorKind::Timeout => io::ErrorKind::TimedOut,
             _ => io::ErrorKind::NotConnected,
         };
-        let connect_error = ConnectError {
-            address: address.to_string(),
-            text: known.to_string(),
-            marker: NotSent { kind: known.kind() },
-        };
-        io::Error::new(kind, connect_error).into()
+        let marker = NotSent { kind };
+        io::Error::new(io_kind, ConnectError { text, marker }).into()
     }
 
     fn in_error(error: &RedisError) -> Option<&NotSent> {
@@ -130,8 +143,8 @@ impl Error {
             message(kind, &error, reply.map(|(_, reply)| reply)),
             may_have_run,
         );
-        classified.is_failed_login = error.kind() == redis::ErrorKind::AuthenticationFailed
-            || NotSent::in_error(&error).is_some_and(|marker| marker.kind == ErrorKind::Denied)
+        classified.is_failed_connect = error.kind() == redis::ErrorKind::AuthenticationFailed
+            || NotSent::in_error(&error).is_some()
             || reply.is_some_and(|(_, reply)| matches!(reply.code(), "NOAUTH" | "WRONGPASS"));
         // Error replies can quote arguments, and unexpected replies can contain user data. Keep both out of logs.
         classified.source = (replies.is_none() && kind != ErrorKind::Protocol).then_some(error);
@@ -225,7 +238,7 @@ fn message(kind: ErrorKind, error: &RedisError, reply: Option<&ServerError>) -> 
         // `NotSent::wrap` has already built and redacted the message.
         return error.to_string();
     }
-    if let Some(problem) = tls_problem(error, "use rediss://") {
+    if let Some(problem) = tls_problem(error, USE_TLS) {
         return problem;
     }
     match (kind, reply) {

@@ -159,6 +159,8 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
     /// Sets how long a call repeats a BEGIN that gets no reply, `READONLY`, `NOREPLICAS`, `MISCONF`, `LOADING` or
     /// `CLUSTERDOWN`. A failover then delays the call instead of failing it. Default: 15 s for a cluster or shards, otherwise zero.
     ///
+    /// A call fails at once if every address leads to another deployment, or fails TLS or the login.
+    ///
     /// Unless this is zero, every BEGIN has RETRYABLE. The hold counts from the first BEGIN whose reply was lost.
     pub fn retry_for(mut self, retry_for: Duration) -> Self {
         self.options.settler.retry_for = Some(retry_for);

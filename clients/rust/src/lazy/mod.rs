@@ -298,7 +298,7 @@ impl Settings {
             let client = match target {
                 Target::Server(client) => *client,
                 Target::Cluster(ref name, ref nodes) => {
-                    find_primary(Wanted { name, identity }, nodes, options.connect_timeout).await?
+                    find_primary(Wanted { name, identity }, nodes, options.connect_timeout, &target).await?
                 }
                 // Single commands use the connection of their node.
                 Target::Shards(_) => {

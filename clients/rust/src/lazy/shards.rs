@@ -64,7 +64,7 @@ impl LazyConnection {
             }
             match next.filter(|_| redirects < REDIRECTS_MAX) {
                 Some(next) => (node, redirects) = (next, redirects + 1),
-                None => return result,
+                None => return result.map_err(|error| routing.judge(error)),
             }
         }
     }

@@ -23,6 +23,8 @@ struct State {
     operations: usize,
     /// The operations whose last ABORT got `0`. Counting them would reject calls for 10 s after the store returns.
     answered: usize,
+    /// The ABORTs that last found another deployment. After a restore they never end, so `empty` ignores them.
+    stranded: usize,
     bytes: usize,
 }
 
@@ -43,7 +45,7 @@ impl Backlog {
         drop(
             self.state
                 .subscribe()
-                .wait_for(|state| state.operations == 0)
+                .wait_for(|state| state.operations == state.stranded)
                 .await,
         );
     }
@@ -74,6 +76,7 @@ impl Backlog {
             backlog: Arc::clone(self),
             command,
             is_answered: false,
+            is_stranded: false,
         }
     }
 }
@@ -83,6 +86,7 @@ pub(super) struct Slot {
     backlog: Arc<Backlog>,
     pub(super) command: Arc<Command>,
     is_answered: bool,
+    is_stranded: bool,
 }
 
 impl Slot {
@@ -91,6 +95,13 @@ impl Slot {
             state.answered = state.answered + usize::from(is_answered) - usize::from(self.is_answered);
         });
         self.is_answered = is_answered;
+    }
+
+    pub(super) fn set_stranded(&mut self, is_stranded: bool) {
+        self.backlog.state.send_modify(|state| {
+            state.stranded = state.stranded + usize::from(is_stranded) - usize::from(self.is_stranded);
+        });
+        self.is_stranded = is_stranded;
     }
 }
 
@@ -107,6 +118,7 @@ impl Drop for Slot {
             }
             state.operations -= 1;
             state.answered -= usize::from(self.is_answered);
+            state.stranded -= usize::from(self.is_stranded);
             state.bytes -= self.command.bytes();
         });
     }

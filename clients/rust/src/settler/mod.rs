@@ -134,7 +134,8 @@ impl<S> Settler<S> {
 
     /// Waits until no operation is unsettled. Call it at shutdown, after the last call has ended.
     ///
-    /// While the store is down, this can take as long as the retention. Wrap it in a timeout.
+    /// While the store is down, this can take as long as the retention. Wrap it in a timeout. It does not wait for an
+    /// ABORT while the store's addresses lead to another deployment.
     pub async fn idle(&self) {
         self.repeater.backlog.empty().await;
     }

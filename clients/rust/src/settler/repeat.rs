@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::backlog::{Backlog, Slot};
 use super::command::{Action, Command, Record};
 use super::report::count_outcome;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::outcome::Begin;
 use crate::store::Store;
 
@@ -102,7 +102,12 @@ impl<S: Store> Repeater<S> {
     async fn until_reply(&self, slot: &mut Slot) -> Result<bool, Error> {
         let mut backoff = BACKOFF_MIN;
         loop {
-            match self.send(&slot.command.record, &slot.command.action).await {
+            let reply = self.send(&slot.command.record, &slot.command.action).await;
+            let is_foreign = reply
+                .as_ref()
+                .is_err_and(|error| error.kind() == ErrorKind::OtherDeployment);
+            slot.set_stranded(is_foreign && !matches!(slot.command.action, Action::Complete(_)));
+            match reply {
                 Err(error) if error.is_unanswered() => slot.set_answered(false),
                 reply => return reply,
             }

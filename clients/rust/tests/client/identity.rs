@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use idem_client::{Begin, BeginOptions, ErrorKind, IdempotentExecutor, RedisStore, Store};
+use idem_client::{Begin, BeginOptions, ErrorKind, ExecuteError, IdempotentExecutor, RedisStore, Store};
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::shards::{Shard, Shards, key_in};
@@ -27,6 +27,23 @@ fn replace(node: &mut Node) {
     node.kill();
     node.wipe();
     node.start();
+}
+
+/// The call does not use its `retry_for`, leaves nothing to settle, and names the address and then the `cause`.
+pub(crate) async fn assert_fails_at_once(store: RedisStore, cause: &str) {
+    let once = IdempotentExecutor::builder(store, "p:")
+        .retry_for(TIMEOUT * 2)
+        .build()
+        .unwrap();
+    let call = once.execute_once("k", None, None, async || Ok::<_, Infallible>(()));
+    let Ok(Err(ExecuteError::Begin(error))) = tokio::time::timeout(TIMEOUT / 2, call).await else {
+        panic!("{cause}: the call did not fail in time")
+    };
+    assert!(error.is_transient() && !error.may_have_run(), "{error}");
+    assert!(
+        error.to_string().split_once(": ").unwrap().1.starts_with(cause),
+        "{error}"
+    );
 }
 
 #[track_caller]
@@ -55,6 +72,7 @@ async fn a_store_accepts_only_its_first_or_its_configured_deployment() {
         error.to_string().contains(&format!("{second}, not to {first}")),
         "{error}"
     );
+    assert_fails_at_once(store.clone(), "the node belongs to the deployment").await;
     assert_got_no_idem(&node);
     assert_eq!(begin(&configured(&second), "k").await, Ok(Begin::Acquired));
 }
@@ -92,10 +110,24 @@ async fn a_new_cluster_with_the_same_name_and_addresses_is_refused() {
     assert!(cluster[0].ask("DEPLOYMENT").starts_with("-CLUSTERDOWN"));
     (1..3).for_each(|index| cluster[index].start());
     cluster.wait_until_whole();
-    let store = store.with_connect_timeout(Duration::from_secs(2)).unwrap();
-    let error = store.abort(b"k", b"f", b"o").await.unwrap_err();
-    assert!(error.to_string().contains("belongs to the deployment"), "{error}");
+    assert_fails_at_once(
+        store.with_connect_timeout(TIMEOUT).unwrap(),
+        "the node belongs to the deployment",
+    )
+    .await;
+
+    let store = RedisStore::open_cluster("other", cluster.nodes.iter().map(url)).unwrap();
+    assert_fails_at_once(
+        store.with_connect_timeout(TIMEOUT).unwrap(),
+        "the node belongs to the cluster",
+    )
+    .await;
     cluster.nodes.iter().for_each(assert_got_no_idem);
+    // A node that is down may return as the primary.
+    cluster[2].kill();
+    let store = RedisStore::open_cluster("other", cluster.nodes.iter().map(url)).unwrap();
+    let store = store.with_connect_timeout(Duration::from_millis(300)).unwrap();
+    assert_eq!(begin(&store, "k").await, Err(ErrorKind::Timeout));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -112,11 +144,18 @@ async fn a_new_deployment_at_the_address_of_a_removed_shard_gets_no_command() {
     shards.create(&[1]);
     let began = std::time::Instant::now();
     for key in &keys {
-        while begin(&store, key).await != Ok(Begin::Pending) {
+        while let reply = begin(&store, key).await
+            && reply != Ok(Begin::Pending)
+        {
+            // The other shard is right, so `retry_for` must continue.
+            assert_ne!(reply, Err(ErrorKind::OtherDeployment));
             assert_got_no_idem(shards[1].primary());
             assert!(began.elapsed() < TIMEOUT);
         }
     }
+    replace(&mut shards[0].nodes_mut()[0]);
+    shards.create(&[0]);
+    assert_fails_at_once(store, "the node belongs to the deployment").await;
 }
 
 /// Like a host name: a change of the target does not affect the open connections.
@@ -153,4 +192,23 @@ async fn a_connection_to_the_wrong_shard_is_replaced_at_once() {
     assert_eq!(begin(&store, &key).await, Err(ErrorKind::NotWritable));
     *target.lock().unwrap() = own;
     assert_eq!(begin(&store, &key).await, Ok(Begin::Acquired));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_repeated_complete_outlasts_a_single_server_at_the_clusters_address() {
+    let (cluster, single) = (Cluster::patient(), Node::primary(options()));
+    let primary = &cluster[cluster.primary()];
+    let target = Arc::new(Mutex::new(primary.address));
+    let name = format!("redis://{}", name_for(Arc::clone(&target)).await);
+    let once = IdempotentExecutor::builder(RedisStore::open_cluster("idem", [name]).unwrap(), "p:");
+    let once = once.settle_for(Duration::from_millis(300)).build().unwrap();
+    let work = async || {
+        *target.lock().unwrap() = single.address;
+        primary.ask("CLIENT KILL TYPE normal");
+        Ok::<_, Infallible>(7)
+    };
+    once.run_once("k", "f", None, work).await.unwrap_err();
+    *target.lock().unwrap() = primary.address;
+    once.idle().await;
+    assert_eq!(primary.ask("IDEM p:k BEGIN f x 1000"), "[completed 7]");
 }

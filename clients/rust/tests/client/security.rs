@@ -9,6 +9,7 @@ use idem_testsuite::site::Site;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
+use crate::identity::assert_fails_at_once;
 use crate::retries::vectors;
 use crate::support::{Server, can_start};
 
@@ -92,6 +93,25 @@ async fn the_store_follows_a_failover_over_tls() {
         new
     );
     assert_eq!(cluster[new].ask("ACL LOG"), "[]");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_tls_failure_at_every_address_is_not_retried() {
+    let site = Site::create();
+    let node = Node::primary(site.options());
+    for (scheme, cause) in [
+        ("rediss", "the server's certificate"),
+        ("redis", "this port requires TLS"),
+    ] {
+        let url = format!("{scheme}://{}", node.address);
+        for store in [
+            RedisStore::open(&url),
+            RedisStore::open_cluster("idem", [&url, &url]),
+            RedisStore::open_shards([&url, &url]),
+        ] {
+            assert_fails_at_once(store.unwrap(), cause).await;
+        }
+    }
 }
 
 #[tokio::test]
