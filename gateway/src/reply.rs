@@ -111,17 +111,7 @@ impl Problem {
     pub(crate) fn reply(self) -> Reply {
         self.count(1);
         let (status, _, detail) = self.describe();
-        // Stripe's SDKs raise an error only for a document with the member `error`.
-        let kind = if status.is_server_error() {
-            "api_error"
-        } else {
-            "invalid_request_error"
-        };
-        let document = serde_json::json!({
-            "type": "about:blank", "title": status.canonical_reason(), "status": status.as_u16(), "detail": detail,
-            "error": {"type": kind, "message": detail},
-        });
-        let mut reply = Response::new(full(document.to_string()));
+        let mut reply = Response::new(full(idem_http::problem_document(status, detail)));
         *reply.status_mut() = status;
         reply
             .headers_mut()

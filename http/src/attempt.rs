@@ -33,7 +33,7 @@ use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
 use crate::body::capture;
-use crate::extensions::Effect;
+use crate::extensions::{Effect, Reused};
 use crate::layer_body::LayerBody;
 use crate::observe::Outcome;
 use crate::operation::OperationKey;
@@ -88,7 +88,11 @@ where
         Ok(Admission::Acquired(attempt)) => run_handler(settings, attempt, inner, request).await,
         Ok(Admission::Pending) => problem(Outcome::Pending, Problem::Pending),
         Ok(Admission::Abandoned(_)) => problem(Outcome::Abandoned, Problem::Abandoned),
-        Ok(Admission::Conflict) => problem(Outcome::Conflict, Problem::Reused),
+        Ok(Admission::Conflict) => {
+            let mut response = Problem::Reused.response(settings);
+            response.extensions_mut().insert(Reused(operation));
+            Ok(Finished::buffered(Outcome::Conflict, response))
+        }
         Ok(Admission::Completed(stored)) => match StoredResponse::decode(stored) {
             Ok(stored) => Ok(Finished::buffered(
                 Outcome::Replayed,

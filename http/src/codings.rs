@@ -32,6 +32,10 @@ pub(crate) fn decode(headers: &mut HeaderMap, mut body: Vec<u8>, limit: usize) -
 fn decoder<'a>(coding: &[u8], bytes: &'a [u8]) -> io::Result<Box<dyn Read + 'a>> {
     Ok(match coding.trim_ascii().to_ascii_lowercase().as_slice() {
         b"" | b"identity" => Box::new(bytes),
+        // Common mistakes, which name no compression. Other unknown names might, and a replay would be unreadable.
+        b"none" | b"utf-8" | b"utf8" | b"us-ascii" | b"iso-8859-1" | b"7bit" | b"8bit" | b"binary" => {
+            Box::new(bytes)
+        }
         b"gzip" | b"x-gzip" => Box::new(MultiGzDecoder::new(bytes)),
         b"deflate" if has_zlib_header(bytes) => Box::new(ZlibDecoder::new(bytes)),
         // Some servers omit the header, and browsers accept that.

@@ -1,5 +1,7 @@
 //! Response extensions with which a handler and an outer service exchange facts with the layer.
 
+use crate::operation::OperationKey;
+
 /// A handler adds this to the extensions of a response that must not be stored. The layer sends that response unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
@@ -17,3 +19,7 @@ pub enum Unfinished {
     /// The response body ended in an error.
     BrokenBody,
 }
+
+/// The layer adds this to the extensions of its response for a reused key. It has the operation of the rejected request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reused(pub OperationKey);

@@ -218,7 +218,7 @@ impl<S: Store> Builder<S> {
     }
 
     /// Stores and replays these response headers, typically `Location`. `Content-Type`, `Content-Language`, `ETag` and
-    /// `Last-Modified` are always stored. Cookies, authentication, framing and hop-by-hop headers are rejected.
+    /// `Last-Modified` are always stored. Cookies, authentication, framing, hop-by-hop and `idemd-` headers are rejected.
     pub fn replay_headers(mut self, names: impl IntoIterator<Item = HeaderName>) -> Self {
         self.settings.replay_headers.clear();
         for name in names {

@@ -75,7 +75,7 @@ mod service;
 mod stored_headers;
 mod stored_response;
 
-pub use extensions::{Effect, Unfinished};
+pub use extensions::{Effect, Reused, Unfinished};
 pub use idem_client::{RETENTION_CEILING, RETENTION_MAX, Resolution};
 pub use key::{IDEMPOTENCY_KEY, STORAGE_PREFIX, storage_key};
 pub use layer::{Builder, IdempotencyLayer};
@@ -84,6 +84,7 @@ pub use limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 pub use operation::OperationKey;
 pub use policy::{ConfigError, Profile};
 pub use principal::Principal;
+pub use problem::problem_document;
 pub use resolver::AbandonedRequest;
 pub use service::{IdempotencyService, ResponseFuture};
 pub use stored_response::{decode_response, encode_response};

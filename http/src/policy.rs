@@ -15,7 +15,7 @@ use crate::key::IDEMPOTENCY_KEY;
 use crate::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 use crate::principal::Principal;
 use crate::resolver::Resolver;
-use crate::stored_headers::{can_mark_replay, can_store};
+use crate::stored_headers::{can_mark_replay, can_store, is_private};
 
 /// [`Policy::idle`] acquires all permits in one call, which takes a `u32`.
 const PERMITS_MAX: usize = if Semaphore::MAX_PERMITS < u32::MAX as usize {
@@ -80,7 +80,7 @@ pub enum ConfigError {
     /// The replay header already has a meaning in HTTP.
     #[error("replay_header `{0}` is a reserved header; choose another name")]
     ReplayHeader(HeaderName),
-    /// The header carries credentials or describes one connection, so a replay must not repeat it.
+    /// The header carries credentials, describes one connection or begins with `idemd-`, so a replay must not repeat it.
     #[error("replay_headers cannot store `{0}`; remove it from the list")]
     ReplayHeaders(HeaderName),
     /// The problem type prefix contains a character that is invalid in a URI.
@@ -180,7 +180,9 @@ impl Settings {
         if let Some(name) = self.replay_header.as_ref().filter(|name| !can_mark_replay(name)) {
             return Err(ConfigError::ReplayHeader(name.clone()));
         }
-        let is_refused = |name: &&HeaderName| !can_store(name) || self.replay_header.as_ref() == Some(name);
+        let is_refused = |name: &&HeaderName| {
+            !can_store(name) || is_private(name) || self.replay_header.as_ref() == Some(name)
+        };
         if let Some(name) = self.replay_headers.iter().find(is_refused) {
             return Err(ConfigError::ReplayHeaders(name.clone()));
         }

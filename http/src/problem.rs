@@ -55,25 +55,34 @@ pub(crate) enum Problem {
     CompletionRefused,
 }
 
+/// A problem document like those of the layer, with the type `about:blank`. Send it as `application/problem+json`.
+pub fn problem_document(status: StatusCode, detail: &str) -> String {
+    document(None, status.canonical_reason().unwrap_or("Error"), status, detail)
+}
+
+/// Only `detail` needs JSON escaping: `problem_base` was validated, and the rest is constant.
+fn document(type_uri: Option<&str>, title: &str, status: StatusCode, detail: &str) -> String {
+    let kind = match type_uri {
+        Some(_) => "idempotency_error",
+        None if status.is_server_error() => "api_error",
+        None => "invalid_request_error",
+    };
+    let (type_uri, detail) = (type_uri.unwrap_or("about:blank"), serde_json::Value::from(detail));
+    format!(
+        "{{\"type\":\"{type_uri}\",\"title\":\"{title}\",\"status\":{},\"detail\":{detail},\
+         \"error\":{{\"type\":\"{kind}\",\"message\":{detail}}}}}",
+        status.as_u16(),
+    )
+}
+
 impl Problem {
     pub(crate) fn response(self, settings: &Settings) -> Response<Bytes> {
         let status = self.status(settings);
-        let type_uri = match self.type_suffix() {
-            Some(suffix) => format!("{}{suffix}", settings.problem_base),
-            None => "about:blank".to_owned(),
-        };
-        // No JSON escaping is needed: `problem_base` and the header name were validated, and the rest is constant.
-        let (title, detail) = (self.title(status), self.detail());
-        let kind = match self.type_suffix() {
-            Some(_) => "idempotency_error",
-            None if status.is_server_error() => "api_error",
-            None => "invalid_request_error",
-        };
-        let mut body = format!(
-            "{{\"type\":\"{type_uri}\",\"title\":\"{title}\",\"status\":{},\"detail\":\"{detail}\",\
-             \"error\":{{\"type\":\"{kind}\",\"message\":\"{detail}\"}}}}",
-            status.as_u16(),
-        );
+        let type_uri = self
+            .type_suffix()
+            .map(|suffix| format!("{}{suffix}", settings.problem_base));
+        let mut body = document(type_uri.as_deref(), self.title(status), status, self.detail());
+        // The header name was validated, so it needs no JSON escaping.
         if settings.key_header != IDEMPOTENCY_KEY {
             body = body.replace("Idempotency-Key", settings.key_header.as_str());
         }
@@ -194,7 +203,8 @@ impl Problem {
                 "The first request did not finish and may have taken effect. Check its effect before you use a new key."
             }
             Problem::Reused => {
-                "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."
+                "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request. \
+                 A request that follows a stored redirect differs too; the service must then free the key, or redirect with 303."
             }
             Problem::Stored(EnvelopeError::Version(_)) => {
                 "The stored response was written by another version. The handler did not run."

@@ -78,7 +78,12 @@ const UNSTORABLE_HEADERS: [&str; 19] = [
     "www-authenticate",
 ];
 
-/// Whether `replay_headers` may add this name. The envelope has one byte for its length.
+/// The packages for Python and Node store their own data under these names. It must not reach a client.
+pub(crate) fn is_private(name: &HeaderName) -> bool {
+    name.as_str().starts_with("idemd-")
+}
+
+/// Whether an envelope may have this named header. The envelope has one byte for its length.
 pub(crate) fn can_store(name: &HeaderName) -> bool {
     name.as_str().len() <= usize::from(u8::MAX)
         && !STORED_HEADERS.contains(name)

@@ -23,7 +23,7 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, response};
 
 use crate::body::{ResponseError, has_no_body};
 use crate::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
-use crate::stored_headers::{STORED_HEADERS, can_store};
+use crate::stored_headers::{STORED_HEADERS, can_store, is_private};
 
 /// A release that knows only version 1 can replay every response without named headers.
 const VERSION: u8 = 1;
@@ -172,7 +172,7 @@ impl StoredResponse {
     pub(crate) fn into_replay(self, marker: Option<&HeaderName>) -> Response<Bytes> {
         let (mut parts, ()) = Response::new(()).into_parts();
         parts.status = self.status;
-        for (name, value) in self.headers {
+        for (name, value) in self.headers.into_iter().filter(|(name, _)| !is_private(name)) {
             parts.headers.append(name, value);
         }
         if let Some(marker) = marker {

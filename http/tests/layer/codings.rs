@@ -33,6 +33,8 @@ async fn a_compressed_response_is_stored_plain_within_the_limit() {
         ("br", BROTLI.to_vec()),
         ("zstd", [zstd(&plain[..9]), zstd(&plain[9..])].concat()),
         ("br, gzip", gzip(BROTLI)),
+        ("UTF-8", plain.to_vec()),
+        ("none, gzip", gzip(&plain)),
     ] {
         let service = |limit| {
             let response = Response::builder().header("content-encoding", coding);
