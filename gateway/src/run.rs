@@ -97,13 +97,14 @@ async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
     let probe = async {
         let ready = metrics::gauge!("idem_gateway_ready");
         store::wait_until_usable(&store, options).await;
+        tracing::info!("the store accepts commands");
         ready.set(1);
         status.is_ready.store(true, Relaxed);
-        std::future::pending().await
+        store::watch(&store, options).await
     };
     tokio::select! {
         never = listener.serve(socket) => match never {},
-        () = probe => {}
+        _ = probe => {}
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }

@@ -1,5 +1,6 @@
 //! The connection to idemd.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -9,13 +10,20 @@ use idem_client::{
     Begin, BeginOptions, Error, ErrorKind, Identity, RETENTION_MAX, RedisStore, ServerAddress, Store,
 };
 use idem_transport::TlsFiles;
+use tokio::sync::Notify;
 
 use crate::config::Options;
 use crate::tls::{Checked, in_file};
 
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+
 /// A store whose password and certificates can change. The repeats of an unanswered COMPLETE use the new ones too.
 #[derive(Clone)]
-pub(crate) struct ReloadableStore(Arc<RwLock<RedisStore>>);
+pub(crate) struct ReloadableStore {
+    store: Arc<RwLock<RedisStore>>,
+    /// Wakes [`watch`] after a failed command.
+    failed: Arc<Notify>,
+}
 
 impl ReloadableStore {
     /// Validates the addresses and certificates. Opens no connection.
@@ -23,7 +31,10 @@ impl ReloadableStore {
         Checked::read(files(options))?.publish("store");
         let store = open(options, nodes(options, &options.store)?)?;
         let store = store.with_identity(options.deployment.map(Identity::pinned).unwrap_or_default());
-        Ok(ReloadableStore(Arc::new(RwLock::new(store))))
+        Ok(ReloadableStore {
+            store: Arc::new(RwLock::new(store)),
+            failed: Arc::default(),
+        })
     }
 
     /// Reads the files again, and takes the users and passwords of `urls`.
@@ -38,19 +49,26 @@ impl ReloadableStore {
         }
         let old = self.current();
         let new = open(options, new)?.with_identity(old.identity().clone());
-        // If both fail, the store is down or has already revoked the old login.
-        if let Err(error) = probe(&new, options.retention).await
-            && probe(&old, options.retention).await.is_ok()
-        {
-            return Err(error.to_string());
+        if let Err(error) = probe(&new, options.retention).await {
+            if probe(&old, options.retention).await.is_ok() {
+                return Err(error.to_string());
+            }
+            // The store is down or has already revoked the old login. A restart would use the files too.
+            tracing::error!(
+                "the store's new login is in use but was not checked, because the old one fails too: {error}"
+            );
         }
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = new;
+        *self.store.write().unwrap_or_else(PoisonError::into_inner) = new;
         checked.publish("store");
         Ok(())
     }
 
-    fn current(&self) -> RedisStore {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn current(&self) -> RedisStore {
+        self.store.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn note<T>(&self, reply: Result<T, Error>) -> Result<T, Error> {
+        reply.inspect_err(|_| self.failed.notify_one())
     }
 }
 
@@ -67,7 +85,7 @@ impl Store for ReloadableStore {
         ttl: Duration,
         options: BeginOptions,
     ) -> Result<Begin, Error> {
-        self.current().begin(key, fingerprint, owner, ttl, options).await
+        self.note(self.current().begin(key, fingerprint, owner, ttl, options).await)
     }
 
     async fn complete(
@@ -77,11 +95,11 @@ impl Store for ReloadableStore {
         owner: &[u8],
         result: &[u8],
     ) -> Result<bool, Error> {
-        self.current().complete(key, fingerprint, owner, result).await
+        self.note(self.current().complete(key, fingerprint, owner, result).await)
     }
 
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
-        self.current().abort(key, fingerprint, owner).await
+        self.note(self.current().abort(key, fingerprint, owner).await)
     }
 }
 
@@ -146,11 +164,31 @@ fn read_password(path: &Path) -> Result<String, String> {
         .ok_or_else(|| format!("{}: the first line has no password", path.display()))
 }
 
-/// Returns once the store accepts the layer's commands. Logs each new reason why it does not.
-pub(crate) async fn wait_until_usable(store: &ReloadableStore, options: &Options) {
-    let mut logged = String::new();
-    while let Err(error) = probe(store, options.retention).await {
+/// Logs the start and the end of each outage. It probes only after a failed command.
+pub(crate) async fn watch(store: &ReloadableStore, options: &Options) -> ! {
+    loop {
+        store.failed.notified().await;
+        if wait_until_usable(store, options).await {
+            tracing::info!("the store accepts commands again");
+        }
+        tokio::time::sleep(PROBE_INTERVAL).await;
+    }
+}
+
+/// Waits until the store accepts the layer's commands, and logs each new reason why it does not. Returns whether it had to wait.
+pub(crate) async fn wait_until_usable(store: &ReloadableStore, options: &Options) -> bool {
+    let login = match &options.store_password_file {
+        Some(path) => format!(
+            "; check the user's rules and the password in {}, then send SIGHUP",
+            path.display()
+        ),
+        None => "; check the user's rules and the password in --store".to_owned(),
+    };
+    // Each probe may report another node.
+    let mut logged = HashSet::new();
+    while let Err(error) = probe(&store.current(), options.retention).await {
         let advice = match error.kind() {
+            ErrorKind::Denied => &login,
             ErrorKind::NotWritable if options.cluster_name.is_none() && !options.store_shards => {
                 "; for a cluster, set --cluster-name, and for shards, --store-shards"
             }
@@ -160,13 +198,12 @@ pub(crate) async fn wait_until_usable(store: &ReloadableStore, options: &Options
             _ => "",
         };
         let reason = format!("{error}{advice}");
-        if logged != reason {
+        if logged.insert(reason.clone()) {
             tracing::error!("the store is unusable, so covered requests get 503: {reason}");
-            logged = reason;
         }
-        tokio::time::sleep(Duration::from_millis(250)).await;
+        tokio::time::sleep(PROBE_INTERVAL).await;
     }
-    tracing::info!("the store accepts commands");
+    !logged.is_empty()
 }
 
 async fn probe(store: &impl Store, retention: Duration) -> Result<(), Error> {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use idem_testsuite::certificates::Authority;
-use idem_testsuite::nodes::Node;
+use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::process::program;
 use idem_testsuite::require::{is_installed, skip};
 use idem_testsuite::site::Site;
@@ -188,4 +188,33 @@ fn sighup_reloads_the_stores_password_and_certificate() {
     assert!(!gateway.reload().contains("cannot reload"));
     assert_eq!(client.read().unwrap().body, "paid");
     assert!(gateway.call(&request).is_replay() && !gateway.log().contains("Zq9x"));
+}
+
+#[test]
+fn the_log_follows_an_outage_and_a_login_that_could_not_be_checked() {
+    let (backend, site) = (Scripted::start(), Site::create());
+    let (mut store, file) = (
+        Node::primary(site.with_users(options())),
+        site.dir.path().join("password"),
+    );
+    std::fs::write(&file, "CHANGE-gateway").unwrap();
+    let gateway = Gateway::with_flags(&format!(
+        "--upstream http://{} --store redis://gateway@{} --store-password-file {} --retry-for-ms 0",
+        backend.address,
+        store.address,
+        file.display()
+    ));
+    let logs = |words: &str, times| wait_until(words, || gateway.log().matches(words).count() == times);
+    logs("the store accepts commands", 1);
+    store.kill();
+    std::fs::write(&file, "wrong").unwrap();
+    assert!(gateway.reload().contains("not checked"));
+    store.start();
+    gateway
+        .call(&Message::post("/", "k", ""))
+        .assert_problem(503, "did not run");
+    logs(&format!("the password in {}", file.display()), 1);
+    std::fs::write(&file, "CHANGE-gateway").unwrap();
+    gateway.reload();
+    logs("the store accepts commands", 2);
 }
