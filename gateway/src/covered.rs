@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use http::header::{EXPECT, LOCATION, TRAILER};
 use http::uri::Authority;
-use http::{HeaderValue, Request, StatusCode};
+use http::{HeaderValue, Method, Request, StatusCode};
 use idem_http::{
     ConfigError, Effect, IdempotencyLayer, LayerBody, OperationKey, RETENTION_CEILING, Unfinished,
 };
@@ -25,6 +25,7 @@ use tower::{Layer, ServiceExt};
 use crate::caller::{Caller, Callers};
 use crate::config::Options;
 use crate::headers::{self, OPERATION, Peer};
+use crate::redirects::{Redirects, Released};
 use crate::reply::{Problem, Reply, boxed};
 use crate::resolver::Resolver;
 use crate::store::ReloadableStore;
@@ -35,6 +36,7 @@ use crate::watched::Upload;
 pub(crate) struct Covered {
     callers: Callers,
     layer: IdempotencyLayer<ReloadableStore>,
+    redirects: Redirects,
     backend: Arc<Backend>,
     client_timeout: Duration,
     response_timeout: Duration,
@@ -58,7 +60,7 @@ impl Covered {
         options: &Options,
     ) -> Result<Covered, String> {
         let mut builder = IdempotencyLayer::builder(
-            store,
+            store.clone(),
             &options.namespace,
             |request| request.extensions.get::<Caller>()?.principal.clone(),
             |request| {
@@ -98,6 +100,7 @@ impl Covered {
         Ok(Covered {
             callers: Callers::new(certificates, options),
             layer: builder.build().map_err(|error| explain(&error))?,
+            redirects: Redirects::new(store, options.retention),
             backend: Arc::new(Backend {
                 upstream,
                 release_status,
@@ -140,7 +143,7 @@ impl Covered {
             Err(_) => call.await,
         };
         let Some(unfinished) = response.extensions().get::<Unfinished>() else {
-            return Ok(response.map(boxed));
+            return Ok(self.redirects.apply(response.map(boxed)).await);
         };
         tracing::warn!(reason = ?unfinished, "the backend did not finish a covered request; its key stays pending");
         Err(match unfinished {
@@ -159,6 +162,7 @@ impl Covered {
     /// Waits for the attempts whose clients have left, and for their COMPLETEs.
     pub(crate) async fn idle(&self) {
         self.layer.idle().await;
+        self.redirects.settler.idle().await;
     }
 }
 
@@ -177,14 +181,14 @@ fn explain(error: &ConfigError) -> String {
 
 impl Backend {
     async fn forward(self: Arc<Self>, mut request: Request<LayerBody<Upload>>) -> Result<Reply, Infallible> {
-        let operation = request
-            .extensions()
-            .get()
-            .map(OperationKey::gateway_id)
+        let operation: OperationKey = request
+            .extensions_mut()
+            .remove()
             .expect("the layer adds the operation");
-        let operation =
-            HeaderValue::try_from(operation).expect("hexadecimal digits are a valid header value");
-        request.headers_mut().insert(OPERATION, operation);
+        let id = HeaderValue::try_from(operation.gateway_id())
+            .expect("hexadecimal digits are a valid header value");
+        request.headers_mut().insert(OPERATION, id);
+        let is_post = request.method() == Method::POST;
         // The layer has read the whole body, and has dropped its trailers.
         headers::remove_if(request.headers_mut(), |name| {
             name == EXPECT
@@ -197,11 +201,24 @@ impl Backend {
             _ => self.upstream.send(request.map(boxed)).await,
         };
         let (mut reply, effect) = match response {
-            Ok(response) => match response.status() {
+            Ok(mut response) => match response.status() {
                 // A proxy behind the gateway does not know the outcome either.
                 StatusCode::BAD_GATEWAY => (Problem::UpstreamFailed.reply(), Effect::Unknown),
                 StatusCode::GATEWAY_TIMEOUT => (Problem::UpstreamTimeout.reply(), Effect::Unknown),
-                status if self.release_status.contains(&status) => (relay(response), Effect::None),
+                status if self.release_status.contains(&status) => {
+                    response.extensions_mut().insert(Released(operation));
+                    (relay(response), Effect::None)
+                }
+                // A 302 after a POST is the usual redirect after the work, which clients follow with GET.
+                status
+                    if status == StatusCode::MOVED_PERMANENTLY || status == StatusCode::FOUND && !is_post =>
+                {
+                    tracing::warn!(
+                        "the gateway stores the backend's {status}, so a client that follows it with the same method gets 409; \
+                         redirect with 307 or 308 before the work and with 303 after it, or see --release-status"
+                    );
+                    return Ok(relay(response));
+                }
                 _ => return Ok(relay(response)),
             },
             Err(unsent @ (Problem::Unreachable | Problem::Stopping)) => (unsent.reply(), Effect::None),

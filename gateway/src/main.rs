@@ -29,6 +29,7 @@ mod listener;
 mod logging;
 mod passthrough;
 mod recorder;
+mod redirects;
 mod reload;
 mod reply;
 mod resolver;

@@ -130,7 +130,7 @@ impl Case {
                 0
             },
             is_covered,
-            is_stored: is_covered && redirect == 0 && ![401, 429].contains(&status),
+            is_stored: is_covered && redirect != 303 && ![401, 429].contains(&status),
         }
     }
 
@@ -262,11 +262,14 @@ fn compare(name: &str, proxy: Option<Kind>, default_seed: u64) {
         if case.is_stored {
             let (heads, body) = case.send(&gateway);
             assert!(
-                heads[0].is_replay() && body == first.1 && backend.take_seen().is_empty(),
+                heads.iter().all(Message::is_replay) && body == first.1 && backend.take_seen().is_empty(),
                 "{context}"
             );
             let stored = |head: &Message| (head.status(), head.header("location"));
-            assert_eq!(stored(&heads[0]), stored(&first.0[0]), "{context}");
+            assert!(
+                heads.iter().map(stored).eq(first.0.iter().map(stored)),
+                "{context}"
+            );
         }
     }
 }

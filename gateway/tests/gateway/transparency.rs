@@ -118,3 +118,33 @@ fn only_listed_origins_get_cors_headers_and_only_on_the_gateways_responses() {
     let (_, refusal) = backend.exchange(&guarded, &request("https://b"), &response(401, "", ""));
     assert_eq!(cors(refusal), ["https://b", "true", "Origin"]);
 }
+
+#[test]
+fn a_retry_from_the_old_address_gets_its_redirect_unless_that_was_stored() {
+    let (backend, store) = (Scripted::start(), store());
+    let [default, other] =
+        ["", "--release-status 301"].map(|flags| Gateway::start(&store, backend.address, flags));
+    let put = |path, status: u16, body| Message::post(path, &status.to_string(), body).method("PUT");
+    let moved = |status| response(status, "location: /new\r\n", "");
+    for (gateway, status) in [(&default, 307), (&other, 301)] {
+        backend.exchange(gateway, &put("/old", status, "a"), &moved(status));
+        backend.exchange(gateway, &put("/new", status, "a"), &response(201, "", "paid"));
+        // Any gateway can answer the retry.
+        let again = default.call(&put("/old", status, "a"));
+        assert_eq!(
+            (again.status(), again.header("location")),
+            (status, Some("/new".into()))
+        );
+        let lsn = store.number("wal_lsn");
+        gateway
+            .call(&put("/old", status, "b"))
+            .assert_problem(409, "reused");
+        assert_eq!(store.number("wal_lsn"), lsn);
+    }
+    backend.exchange(&default, &put("/old", 302, "a"), &moved(302));
+    default
+        .call(&put("/new", 302, "a"))
+        .assert_problem(409, "redirect");
+    assert!(default.log().contains("--release-status"));
+    backend.assert_idle();
+}

@@ -1,0 +1,105 @@
+//! Repeats a redirect for a retry that starts again at the old URL.
+//!
+//! A released redirect frees its key, and the request at the new URL then takes it. The retry conflicts with that request,
+//! so it must not reach the backend. The redirect therefore gets a record of its own, for the key and the fingerprint.
+//! That record admits no work. If it is missing, the retry gets the layer's 409.
+
+use std::time::Duration;
+
+use http::header::LOCATION;
+use http::{Response, StatusCode};
+use idem_client::{Admission, Error, Operation, Settler, SettlerOptions};
+use idem_http::{OperationKey, Reused};
+
+use crate::reply::{Reply, full};
+use crate::store::ReloadableStore;
+
+/// A response extension: the backend's response has freed the key of this operation.
+#[derive(Clone)]
+pub(crate) struct Released(pub(crate) OperationKey);
+
+pub(crate) struct Redirects {
+    store: ReloadableStore,
+    pub(crate) settler: Settler<ReloadableStore>,
+    retention: Duration,
+}
+
+impl Redirects {
+    pub(crate) fn new(store: ReloadableStore, retention: Duration) -> Redirects {
+        // The response waits, and the layer has just reached the store.
+        let options = SettlerOptions {
+            settle_for: Duration::from_secs(1),
+            retry_for: Some(Duration::ZERO),
+            wait: Duration::ZERO,
+            instrumented: false,
+        };
+        Redirects {
+            settler: Settler::new(store.clone(), options),
+            store,
+            retention,
+        }
+    }
+
+    /// Stores a released redirect, or replaces a conflict with the redirect that the same request got before.
+    pub(crate) async fn apply(&self, reply: Reply) -> Reply {
+        let result = if let Some(Reused(operation)) = reply.extensions().get() {
+            self.recall(&key(operation)).await
+        } else if let Some(Released(operation)) = reply.extensions().get()
+            && reply.status().is_redirection()
+            && let Some(location) = reply.headers().get(LOCATION)
+        {
+            let redirect = [reply.status().as_str().as_bytes(), location.as_bytes()].concat();
+            self.remember(&key(operation), redirect).await.map(|()| None)
+        } else {
+            return reply;
+        };
+        if let Err(error) = &result {
+            tracing::warn!("cannot store or read a redirect, so a retry at its old URL gets 409: {error}");
+        }
+        result.ok().flatten().unwrap_or(reply)
+    }
+
+    async fn remember(&self, key: &str, redirect: Vec<u8>) -> Result<(), Error> {
+        if let Admission::Acquired(attempt) = self.begin(key).await? {
+            attempt.complete(redirect.into()).await?;
+        }
+        Ok(())
+    }
+
+    async fn recall(&self, key: &str) -> Result<Option<Reply>, Error> {
+        // Only BEGIN returns the result. INSPECT comes first, so that an ordinary conflict writes nothing.
+        if self.store.current().inspect(key.as_bytes()).await?.is_none() {
+            return Ok(None);
+        }
+        match self.begin(key).await? {
+            Admission::Completed(redirect) => Ok(replay(&redirect)),
+            Admission::Acquired(attempt) => attempt.abort().await.map(|_| None),
+            _ => Ok(None),
+        }
+    }
+
+    async fn begin(&self, key: &str) -> Result<Admission<ReloadableStore>, Error> {
+        let operation = Operation {
+            key: key.as_bytes(),
+            fingerprint: b"-",
+            retention: self.retention,
+            hold: None,
+        };
+        self.settler.begin(operation).await
+    }
+}
+
+/// The key has the hash tag of the operation's own key, and so its shard.
+fn key(operation: &OperationKey) -> String {
+    format!("{}:{}", operation.storage_key(), operation.derive("redirect"))
+}
+
+/// `redirect` is the three digits of the status, and then the `Location`.
+fn replay(redirect: &[u8]) -> Option<Reply> {
+    let (status, location) = redirect.split_at_checked(3)?;
+    let reply = Response::builder()
+        .status(StatusCode::from_bytes(status).ok()?)
+        .header(LOCATION, location)
+        .header("idempotent-replayed", "true");
+    reply.body(full("")).ok()
+}
