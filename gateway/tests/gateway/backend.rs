@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, channel};
 use idem_testsuite::nodes::reserve_port;
 use idem_testsuite::process::binaries::target_directory;
 use idem_testsuite::process::kill::Process;
-use idem_testsuite::require::skip;
+use idem_testsuite::require::{is_installed, skip};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use rustix::process::{Pid, Signal, kill_process_group};
 use socket2::Socket;
@@ -29,11 +29,14 @@ impl Backend {
     /// Returns `None` if the backend is not installed.
     pub(crate) fn start(name: &str) -> Option<Backend> {
         let dir = target_directory().join("backends").join(name);
-        if !dir.join("built").exists() {
-            skip(
-                &format!("the gateway before {name}"),
-                "run gateway/tests/backends/install",
-            );
+        let missing = match name {
+            _ if !dir.join("built").exists() => Some("run gateway/tests/backends/install"),
+            "django" if !is_installed("python3") => Some("python3 is missing"),
+            "spring" if !is_installed("java") => Some("java is missing"),
+            _ => None,
+        };
+        if let Some(reason) = missing {
+            skip(&format!("the gateway before {name}"), reason);
             return None;
         }
         let ((_port, address), state) = (reserve_port(), TempDir::new().unwrap());

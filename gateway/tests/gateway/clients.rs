@@ -14,13 +14,16 @@ fn run(library: Library, script: &str) {
     if let Some(reason) = library.missing() {
         return skip(script, &reason);
     }
+    let mut command = library.interpreter();
+    if !is_installed(command.get_program()) {
+        return skip(script, &format!("{} is missing", command.get_program().display()));
+    }
     let (store, (_backend_port, backend), (_page_port, page)) = (store(), reserve_port(), reserve_port());
     let gateway = Gateway::start(
         &store,
         backend,
         &format!("--cors-origins http://{page} --upstream-idle-ms 0"),
     );
-    let mut command = library.interpreter();
     command.arg(format!("{}/tests/clients/{script}", env!("CARGO_MANIFEST_DIR")));
     command.args([gateway.address, backend, page].map(|address| address.port().to_string()));
     let output = program::run_for(&mut command, b"", Duration::from_secs(120));

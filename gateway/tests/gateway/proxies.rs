@@ -16,10 +16,12 @@ use crate::wire::Message;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Kind {
     Caddy,
+    /// With the guide's block.
     Nginx,
+    DefaultNginx,
 }
 
-/// Both kinds reuse their connections to the backend, and otherwise have their default settings.
+/// All kinds reuse their connections to the backend, and otherwise have their default settings.
 pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
     _process: Process,
@@ -30,6 +32,13 @@ impl Proxy {
     /// Returns `None` if the program is not installed.
     pub(crate) fn start(kind: Kind, backend: SocketAddr) -> Option<Proxy> {
         let ((_port, address), dir) = (reserve_port(), TempDir::new().unwrap());
+        let location = match kind {
+            Kind::Nginx => {
+                let mut blocks = include_str!("../../../docs/guides/gateway.md").split("```");
+                blocks.find_map(|block| block.strip_prefix("nginx\n")).unwrap()
+            }
+            _ => "location / { proxy_pass http://backend; }",
+        };
         let (words, config) = match kind {
             Kind::Caddy => (
                 "caddy run --adapter caddyfile --config config",
@@ -38,14 +47,14 @@ impl Proxy {
                     address.port()
                 ),
             ),
-            Kind::Nginx => (
+            Kind::Nginx | Kind::DefaultNginx => (
                 "nginx -e stderr -p . -c config",
                 format!(
                     "daemon off; master_process off; pid pid; events {{}} http {{ access_log off; \
                      client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t; scgi_temp_path t; \
-                     upstream backend {{ server {backend}; keepalive 4; }} server {{ listen {address}; location / {{ \
-                     proxy_pass http://backend; proxy_http_version 1.1; proxy_set_header Connection ''; \
-                     proxy_set_header Host $http_host; proxy_buffer_size 8k; }} }} }}"
+                     upstream backend {{ server {backend}; keepalive 4; }} server {{ listen {address}; {location} \
+                     proxy_http_version 1.1; proxy_set_header Connection ''; \
+                     proxy_set_header Host $http_host; proxy_buffer_size 8k; }} }}"
                 ),
             ),
         };
@@ -77,7 +86,10 @@ fn a_proxy_behind_the_gateway_does_not_repeat_a_request() {
     for (kind, method, flags) in [
         (Kind::Caddy, "POST", ""),
         (Kind::Caddy, "DELETE", ""),
-        (Kind::Nginx, "POST", ""),
+        (Kind::DefaultNginx, "POST", ""),
+        (Kind::DefaultNginx, "PUT", ""),
+        (Kind::Nginx, "PUT", ""),
+        (Kind::Nginx, "DELETE", ""),
         (Kind::Caddy, "POST", "--forward-key"),
     ] {
         let backend = Scripted::start();
@@ -104,6 +116,8 @@ fn a_proxy_behind_the_gateway_does_not_repeat_a_request() {
         // The second request shows that this set-up provokes the fault.
         if !flags.is_empty() {
             assert!(backend.answer("").header("idempotency-key").is_some());
+        } else if (kind, method) == (Kind::DefaultNginx, "PUT") {
+            backend.answer("");
         }
         client.read().unwrap().assert_problem(502, "outcome unknown");
         backend.assert_idle();
