@@ -73,16 +73,15 @@ fn scrubbing_finds_nothing_on_a_busy_server_and_can_be_turned_off() {
     let set = format!("SET filler {}", "x".repeat(20_000));
     for pass in 1..=3 {
         // A pass is slower than a client. The load therefore turns the log over but keeps little data.
-        wait_for_scrub("a pass is complete", || {
+        wait_for_scrub("a pass and a snapshot are complete", || {
             assert_eq!(node.ask(&set), "OK");
             if next < 200 * pass {
                 fill(&node, next..next + 1);
                 next += 1;
             }
-            node.number("scrub_passes") >= u64::from(pass)
+            node.number("scrub_passes") >= u64::from(pass) && node.number("rdb_saves") >= u64::from(pass)
         });
     }
-    assert!(node.number("rdb_saves") >= 3);
     assert_eq!(node.ask("CONFIG SET scrub-interval-seconds 0"), "OK");
     assert_eq!(node.number("damaged_files_found"), 0);
     assert!(!node.server().stderr().contains("scrub "));
