@@ -203,8 +203,7 @@ impl Problem {
                 "The first request did not finish and may have taken effect. Check its effect before you use a new key."
             }
             Problem::Reused => {
-                "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request. \
-                 A request that follows a stored redirect differs too; the service must then free the key, or redirect with 303."
+                "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."
             }
             Problem::Stored(EnvelopeError::Version(_)) => {
                 "The stored response was written by another version. The handler did not run."

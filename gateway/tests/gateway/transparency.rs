@@ -142,9 +142,7 @@ fn a_retry_from_the_old_address_gets_its_redirect_unless_that_was_stored() {
         assert_eq!(store.number("wal_lsn"), lsn);
     }
     backend.exchange(&default, &put("/old", 302, "a"), &moved(302));
-    default
-        .call(&put("/new", 302, "a"))
-        .assert_problem(409, "redirect");
+    default.call(&put("/new", 302, "a")).assert_problem(409, "reused");
     assert!(default.log().contains("--release-status"));
     backend.assert_idle();
 }
