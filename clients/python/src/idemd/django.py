@@ -3,9 +3,6 @@
 request ─▶ middleware ─▶ login, CSRF ─▶ BEGIN ─▶ view ─▶ commit ─▶ rendering ─▶ COMPLETE
 """
 
-import ast
-import inspect
-import textwrap
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -22,6 +19,7 @@ from django.db import connections, transaction
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseBase, QueryDict, RawPostDataException
 
 from ._decorators import layers, module_of, reject_decorators
+from ._django_checks import _DISPATCH_ADVICE, _detour, _passed_adapter
 from ._http._blocking import (
     BlockingExchange,
     Policy,
@@ -32,7 +30,7 @@ from ._http._blocking import (
     read_head,
 )
 from ._http._exchange import passes_through
-from ._http._keys import OPERATION, OperationKey, Principal, operation_in, storage_key
+from ._http._keys import OperationKey, Principal, operation_in, storage_key
 from ._http._problems import METHODS
 from ._http._request import Head
 from ._http._response import NO_BODY, Response
@@ -44,7 +42,6 @@ View = TypeVar("View", bound=Callable[..., Any])
 
 _NINJA_CALL = "idemd.ninja"
 _ADVICE = "put idempotent directly above def; on a method, use method_decorator(idempotent(policy))"
-_DISPATCH_ADVICE = "give that work its own covered view; to reject a request, raise PermissionDenied"
 # The generic views of Django and REST framework delegate to these methods.
 _ACTIONS = ("create", "update", "partial_update", "destroy", "form_valid", "form_invalid")
 
@@ -101,36 +98,6 @@ def _cover_class(policy: Policy, view_class: Any) -> Any:
 
     view_class.dispatch = _without_atomic_requests(dispatch)
     return view_class
-
-
-@cache
-def _detour(view_class: Any) -> str | None:
-    """Finds `return self.other(…)` in a `dispatch` of the application, if `other` is not covered."""
-    bases = [
-        vars(each) for each in view_class.__mro__ if not each.__module__.startswith(("django.", "rest_framework."))
-    ]
-    others = {name for base in bases for name, value in base.items() if not hasattr(value, "_idempotent")}
-    others -= {"dispatch", "handle_no_permission", "handle_exception", "finalize_response", "http_method_not_allowed"}
-    for dispatch in (base["dispatch"] for base in bases if "dispatch" in base):
-        try:
-            tree = ast.parse(textwrap.dedent(inspect.getsource(dispatch)))
-        except (OSError, SyntaxError, TypeError):
-            continue  # `_passed_adapter` still reports the detour.
-        values = [node.value for node in ast.walk(tree) if isinstance(node, ast.Return)]
-        while values:
-            match values.pop():
-                case ast.IfExp(_, first, second):
-                    values += first, second
-                case ast.Call(ast.Attribute(ast.Name("self"), name)):
-                    if name in others and name not in view_class.http_method_names:
-                        return name
-    return None
-
-
-def _passed_adapter(request: Any, response: Any) -> Any:
-    if 200 <= getattr(response, "status_code", 0) < 300 and OPERATION not in request.META:
-        raise TypeError(f"dispatch answered {request.method} unprotected, without its handler; {_DISPATCH_ADVICE}")
-    return response
 
 
 def _cover_function(policy: Policy, view: Callable[..., Any], exempt: Collection[str]) -> Any:
