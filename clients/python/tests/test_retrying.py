@@ -58,7 +58,7 @@ def test_other_errors_end_the_call(executor, proxy, error):
 
 def test_the_last_begin_goes_out_at_the_end_of_retry_for(executor, proxy, pauses):
     proxy.faults["BEGIN"] = refuse("READONLY replica")
-    with pytest.raises(StoreError, match="replica"):
+    with pytest.raises(StoreError, match="replica; use the primary's address"):
         executor(proxy.url, retry_for=1).run_once("k", never)
     assert pauses == pytest.approx([*VECTORS["retry"]["pauses_ms"], 250, 190])
     assert proxy.actions == ["BEGIN"] * (len(pauses) + 1)

@@ -17,6 +17,7 @@ def site(tmp_path_factory):
     options = ["--config", directory / "idemd.toml", "--tls-port", tls_port]
     server = Server(directory / "data", *options, username="tester", password="tester")
     server.tls = Store(f"rediss://payments:CHANGE-payments@127.0.0.1:{tls_port}", ssl_ca_certs=directory / "ca.crt")
+    server.tls_port = tls_port
     yield server
     server.stop()
     shutil.rmtree(directory)
@@ -96,3 +97,14 @@ def test_a_result_that_expires_without_a_login_is_logged(server, caplog):
 def test_a_missing_tls_file_is_named(option, tmp_path):
     with pytest.raises(ValueError, match=f"{option}: .*absent"):
         Store("rediss://localhost", **{option: tmp_path / "absent"})
+
+
+def test_errors_name_the_next_step(server):
+    login = "redis://payments:CHANGE-payments@"
+    for store, advice in [
+        (f"{login}127.0.0.1:{server.tls_port}", "requires TLS; use rediss://"),
+        (f"redis://127.0.0.1:{server.tls_port}", "requires TLS; use rediss://"),
+        (server.tls, "key pattern that covers the prefix"),
+    ]:
+        with pytest.raises(StoreError, match=advice):
+            Executor(store, prefix="other:").run_once("k", never)

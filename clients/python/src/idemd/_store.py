@@ -163,8 +163,7 @@ class Store:
             self._idle[address].append(connection)
             if demoted or moved or isinstance(error, MasterDownError):
                 self._suspect(address, moved)
-            advice = " (MOVED); for shards, pass shards=True to Store" if moved and not self._router else ""
-            message = f"the server refused {action}: {error}{advice}"
+            message = f"the server refused {action}: {str(error).rstrip('.')}{self._advice(error)}"
             raise StoreError(message, transient=transient, unavailable=unavailable) from error
         except (redis.AuthenticationError, redis.BusyLoadingError) as error:
             # redis-py counts NOAUTH and LOADING as connection errors, but the command did not run.
@@ -186,6 +185,15 @@ class Store:
             raise
         self._idle[address].append(connection)
         return reply
+
+    def _advice(self, error: ResponseError) -> str:
+        if _is_redirect(error) and not self._router:
+            return " (MOVED); for shards, pass shards=True to Store"
+        if isinstance(error, ReadOnlyError) and not self.is_cluster:
+            return "; use the primary's address, or for a cluster, a list of its nodes"
+        if isinstance(error, NoPermissionError):
+            return "; give the user +idem and a key pattern that covers the prefix, which is idem:http: for HTTP"
+        return ""
 
     def _take_idle(self, address: Address | None) -> Iterator[Any]:
         with suppress(IndexError):
@@ -321,7 +329,8 @@ def _naming_errors(connection: Any) -> Iterator[None]:
         raise StoreError(str(error), unavailable=True) from error
     except (RedisError, OSError) as error:
         denied = isinstance(error, redis.AuthenticationError | NoPermissionError)
-        raise StoreError(f"{address_of(connection)}: {error}", unavailable=not denied) from error
+        advice = "; use rediss://" if str(error).endswith("this port requires TLS") else ""
+        raise StoreError(f"{address_of(connection)}: {error}{advice}", unavailable=not denied) from error
 
 
 def _request(connection: Any, *command: bytes | str | int) -> Any:
