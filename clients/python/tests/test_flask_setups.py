@@ -1,7 +1,7 @@
 """Orders of decorators, and frameworks on top of Flask. Each set-up works, or fails before the work."""
 
-from dataclasses import replace
-from functools import wraps
+from dataclasses import dataclass, replace
+from functools import partial, wraps
 
 import apiflask
 import flask
@@ -252,4 +252,30 @@ def test_a_replay_has_the_body_that_after_request_produced(policy, always):
 
     for each in (post(app), post(app)):
         assert (each.json, each.headers["Access-Control-Allow-Origin"]) == ({"data": 1}, "*")
-        assert "Idempotent-Filtered" not in each.headers
+        assert "Idemd-Filtered" not in each.headers
+
+
+@dataclass
+class Shop:
+    name: str
+
+    def __call__(self):
+        return self.name
+
+
+@pytest.mark.parametrize("build", [Shop, lambda name: Shop(name).__call__, lambda name: partial(str, name)])
+def test_idempotent_above_the_route_of_an_object_fails(policy, build):
+    app = flask.Flask("shop")
+    idempotent(policy)(app.post("/above", endpoint="above")(build("a")))
+    app.post("/pay", endpoint="covered")(idempotent(policy)(build("a")))
+    app.post("/plain", endpoint="plain")(build("a"))
+    with pytest.raises(TypeError, match="above the route"):
+        post(app, "/above")
+    assert ["Idempotent-Replayed" in post(app, path).headers for path in ["/plain", "/pay"] * 2] == [0, 0, 0, 1]
+
+
+def test_a_handler_cannot_mark_its_body_as_filtered(policy, server):
+    app = flask.Flask("shop")
+    app.post("/pay")(idempotent(policy)(lambda: (PAYMENT, {"Idemd-Filtered": "true"})))
+    post(app)
+    assert b"idemd-" not in server.redis.get(*server.redis.keys())

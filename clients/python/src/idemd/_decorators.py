@@ -42,16 +42,13 @@ def serializer_raised(error: Exception, callers: Collection[FrameType]) -> bool:
     return bool(frames) and frames[-1].f_globals.get("__name__") in _HARMLESS
 
 
-def layers(function: Any) -> Iterator[Any]:
-    """Yields a callable and the callables that it wraps, without the bindings of methods and `partial`."""
+def layers(function: Any, *, bindings: bool = False) -> Iterator[Any]:
+    """Yields a callable and the callables that it wraps. `bindings` includes bound methods and `partial`."""
     while function is not None:
-        if inspect.ismethod(function):
-            function = function.__func__
-        elif isinstance(function, partial):
-            function = function.func
-        else:
+        link = "__func__" if inspect.ismethod(function) else "func" if isinstance(function, partial) else None
+        if bindings or not link:
             yield function
-            function = getattr(function, "__wrapped__", None)
+        function = getattr(function, link or "__wrapped__", None)
 
 
 def module_of(function: object) -> str:

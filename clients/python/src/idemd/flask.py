@@ -7,13 +7,13 @@ A decorator can authorize or serialize, so BEGIN is inside all decorators, and C
 
 import inspect
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import partial, wraps
 from io import BytesIO
 from types import FrameType
 from typing import Any
-from weakref import WeakKeyDictionary
+from weakref import finalize
 
 from flask import Flask, Request, current_app, request, request_started
 from flask.views import MethodView
@@ -40,8 +40,8 @@ __all__ = ["OperationKey", "Policy", "Principal", "idempotent", "operation_key",
 
 _CALL = "idemd.call"
 _PROCESS = "idemd.process"
-# The functions that `idempotent` was applied to. The value is true if it was applied with `@`.
-_bare_views: WeakKeyDictionary[Any, bool] = WeakKeyDictionary()
+# The `_identity` of each callable that `idempotent` was applied to. The value is true if it was applied with `@`.
+_bare_views: dict[tuple[int, int], bool] = {}
 
 
 @dataclass
@@ -68,9 +68,7 @@ def idempotent(policy: Policy) -> Callable[[Callable[..., Any]], Callable[..., A
         if isinstance(view, type) or any(module_of(each) == "flask.views" for each in layers(view)):
             raise TypeError("idempotent cannot cover a whole class; decorate its methods, such as post")
         reject_decorators(view, "put idempotent directly above def")
-        if inspect.isfunction(view):
-            by_syntax = is_being_defined(inspect.unwrap(view))
-            _bare_views.update((each, by_syntax) for each in layers(view) if inspect.isfunction(each))
+        _remember(view)
         dispatches = getattr(view, "__name__", "") == "dispatch_request"
 
         @wraps(view)
@@ -188,16 +186,30 @@ def _keep_body(process: Callable[..., Any], response: FlaskResponse) -> Any:
         return response
 
 
+def _identity(view: object) -> tuple[int, int]:
+    """A callable object may be unhashable, and each access to a method creates a new object."""
+    return (id(view.__self__), id(view.__func__)) if inspect.ismethod(view) else (id(view), id(type(view)))
+
+
+def _remember(view: Any) -> None:
+    by_syntax = is_being_defined(inspect.unwrap(view))
+    for layer in layers(view, bindings=True):
+        if _identity(layer) not in _bare_views:
+            _bare_views[_identity(layer)] = by_syntax
+            with suppress(TypeError):  # An object with `__slots__` has no weak references.
+                finalize(layer.__self__ if inspect.ismethod(layer) else layer, _bare_views.pop, _identity(layer), None)
+
+
 def _reject_bare_view() -> None:
-    """A route decorator registers the function below it, so an `idempotent` above it is never called."""
+    """A route decorator registers the callable below it, so an `idempotent` above it is never called."""
     views = current_app.view_functions
-    for layer in layers(views.get(request.endpoint or "")):
+    for layer in layers(views.get(request.endpoint or ""), bindings=True):
         if module_of(layer) == __name__:
             return
-        if inspect.isfunction(layer) and layer in _bare_views:
+        if (bare := _identity(layer)) in _bare_views:
             # An application may register a function both with and without `idempotent(policy)(function)`.
             covered = (each for view in views.values() for each in layers(view) if module_of(each) == __name__)
-            if _bare_views[layer] or not any(layer in layers(each) for each in covered):
+            if _bare_views[bare] or not any(bare in map(_identity, layers(each, bindings=True)) for each in covered):
                 raise TypeError(
                     f"idempotent is above the route of {request.endpoint} and covers nothing; put it directly above def"
                 )
