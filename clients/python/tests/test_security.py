@@ -102,8 +102,8 @@ def test_a_missing_tls_file_is_named(option, tmp_path):
 def test_errors_name_the_next_step(server):
     login = "redis://payments:CHANGE-payments@"
     for store, advice in [
-        (f"{login}127.0.0.1:{server.tls_port}", "requires TLS; use rediss://"),
-        (f"redis://127.0.0.1:{server.tls_port}", "requires TLS; use rediss://"),
+        (f"{login}127.0.0.1:{server.tls_port}", "use rediss://"),
+        (f"redis://127.0.0.1:{server.tls_port}", "use rediss://"),
         (server.tls, "key pattern that covers the prefix"),
     ]:
         with pytest.raises(StoreError, match=advice):

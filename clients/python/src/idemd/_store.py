@@ -329,8 +329,13 @@ def _naming_errors(connection: Any) -> Iterator[None]:
         raise StoreError(str(error), unavailable=True) from error
     except (RedisError, OSError) as error:
         denied = isinstance(error, redis.AuthenticationError | NoPermissionError)
-        advice = "; use rediss://" if str(error).endswith("this port requires TLS") else ""
-        raise StoreError(f"{address_of(connection)}: {error}{advice}", unavailable=not denied) from error
+        message = f"{address_of(connection)}: {error}"
+        # redis-py ignores the reply to its CLIENT SETINFO, and then sees only the closed connection.
+        if re.search("requires TLS|closed by server|reset by peer|Broken pipe", message) and not isinstance(
+            connection, redis.SSLConnection
+        ):
+            message = f"{message.rstrip('.')}; for a TLS port, use rediss://"
+        raise StoreError(message, unavailable=not denied) from error
 
 
 def _request(connection: Any, *command: bytes | str | int) -> Any:
