@@ -6,7 +6,9 @@ import json
 from functools import partial
 from types import SimpleNamespace
 
+import brotli
 import pytest
+import zstandard
 from asgi_client import ADA, FINGERPRINT, KEY, call, check, golden, layer, policy, raw, request
 from asgiref.wsgi import WsgiToAsgi
 from django.core.handlers.asgi import ASGIHandler
@@ -70,8 +72,7 @@ def test_golden_envelopes(server, name, app):
 
 def test_problem_documents_match_the_rust_layer(server):
     source = (ROOT / "http/src/problem.rs").read_text()
-    # The Rust layer decodes more encodings.
-    for problem in set(Problem) - {Problem.ENCODED}:
+    for problem in Problem:
         named = [problem.type_suffix, _TITLES[problem.type_suffix]] if problem.type_suffix else []
         assert all(f'"{text}"' in source for text in [problem.detail, *named]), problem
     assert call(layer(server, never), key=None).body == (
@@ -232,8 +233,7 @@ async def raises(*_):
         (Problem.PARTIAL, raw(206)),
         (Problem.TRAILERS, raw(200, trailers=True)),
         (Problem.ENCODED, raw(200, [(b"content-encoding", b"gzip")])),
-        (Problem.ENCODED, raw(200, [(b"content-encoding", b"br")])),
-        (Problem.RESPONSE_TOO_LARGE, raw(200, [(b"content-encoding", b"gzip")], gzip.compress(bytes(65537)))),
+        (Problem.ENCODED, raw(200, [(b"content-encoding", b"compress")])),
         (Problem.HEADER_BYTES, raw(200, [(b"etag", b"x" * 8193)])),
     ],
 )
@@ -263,14 +263,17 @@ def test_an_unreadable_envelope_does_not_run_the_handler(server, envelope):
     check(call(layer(server, never)), Problem.ENVELOPE_VERSION if envelope == "03" else Problem.ENVELOPE_MALFORMED)
 
 
-def test_a_response_that_is_always_compressed_is_stored_plain(server):
-    app = layer(server, raw(200, [(b"content-encoding", b"gzip")], gzip.compress(b"paid")))
-    first, replay = call(app), call(app)
-    assert (gzip.decompress(first.body), replay.body, replay.headers.get("content-encoding")) == (
-        b"paid",
-        b"paid",
-        None,
-    )
+@pytest.mark.parametrize(("coding", "module"), [(b"gzip", gzip), (b"br", brotli), (b"zstd", zstandard)])
+def test_a_response_that_is_always_compressed_is_stored_plain(server, coding, module):
+    def app(body):
+        return layer(server, raw(200, [(b"content-encoding", coding)], body))
+
+    paid = module.compress(b"paid")
+    first, replay = call(app(paid)), call(app(paid))
+    assert (first.body, replay.body, replay.headers.get("content-encoding")) == (paid, b"paid", None)
+    check(call(app(module.compress(bytes(65537))), key="large"), Problem.RESPONSE_TOO_LARGE)
+    check(call(app(paid[:-1]), key="short"), Problem.ENCODED)
+    check(call(app(paid + b"x"), key="long"), Problem.ENCODED)
 
 
 def test_files_streams_and_compression(server, tmp_path):
@@ -311,10 +314,11 @@ def test_the_router_decides_and_outer_middleware_works(server):
         response.headers["note"] = getattr(request.state, "note", "none")
         return response
 
-    covered = [Middleware(IdempotencyMiddleware, policy=policy(server))]
+    covered = [Middleware(IdempotencyMiddleware, policy=policy(server, logged_only=["request.state.note"]))]
     marked = Route("/{name:path}", echo, methods=["POST"], middleware=covered)
     routes = [Mount("/v1", routes=[marked]), Mount("/v2", routes=[marked]), Mount("/open", Response())]
-    routes.append(Mount("/twice", lambda *asgi: routes[0].app(*asgi), middleware=covered))
+    inner = layer(server, never)
+    routes.append(Mount("/twice", lambda *asgi: inner(*asgi), middleware=covered))
     app = Starlette(routes=routes, middleware=[Middleware(BaseHTTPMiddleware, outer)])
     for note in ("seen", "none"):
         response = call(app, "/v1/a/b/", chunks=[b"a", b"b"])

@@ -1,7 +1,9 @@
 """Orders of decorators, and frameworks on top of Django. Each set-up works, or fails before the work."""
 
 import gzip
+from contextlib import suppress
 from functools import wraps
+from unittest.mock import patch
 
 import django
 import pytest
@@ -20,15 +22,18 @@ django.setup()
 import ninja
 from django.contrib.auth.decorators import login_required
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
-from django.db import transaction
-from django.http import Http404, HttpResponse
+from django.db import connection, transaction
+from django.http import Http404, HttpResponse, JsonResponse
+from django.middleware.csrf import get_token
 from django.test import Client, override_settings
 from django.urls import clear_url_caches, path
 from django.utils.decorators import method_decorator
 from django.views import View
+from django.views.decorators.clickjacking import xframe_options_exempt
 from django.views.decorators.csrf import csrf_exempt, csrf_protect
 from django.views.decorators.gzip import gzip_page
 from ninja.decorators import decorate_view
+from ninja.pagination import paginate
 from rest_framework import decorators, permissions, response, views
 from support import never
 
@@ -39,15 +44,19 @@ urlpatterns = []
 
 @pytest.fixture
 def cover(server):
+    ada = Principal("", "", "ada")
     return idempotent(
-        Policy(server.url, namespace="shop", principal=lambda _: Principal("", "", "ada"), scope=lambda _: "acme")
+        Policy(
+            server.url, namespace="shop", principal=lambda _: ada, scope=lambda _: "acme", logged_only=["request.id"]
+        )
     )
 
 
-def post(view, method="POST", **headers):
+def post(view, method="POST", raises=True, **headers):
     urlpatterns[:] = [path("", view) if isinstance(view, tuple) else path("pay", view)]
     clear_url_caches()
-    return Client().generic(method, "/pay", headers={"Idempotency-Key": "k", "Accept-Encoding": "gzip", **headers})
+    headers = {"Idempotency-Key": "k", "Accept-Encoding": "gzip", **headers}
+    return Client(raise_request_exception=raises).generic(method, "/pay", headers=headers)
 
 
 def own_login(view):
@@ -153,6 +162,7 @@ def test_rest_framework_stores_the_filtered_response(cover):
     for marker in (None, "true"):
         each = post(view)
         assert (each.status_code, each.json(), each.get("Idempotent-Replayed")) == (201, {"id": 1}, marker)
+    assert post(view, **{"Idempotency-Key": ""}).status_code == 400
 
 
 def filtering_middleware(inner):
@@ -239,3 +249,148 @@ def test_dispatch_cannot_avoid_the_handler(cover):
     with pytest.raises(TypeError, match="answered POST unprotected"):
         post(Hidden.as_view(), Refund="1")
     assert post(Hidden.as_view()).status_code == 201
+
+
+@pytest.mark.parametrize("handled", [False, True])
+@pytest.mark.parametrize("framework", ["rest", "ninja"])
+def test_an_exception_of_an_outer_decorator_stops_a_replay(cover, framework, handled):
+    def check(view):
+        return wraps(view)(lambda request: (view(request), 1 / int(request.headers["Rights"]))[0])
+
+    def handle(*_):
+        return HttpResponse(status=500)
+
+    pay, api = check(cover(lambda request: HttpResponse("secret"))), ninja.NinjaAPI()
+    if framework == "rest":
+        view = decorators.api_view(["POST"])(pay)
+        if handled:
+            view.cls.get_exception_handler = lambda _: handle
+    else:
+        api.post("/pay")(pay)
+        if handled:
+            api.add_exception_handler(Exception, handle)
+        view = api.urls
+    assert [post(view, raises=False, Rights=each).status_code for each in "101"] == [200, 500, 200]
+
+
+def test_the_pagination_of_ninja_may_fail_on_a_replay(cover):
+    api = ninja.NinjaAPI()
+    api.post("/pay", response=list[int])(paginate(cover(lambda request, **_: [1])))
+    urls = api.urls
+    assert [post(urls).json() for _ in range(2)] == [{"items": [1], "count": 1}] * 2
+
+
+def test_a_subclass_stays_covered(cover):
+    @cover
+    class Base(View):
+        def post(self, request):
+            return HttpResponse(str(connection.in_atomic_block))
+
+    class Skips(Base):
+        def dispatch(self, request):
+            return View.dispatch(self, request)
+
+    class Login(View):
+        def dispatch(self, request):
+            return HttpResponse(status=403) if "Revoked" in request.headers else super().dispatch(request)
+
+    before, after = type("Before", (Login, Base), {}), type("After", (Base, Login), {})
+    with patch.dict(connection.settings_dict, ATOMIC_REQUESTS=True):
+        for each in (Skips, before, after):
+            responses = [post(each.as_view(), **{"Idempotency-Key": each.__name__}) for _ in range(2)]
+            assert [(r.content, "Idempotent-Replayed" in r) for r in responses] == [(b"True", False), (b"True", True)]
+    assert [post(each.as_view(), Revoked="1").status_code for each in (before, after)] == [403, 403]
+    with pytest.raises(TypeError, match="move the work into post"):
+        post(type("Works", (Base,), {"dispatch": never}).as_view())
+
+
+def test_a_plain_view_that_returns_data_is_rejected(cover, server):
+    with pytest.raises(TypeError, match="expected an HttpResponse"):
+        post(cover(lambda request: {"id": never()}))
+    assert server.redis.dbsize() == 0
+    with pytest.raises(TypeError, match="expected an HttpResponse"):
+        post(cover(lambda request: request.GET.dict()))
+
+
+# How a view sets each flag, and how a middleware reads it.
+FLAGS = {
+    "request.hide": (lambda q, r: setattr(q, "hide", True), lambda q, r: getattr(q, "hide", None) is True),
+    "request.fields": (lambda q, r: q.fields["hide"].append("secret"), lambda q, r: q.fields["hide"]),
+    "META.my.flag": (lambda q, r: q.META.update({"my.flag": 1}), lambda q, r: "my.flag" in q.META),
+    "response._redact": (lambda q, r: setattr(r, "_redact", True), lambda q, r: hasattr(r, "_redact")),
+    "header.x-get": (lambda q, r: r.setdefault("X-Get", "1"), lambda q, r: r.get("X-Get")),
+    "header.x-pop": (lambda q, r: r.setdefault("X-Pop", "1"), lambda q, r: r.headers.pop("X-Pop", None)),
+}
+
+
+def redacting_middleware(inner):
+    def handle(request):
+        request.fields = {"hide": []}
+        result = inner(request)
+        with suppress(Exception if "Careless" in request.headers else ()):
+            if FLAGS[request.headers["Flag"]][1](request, result):
+                result.content = b"{}"
+        return result
+
+    return handle
+
+
+@pytest.mark.parametrize("flag", FLAGS)
+@pytest.mark.parametrize("framework", ["plain", "rest", "ninja"])
+@override_settings(MIDDLEWARE=[f"{__name__}.redacting_middleware"])
+def test_a_replay_fails_if_a_middleware_reads_a_flag_of_the_view(cover, framework, flag):
+    @cover
+    def pay(request):
+        result = (response.Response if framework == "rest" else JsonResponse)({"secret": 1})
+        FLAGS[flag][0](getattr(request, "_request", request), result)
+        return result
+
+    api = ninja.NinjaAPI()
+    api.post("/pay")(pay)
+    view = {"plain": pay, "rest": decorators.api_view(["POST"])(pay), "ninja": api.urls}[framework]
+    assert post(view, Flag=flag).content == b"{}"
+    with pytest.raises(RuntimeError, match=f"read {flag},.*logged_only"):
+        post(view, Flag=flag)
+    for replay in (post(view, raises=False, Flag=flag), post(view, Flag=flag, Careless="1")):
+        assert (replay.status_code, b"secret" in replay.content) == (500, False)
+    unrelated = post(view, Flag="request.hide" if flag != "request.hide" else "request.fields")
+    assert (unrelated.json(), "Idemd-Unstored" in unrelated) == ({"secret": 1}, False)
+
+
+def logging_middleware(inner):
+    def handle(request):
+        result = inner(request)
+        repr([request.user, request.GET, request.POST, request.headers, getattr(request, "id", None), vars(request)])
+        repr([dict(request.META), dict(result.items()), result.get("Vary"), getattr(result, "data", None)])
+        return result
+
+    return handle
+
+
+@pytest.mark.parametrize("rest", [False, True])
+@override_settings(
+    SESSION_ENGINE="django.contrib.sessions.backends.signed_cookies",
+    MIDDLEWARE=[
+        f"{__name__}.logging_middleware",
+        "django.middleware.security.SecurityMiddleware",
+        "django.middleware.gzip.GZipMiddleware",
+        "django.contrib.sessions.middleware.SessionMiddleware",
+        "django.middleware.locale.LocaleMiddleware",
+        "django.middleware.common.CommonMiddleware",
+        "django.middleware.csrf.CsrfViewMiddleware",
+        "django.contrib.auth.middleware.AuthenticationMiddleware",
+        "django.contrib.messages.middleware.MessageMiddleware",
+        "django.middleware.clickjacking.XFrameOptionsMiddleware",
+    ],
+)
+def test_the_middleware_of_django_and_a_logger_pass_a_replay(cover, rest):
+    @xframe_options_exempt
+    def work(request):
+        request.id, request.note, request.user = 7, [request.GET, request.POST], "ada"
+        request.session["token"] = get_token(request)
+        headers = {"X-Frame-Options": "DENY", "Referrer-Policy": "origin", "Vary": "Origin"}
+        return (response.Response if rest else JsonResponse)({"id": 1}, headers=headers)
+
+    view = cover(lambda request: work(getattr(request, "_request", request)))
+    view = decorators.api_view(["POST"])(view) if rest else view
+    assert [post(view).json() for _ in range(2)] == [{"id": 1}] * 2

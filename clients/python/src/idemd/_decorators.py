@@ -2,9 +2,8 @@
 
 import inspect
 from collections.abc import Collection, Iterator
-from contextlib import suppress
 from functools import partial
-from traceback import walk_tb
+from traceback import walk_stack, walk_tb
 from types import FrameType
 from typing import Any
 
@@ -20,6 +19,7 @@ _HARMLESS = {
     "flask_smorest.arguments",
     "flask_smorest.blueprint",
     "flask_smorest.response",
+    "ninja.pagination",
     "webargs.core",
 }
 
@@ -36,10 +36,20 @@ def reject_decorators(function: object, advice: str) -> None:
             )
 
 
+def calling_frames() -> list[FrameType]:
+    return [frame for frame, _ in walk_stack(inspect.currentframe())][1:]
+
+
 def serializer_raised(error: Exception, callers: Collection[FrameType]) -> bool:
-    """`callers` are the frames that called the covered view. The innermost one that saw `error` has raised it."""
+    """A serializer may fail on the finished response that it got instead of the view's value.
+
+    `callers` are the frames that called the covered view. The innermost one that saw `error` has raised it.
+    """
     frames = [frame for frame, _ in walk_tb(error.__traceback__) if frame in callers]
-    return bool(frames) and frames[-1].f_globals.get("__name__") in _HARMLESS
+    if frames and frames[-1].f_globals.get("__name__") in _HARMLESS:
+        return True
+    error.add_note("idemd: a replay gives the outer decorators a finished response; they must accept one")
+    return False
 
 
 def layers(function: Any, *, bindings: bool = False) -> Iterator[Any]:
@@ -100,5 +110,7 @@ def references(layer: Any) -> Iterator[object]:
         yield from getattr(layer, "__dict__", {}).values()
         return
     for cell in layer.__closure__ or ():
-        with suppress(ValueError):  # The variable is not assigned yet.
+        try:
             yield cell.cell_contents
+        except ValueError:  # The variable is not assigned yet.
+            yield None

@@ -1,29 +1,38 @@
 """Finds Django views that the adapter cannot cover."""
 
 import ast
+import dis
 import inspect
 import textwrap
 from functools import cache
+from itertools import pairwise
+from types import CodeType
 from typing import Any
 
 from ._http._keys import OPERATION
+from ._http._problems import METHODS
 
 _DISPATCH_ADVICE = "give that work its own covered view; to reject a request, raise PermissionDenied"
 
 
 @cache
-def _detour(view_class: Any) -> str | None:
-    """Finds `return self.other(…)` in a `dispatch` of the application, if `other` is not covered."""
-    bases = [
-        vars(each) for each in view_class.__mro__ if not each.__module__.startswith(("django.", "rest_framework."))
-    ]
+def check_dispatch(view_class: Any, handler: str) -> None:
+    """Raises `TypeError` if a `dispatch` of the application cannot reach a handler, or returns `self.other(…)`."""
+    bases = [vars(each) for each in view_class.__mro__ if _is_own(each)]
     others = {name for base in bases for name, value in base.items() if not hasattr(value, "_idempotent")}
     others -= {"dispatch", "handle_no_permission", "handle_exception", "finalize_response", "http_method_not_allowed"}
-    for dispatch in (base["dispatch"] for base in bases if "dispatch" in base):
+    has_handler = any(hasattr(view_class, each.lower()) for each in METHODS)
+    for dispatch in filter(_is_own, (inspect.unwrap(base["dispatch"]) for base in bases if "dispatch" in base)):
+        # A copy of the framework's `dispatch` finds the handler with `getattr`.
+        if not has_handler or {"dispatch", "getattr"}.isdisjoint(dispatch.__code__.co_names):
+            raise TypeError(
+                f"idempotent cannot cover {dispatch.__qualname__} of {view_class.__name__}; "
+                f"move the work into {handler}, and call super().dispatch"
+            )
         try:
             tree = ast.parse(textwrap.dedent(inspect.getsource(dispatch)))
         except (OSError, SyntaxError, TypeError):
-            continue  # `_passed_adapter` still reports the detour.
+            continue  # `passed_adapter` still reports the detour.
         values = [node.value for node in ast.walk(tree) if isinstance(node, ast.Return)]
         while values:
             match values.pop():
@@ -31,11 +40,23 @@ def _detour(view_class: Any) -> str | None:
                     values += first, second
                 case ast.Call(ast.Attribute(ast.Name("self"), name)):
                     if name in others and name not in view_class.http_method_names:
-                        return name
-    return None
+                        raise TypeError(
+                            f"{view_class.__name__}.dispatch would run {name} unprotected; {_DISPATCH_ADVICE}"
+                        )
 
 
-def _passed_adapter(request: Any, response: Any) -> Any:
+def _is_own(definition: object) -> bool:
+    return not definition.__module__.startswith(("django.", "rest_framework."))
+
+
+@cache
+def returns_literal(code: CodeType) -> bool:
+    """Finds `return {…}` and `return […]`. Any other return value is known only after the work."""
+    steps = pairwise(each.opname for each in dis.get_instructions(code))
+    return any(a in ("BUILD_MAP", "BUILD_CONST_KEY_MAP", "BUILD_LIST") and b == "RETURN_VALUE" for a, b in steps)
+
+
+def passed_adapter(request: Any, response: Any) -> Any:
     if 200 <= getattr(response, "status_code", 0) < 300 and OPERATION not in request.META:
         raise TypeError(f"dispatch answered {request.method} unprotected, without its handler; {_DISPATCH_ADVICE}")
     return response

@@ -5,9 +5,8 @@ request ─▶ middleware ─▶ login, CSRF ─▶ BEGIN ─▶ view ─▶ com
 
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
 from functools import cache, partial, wraps
-from types import SimpleNamespace
+from types import FrameType, SimpleNamespace
 from typing import Any, TypeVar, cast
 
 from asgiref.sync import async_to_sync, iscoroutinefunction
@@ -18,8 +17,9 @@ from django.core.handlers.exception import response_for_exception
 from django.db import connections, transaction
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseBase, QueryDict, RawPostDataException
 
-from ._decorators import layers, module_of, reject_decorators
-from ._django_checks import _DISPATCH_ADVICE, _detour, _passed_adapter
+from ._decorators import calling_frames, layers, module_of, reject_decorators, serializer_raised
+from ._django_checks import check_dispatch, passed_adapter, returns_literal
+from ._django_unstored import guard_replay, values
 from ._http._blocking import (
     BlockingExchange,
     Policy,
@@ -34,6 +34,7 @@ from ._http._keys import OperationKey, Principal, operation_in, storage_key
 from ._http._problems import METHODS
 from ._http._request import Head
 from ._http._response import NO_BODY, Response
+from ._http._unstored import UNSTORED, Snapshot, describe_changes
 from ._rest_framework import check_object_permissions, with_data
 
 __all__ = ["OperationKey", "Policy", "Principal", "idempotent", "operation_key", "storage_key"]
@@ -42,6 +43,7 @@ View = TypeVar("View", bound=Callable[..., Any])
 
 _NINJA_CALL = "idemd.ninja"
 _ADVICE = "put idempotent directly above def; on a method, use method_decorator(idempotent(policy))"
+_RESPONSE_ADVICE = "expected an HttpResponse; serialize in the view, or in a decorated function that the view calls"
 # The generic views of Django and REST framework delegate to these methods.
 _ACTIONS = ("create", "update", "partial_update", "destroy", "form_valid", "form_invalid")
 
@@ -75,29 +77,43 @@ def _cover_class(policy: Policy, view_class: Any) -> Any:
     if hasattr(view_class, "_idempotent"):
         raise TypeError(f"{view_class.__name__} is already covered through a base class; remove one idempotent")
     view_class._idempotent = True
-    inner, exempt = view_class.dispatch, _exempt_databases(view_class.dispatch)
-    has_own_dispatch = not inner.__module__.startswith(("django.", "rest_framework."))
+    own = vars(view_class).get("__init_subclass__")
 
-    @wraps(inner)
+    def cover_subclass(cls: Any, /, **options: Any) -> None:
+        (own.__get__(None, cls) if own else super(view_class, cls).__init_subclass__)(**options)
+        _cover_dispatch(policy, cls)
+
+    # The `dispatch` of a subclass may never call that of its base.
+    view_class.__init_subclass__ = classmethod(cover_subclass)
+    _cover_dispatch(policy, view_class)
+    return view_class
+
+
+def _cover_dispatch(policy: Policy, view_class: Any) -> None:
+    own = vars(view_class).get("dispatch")
+    exempt = getattr(view_class.dispatch, "_idempotent_exempt", _exempt_databases(view_class.dispatch))
+
+    @wraps(view_class.dispatch)
     def dispatch(self: Any, request: Any, *args: Any, **kwargs: Any) -> Any:
+        # A subclass may have a mixin after this class, so only the instance tells the next `dispatch`.
+        inner = partial(own.__get__(self) if own else super(view_class, self).dispatch, request, *args, **kwargs)
+        if vars(self).setdefault("_idempotent_dispatch", dispatch) is not dispatch:
+            return inner()
         name = request.method.lower()
         if request.method not in METHODS or passes_through(policy, _head(policy, request)):
             with _atomic_requests(exempt):
-                return inner(self, request, *args, **kwargs)
-        if detour := _detour(self.__class__):
-            raise TypeError(f"{view_class.__name__}.dispatch would run {detour} unprotected; {_DISPATCH_ADVICE}")
+                return inner()
+        check_dispatch(self.__class__, name)
         if hasattr(self, name):
             for action in _ACTIONS:
                 reject_decorators(getattr(self, action, None), _ADVICE)
             setattr(self, name, _cover_function(policy, getattr(self, name), exempt))
-            return _passed_adapter(request, inner(self, request, *args, **kwargs))
-        if has_own_dispatch and not any(hasattr(self, each.lower()) for each in METHODS):
-            raise TypeError(f"idempotent cannot cover {view_class.__name__}.dispatch; move the work into {name}")
+            return passed_adapter(request, inner())
         with _atomic_requests(exempt):
-            return _passed_adapter(request, inner(self, request, *args, **kwargs))
+            return passed_adapter(request, inner())
 
+    vars(dispatch)["_idempotent_exempt"] = exempt
     view_class.dispatch = _without_atomic_requests(dispatch)
-    return view_class
 
 
 def _cover_function(policy: Policy, view: Callable[..., Any], exempt: Collection[str]) -> Any:
@@ -126,14 +142,18 @@ def _cover_function(policy: Policy, view: Callable[..., Any], exempt: Collection
         call, exchange = outer or _Call(), BlockingExchange(policy, head, _read_response)
         if call.acquired or call.answer:
             raise RuntimeError("a request can call only one covered view; remove one idempotent")
+        if not outer and hasattr(view, "__code__") and returns_literal(view.__code__):
+            raise TypeError(f"the covered view returns a dict or a list, {_RESPONSE_ADVICE}")
+        call.policy, call.request = policy, getattr(request, "_request", request)
         call.answer = exchange.begin(request, _read_body)
         if call.answer:
-            return _native(call.answer)
-        call.acquired = exchange
+            call.callers = calling_frames() if outer else []
+            return call.native(call.answer) if outer else call.finish(call.native, call.answer)
+        call.acquired, call.before = exchange, values(call.request)
 
         def respond() -> Any:
             try:
-                with plain_bytes(request.META, getattr(request, "_request", request)):
+                with plain_bytes(request.META, call.request):
                     return run()
             except Exception as error:
                 call.raised = True
@@ -152,21 +172,30 @@ def _cover_function(policy: Policy, view: Callable[..., Any], exempt: Collection
     return _without_atomic_requests(covered)
 
 
-@dataclass
 class _Call:
     """What the covered view did in this request: it acquired the record, it got an answer, or it was not called."""
 
+    policy: Policy
+    request: HttpRequest
+    callers: list[FrameType]
+    before: Snapshot
     acquired: BlockingExchange | None = None
     answer: Response | None = None
     raised: bool = False
+
+    def __init__(self, rest_view: Any = None) -> None:
+        self._rest_view = rest_view
+
+    def native(self, answer: Response) -> Any:
+        return with_data(self._rest_view, _native(answer)) if self._rest_view else _native(answer)
 
     def attempt(self, step: Callable[..., Any], *args: Any) -> Any:
         try:
             return step(*args)
         except Exception as error:
-            # A serializer may fail on the finished response that it got instead of the view's value.
-            if self.answer and not isinstance(error, PermissionDenied):
-                return _native(self.answer)
+            # A decorator may authorize after the call. A problem document has nothing to protect.
+            if self.answer and (not self.answer.is_replay or serializer_raised(error, self.callers)):
+                return self.native(self.answer)
             if self.acquired:
                 self.acquired.fail()
             raise
@@ -175,28 +204,29 @@ class _Call:
         """`respond` returns the framework's final response."""
         response = self.attempt(partial(respond, *args, **kwargs))
         if self.answer:
-            return merge_answer(_native(self.answer), response)
+            response = merge_answer(answer := self.native(self.answer), response)
+            if response is answer and UNSTORED in self.answer.notes:
+                guard_replay(self.request, response, self.answer, self.policy.logged_only)
+            return response
         if not self.acquired:
             return response
         if not isinstance(response, HttpResponseBase):
             self.acquired.fail()
-            raise TypeError(
-                f"the covered view returned {type(response).__name__}, expected an HttpResponse; "
-                "serialize in the view, or in a decorated function that the view calls"
-            )
+            raise TypeError(f"the covered view returned {type(response).__name__}, {_RESPONSE_ADVICE}")
         if self.raised and response.status_code >= 500:
             self.acquired.fail()
             return response
+        notes = describe_changes(self.before, values(self.request, response))
         if getattr(response, "is_rendered", True):
-            return _complete(self.acquired, response)
+            return _complete(self.acquired, response, notes)
         # Django renders the response later, after `process_template_response` and content negotiation.
-        cast(Any, response).add_post_render_callback(self._rendered)
+        cast(Any, response).add_post_render_callback(partial(self._rendered, notes))
         return response
 
-    def _rendered(self, response: Any) -> Any:
+    def _rendered(self, notes: dict[bytes, bytes], response: Any) -> Any:
         # A middleware may render the response again.
         exchange, self.acquired = self.acquired, None
-        return _complete(exchange, response) if exchange else None
+        return _complete(exchange, response, notes) if exchange else None
 
 
 def _framework_call(request: Any, exempt: Collection[str]) -> _Call | None:
@@ -206,15 +236,9 @@ def _framework_call(request: Any, exempt: Collection[str]) -> _Call | None:
         if "_idempotent_call" not in vars(view):
             # `get_object` may use `select_for_update`.
             check_object_permissions(view, request, _atomic_requests(exempt))
-            view._idempotent_call = call = _Call()
+            view._idempotent_call = call = _Call(view)
             view.handle_exception = partial(call.attempt, view.handle_exception)
-            finalize = partial(call.finish, view.finalize_response)
-
-            def finalize_response(*args: Any, **kwargs: Any) -> Any:
-                response = finalize(*args, **kwargs)
-                return with_data(view, response) if call.answer else response
-
-            view.finalize_response = finalize_response
+            view.finalize_response = partial(call.finish, view.finalize_response)
         return cast(_Call, view._idempotent_call)
     routed = getattr(request.resolver_match, "func", None)
     if _NINJA_CALL not in request.META and any(module_of(each).startswith("ninja.") for each in layers(routed)):
@@ -319,8 +343,8 @@ def _read_response(policy: Policy, response: Any) -> Response:
     return reader.result()
 
 
-def _complete(exchange: BlockingExchange, response: Any) -> Any:
-    result = exchange.complete(response)
+def _complete(exchange: BlockingExchange, response: Any, notes: dict[bytes, bytes]) -> Any:
+    result = exchange.complete(response, notes)
     if isinstance(result, Response):
         replacement = _native(result)
     elif response.streaming:

@@ -20,7 +20,7 @@ from flask.views import MethodView
 from werkzeug import Response as FlaskResponse
 from werkzeug.exceptions import HTTPException
 
-from ._decorators import is_being_defined, layers, module_of, reject_decorators, serializer_raised
+from ._decorators import calling_frames, is_being_defined, layers, module_of, reject_decorators, serializer_raised
 from ._http._blocking import (
     BlockingExchange,
     Policy,
@@ -85,9 +85,7 @@ def idempotent(policy: Policy) -> Callable[[Callable[..., Any]], Callable[..., A
             exchange = BlockingExchange(policy, head, _read_response)
             call.answer = exchange.begin(request, _read_body)
             if call.answer:
-                frame = inspect.currentframe()
-                while frame and (frame := frame.f_back):
-                    call.callers.append(frame)
+                call.callers = calling_frames()
                 return _native(call.answer)
             call.acquired = exchange
             call.cleanup.enter_context(plain_bytes(request.environ, request))
@@ -122,11 +120,8 @@ def _dispatch(inner: Callable[..., Any], *args: Any) -> Any:
             return value
         response, failed = current_app.make_response(value), False
     except Exception as error:
-        # A serializer may fail on the finished response that it got instead of the view's value.
-        if call.answer and not isinstance(error, HTTPException):
-            if serializer_raised(error, call.callers):
-                return _replay(_native(call.answer))
-            error.add_note("idemd: a replay gives the outer decorators a finished Response; they must accept one")
+        if call.answer and not isinstance(error, HTTPException) and serializer_raised(error, call.callers):
+            return _replay(call.answer, _native(call.answer))
         if not call.acquired:
             raise
         # This call raises the error again if the application has no handler for it.
@@ -139,7 +134,7 @@ def _dispatch(inner: Callable[..., Any], *args: Any) -> Any:
             call.acquired.fail()
     if call.answer:
         answer = _native(call.answer)
-        return _replay(answer) if merge_answer(answer, response) is answer else response
+        return _replay(call.answer, answer) if merge_answer(answer, response) is answer else response
     if not call.acquired or failed:
         return response
     result = call.acquired.buffer(response)
@@ -157,7 +152,7 @@ def _filter_and_complete(exchange: BlockingExchange, process: Callable[..., Any]
     """An `after_request` function may redact by a flag that the view has set. A replay lacks that flag."""
     try:
         original = exchange.snapshot(response)
-        # The adapter can undo gzip, but not Brotli.
+        # The adapter can always undo gzip. Brotli needs a library.
         with plain_bytes(request.environ, request, "gzip" if request.accept_encodings["gzip"] else "identity"):
             response = process(response)
     except Exception:
@@ -168,8 +163,8 @@ def _filter_and_complete(exchange: BlockingExchange, process: Callable[..., Any]
     return process(response) if isinstance(result, Response) else response
 
 
-def _replay(response: FlaskResponse) -> FlaskResponse:
-    if response.headers.pop(FILTERED.decode(), None):
+def _replay(stored: Response, response: FlaskResponse) -> FlaskResponse:
+    if FILTERED in stored.notes:
         request.environ[_PROCESS] = _keep_body
     return response
 

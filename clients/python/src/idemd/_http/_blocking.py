@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, MutableMapping
 from contextlib import contextmanager
+from dataclasses import replace
 from time import monotonic
 from typing import Any
 
@@ -65,9 +66,9 @@ def plain_bytes(environ: MutableMapping[str, Any], request: object, encoding: st
 def merge_answer(answer: Any, filtered: Any) -> Any:
     """`filtered` is the output of the outer decorators for a replay or a problem document.
 
-    A stored body has passed these decorators already. Only their rejection counts, and their headers, as for CORS.
+    A stored body has passed these decorators already. Only their failure counts, and their headers, as for CORS.
     """
-    if 400 <= filtered.status_code < 500 and filtered.status_code != answer.status_code:
+    if filtered.status_code >= 400 and filtered.status_code != answer.status_code:
         return filtered
     own = {"content-type", "content-length", "content-encoding", *(name.lower() for name, _ in answer.headers.items())}
     # Only Flask repeats a header, such as Set-Cookie.
@@ -142,9 +143,10 @@ class BlockingExchange:
         exchange = self._exchange
         return Blocking.run(exchange.accept(request, body)) or Blocking.run(exchange.begin(request, buffer))
 
-    def complete(self, response: Any) -> Response | bytes:
+    def complete(self, response: Any, notes: dict[bytes, bytes]) -> Response | bytes:
         """Returns the body if the view's response may be sent, and otherwise the response to send instead."""
-        return self._buffered(response, lambda each: Blocking.run(self._exchange.complete(each)) or each.body)
+        store = self._exchange.complete
+        return self._buffered(response, lambda each: Blocking.run(store(replace(each, notes=notes))) or each.body)
 
     def buffer(self, response: Any) -> Response | bytes:
         """Like `complete`, but stores nothing."""
@@ -157,7 +159,7 @@ class BlockingExchange:
             limit, stored = self._policy.max_response_bytes, original
             changed = final.decompressed(limit).body != original.decompressed(limit).body
             if changed and original.status not in self._policy._released:
-                stored = Response(final.status, [*final.headers, (FILTERED, b"true")], final.body)
+                stored = replace(final, notes={FILTERED: b"true"})
             return Blocking.run(self._exchange.complete(stored)) or final.body
 
         return self._buffered(response, store)

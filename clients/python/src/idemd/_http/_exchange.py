@@ -16,7 +16,7 @@ from ._keys import FIELD_BYTES_MAX, OPERATION, OperationKey, Principal, hash_fie
 from ._policy import BasePolicy
 from ._problems import METHODS, Problem, ProblemError
 from ._request import Head
-from ._response import FILTERED, Response
+from ._response import RESERVED, Response
 
 log = logging.getLogger("idemd")
 
@@ -127,13 +127,15 @@ class Exchange:
         return principal, tenant
 
     def _envelope(self, response: Response) -> bytes:
-        return response.decompressed(self._policy.max_response_bytes).encode([*self._policy._extra_names, FILTERED])
+        return response.decompressed(self._policy.max_response_bytes).encode(self._policy._extra_names)
 
-    def _replay(self, response: Response) -> Response:
+    def _replay(self, stored: Response) -> Response:
+        notes = {name: value for name, value in stored.headers if name.startswith(RESERVED)}
+        headers = [each for each in stored.headers if each[0] not in notes]
         if marker := self._policy._marker:
-            response.headers = [*(each for each in response.headers if each[0] != marker), (marker, b"true")]
+            headers = [*(each for each in headers if each[0] != marker), (marker, b"true")]
         self._operations.count("replayed")
-        return response
+        return Response(stored.status, headers, stored.body, notes, is_replay=True)
 
     async def _resolve(self, request: Any, buffer: Buffer, abandoned: Abandoned) -> Resolution[bytes]:
         policy = self._policy

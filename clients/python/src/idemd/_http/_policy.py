@@ -11,7 +11,7 @@ from .._outcomes import Abandoned, Resolution
 from .._runtime import Blocking, Runtime
 from ._keys import FIELD_BYTES_MAX, Principal
 from ._problems import KEY_HEADER, METHODS, Problem
-from ._response import BODY_BYTES_MAX, TOKEN, Response, is_replayable
+from ._response import BODY_BYTES_MAX, RESERVED, TOKEN, Response, is_replayable
 
 T = TypeVar("T")
 MaybeAwaitable: TypeAlias = T | Awaitable[T]
@@ -20,7 +20,7 @@ REPLAY_HEADER = "Idempotent-Replayed"
 
 # An adapter would set such a header to `true` on replays, and remove it from first responses.
 _RESERVED_HEADERS = re.compile(
-    r"(access-control|content|proxy)-.*|accept-ranges|age|allow|cache-control|connection|date|etag|expires"
+    r"(access-control|content|idemd|proxy)-.*|accept-ranges|age|allow|cache-control|connection|date|etag|expires"
     r"|idempotency-key|keep-alive|last-modified|link|location|pragma|referrer-policy|refresh|retry-after|server"
     r"|set-cookie|strict-transport-security|te|trailer|transfer-encoding|upgrade|vary|via|warning|www-authenticate"
     r"|x-content-type-options|x-frame-options|x-xss-protection"
@@ -54,6 +54,7 @@ class BasePolicy:
     key_required: bool = True
     replay_header: str | None = REPLAY_HEADER
     replay_headers: Sequence[str] = ()
+    logged_only: Sequence[str] = ()
     retry_after_seconds: int = 1
     challenge: str | None = None
     problem_base: str = "urn:idem:http:problem:"
@@ -104,11 +105,12 @@ class BasePolicy:
                 raise ValueError(f"replay_header {header!r} is invalid or reserved; choose another name")
         if not self.key_header.isascii() or not TOKEN.fullmatch(self.key_header.lower()):
             raise ValueError(f"key_header {self.key_header!r} is not a valid header name")
-        if isinstance(self.replay_headers, str):
-            raise TypeError("replay_headers must be a list of names")
+        if isinstance(self.replay_headers, str) or isinstance(self.logged_only, str):
+            raise TypeError("replay_headers and logged_only must be lists of names")
         markers = (REPLAY_HEADER.lower(), (self.replay_header or "").lower())
         for name in self.replay_headers:
-            if not name.isascii() or not is_replayable(name.lower()) or name.lower() in markers:
+            is_reserved = name.lower() in markers or name.lower().startswith(RESERVED.decode())
+            if not name.isascii() or not is_replayable(name.lower()) or is_reserved:
                 raise ValueError(f"replay_headers contains {name!r}, which cannot be replayed; remove it")
 
     def _problem_response(self, problem: Problem) -> Response:

@@ -64,7 +64,7 @@ class Problem(Enum):
     ENVELOPE_MALFORMED = 500, "The stored response cannot be read. The handler did not run."
     INFORMATIONAL = 500, "The handler switched protocols or returned a 1xx status, which cannot be replayed."
     EVENT_STREAM = 500, "The handler returned text/event-stream, which cannot be replayed."
-    ENCODED = 500, "The handler ran, but its Content-Encoding is not valid gzip or deflate."
+    ENCODED = 500, "The handler ran, but its Content-Encoding is not valid gzip, deflate, br or zstd."
     PARTIAL = 500, "The handler returned 206 Partial Content, which cannot be replayed."
     TRAILERS = 500, "The handler returned trailers, which cannot be replayed."
     RESPONSE_TOO_LARGE = 500, "The handler ran, but its response body is over the limit."

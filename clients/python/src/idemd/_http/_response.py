@@ -9,10 +9,11 @@ body     u32   length, and the bytes
 
 import re
 import struct
+import sys
 import zlib
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
 from ._keys import FIELD_BYTES_MAX
 from ._problems import Problem, ProblemError
@@ -20,8 +21,10 @@ from ._problems import Problem, ProblemError
 EXTRA = 5
 BODY_BYTES_MAX = 1024 * 1024
 STORED_HEADERS = (b"content-type", b"content-language", b"etag", b"last-modified")
-# This stored header marks a body that has passed Flask's `after_request` functions.
-FILTERED = b"idempotent-filtered"
+# A stored header with this prefix is a note of an adapter, in any language. No client gets it.
+RESERVED = b"idemd-"
+# This note marks a body that has passed Flask's `after_request` functions.
+FILTERED = RESERVED + b"filtered"
 NO_BODY = (204, 205, 304)
 TOKEN = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,255}")
 
@@ -30,12 +33,32 @@ _REFUSED_HEADERS = re.compile(
     r"|keep-alive|te|trailer|transfer-encoding|upgrade|content-(length|encoding|range)"
 )
 
-_ENCODINGS = (b"identity", b"gzip", b"x-gzip", b"deflate")
+_ENCODINGS = (b"identity", b"gzip", b"x-gzip", b"deflate", b"br", b"zstd")
 _CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 
 
 def is_replayable(name: str) -> bool:
     return bool(TOKEN.fullmatch(name)) and not _REFUSED_HEADERS.fullmatch(name)
+
+
+def _decompress(encoding: bytes, body: bytes, size: int) -> tuple[bytes, bool]:
+    """Stops after about `size` bytes. For br and zstd, it uses the library that the application has imported."""
+    if encoding == b"br":
+        stream = sys.modules["brotli"].Decompressor()
+        return stream.process(body, output_buffer_limit=size), stream.is_finished()
+    if encoding == b"zstd" and (library := sys.modules.get("zstandard")):
+        # Only the reader has a limit, and only `decompressobj` reports the end.
+        plain, stream = (
+            library.ZstdDecompressor().stream_reader(body).read(size),
+            library.ZstdDecompressor().decompressobj(),
+        )
+        if len(plain) < size:
+            stream.decompress(body)
+    else:
+        # This window size accepts the headers of gzip and deflate.
+        stream = sys.modules["compression.zstd"].ZstdDecompressor() if encoding == b"zstd" else zlib.decompressobj(47)
+        plain = stream.decompress(body, size)
+    return plain, stream.eof and not stream.unused_data
 
 
 @dataclass
@@ -45,6 +68,8 @@ class Response:
     status: int
     headers: list[tuple[bytes, bytes]]
     body: bytes = b""
+    notes: dict[bytes, bytes] = field(default_factory=dict)
+    is_replay: bool = False
 
     def check(self) -> None:
         """Raises `ProblemError` if the status or a header rules out a replay."""
@@ -64,20 +89,22 @@ class Response:
         body = self.body
         for name, value in self.headers:
             if name == b"content-encoding" and value.strip().lower() != b"identity" and self.status not in NO_BODY:
-                stream = zlib.decompressobj(32 + zlib.MAX_WBITS)  # Accepts the headers of gzip and deflate.
-                with suppress(zlib.error):
-                    body = stream.decompress(body, limit + 1)
+                try:
+                    body, is_whole = _decompress(value.strip().lower(), body, limit + 1)
+                except Exception as error:  # Each library has its own errors.
+                    raise ProblemError(Problem.ENCODED) from error
                 if len(body) > limit:
                     raise ProblemError(Problem.RESPONSE_TOO_LARGE)
-                if not stream.eof or stream.unused_data:
+                if not is_whole:
                     raise ProblemError(Problem.ENCODED)
-        return Response(self.status, self.headers, body)
+        return replace(self, body=body)
 
     def encode(self, extra_names: Iterable[bytes]) -> bytes:
         labels = {name: bytes([number]) for number, name in enumerate(STORED_HEADERS, 1)}
-        for name in extra_names:
+        for name in (*extra_names, *self.notes):
             labels.setdefault(name, bytes([EXTRA, len(name)]) + name)
-        headers = [(label, value) for stored, label in labels.items() for name, value in self.headers if name == stored]
+        pairs = [*(each for each in self.headers if each[0] not in self.notes), *self.notes.items()]
+        headers = [(label, value) for stored, label in labels.items() for name, value in pairs if name == stored]
         if len(headers) > 255:
             raise ProblemError(Problem.HEADER_VALUES)
         if sum(len(label[2:]) + len(value) for label, value in headers) > FIELD_BYTES_MAX:

@@ -12,9 +12,11 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from .._http._exchange import Exchange
 from .._http._problems import Problem, ProblemError
 from .._http._response import NO_BODY, Response
+from .._http._unstored import UNSTORED, Snapshot, describe_changes
 from ._capture import Capture, detach
 from ._policy import Policy
 from ._request import read_body, read_head
+from ._unstored import GuardedReplay, values
 
 FRAMING_HEADERS = (b"content-length", b"transfer-encoding", b"trailer")
 
@@ -33,6 +35,8 @@ class Call:
         self._body: bytes | None = None
         self._body_delivered = self._cancelled = False
         self._hidden: dict[str, Any] = {}
+        self._before: Snapshot = {}
+        self._notes: dict[bytes, bytes] = {}
 
     async def serve(self, app: ASGIApp) -> None:
         task = detach(app(self._scope, self._receive, self._send))
@@ -60,10 +64,12 @@ class Call:
         policy._in_flight.add(self)
         if answer := await exchange.begin(Request(self._scope, self._body_message), self._buffer):
             policy._in_flight.discard(self)
-            return native(answer)
+            plain = native(answer)
+            return GuardedReplay(plain, answer, policy.logged_only) if UNSTORED in answer.notes else plain
         self.acquired = True
         self._capture.limit_time(*exchange.time_limit())
         self._ask_for_plain_bytes()
+        self._before = values(self._scope)
         return None
 
     def _ask_for_plain_bytes(self) -> None:
@@ -84,7 +90,7 @@ class Call:
             if not self.acquired:
                 return
             response = self._capture.response()
-            problem = await self.exchange.complete(response)
+            problem = await self.exchange.complete(replace(response, notes=self._notes))
         except ProblemError as error:
             problem = self.exchange.problem(error.problem)
         except Exception:
@@ -120,6 +126,9 @@ class Call:
 
     async def _send(self, message: Message) -> None:
         if self.acquired:
+            if not message.get("more_body"):
+                # Later changes come from the exit code of dependencies, which also runs for a replay.
+                self._notes = describe_changes(self._before, values(self._scope))
             await self._capture.send(message)
         elif not self._cancelled:
             await self._client_send(message)

@@ -10,7 +10,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from .._http._exchange import passes_through
 from ._call import Call
 from ._policy import Policy
-from ._setup import check_application
+from ._setup import CALLS_APPLICATION, check_application
 
 
 class IdempotencyMiddleware:
@@ -41,7 +41,11 @@ class IdempotencyMiddleware:
             return await self.app(scope, receive, send)
 
         async def route(scope: Scope, receive: Receive, send: Send) -> None:
+            application = scope.get("app")
             await (await call.enter() or self.app)(scope, receive, send)
+            # `check_application` cannot see an application that the handler imports or builds.
+            if call.acquired and scope.get("app") is not application:
+                raise TypeError(CALLS_APPLICATION)
 
         await call.serve(route)
 

@@ -1,6 +1,10 @@
 """Rejects set-ups in which a replay would skip authorization between the middleware and an endpoint."""
 
+import dis
 import inspect
+from collections.abc import Iterator
+from functools import partial
+from typing import Any
 
 from starlette.applications import Starlette
 from starlette.endpoints import HTTPEndpoint
@@ -10,10 +14,14 @@ from starlette.responses import Response
 from starlette.routing import Route, Router, WebSocketRoute
 from starlette.staticfiles import StaticFiles
 
-from .._decorators import layers, references, reject_decorators
+from .._decorators import layers, module_of, references, reject_decorators
 from .._http._problems import METHODS
 
 _ADVICE = "authorize in a middleware before IdempotencyMiddleware, or in principal"
+CALLS_APPLICATION = (
+    "a replay would skip the covered handler, which calls another application, and any authorization in it; "
+    "cover the routes of that application instead"
+)
 _FRAMEWORKS = ("a2wsgi.", "asgiref.wsgi.", "channels.", "django.core.handlers.", "falcon.", "litestar.", "quart.")
 _ROUTING = ("add_route", "router", "routes", "url_map", "wsgi_app", "wsgi_application")
 
@@ -36,10 +44,10 @@ def check_application(app: object, endpoint: object = None, in_route: bool = Tru
     if isinstance(app, Router):
         if app.middleware_stack != app.app:
             middleware = app.middleware_stack
-    elif (inspect.isroutine(endpoint) and app is not endpoint and app.__module__ != "starlette.routing") or any(
-        isinstance(each, Router) or _is_whole(each) for each in references(app)
-    ):
+    elif inspect.isroutine(endpoint) and app is not endpoint and app.__module__ != "starlette.routing":
         middleware = app
+    elif module_of(app) != "starlette.routing" and _reaches_application(app):
+        raise TypeError(CALLS_APPLICATION)
     if middleware:
         name = getattr(middleware, "__qualname__", type(middleware).__name__)
         raise TypeError(
@@ -60,6 +68,41 @@ def check_application(app: object, endpoint: object = None, in_route: bool = Tru
             reject_decorators(getattr(endpoint, name.lower(), None), _ADVICE)
     else:
         reject_decorators(endpoint, _ADVICE)
+
+
+def _reaches_application(app: object) -> bool:
+    found, seen = [app], set()
+    for each in found:
+        if id(each) not in seen:
+            seen.add(id(each))
+            if isinstance(each, Router) or (callable(each) and _is_whole(each)):
+                return True
+            found += _uses(each)
+    return False
+
+
+def _uses(value: Any) -> Iterator[object]:
+    """Yields what a call of `value` may call. A function that reads `app.state.pool` does not use `app`."""
+    if isinstance(value, dict | list | tuple):
+        yield from list(value.values() if isinstance(value, dict) else value)
+    elif isinstance(value, partial):
+        yield value.func, value.args, value.keywords
+    elif inspect.isfunction(value):
+        yield value.__defaults__, value.__kwdefaults__
+        names = value.__globals__ | dict(zip(value.__code__.co_freevars, references(value), strict=True))
+        codes, loaded = [value.__code__], None
+        for step in (step for code in codes for step in dis.get_instructions(code)):
+            if step.opname in ("LOAD_ATTR", "LOAD_METHOD"):
+                loaded = inspect.getattr_static(loaded, step.argval, None)
+                continue
+            yield loaded
+            loaded = names.get(step.argval) if step.opname in ("LOAD_GLOBAL", "LOAD_DEREF") else None
+            if inspect.iscode(step.argval):
+                codes.append(step.argval)
+    elif inspect.ismethod(value):
+        yield value.__func__, *references(value.__self__)
+    elif callable(value) and not isinstance(value, type):
+        yield type(value).__call__, *references(value)
 
 
 def _is_whole(app: object) -> bool:
