@@ -49,6 +49,10 @@ function ioredis(template, turn) {
     async connect() {
       await client.connect().catch((error) => (failure ??= error));
       if (mayBeCredentials()) throw new Error(`${failure.code}: unknown host; check the URL, and percent-encode its password`);
+      // ioredis ignores the reply to its CLIENT SETINFO, and then sees only the closed connection.
+      if (!template.options.tls && !sentinels && /is closed|ECONNRESET|EPIPE/.test(failure?.message)) {
+        throw new Error(`${failure.message.replace(/\.$/, "")}; for a TLS port, use rediss://`, { cause: failure });
+      }
       // Only the event names the cause. After a failed SELECT, ioredis would even continue in database 0.
       if (failure) throw failure;
       client.stream.unref();

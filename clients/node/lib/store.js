@@ -13,13 +13,20 @@ const REDIRECTS_MAX = 5;
 const RECONNECT_AFTER = ["READONLY", "NOREPLICAS", "LOADING", "CLUSTERDOWN", "MOVED", "NOAUTH"];
 /** After these error replies, a later BEGIN can succeed. */
 const RETRY_AFTER = ["READONLY", "NOREPLICAS", "MISCONF", "LOADING", "CLUSTERDOWN", "MOVED"];
+/** The next step for an error reply. */
+const ADVICE = [
+  [/^ERR this port requires TLS/, "; use rediss://"],
+  [/^NOPERM /, "; give the user +idem and a key pattern that covers the prefix, which is idem:http: for HTTP"],
+  [/^READONLY /, "; unless a failover is running, use the primary's address, or a Sentinel client for a cluster"],
+];
 const BEGIN_REPLY_LENGTHS = { acquired: 1, pending: 1, conflict: 1, completed: 2, abandoned: 3 };
 
 class StoreError extends Error {
   name = "StoreError";
 
   constructor(cause, { sent, address }) {
-    super(`${cause.message || cause.code} (store: ${address})`, { cause });
+    const advice = ADVICE.find(([pattern]) => pattern.test(cause.message))?.[1] ?? "";
+    super(`${String(cause.message || cause.code).replace(/\.$/, "")}${advice} (store: ${address})`, { cause });
     // ioredis attaches the command's arguments. Logging the error would print a password, a key or a result.
     delete cause.command;
     const isReply = cause.name === "ReplyError" || ["SimpleError", "BlobError"].includes(cause.constructor.name);

@@ -44,6 +44,15 @@ both("an error does not contain the password", async ({ client }) => {
   assert.doesNotMatch(inspect(error, { depth: null }), /CHANGE/);
 });
 
+both("an error names the next step", async ({ library, client }) => {
+  const run = (store) => new Executor(store, { prefix: "other:" }).runOnce("k", mustNotRun);
+  await assert.rejects(run(client), /NOPERM.*key pattern that covers the prefix/);
+  await assert.rejects(run(LIBRARIES[library]({ host: server.host, port: server.port + 1000 })), /use rediss:/);
+  const replica = await new Server().start();
+  await replica.send("REPLICAOF", server.host, "1");
+  await assert.rejects(run(LIBRARIES[library](replica)), /READONLY.*use the primary's address/);
+});
+
 test("no URL of the shared vectors shows its password", async (t) => {
   const warnings = recordWarnings(t);
   const libraries = [(url) => new (require("ioredis"))(url, { lazyConnect: true, connectTimeout: 0 }), (url) => require("redis").createClient({ url })];
