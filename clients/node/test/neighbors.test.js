@@ -80,7 +80,7 @@ both("a filter gets the handler's own calls of write and end, also beside compre
   for (const [name, respond, text] of cases) {
     for (const before of [[filter(name)], [compression(), filter(name)]]) {
       const app = await start((_req, res) => respond(res), { before });
-      for (const headers of await checkBoth(app, 200, Buffer.from(text).toString("latin1"))) assert.equal(headers["idempotent-writes"], undefined);
+      for (const headers of await checkBoth(app, 200, Buffer.from(text).toString("latin1"))) assert.equal(headers["idemd-writes"], undefined);
     }
   }
 });
@@ -113,23 +113,53 @@ both("a replay is cut off if a filter reads a value that only the handler sets",
   process.on("warning", onWarning);
   const flags = [
     ["res.locals.hide", (res) => (res.locals.hide = true), (res) => res.locals.hide],
+    ["res.locals.list", (res) => res.locals.list.push("secret"), (res) => res.locals.list.length],
+    ["res.locals.set", (res) => res.locals.set.add("secret"), (res) => res.locals.set.size],
+    ["req.rules", (res) => (res.req.rules.get("out").hide = true), (res) => res.req.rules.get("out").hide],
     ["res.hide", (res) => (res.hide = true), (res) => res.hide],
     ["req.hide", (res) => (res.req.hide = true), (res) => res.req.hide],
     ["header.x-a", (res) => res.set("x-a", "1"), (res) => res.get("X-A")],
     ["header.x-b", (res) => res.set("x-b", "1"), (res) => res.getHeaders()["x-b"]],
   ];
+  const defaults = (req, res, next) => {
+    req.rules = new Map([["out", { hide: false }]]);
+    req.rules.set("cycle", req.rules);
+    Object.assign(res.locals, { list: [], set: new Set() });
+    next();
+  };
   for (const [name, set, get] of flags) {
     const hide = (end, res) => (body) => (res.removeHeader("content-length"), end(get(res) ? redactText(body) : body));
     const handler = (req, res) => (set(res), account(req, res));
     for (const wrap of [hide, (end, res) => (body) => tick(body).then(hide(end, res))]) {
-      const app = await start(handler, { before: [replace("end", wrap)] });
+      const app = await start(handler, { before: [defaults, replace("end", wrap)] });
       check(await app.post(), 201, REDACTED);
       await assert.rejects(app.post(), { code: "ECONNRESET" });
     }
     await until(() => warnings.some((text) => text.includes(`read ${name},`) && text.includes("skippedOnReplay")));
-    await checkBoth(await start(handler, { before: [compression()], inside: skippedOnReplay(replace("end", hide)) }), 201, REDACTED);
+    await checkBoth(await start(handler, { before: [defaults, compression()], inside: skippedOnReplay(replace("end", hide)) }), 201, REDACTED);
   }
   process.off("warning", onWarning);
+});
+
+both("a replay is cut off if a hook in writeHead could drop its body", async (start) => {
+  const hook = replace("writeHead", (writeHead, res) => (status) => writeHead(res.locals.hide ? 204 : status));
+  const app = await start((req, res) => ((res.locals.hide = true), account(req, res)), { before: [hook] });
+  check(await app.post(), 204, "");
+  await assert.rejects(app.post(), { code: "ECONNRESET" });
+});
+
+both("a header with the reserved prefix is never replayed or taken from a handler", async (start) => {
+  await assert.rejects(start(mustNotRun, { replayHeaders: ["Idemd-Cost"] }), /Idemd-Cost cannot be replayed/);
+  const app = await start((_req, res) => res.set("idemd-writes", "s1").end("ok"));
+  check(await app.post(), 200, "ok");
+  assert.equal(await isStored(app, "idemd-"), false);
+  const record = app.record();
+  const fields = (await shared.send("IDEM", record, "INSPECT")).map(String);
+  const fingerprint = fields[fields.indexOf("fingerprint") + 1];
+  await shared.send("DEL", record);
+  await shared.send("IDEM", record, "BEGIN", fingerprint, "other", "60000");
+  await shared.send("IDEM", record, "COMPLETE", fingerprint, "other", Buffer.from("\x02\0\xc8\x01\x05\x0cidemd-future\0\x011\0\0\0\x02ok", "latin1"));
+  assert.equal(check(await app.post(), 200, "ok")["idemd-future"], undefined);
 });
 
 both("compression, a session and loggers replay a handler that sets locals and unstored headers", async (start) => {
@@ -147,7 +177,7 @@ both("compression, a session and loggers replay a handler that sets locals and u
   const app = await start(handler, { before, loggedOnly: ["res.locals.id"], replayHeaders: ["x-kept"] });
   const [first, replay] = await checkBoth(app, 200, undefined, { headers: { "accept-encoding": "gzip" } });
   assert.doesNotMatch(JSON.stringify(replay), /private/);
-  assert.deepEqual([first["idempotent-unstored"], replay["idempotent-unstored"], await isStored(app, "private")], [undefined, undefined, false]);
+  assert.deepEqual([first["idemd-unstored"], replay["idemd-unstored"], await isStored(app, "private")], [undefined, undefined, false]);
 });
 
 both("the response of an earlier timeout is sent and not stored", async (start) => {

@@ -11,6 +11,8 @@ const { Problem } = require("./problem.js");
 /** A header's number is its index plus one. A replay of other headers, such as Set-Cookie, could leak a session. */
 const STORED_HEADERS = ["content-type", "content-language", "etag", "last-modified"];
 const NAMED = 5;
+/** A stored header with this prefix is a note of an adapter, in any language. No client gets it. */
+const RESERVED_PREFIX = "idemd-";
 /** These headers carry credentials, or describe one connection or one encoding. */
 const REFUSED_HEADERS = [
   "set-cookie", "set-cookie2", "cookie", "authorization", "proxy-authorization", "www-authenticate", "proxy-authenticate",
@@ -80,4 +82,4 @@ function decode(bytes) {
   return { status, headers: { ...headers }, body };
 }
 
-module.exports = { STORED_HEADERS, decode, encode, hasNoBody, isStorableName };
+module.exports = { RESERVED_PREFIX, STORED_HEADERS, decode, encode, hasNoBody, isStorableName };

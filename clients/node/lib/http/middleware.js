@@ -172,9 +172,9 @@ function send(res, { outcome, status, headers, body }, { replayHeader, loggedOnl
   // A first response started with a copy of all headers, and its handler may have removed some.
   const isFirst = outcome === "executed" || outcome === "not_stored";
   for (const name of isFirst ? res.getHeaderNames() : envelope.STORED_HEADERS) res.removeHeader(name);
-  const omitted = ["content-length", "transfer-encoding", "trailer", WRITES_HEADER, UNSTORED_HEADER, replayHeader && replayHeader.toLowerCase()];
+  const omitted = ["content-length", "transfer-encoding", "trailer", replayHeader && replayHeader.toLowerCase()];
   for (const [name, value] of Object.entries(headers)) {
-    if (!omitted.includes(name)) res.setHeader(name, value);
+    if (!omitted.includes(name) && !name.startsWith(envelope.RESERVED_PREFIX)) res.setHeader(name, value);
   }
   if (replayHeader && outcome === "replayed") res.setHeader(replayHeader, "true");
   // Otherwise Node computes the length, which stays correct when a filter changes the body.

@@ -3,7 +3,7 @@
 
 const { validateHeaderName, validateHeaderValue } = require("node:http");
 const validate = require("../validate.js");
-const { STORED_HEADERS, isStorableName } = require("./envelope.js");
+const { RESERVED_PREFIX, STORED_HEADERS, isStorableName } = require("./envelope.js");
 const { BODY_BYTES_MAX, FIELD_BYTES_MAX } = require("./limits.js");
 
 const DEFAULTS = {
@@ -36,7 +36,7 @@ const DEFAULTS = {
 };
 
 /** The value `true` in one of these headers would corrupt a replay. */
-const RESERVED_HEADERS = /^(content-.*|etag|last-modified|connection|transfer-encoding|trailer|location|set-cookie)$/i;
+const RESERVED_HEADERS = /^(content-.*|idemd-.*|etag|last-modified|connection|transfer-encoding|trailer|location|set-cookie)$/i;
 
 function checkSettings(options) {
   const settings = validate.withDefaults(options, DEFAULTS);
@@ -68,7 +68,7 @@ function extraNames({ replayHeaders, replayHeader }) {
   const names = replayHeaders.map((given) => {
     validateHeaderName(given, "A name in replayHeaders");
     const name = given.toLowerCase();
-    if (isStorableName(name) && name !== (replayHeader && replayHeader.toLowerCase())) return name;
+    if (isStorableName(name) && !name.startsWith(RESERVED_PREFIX) && name !== (replayHeader && replayHeader.toLowerCase())) return name;
     throw new RangeError(`the header ${given} cannot be replayed; remove it from replayHeaders`);
   });
   return [...new Set(names)].filter((name) => !STORED_HEADERS.includes(name));
