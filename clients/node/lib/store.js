@@ -26,7 +26,7 @@ class StoreError extends Error {
 
   constructor(cause, { sent, address }) {
     const advice = ADVICE.find(([pattern]) => pattern.test(cause.message))?.[1] ?? "";
-    super(`${String(cause.message || cause.code).replace(/\.$/, "")}${advice} (store: ${address})`, { cause });
+    super(`${cause.message || cause.code} (store: ${address})${advice}`, { cause });
     // ioredis attaches the command's arguments. Logging the error would print a password, a key or a result.
     delete cause.command;
     const isReply = cause.name === "ReplyError" || ["SimpleError", "BlobError"].includes(cause.constructor.name);
