@@ -141,11 +141,9 @@ both("a replay is cut off if a filter reads a value that only the handler sets",
   process.off("warning", onWarning);
 });
 
-both("a replay is cut off if a hook in writeHead could drop its body", async (start) => {
-  const hook = replace("writeHead", (writeHead, res) => (status) => writeHead(res.locals.hide ? 204 : status));
-  const app = await start((req, res) => ((res.locals.hide = true), account(req, res)), { before: [hook] });
-  check(await app.post(), 204, "");
-  await assert.rejects(app.post(), { code: "ECONNRESET" });
+both("a logger in writeHead may read a value that a replay lacks", async (start) => {
+  const hook = replace("writeHead", (writeHead, res) => (status) => (res.locals.id, writeHead(status)));
+  await checkBoth(await start((_req, res) => ((res.locals.id = 7), res.end("ok")), { before: [hook] }), 200, "ok");
 });
 
 both("a header with the reserved prefix is never replayed or taken from a handler", async (start) => {

@@ -314,7 +314,7 @@ def test_the_router_decides_and_outer_middleware_works(server):
         response.headers["note"] = getattr(request.state, "note", "none")
         return response
 
-    covered = [Middleware(IdempotencyMiddleware, policy=policy(server, logged_only=["request.state.note"]))]
+    covered = [Middleware(IdempotencyMiddleware, policy=policy(server))]
     marked = Route("/{name:path}", echo, methods=["POST"], middleware=covered)
     routes = [Mount("/v1", routes=[marked]), Mount("/v2", routes=[marked]), Mount("/open", Response())]
     inner = layer(server, never)

@@ -146,7 +146,7 @@ def test_a_replay_fails_if_a_middleware_reads_a_flag_of_the_handler(server, fram
 @pytest.mark.parametrize("framework", [Starlette, FastAPI])
 def test_loggers_and_the_middleware_of_starlette_pass_a_replay(server, framework):
     def pay(request: Request):
-        request.state.id = request.state.unread = 7
+        request.state.id = request.state.cost = 7
         return JSONResponse({"id": 1})
 
     async def session(request: Request):
@@ -159,9 +159,36 @@ def test_loggers_and_the_middleware_of_starlette_pass_a_replay(server, framework
         repr([getattr(request.state, name, None) for name in ("id", "closed")])
         return response
 
-    app = application(server, framework, pay, session, logged_only=["request.state.id"])
+    async def measure(request, inner):
+        response = await inner(request)
+        repr([getattr(request.state, "cost", None), response.body_iterator])
+        return response
+
+    app = application(server, framework, pay, session, logged_only=["request.state.cost"])
+    app.add_middleware(BaseHTTPMiddleware, measure)
     app.add_middleware(GZipMiddleware)
     app.add_middleware(CORSMiddleware, allow_origins=["*"])
     app.add_middleware(BaseHTTPMiddleware, log)
     assert [call(app, headers=[("origin", "https://a")]).body for _ in range(2)] == [b'{"id":1}'] * 2
-    assert b"\x00\x25request.state.id,request.state.unread\x00" in server.redis.get(KEY)
+    assert b"\x00\x23request.state.id,request.state.cost\x00" in server.redis.get(KEY)
+
+
+class Redactor:
+    def apply(self, response):
+        return JSONResponse({})
+
+
+def test_a_filter_is_found_in_a_method_that_the_middleware_calls(server):
+    def pay(request):
+        request.state.hide = True
+        return JSONResponse({"secret": 1})
+
+    async def redact(request, inner):
+        response = await inner(request)
+        return redactor.apply(response) if hasattr(request.state, "hide") else response
+
+    app, redactor = application(server, Starlette, pay), Redactor()
+    app.add_middleware(BaseHTTPMiddleware, redact)
+    assert call(app).body == b"{}"
+    with pytest.raises(RuntimeError, match="logged_only"):
+        call(app)

@@ -1,4 +1,4 @@
-"""One server with TLS and the application user of docs/guides/security.md, whose login or rights change during the work."""
+"""One server with TLS and the application user of docs/guides/security.md. Its login or rights change in the work."""
 
 import shutil
 import subprocess

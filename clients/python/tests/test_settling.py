@@ -150,7 +150,7 @@ def test_a_loading_server_refuses_begin_and_delays_complete(executor, server, sp
     with pytest.raises(UnsettledError):
         once.run_once("k", restart)
     until(lambda: server.redis.info()["total_error_replies"] >= 2, redis.ConnectionError)
-    with pytest.raises(StoreError, match="BEGIN was not sent: .*loading") as raised:
+    with pytest.raises(StoreError, match=r"BEGIN was not sent: .*loading") as raised:
         once.run_once("other", never)
     assert raised.value.transient
     assert not raised.value.reply_lost

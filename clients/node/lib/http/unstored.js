@@ -1,4 +1,4 @@
-// Stops a replay if a filter in `writeHead`, `write` or `end` asks for a value that the handler set, such as `res.locals.hide`.
+// Stops a replay if a filter in `write` or `end` asks for a value that the handler set, such as `res.locals.hide`.
 //
 // A replay lacks that value, so the filter could pass a field that it dropped from the first response.
 // The record lists only names, because a value may be secret.

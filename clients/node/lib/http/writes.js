@@ -12,13 +12,12 @@ const WRITES_HEADER = "idemd-writes";
 const WRITES_MAX = 512;
 
 const isReplaced = (res, name) => res[name] !== ServerResponse.prototype[name];
-const replacesOutput = (res) => isReplaced(res, "write") || isReplaced(res, "end");
-/** A hook in `writeHead` can drop the body with the status 204, or replace `write` and `end` late. */
-const mayFilter = (res) => replacesOutput(res) || isReplaced(res, "writeHead");
+/** A hook in `writeHead` does not count. It gets no body, and most loggers and timers use one. */
+const mayFilter = (res) => isReplaced(res, "write") || isReplaced(res, "end");
 
 /** `writes` is a list of `{ isText, length }`. Returns the header's value, or undefined if `sendBody` needs none. */
 function describeWrites(res, writes) {
-  if (!replacesOutput(res)) return undefined;
+  if (!mayFilter(res)) return undefined;
   if (writes.length === 1 && !writes[0].isText && writes[0].length > 0) return undefined;
   const [kept, rest] = [writes.slice(0, -1).slice(0, WRITES_MAX), writes.slice(WRITES_MAX, -1)];
   if (rest.length > 0) kept.push({ isText: rest.every(({ isText }) => isText), length: rest.reduce((sum, { length }) => sum + length, 0) });

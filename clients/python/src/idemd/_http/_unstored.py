@@ -1,17 +1,20 @@
-"""Stops a replay if a middleware reads a value that only the handler sets, such as `request.state.hide`.
+"""Stops a replay if a filter in a middleware reads a value that only the handler sets, such as `request.state.hide`.
 
 A replay lacks that value, so a filter could pass a field that it dropped from the first response.
 The record lists only names, because a value may be secret.
 """
 
+import dis
 import inspect
+import re
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
-from itertools import chain, islice
-from traceback import walk_stack
+from itertools import chain, dropwhile, islice, takewhile
+from types import FrameType, FunctionType
 from typing import Any
 from urllib.parse import quote, unquote
 
+from .._decorators import calling_frames, module_of
 from ._exchange import log
 from ._response import RESERVED, Response
 
@@ -30,7 +33,9 @@ _ACCESSORS = (
     "starlette.requests",
 )
 # No middleware of these packages filters a body.
-_TRUSTED = ("corsheaders", "ddtrace", "django", "fastapi", "opentelemetry", "sentry_sdk", "starlette")
+_TRUSTED = re.compile(r"(asyncio|corsheaders|ddtrace|django|fastapi|idemd|opentelemetry|sentry_sdk|starlette)(\..*)?")
+# Code that filters a body uses one of these names. A logger uses none.
+_BODY = re.compile(r"body|body_iterator|content|context_data|data|streaming_content|\w*Response")
 
 Places = Mapping[str, dict[str, Any]]
 """The dictionaries that a handler can change, by the prefix of their names."""
@@ -79,17 +84,41 @@ class Guard:
     def on_read(self, name: str) -> None:
         if name not in self.names:
             return
-        modules = (str(frame.f_globals.get("__name__")) for frame, _ in walk_stack(inspect.currentframe()))
-        reader = next(each for each in modules if each not in _ACCESSORS)
-        if reader.partition(".")[0] in _TRUSTED:
+        frames = dropwhile(lambda each: _module(each) in _ACCESSORS, calling_frames())
+        readers = list(takewhile(lambda each: not _TRUSTED.fullmatch(_module(each)), frames))
+        if not any(map(_may_filter, readers)):
             return
         self._withdraw()
         message = (
-            f"{reader} read {name}, which the handler set and a replay lacks; filter inside the handler, "
+            f"{_module(readers[0])} read {name}, which the handler set and a replay lacks; filter inside the handler, "
             f"or if the reader never changes the body, add {name!r} to the option logged_only"
         )
         log.error("A replay failed: %s", message)
         raise RuntimeError(message)
+
+
+def _module(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__"))
+
+
+def _may_filter(frame: FrameType) -> bool:
+    """Returns whether the running function, or a function that it names, mentions a body."""
+    scope, codes = {**frame.f_globals, **frame.f_locals}, [frame.f_code]
+    steps = dis.get_instructions(frame.f_code)
+    later = [each.argval for each in steps if each.positions and (each.positions.lineno or 0) >= frame.f_lineno]
+    for code in codes:
+        names = [*code.co_names, *(each for each in code.co_consts if isinstance(each, str))]
+        if code is frame.f_code:
+            # A response that is built above the read, as for an error, cannot depend on it.
+            names = [each for each in names if not each.endswith("Response") or each in later]
+        if any(map(_BODY.fullmatch, names)):
+            return True
+        used = [scope[each] for each in (*names, *code.co_varnames, *code.co_freevars) if each in scope]
+        used += [inspect.getattr_static(owner, name, None) for owner in used for name in code.co_names]
+        functions = (each for each in used if type(each) is FunctionType and not _TRUSTED.fullmatch(module_of(each)))
+        found = {*filter(inspect.iscode, code.co_consts), *(each.__code__ for each in functions)}
+        codes += found.difference(codes)
+    return False
 
 
 class _WatchedKey(str):
