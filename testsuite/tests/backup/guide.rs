@@ -153,10 +153,7 @@ fn a_cluster_is_deployed_backed_up_and_restored() {
         &format!("rm node.* ca.crt\n{}{}", block("addresses"), block("connect")),
     );
     assert!(operate(&mut machines, "idemctl inspect $A:6380 $login drill:1").contains("receipt"));
-    machines.on(
-        OUTSIDE,
-        "systemctl stop idem-gateway; systemctl start idem-gateway",
-    );
+    machines.on(OUTSIDE, &format!("ID={new}\n{}", block("restore-gateway")));
     assert_eq!((replays(&mut machines), effects.try_iter().count()), (2, 1));
     machines.on(OUTSIDE, &(variables.clone() + &block("restore-backup")));
     wait_for_backup(&mut machines, &variables);

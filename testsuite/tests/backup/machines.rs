@@ -143,6 +143,10 @@ impl Machines {
         let signal = match action {
             "daemon-reload" => return,
             "start" | "enable --now" => return self.start(n, unit),
+            "restart" => {
+                self.systemctl(n, &format!("stop {unit}"));
+                return self.start(n, unit);
+            }
             "stop" => Signal::TERM,
             "kill --signal KILL" => Signal::KILL,
             _ => panic!("the test does not know `systemctl {arguments}`"),
