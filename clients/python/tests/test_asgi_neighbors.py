@@ -154,9 +154,14 @@ def test_loggers_and_the_middleware_of_starlette_pass_a_replay(server, framework
         request.state.closed = True
 
     async def log(request, inner):
-        response = await inner(request)
-        repr([request.scope.get("route"), request.path_params, request.url, dict(request.scope["state"])])
-        repr([getattr(request.state, name, None) for name in ("id", "closed")])
+        if await request.body() == b"bad":
+            return JSONResponse({}, 400)
+        try:
+            response = await inner(request)
+            repr([request.scope.get("route"), request.path_params, request.url, dict(request.scope["state"])])
+            repr({"data": [getattr(request.state, name, None) for name in ("id", "closed")]})
+        except Exception:
+            return JSONResponse({}, 500)
         return response
 
     async def measure(request, inner):

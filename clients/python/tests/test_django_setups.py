@@ -23,7 +23,7 @@ import ninja
 from django.contrib.auth.decorators import login_required
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
 from django.db import connection, transaction
-from django.http import Http404, HttpResponse, JsonResponse
+from django.http import Http404, HttpResponse, HttpResponseForbidden, JsonResponse
 from django.middleware.csrf import get_token
 from django.test import Client, override_settings
 from django.urls import clear_url_caches, path
@@ -34,7 +34,7 @@ from django.views.decorators.csrf import csrf_exempt, csrf_protect
 from django.views.decorators.gzip import gzip_page
 from ninja.decorators import decorate_view
 from ninja.pagination import paginate
-from rest_framework import decorators, permissions, response, views
+from rest_framework import decorators, permissions, response, views, viewsets
 from support import never
 
 from idemd.django import Policy, Principal, idempotent
@@ -304,6 +304,43 @@ def test_a_subclass_stays_covered(cover):
         post(type("Works", (Base,), {"dispatch": never}).as_view())
 
 
+def test_a_mixin_may_choose_the_method_or_add_the_key(server):
+    ada = Principal("", "", "ada")
+    policy = Policy(server.url, namespace="shop", principal=lambda _: ada, scope=lambda _: "acme", key_required=False)
+
+    class Form:
+        def dispatch(self, request):
+            request.method = request.headers.get("Method", request.method)
+            request.META.setdefault("HTTP_IDEMPOTENCY_KEY", "from-form")
+            return super().dispatch(request)
+
+    class Pay(Form, idempotent(policy)(type("Base", (View,), {}))):
+        def post(self, request):
+            return HttpResponse(status=302)
+
+        def put(self, request):
+            return self.post(request)
+
+    urlpatterns[:] = [path("pay", Pay.as_view())]
+    clear_url_caches()
+    for headers in ({}, {"Idempotency-Key": "k", "Method": "PUT"}):
+        responses = [Client().post("/pay", headers=headers) for _ in range(2)]
+        assert [(r.status_code, "Idempotent-Replayed" in r) for r in responses] == [(302, False), (302, True)]
+
+
+def test_a_view_set_may_have_its_own_dispatch(cover):
+    @cover
+    class Payments(viewsets.ViewSet):
+        def dispatch(self, *args, **kwargs):
+            return super().dispatch(*args, **kwargs)
+
+        def create(self, request):
+            return response.Response(status=201)
+
+    assert [post(Payments.as_view({"post": "create"})).get("Idempotent-Replayed") for _ in range(2)] == [None, "true"]
+    assert post(Payments.as_view({"put": "create"})).status_code == 405
+
+
 def test_a_plain_view_that_returns_data_is_rejected(cover, server):
     with pytest.raises(TypeError, match="expected an HttpResponse"):
         post(cover(lambda request: {"id": never()}))
@@ -355,6 +392,20 @@ def test_a_replay_fails_if_a_middleware_reads_a_flag_of_the_view(cover, framewor
         assert (replay.status_code, b"secret" in replay.content) == (500, False)
     unrelated = post(view, Flag="request.hide" if flag != "request.hide" else "request.fields")
     assert (unrelated.json(), "Idemd-Unstored" in unrelated) == ({"secret": 1}, False)
+
+
+def denying_middleware(inner):
+    def handle(request):
+        result = inner(request)
+        return HttpResponseForbidden() if hasattr(request, "hide") else result
+
+    return handle
+
+
+@override_settings(MIDDLEWARE=[f"{__name__}.denying_middleware"])
+def test_a_replay_fails_if_a_middleware_denies_by_a_flag_of_the_view(cover):
+    view = cover(lambda request: setattr(request, "hide", True) or HttpResponse("secret"))
+    assert [post(view, raises=False).status_code for _ in range(2)] == [403, 500]
 
 
 def logging_middleware(inner):

@@ -9,22 +9,20 @@ from itertools import pairwise
 from types import CodeType
 from typing import Any
 
+from ._decorators import references
 from ._http._keys import OPERATION
-from ._http._problems import METHODS
 
 _DISPATCH_ADVICE = "give that work its own covered view; to reject a request, raise PermissionDenied"
 
 
 @cache
-def check_dispatch(view_class: Any, handler: str) -> None:
+def check_dispatch(view_class: Any, handler: str, has_handler: bool) -> None:
     """Raises `TypeError` if a `dispatch` of the application cannot reach a handler, or returns `self.other(…)`."""
     bases = [vars(each) for each in view_class.__mro__ if _is_own(each)]
     others = {name for base in bases for name, value in base.items() if not hasattr(value, "_idempotent")}
     others -= {"dispatch", "handle_no_permission", "handle_exception", "finalize_response", "http_method_not_allowed"}
-    has_handler = any(hasattr(view_class, each.lower()) for each in METHODS)
     for dispatch in filter(_is_own, (inspect.unwrap(base["dispatch"]) for base in bases if "dispatch" in base)):
-        # A copy of the framework's `dispatch` finds the handler with `getattr`.
-        if not has_handler or {"dispatch", "getattr"}.isdisjoint(dispatch.__code__.co_names):
+        if not _may_delegate(dispatch, has_handler):
             raise TypeError(
                 f"idempotent cannot cover {dispatch.__qualname__} of {view_class.__name__}; "
                 f"move the work into {handler}, and call super().dispatch"
@@ -43,6 +41,14 @@ def check_dispatch(view_class: Any, handler: str) -> None:
                         raise TypeError(
                             f"{view_class.__name__}.dispatch would run {name} unprotected; {_DISPATCH_ADVICE}"
                         )
+
+
+def _may_delegate(dispatch: Any, has_handler: bool) -> bool:
+    codes = [dispatch.__code__, *filter(inspect.iscode, dispatch.__code__.co_consts)]
+    names = {name for code in codes for name in code.co_names}
+    # A copy of the framework's `dispatch` uses `getattr`, and a decorator without `wraps` holds the real function.
+    is_indirect = "getattr" in names or any(map(inspect.isfunction, references(dispatch)))
+    return "dispatch" in names or (has_handler and is_indirect)
 
 
 def _is_own(definition: object) -> bool:

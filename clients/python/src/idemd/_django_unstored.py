@@ -11,11 +11,12 @@ from ._http._unstored import Guard, Snapshot, snapshot
 
 # The frameworks set these values, and loggers read them.
 _RENDERING = ("accepted_media_type", "accepted_renderer", "renderer_context")
+_CONTENT = ("content-encoding", "content-length", "content-type")
 _IGNORED = {
     "request.": ("META", "environ", "user", "auth", "_cached_user", "_files", "_post"),
     "META.": ("CSRF_COOKIE", "CSRF_COOKIE_NEEDS_UPDATE"),
     "response.": (*_RENDERING, "exception", "_is_rendered", "_post_render_callbacks"),
-    "header.": ("allow", "cache-control", "content-encoding", "content-length", "content-type", "set-cookie", "vary"),
+    "header.": (*_CONTENT, "allow", "cache-control", "location", "set-cookie", "vary"),
 }
 
 

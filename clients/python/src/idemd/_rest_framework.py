@@ -45,7 +45,7 @@ def with_data(view: Any, replay: Any) -> Any:
     """Returns a rendered `Response`. A middleware that filters `response.data` would pass a plain one unfiltered."""
     from rest_framework.response import Response
 
-    if not replay.get("Content-Type", "").startswith("application/json"):
+    if not replay.get("Content-Type", "").partition(";")[0].endswith(("/json", "+json")):
         return replay
     try:
         response: Any = Response(json.loads(replay.content), replay.status_code)

@@ -99,21 +99,38 @@ def _cover_dispatch(policy: Policy, view_class: Any) -> None:
         inner = partial(own.__get__(self) if own else super(view_class, self).dispatch, request, *args, **kwargs)
         if vars(self).setdefault("_idempotent_dispatch", dispatch) is not dispatch:
             return inner()
-        name = request.method.lower()
-        if request.method not in METHODS or passes_through(policy, _head(policy, request)):
+        # A mixin may still change the method or add the key, so each handler decides when it is called.
+        for name in (each.lower() for each in METHODS if hasattr(self, each.lower())):
+            setattr(self, name, _cover_handler(policy, self, getattr(self, name), exempt))
+        if _is_exempt(policy, request):
             with _atomic_requests(exempt):
                 return inner()
-        check_dispatch(self.__class__, name)
-        if hasattr(self, name):
-            for action in _ACTIONS:
-                reject_decorators(getattr(self, action, None), _ADVICE)
-            setattr(self, name, _cover_function(policy, getattr(self, name), exempt))
-            return passed_adapter(request, inner())
-        with _atomic_requests(exempt):
-            return passed_adapter(request, inner())
+        check_dispatch(self.__class__, request.method.lower(), any(hasattr(self, each.lower()) for each in METHODS))
+        return passed_adapter(request, inner())
 
     vars(dispatch)["_idempotent_exempt"] = exempt
     view_class.dispatch = _without_atomic_requests(dispatch)
+
+
+def _is_exempt(policy: Policy, request: Any) -> bool:
+    return request.method not in METHODS or passes_through(policy, _head(policy, request))
+
+
+def _cover_handler(policy: Policy, view: Any, handler: Callable[..., Any], exempt: Collection[str]) -> Any:
+    @wraps(handler)
+    def covered(request: Any, *args: Any, **kwargs: Any) -> Any:
+        # A handler may call another one, as the `put` of Django's form views does.
+        if _is_exempt(policy, request) or "_idempotent_handler" in vars(view):
+            return handler(request, *args, **kwargs)
+        for action in _ACTIONS:
+            reject_decorators(getattr(view, action, None), _ADVICE)
+        view._idempotent_handler = handler
+        try:
+            return _cover_function(policy, handler, exempt)(request, *args, **kwargs)
+        finally:
+            del view._idempotent_handler
+
+    return covered
 
 
 def _cover_function(policy: Policy, view: Callable[..., Any], exempt: Collection[str]) -> Any:

@@ -7,6 +7,7 @@ headers  u8    count; each header is a name, a u16 length and the value
 body     u32   length, and the bytes
 """
 
+import logging
 import re
 import struct
 import sys
@@ -92,6 +93,7 @@ class Response:
                 try:
                     body, is_whole = _decompress(value.strip().lower(), body, limit + 1)
                 except Exception as error:  # Each library has its own errors.
+                    logging.getLogger("idemd").error("Cannot undo %r; br and zstd need their library: %r", value, error)
                     raise ProblemError(Problem.ENCODED) from error
                 if len(body) > limit:
                     raise ProblemError(Problem.RESPONSE_TOO_LARGE)

@@ -4,18 +4,16 @@ A replay lacks that value, so a filter could pass a field that it dropped from t
 The record lists only names, because a value may be secret.
 """
 
-import dis
-import inspect
-import re
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from itertools import chain, dropwhile, islice, takewhile
-from types import FrameType, FunctionType
+from types import FrameType
 from typing import Any
 from urllib.parse import quote, unquote
 
-from .._decorators import calling_frames, module_of
+from .._decorators import calling_frames
 from ._exchange import log
+from ._filters import TRUSTED, may_filter
 from ._response import RESERVED, Response
 
 # Its value is a percent-encoded list such as `request.hide,header.x-redact`.
@@ -32,10 +30,6 @@ _ACCESSORS = (
     "starlette.datastructures",
     "starlette.requests",
 )
-# No middleware of these packages filters a body.
-_TRUSTED = re.compile(r"(asyncio|corsheaders|ddtrace|django|fastapi|idemd|opentelemetry|sentry_sdk|starlette)(\..*)?")
-# Code that filters a body uses one of these names. A logger uses none.
-_BODY = re.compile(r"body|body_iterator|content|context_data|data|streaming_content|\w*Response")
 
 Places = Mapping[str, dict[str, Any]]
 """The dictionaries that a handler can change, by the prefix of their names."""
@@ -85,8 +79,8 @@ class Guard:
         if name not in self.names:
             return
         frames = dropwhile(lambda each: _module(each) in _ACCESSORS, calling_frames())
-        readers = list(takewhile(lambda each: not _TRUSTED.fullmatch(_module(each)), frames))
-        if not any(map(_may_filter, readers)):
+        readers = list(takewhile(lambda each: not TRUSTED.fullmatch(_module(each)), frames))
+        if not any(map(may_filter, readers)):
             return
         self._withdraw()
         message = (
@@ -99,26 +93,6 @@ class Guard:
 
 def _module(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__"))
-
-
-def _may_filter(frame: FrameType) -> bool:
-    """Returns whether the running function, or a function that it names, mentions a body."""
-    scope, codes = {**frame.f_globals, **frame.f_locals}, [frame.f_code]
-    steps = dis.get_instructions(frame.f_code)
-    later = [each.argval for each in steps if each.positions and (each.positions.lineno or 0) >= frame.f_lineno]
-    for code in codes:
-        names = [*code.co_names, *(each for each in code.co_consts if isinstance(each, str))]
-        if code is frame.f_code:
-            # A response that is built above the read, as for an error, cannot depend on it.
-            names = [each for each in names if not each.endswith("Response") or each in later]
-        if any(map(_BODY.fullmatch, names)):
-            return True
-        used = [scope[each] for each in (*names, *code.co_varnames, *code.co_freevars) if each in scope]
-        used += [inspect.getattr_static(owner, name, None) for owner in used for name in code.co_names]
-        functions = (each for each in used if type(each) is FunctionType and not _TRUSTED.fullmatch(module_of(each)))
-        found = {*filter(inspect.iscode, code.co_consts), *(each.__code__ for each in functions)}
-        codes += found.difference(codes)
-    return False
 
 
 class _WatchedKey(str):
