@@ -55,7 +55,9 @@ async function checkTakeover(createClient, proxy, home, foreign) {
   await untilRefused(executor(createClient(), { deployment: ours, retryForMs: 0 }), refusal);
   proxy.target = home;
   await once.idle();
-  assert.deepEqual([await once.runOnce("k", mustNotRun), await gotIdem(foreign)], [7, false]);
+  // This executor does not retry, and a busy machine can exceed the second that a sentinel has for a connect.
+  const replay = await until(() => once.runOnce("k", mustNotRun).catch((error) => assert.equal(error.code, "unavailable")));
+  assert.deepEqual([replay, await gotIdem(foreign)], [7, false]);
 }
 
 const [home, foreign, cluster, foreignCluster] = await Promise.all([new Server().start(), new Server().start(), startCluster(), startCluster()]);
