@@ -279,7 +279,8 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
         "noreplicas" => problem(Warning, "noreplicas", "The primary reaches too few members, so it answers NOREPLICAS.", "Bring back another data node, or its network."),
         "paused" => problem(Warning, "paused", "The primary is in a switchover, and commands wait.", "Wait. A switchover ends within seconds."),
         "syncing" => {
-            let link = info.get("master_link_error").map(|error| format!(" Its link is down: {error}."));
+            let error = info.get("master_link_error").filter(|error| !error.is_empty());
+            let link = error.map(|error| format!(" Its link is down: {error}."));
             let cause = format!("The node is copying or catching up.{}", link.unwrap_or_default());
             problem(Warning, "syncing", cause, "Wait, and stop no other node meanwhile.")
                 .with_command(format!("idemctl status {arguments} --wait --nodes-only"))

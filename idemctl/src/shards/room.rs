@@ -12,6 +12,7 @@ use super::{Roster, addresses};
 use crate::deployment::Deployment;
 use crate::dialer::CONNECT_TIMEOUT;
 use crate::exit::{Error, Result};
+use crate::output::note;
 use crate::survey::Info;
 
 /// A target keeps twice its reserve free, and the reserve grows by twice the memory in use.
@@ -40,6 +41,11 @@ pub(crate) async fn check(deployment: &Deployment, roster: &Roster, moves: &[Pla
         let nodes = addresses(&roster.layout.shards[&target]);
         let infos = join_all(nodes.iter().map(|address| info(deployment, address))).await;
         for (address, info) in nodes.iter().zip(infos) {
+            if info.is_none() {
+                note(format!(
+                    "{address} does not answer, so the keys may not fit there when it returns"
+                ));
+            }
             for (need, field, what, cure) in [
                 (memory, "shard_memory_room_bytes", "memory", "raise its maxmemory"),
                 (disk, "shard_disk_room_bytes", "disk", "free space there"),

@@ -165,7 +165,11 @@ async fn ask(dialer: &Dialer, address: &str) -> RedisResult<(Info, Vec<Voter>)> 
     if !info.is_cluster_node() || info.is_loading() {
         return Ok((info, Vec::new()));
     }
-    let rows: Vec<BTreeMap<String, String>> = redis::cmd("NODES").query_async(&mut connection).await?;
+    let rows: Vec<BTreeMap<String, String>> = match redis::cmd("NODES").query_async(&mut connection).await {
+        // The node has begun to load a copy since its INFO. It must not count as down.
+        Err(error) if error.code() == Some("LOADING") => Vec::new(),
+        rows => rows?,
+    };
     Ok((info, rows.iter().map(Voter::parse).collect()))
 }
 
