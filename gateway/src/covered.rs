@@ -9,7 +9,7 @@
 
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use http::header::{EXPECT, LOCATION, TRAILER};
@@ -100,7 +100,7 @@ impl Covered {
         Ok(Covered {
             callers: Callers::new(certificates, options),
             layer: builder.build().map_err(|error| explain(&error))?,
-            redirects: Redirects::new(store, options.retention),
+            redirects: Redirects::new(store, options),
             backend: Arc::new(Backend {
                 upstream,
                 release_status,
@@ -213,10 +213,13 @@ impl Backend {
                 status
                     if status == StatusCode::MOVED_PERMANENTLY || status == StatusCode::FOUND && !is_post =>
                 {
+                    static WARNED: Once = Once::new();
+                    WARNED.call_once(|| {
                     tracing::warn!(
                         "the gateway stores the backend's {status}, so a client that follows it with the same method gets 409; \
                          redirect with 307 or 308 before the work and with 303 after it, or see --release-status"
                     );
+                    });
                     return Ok(relay(response));
                 }
                 _ => return Ok(relay(response)),

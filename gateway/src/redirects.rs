@@ -11,6 +11,7 @@ use http::{Response, StatusCode};
 use idem_client::{Admission, Error, Operation, Settler, SettlerOptions};
 use idem_http::{OperationKey, Reused};
 
+use crate::config::Options;
 use crate::reply::{Reply, full};
 use crate::store::ReloadableStore;
 
@@ -25,18 +26,18 @@ pub(crate) struct Redirects {
 }
 
 impl Redirects {
-    pub(crate) fn new(store: ReloadableStore, retention: Duration) -> Redirects {
-        // The response waits, and the layer has just reached the store.
-        let options = SettlerOptions {
+    pub(crate) fn new(store: ReloadableStore, options: &Options) -> Redirects {
+        // A failover must not lose the record. After a second, COMPLETE continues without the response.
+        let settling = SettlerOptions {
             settle_for: Duration::from_secs(1),
-            retry_for: Some(Duration::ZERO),
+            retry_for: options.retry_for,
             wait: Duration::ZERO,
             instrumented: false,
         };
         Redirects {
-            settler: Settler::new(store.clone(), options),
+            settler: Settler::new(store.clone(), settling),
             store,
-            retention,
+            retention: options.retention,
         }
     }
 

@@ -164,7 +164,7 @@ fn read_password(path: &Path) -> Result<String, String> {
         .ok_or_else(|| format!("{}: the first line has no password", path.display()))
 }
 
-/// Logs the start and the end of each outage. It probes only after a failed command.
+/// Logs the start and the end of an outage. It probes only after a failed command, and with shards, only one of them.
 pub(crate) async fn watch(store: &ReloadableStore, options: &Options) -> ! {
     loop {
         store.failed.notified().await;

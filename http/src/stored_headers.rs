@@ -52,7 +52,7 @@ const RESERVED_HEADERS: [HeaderName; 40] = [
 ];
 
 pub(crate) fn can_mark_replay(name: &HeaderName) -> bool {
-    !STORED_HEADERS.contains(name) && !RESERVED_HEADERS.contains(name)
+    !STORED_HEADERS.contains(name) && !RESERVED_HEADERS.contains(name) && !is_private(name)
 }
 
 /// These carry credentials, describe one connection, or describe bytes other than the stored body.
