@@ -257,7 +257,13 @@ fn compare(name: &str, proxy: Option<Kind>, default_seed: u64) {
         );
         for (expected, found) in expected.iter().zip(&found) {
             assert_eq!((&found.0, &found.1), (&expected.0, &expected.1), "{context}");
-            assert!(found.2 == expected.2, "the bodies differ: {context}");
+            assert!(
+                found.2 == expected.2,
+                "the body of {} has {} bytes through the gateway, and {} other bytes without it: {context}",
+                found.0,
+                found.2.len(),
+                expected.2.len()
+            );
         }
         if case.is_stored {
             let (heads, body) = case.send(&gateway);
