@@ -43,7 +43,7 @@ fn before_django() {
 
 #[test]
 fn before_caddy() {
-    compare("go", Some(Kind::Caddy), 3);
+    compare("go", Some(Kind::BufferingCaddy), 3);
 }
 
 #[test]

@@ -16,6 +16,8 @@ use crate::wire::Message;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Kind {
     Caddy,
+    /// It reads the whole request first. Otherwise Caddy 2.6 sometimes cuts off an early response, also without the gateway.
+    BufferingCaddy,
     /// With the guide's block.
     Nginx,
     DefaultNginx,
@@ -32,18 +34,20 @@ impl Proxy {
     /// Returns `None` if the program is not installed.
     pub(crate) fn start(kind: Kind, backend: SocketAddr) -> Option<Proxy> {
         let ((_port, address), dir) = (reserve_port(), TempDir::new().unwrap());
-        let location = match kind {
+        let settings = match kind {
             Kind::Nginx => {
                 let mut blocks = include_str!("../../../docs/guides/gateway.md").split("```");
                 blocks.find_map(|block| block.strip_prefix("nginx\n")).unwrap()
             }
-            _ => "location / { proxy_pass http://backend; }",
+            Kind::BufferingCaddy => "vars body {http.request.body}",
+            Kind::Caddy => "",
+            Kind::DefaultNginx => "location / { proxy_pass http://backend; }",
         };
         let (words, config) = match kind {
-            Kind::Caddy => (
+            Kind::Caddy | Kind::BufferingCaddy => (
                 "caddy run --adapter caddyfile --config config",
                 format!(
-                    "{{\nadmin off\n}}\n:{} {{\nbind 127.0.0.1\nreverse_proxy {backend}\n}}\n",
+                    "{{\nadmin off\n}}\n:{} {{\nbind 127.0.0.1\n{settings}\nreverse_proxy {backend}\n}}\n",
                     address.port()
                 ),
             ),
@@ -52,7 +56,7 @@ impl Proxy {
                 format!(
                     "daemon off; master_process off; pid pid; events {{}} http {{ access_log off; \
                      client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t; scgi_temp_path t; \
-                     upstream backend {{ server {backend}; keepalive 4; }} server {{ listen {address}; {location} \
+                     upstream backend {{ server {backend}; keepalive 4; }} server {{ listen {address}; {settings} \
                      proxy_http_version 1.1; proxy_set_header Connection ''; \
                      proxy_set_header Host $http_host; proxy_buffer_size 8k; }} }}"
                 ),
