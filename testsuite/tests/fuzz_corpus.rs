@@ -1,6 +1,6 @@
 //! Runs the fuzz targets on stable Rust without a fuzzer: every seed, every saved input, and deterministic mutations.
 //!
-//! `IDEM_FUZZ_ROUNDS=n` multiplies the number of mutations by `n`. `IDEM_BLESS=1` writes the seeds to `fuzz/corpus` as
+//! `IDEM_FUZZ_ROUNDS=n` multiplies the number of mutations by `n`. `IDEM_BLESS=1` writes the seeds to `testsuite/fuzz/corpus` as
 //! a starting point for a fuzzer.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,7 +21,7 @@ fn check(target: &Target, origin: &str, input: &[u8]) {
     let run = catch_unwind(AssertUnwindSafe(|| (target.run)(input)));
     assert!(
         run.is_ok(),
-        "{} fails on {origin}; the input, for printf > fuzz/corpus/{}/NAME: '{}'",
+        "{} fails on {origin}; the input, for printf > testsuite/fuzz/corpus/{}/NAME: '{}'",
         target.name,
         target.name,
         input
@@ -87,10 +87,10 @@ fn glob() {
     run_target("glob");
 }
 
-/// The programs in `fuzz/` match [`TARGETS`].
+/// The programs in `testsuite/fuzz/` match [`TARGETS`].
 #[test]
 fn each_target_has_its_program() {
-    let fuzz = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz");
+    let fuzz = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz");
     let manifest = std::fs::read_to_string(fuzz.join("Cargo.toml")).unwrap();
     for target in &TARGETS {
         assert!(

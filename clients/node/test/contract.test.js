@@ -79,7 +79,7 @@ for (const [library, client] of Object.entries(LIBRARIES)) {
   });
 }
 
-const golden = (name) => readTree(`http/testdata/${name}`).trim();
+const golden = (name) => readTree(`clients/rust-http/testdata/${name}`).trim();
 const BINARY = Buffer.from([0, 255, 13, 10]);
 
 test("keys and fingerprints equal the golden vectors", () => {
@@ -124,7 +124,7 @@ test("envelopes equal the golden vectors, and damaged envelopes are rejected", (
 
 test("problem documents have the texts of the Rust layer", () => {
   const { PROBLEMS, Problem } = internal("http/problem.js");
-  const source = readTree("http/src/problem.rs").replace(/\{\w*\}/g, "Idempotency-Key");
+  const source = readTree("clients/rust-http/src/problem.rs").replace(/\{\w*\}/g, "Idempotency-Key");
   for (const code of Object.keys(PROBLEMS)) {
     const { type, title, detail } = JSON.parse(new Problem(code).response({ problemBase: "", keyHeader: "Idempotency-Key" }).body);
     for (const text of type === "about:blank" ? [detail] : [type, title, detail]) assert.ok(source.includes(`"${text}"`), text);

@@ -39,7 +39,7 @@ both("maxRetentionMs raises the bound, and an unreadable response gives 503", as
 });
 
 both("a mounted route replays a record of the Rust layer, and rejects a newer envelope", async (start) => {
-  const golden = (name) => readTree(`http/testdata/${name}`).trim();
+  const golden = (name) => readTree(`clients/rust-http/testdata/${name}`).trim();
   const principal = () => ({ authenticationType: "Bearer", issuer: "https://issuer.example", subject: "ada" });
   const server = await new Server().start();
   const app = await start(mustNotRun, { namespace: "shop", principal, mount: "/payments", server });
@@ -260,7 +260,7 @@ both("method overrides give the fingerprint of the Rust layer", async (start) =>
   const app = await start(handler, { namespace: "shop", principal: () => principal });
   const headers = { "x-method-override": "", "X-HTTP-Method": "put", "x-http-method-override": ["DELETE", "PATCH"], "x-other": "PUT" };
   const response = await app.post({ key: randomUUID(), path: "/payments?dry=1", body: '{"amount":5}', headers });
-  check(response, 200, readTree("http/testdata/fingerprint-overrides.hex").trim());
+  check(response, 200, readTree("clients/rust-http/testdata/fingerprint-overrides.hex").trim());
 });
 
 both("storeStatus lets a client follow a 307, and replayHeaders keeps a redirect's Location", async (start) => {

@@ -13,7 +13,7 @@ ADA = Principal("Bearer", "https://issuer.example", "ada")
 
 
 def golden(name):
-    return (ROOT / "http/testdata" / name).read_text().strip()
+    return (ROOT / "clients/rust-http/testdata" / name).read_text().strip()
 
 
 # The record of a request with the defaults below.

@@ -71,7 +71,7 @@ def test_golden_envelopes(server, name, app):
 
 
 def test_problem_documents_match_the_rust_layer(server):
-    source = (ROOT / "http/src/problem.rs").read_text()
+    source = (ROOT / "clients/rust-http/src/problem.rs").read_text()
     for problem in Problem:
         named = [problem.type_suffix, _TITLES[problem.type_suffix]] if problem.type_suffix else []
         assert all(f'"{text}"' in source for text in [problem.detail, *named]), problem

@@ -1,7 +1,7 @@
 //! The starting inputs for fuzzing.
 //!
 //! Seeds are generated from the golden vectors and the contract cases, so a new format or command gets seeds
-//! automatically. Inputs that the fuzzer found are saved in `fuzz/corpus/TARGET/`.
+//! automatically. Inputs that the fuzzer found are saved in `testsuite/fuzz/corpus/TARGET/`.
 
 use std::path::{Path, PathBuf};
 
@@ -85,7 +85,7 @@ pub fn seeds(target: &Target) -> Vec<(String, Vec<u8>)> {
 /// The directory of a target's saved inputs.
 pub fn directory(target: &Target) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../fuzz/corpus")
+        .join("fuzz/corpus")
         .join(target.name)
 }
 

@@ -1,7 +1,7 @@
 //! Fuzz targets and their seeds.
 //!
 //! A target is a function that takes arbitrary bytes and panics when an invariant fails. The libFuzzer programs in
-//! `fuzz/` call these functions (see `fuzz/README.md`). The `fuzz_corpus` tests run them on stable Rust with the inputs
+//! `testsuite/fuzz/` call these functions (see `testsuite/fuzz/README.md`). The `fuzz_corpus` tests run them on stable Rust with the inputs
 //! of [`corpus`].
 //!
 //! # Invariants
@@ -32,7 +32,7 @@ pub use wal_records::wal_records;
 /// A target with its name.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// The name of the program in `fuzz/` and of the folder of its corpus.
+    /// The name of the program in `testsuite/fuzz/` and of the folder of its corpus.
     pub name: &'static str,
     /// The function under test.
     pub run: fn(&[u8]),

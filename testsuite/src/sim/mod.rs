@@ -31,7 +31,7 @@
 //!
 //! The process tests and the tests of `idem-wal` cover these parts.
 //!
-//! Every simulated node belongs to a cluster. `cluster/tests/cluster/role.rs` drives the same state machine through the
+//! Every simulated node belongs to a cluster. `crates/cluster/tests/cluster/role.rs` drives the same state machine through the
 //! roles of REPLICAOF.
 
 mod clients;

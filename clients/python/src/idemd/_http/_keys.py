@@ -1,4 +1,4 @@
-"""Storage keys and fingerprints. The golden vectors in http/testdata pin their bytes."""
+"""Storage keys and fingerprints. The golden vectors in clients/rust-http/testdata pin their bytes."""
 
 import hashlib
 from collections.abc import Mapping

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes the golden vectors of storage keys, fingerprints, derived keys and envelopes, from the documented layouts alone.
 
-    python3 http/testdata/vectors.py        # in the repository's directory
+    python3 clients/rust-http/testdata/vectors.py        # in the repository's directory
 """
 
 import hashlib

@@ -20,7 +20,7 @@ use crate::support::{
 };
 
 fn vectors<T: serde::de::DeserializeOwned>(pointer: &str) -> T {
-    let all: Value = serde_json::from_str(include_str!("../../../clients/testdata/vectors.json")).unwrap();
+    let all: Value = serde_json::from_str(include_str!("../../../testdata/vectors.json")).unwrap();
     T::deserialize(all.pointer(pointer).unwrap()).unwrap()
 }
 
