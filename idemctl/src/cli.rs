@@ -88,6 +88,6 @@ mod tests {
                 command.get_about().unwrap().to_string(),
             ]
         });
-        idem_testsuite::docs::check_table("reference/idemctl.md", "commands", ["command", "purpose"], rows);
+        idem_harness::docs::check_table("reference/idemctl.md", "commands", ["command", "purpose"], rows);
     }
 }

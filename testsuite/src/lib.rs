@@ -1,8 +1,8 @@
-//! The test harness. It checks the server's guarantees under crashes, disk faults and hostile clients.
+//! Checks the server's guarantees under crashes, disk faults and hostile clients. [`idem_harness`] starts the processes.
 //!
 //! # Vocabulary
 //!
-//! * **target**: a system under test, such as an in-process node, the real binary or Redis ([`contract::Target`]).
+//! * **target**: a system under test, such as an in-process node, the real binary or Redis ([`idem_harness::contract::Target`]).
 //! * **case**: commands and their expected replies, as text in `protocol/testdata`.
 //! * **oracle**: the clients' record of all replies, compared with the server's state after a crash ([`oracle`]).
 //! * **observed**: revealed by any reply, including the reply to a read. A crash must not undo an observed write.
@@ -10,17 +10,9 @@
 //! * **trace**: the system calls of a run, recorded by strace ([`trace`]).
 //! * **invariant**: a property of the traces or logs of every correct build ([`invariants`]).
 //!
-//! [`sim`] runs whole clusters in virtual time.
-//! [`clients`] runs third-party client libraries, and [`mod@bench`] compares performance with Redis.
+//! [`sim`] runs whole clusters in virtual time, and [`mod@bench`] compares performance with Redis.
 //!
-//! # Invariants of the harness
-//!
-//! * The harness can fail: the `sabotage` tests run deliberately broken builds through the same checks.
-//! * Every wait has a timeout, and waits for an event where one exists.
-//! * Random choices come from a seed. A failing test keeps its directory and prints the command that repeats it
-//!   ([`testdir`]).
-//! * No test is skipped silently. With `IDEM_REQUIRE_ALL=1`, a missing tool fails the test ([`require`]).
-//! * The harness panics when it cannot continue. Outcomes under test, such as a refused start, are returned as values.
+//! The checks can fail: the `sabotage` tests run deliberately broken builds through them.
 //!
 //! # Deliberately absent
 //!
@@ -29,31 +21,18 @@
 #![forbid(unsafe_code)]
 
 pub mod bench;
-pub mod callers;
-pub mod certificates;
-pub mod clients;
-pub mod cluster;
-pub mod contract;
-pub mod docs;
-pub mod env;
 pub mod faults;
-pub mod files;
 pub mod fuzz;
 pub mod hostile;
 pub mod invariants;
 pub mod kill_loop;
-pub mod ledger;
-pub mod nodes;
+pub mod node_target;
 pub mod oracle;
-pub mod process;
-pub mod require;
-pub mod rng;
-pub mod shards;
 pub mod sim;
-pub mod site;
-mod stall;
-pub mod testdir;
 pub mod trace;
 pub mod transactions;
-pub mod wait;
-pub mod walctl;
+
+pub use idem_harness::{
+    callers, certificates, clients, cluster, contract, docs, env, files, ledger, nodes, process, require,
+    rng, shards, site, testdir, wait, walctl,
+};

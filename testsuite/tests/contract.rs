@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use idem_testsuite::cluster::{Cluster, is_long};
-use idem_testsuite::contract::{NodeTarget, Report, ServerTarget, Target, files, run};
+use idem_testsuite::contract::{Report, ServerTarget, Target, files, run};
+use idem_testsuite::node_target::NodeTarget;
 use idem_testsuite::process::{Client, IdemdOptions, Policy};
 use idem_testsuite::testdir::TestDir;
 

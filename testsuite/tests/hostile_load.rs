@@ -13,9 +13,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use idem_testsuite::env::is_long;
-use idem_testsuite::hostile::{Scenario, attack, raise_open_files_limit, window_pairs};
+use idem_testsuite::hostile::{Scenario, attack, window_pairs};
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::process::client::encode_command;
+use idem_testsuite::process::raise_open_files_limit;
 use idem_testsuite::require::not_permitted;
 use idem_testsuite::wait::wait_until;
 

@@ -2,9 +2,8 @@
 //!
 //! A case that does not apply to Redis is marked in its file, with the reason.
 
-use idem_testsuite::contract::{
-    NodeTarget, RedisTarget, Report, Scope, ServerTarget, Target, command_files, run,
-};
+use idem_testsuite::contract::{RedisTarget, Report, Scope, ServerTarget, Target, command_files, run};
+use idem_testsuite::node_target::NodeTarget;
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;

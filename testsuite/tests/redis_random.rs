@@ -11,7 +11,8 @@
 //! * the order of unordered lists, and hashes above the small-hash limits of Redis.
 
 use idem_protocol::resp::value::Value;
-use idem_testsuite::contract::{Connection, NodeTarget, RedisTarget, ServerTarget, Target};
+use idem_testsuite::contract::{Connection, RedisTarget, ServerTarget, Target};
+use idem_testsuite::node_target::NodeTarget;
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::require::skip;
 use idem_testsuite::rng::{Rng, seed};

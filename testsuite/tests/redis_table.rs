@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use idem_protocol::command;
 use idem_protocol::resp::value::Value;
-use idem_testsuite::contract::{Connection, NodeTarget, RedisTarget, Target};
+use idem_testsuite::contract::{Connection, RedisTarget, Target};
+use idem_testsuite::node_target::NodeTarget;
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 

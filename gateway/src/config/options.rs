@@ -204,7 +204,7 @@ mod tests {
                 help.to_owned(),
             ]
         });
-        idem_testsuite::docs::check_table(
+        idem_harness::docs::check_table(
             "reference/options.md",
             "idem-gateway",
             ["option", "default", "meaning"],

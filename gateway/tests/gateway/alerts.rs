@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use idem_testsuite::require::{is_installed, skip};
-use idem_testsuite::site::Site;
-use idem_testsuite::wait::wait_until;
+use idem_harness::require::{is_installed, skip};
+use idem_harness::site::Site;
+use idem_harness::wait::wait_until;
 use serde_json::json;
 
 use crate::support::{Gateway, store};

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 
-use idem_testsuite::nodes::reserve_port;
-use idem_testsuite::process::binaries::target_directory;
-use idem_testsuite::process::kill::Process;
-use idem_testsuite::require::{is_installed, skip};
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_harness::nodes::reserve_port;
+use idem_harness::process::binaries::target_directory;
+use idem_harness::process::kill::Process;
+use idem_harness::require::{is_installed, skip};
+use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::{Pid, Signal, kill_process_group};
 use socket2::Socket;
 use tempfile::TempDir;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use idem_testsuite::clients::Library;
-use idem_testsuite::nodes::reserve_port;
-use idem_testsuite::process::program;
-use idem_testsuite::require::{is_installed, skip};
+use idem_harness::clients::Library;
+use idem_harness::nodes::reserve_port;
+use idem_harness::process::program;
+use idem_harness::require::{is_installed, skip};
 
 use crate::support::{Gateway, store};
 

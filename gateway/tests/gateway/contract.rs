@@ -5,9 +5,9 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use idem_client::RedisStore;
+use idem_harness::nodes::Node;
+use idem_harness::wait::wait_until;
 use idem_http::{IdempotencyLayer, Principal};
-use idem_testsuite::nodes::Node;
-use idem_testsuite::wait::wait_until;
 use tower::{Layer, ServiceExt};
 
 use crate::backend::Backend;
@@ -231,7 +231,7 @@ fn the_rust_layer_replays_the_record(site: &Site) {
     let store = RedisStore::open(format!("redis://{}", site.store.address)).unwrap();
     let principal = |_: &_| Some(Principal::new("gateway", "", "ada"));
     let layer = IdempotencyLayer::builder(store, "shop", principal, |_| "shop.example".to_owned());
-    let layer = layer.retry_for(idem_testsuite::wait::TIMEOUT).build().unwrap();
+    let layer = layer.retry_for(idem_harness::wait::TIMEOUT).build().unwrap();
     let handler = tower::service_fn(async |_| {
         Ok::<_, Infallible>(http::Response::new(Full::<Bytes>::from("ran again")))
     });

@@ -3,11 +3,11 @@
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-use idem_testsuite::cluster::{Cluster, Timeouts};
-use idem_testsuite::nodes::{Node, options, reserve_port};
-use idem_testsuite::shards::{Shard, Shards};
-use idem_testsuite::site::Site;
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_harness::cluster::{Cluster, Timeouts};
+use idem_harness::nodes::{Node, options, reserve_port};
+use idem_harness::shards::{Shard, Shards};
+use idem_harness::site::Site;
+use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
 use crate::backend::{Scripted, response};

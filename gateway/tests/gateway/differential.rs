@@ -4,11 +4,11 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
-use idem_testsuite::env::quick_or_long;
-use idem_testsuite::process::program;
-use idem_testsuite::require::{is_installed, skip};
-use idem_testsuite::rng::{Rng, seed};
-use idem_testsuite::site::Site;
+use idem_harness::env::quick_or_long;
+use idem_harness::process::program;
+use idem_harness::require::{is_installed, skip};
+use idem_harness::rng::{Rng, seed};
+use idem_harness::site::Site;
 use serde_json::Value;
 
 use crate::backend::Backend;

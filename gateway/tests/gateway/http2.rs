@@ -5,7 +5,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use http::Request;
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_harness::wait::{TIMEOUT, wait_until};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::backend::{Scripted, response};

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use idem_testsuite::cluster::Cluster;
-use idem_testsuite::env::quick_or_long;
-use idem_testsuite::nodes::reserve_port;
-use idem_testsuite::wait::wait_until;
+use idem_harness::cluster::Cluster;
+use idem_harness::env::quick_or_long;
+use idem_harness::nodes::reserve_port;
+use idem_harness::wait::wait_until;
 
 use crate::backend::Backend;
 use crate::support::Gateway;
@@ -109,7 +109,7 @@ fn no_request_runs_twice_and_every_unknown_outcome_is_resolved() {
                 }
                 1 => {
                     gateway.process.signal(rustix::process::Signal::KILL);
-                    gateway.process.wait_exit(idem_testsuite::wait::TIMEOUT);
+                    gateway.process.wait_exit(idem_harness::wait::TIMEOUT);
                     gateway = Gateway::with_flags(&flags);
                     interrupted.push(request);
                 }

@@ -1,8 +1,8 @@
 //! What each failure of the backend means for the key, and how `--resolve-url` settles it.
 
-use idem_testsuite::nodes::reserve_port;
-use idem_testsuite::process::{binaries, program};
-use idem_testsuite::wait::wait_until;
+use idem_harness::nodes::reserve_port;
+use idem_harness::process::{binaries, program};
+use idem_harness::wait::wait_until;
 use serde_json::{Value, json};
 
 use crate::backend::{Scripted, response};
@@ -30,7 +30,7 @@ fn a_refused_connection_frees_the_key() {
 #[test]
 fn a_connect_that_hangs_frees_the_key() {
     // The server never answers the TLS handshake.
-    let (backend, store, site) = (Scripted::start(), store(), idem_testsuite::site::Site::create());
+    let (backend, store, site) = (Scripted::start(), store(), idem_harness::site::Site::create());
     let gateway = Gateway::with_flags(&format!(
         "--store redis://{} --upstream https://{} --connect-timeout-ms 200 --upstream-ca-cert-file {}",
         store.address,

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use idem_testsuite::nodes::reserve_port;
-use idem_testsuite::require::{is_installed, skip};
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_harness::nodes::reserve_port;
+use idem_harness::require::{is_installed, skip};
+use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
 use crate::backend::{Scripted, response};

@@ -3,10 +3,10 @@
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 
-use idem_testsuite::nodes::reserve_port;
-use idem_testsuite::process::kill::Process;
-use idem_testsuite::require::skip;
-use idem_testsuite::wait::wait_until;
+use idem_harness::nodes::reserve_port;
+use idem_harness::process::kill::Process;
+use idem_harness::require::skip;
+use idem_harness::wait::wait_until;
 use tempfile::TempDir;
 
 use crate::backend::Scripted;

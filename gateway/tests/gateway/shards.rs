@@ -1,8 +1,8 @@
 //! The gateway in front of shards, with the users of the manual.
 
-use idem_testsuite::nodes::options;
-use idem_testsuite::shards::Shards;
-use idem_testsuite::site::Site;
+use idem_harness::nodes::options;
+use idem_harness::shards::Shards;
+use idem_harness::site::Site;
 
 use crate::backend::{Scripted, response};
 use crate::support::Gateway;

@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
-use idem_testsuite::certificates::Authority;
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::process::program;
-use idem_testsuite::require::{is_installed, skip};
-use idem_testsuite::site::Site;
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_harness::certificates::Authority;
+use idem_harness::nodes::{Node, options};
+use idem_harness::process::program;
+use idem_harness::require::{is_installed, skip};
+use idem_harness::site::Site;
+use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
 use crate::backend::{Scripted, response};

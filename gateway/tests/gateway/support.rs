@@ -4,9 +4,9 @@ use std::fs::File;
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::process::kill::{Process, read_lines};
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_harness::nodes::{Node, options};
+use idem_harness::process::kill::{Process, read_lines};
+use idem_harness::wait::{TIMEOUT, wait_until};
 use tempfile::NamedTempFile;
 
 use crate::wire::{Connection, Message};
@@ -125,7 +125,7 @@ impl Gateway {
 
     /// The peak of the resident memory.
     pub(crate) fn peak_bytes(&self) -> u64 {
-        idem_testsuite::hostile::Probe::new(self.process.pid()).peak_bytes()
+        idem_harness::process::Probe::new(self.process.pid()).peak_bytes()
     }
 }
 

@@ -7,8 +7,8 @@ use http::{Request, Version};
 use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use idem_testsuite::nodes::Node;
-use idem_testsuite::site::Site;
+use idem_harness::nodes::Node;
+use idem_harness::site::Site;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
@@ -120,7 +120,7 @@ fn the_gateway_verifies_the_backend_and_logs_in_to_the_store_over_tls() {
             .contains("the server's certificate is not signed by a trusted CA")
     );
     let _ = server.connect().call(&request);
-    idem_testsuite::wait::wait_until("the listener logs both failures", || {
+    idem_harness::wait::wait_until("the listener logs both failures", || {
         [
             "the client rejected our certificate",
             "the client does not use TLS",

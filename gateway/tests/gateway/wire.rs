@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use idem_testsuite::wait::TIMEOUT;
+use idem_harness::wait::TIMEOUT;
 
 /// A request or a response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use idem_cluster::role::ClusterState;
-use idem_testsuite::docs::check_table;
+use idem_harness::docs::check_table;
 
 use super::Status;
 use crate::survey::{Answer, Failure, FailureKind, Info, Survey, Voter};

@@ -1,8 +1,8 @@
 //! `status`, `failover` and `nodes` against real clusters. The golden files cover the states that are hard to cause.
 
-use idem_testsuite::cluster::{Cluster, Timeouts};
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::wait::wait_until;
+use idem_harness::cluster::{Cluster, Timeouts};
+use idem_harness::nodes::{Node, options};
+use idem_harness::wait::wait_until;
 
 use crate::support::{check, idemctl, json_lines, run, shell};
 

@@ -5,14 +5,14 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
-use idem_testsuite::clients::Library;
-use idem_testsuite::cluster::Cluster;
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::process::kill::Process;
-use idem_testsuite::process::program;
-use idem_testsuite::require::{is_installed, skip};
-use idem_testsuite::shards::{Shards, key_in};
-use idem_testsuite::wait::wait_until;
+use idem_harness::clients::Library;
+use idem_harness::cluster::Cluster;
+use idem_harness::nodes::{Node, options};
+use idem_harness::process::kill::Process;
+use idem_harness::process::program;
+use idem_harness::require::{is_installed, skip};
+use idem_harness::shards::{Shards, key_in};
+use idem_harness::wait::wait_until;
 
 use crate::support::{IDEMCTL, abandon};
 

@@ -1,7 +1,7 @@
 //! ADDR with several shards, shards at new addresses, and nodes of another deployment.
 
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::shards::{Shard, Shards, key_in};
+use idem_harness::nodes::{Node, options};
+use idem_harness::shards::{Shard, Shards, key_in};
 
 use crate::support::{abandon, check, idemctl, install, json_lines};
 
@@ -118,7 +118,7 @@ fn idemctl_refuses_another_deployment() {
     let resolve = format!("resolve {} --prefix '' --ask ./ask", own.address);
     std::thread::scope(|scope| {
         let running = scope.spawn(|| idemctl(&other, &resolve));
-        idem_testsuite::wait::wait_until("idemctl asks", || files.join("asked").exists());
+        idem_harness::wait::wait_until("idemctl asks", || files.join("asked").exists());
         own.stop();
         other.stop();
         own.data = other.data.clone();

@@ -1,8 +1,8 @@
 //! Fifty workers die after BEGIN. The operator has only the runbook and its password, and the primary dies meanwhile.
 
-use idem_testsuite::cluster::Cluster;
-use idem_testsuite::site::Site;
-use idem_testsuite::wait::wait_until;
+use idem_harness::cluster::Cluster;
+use idem_harness::site::Site;
+use idem_harness::wait::wait_until;
 
 use crate::support::{abandon, begin, check, install, run, shell};
 

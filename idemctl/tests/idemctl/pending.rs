@@ -3,8 +3,8 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::mpsc::channel;
 use std::thread;
 
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::wait::wait_until;
+use idem_harness::nodes::{Node, options};
+use idem_harness::wait::wait_until;
 use serde_json::json;
 
 use crate::support::{abandon, check, idemctl, json_lines};

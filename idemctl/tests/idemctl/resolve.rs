@@ -1,10 +1,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use idem_harness::nodes::{Node, options};
+use idem_harness::process::program;
+use idem_harness::require::{is_installed, skip};
 use idem_protocol::escape::escape;
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::process::program;
-use idem_testsuite::require::{is_installed, skip};
 
 use crate::support::{HOSTILE, abandon, begin, check, idemctl, install, json_lines, shell};
 
@@ -338,7 +338,7 @@ fn an_answer_about_one_attempt_never_touches_another() {
         install(&node.dir.path().join("ask"), &script);
         std::thread::scope(|scope| {
             let resolving = scope.spawn(|| idemctl(&node, "resolve ADDR --prefix k: --ask ./ask"));
-            idem_testsuite::wait::wait_until("the program runs", || node.dir.path().join("asked").exists());
+            idem_harness::wait::wait_until("the program runs", || node.dir.path().join("asked").exists());
             node.ask(change);
             fs::write(node.dir.path().join("changed"), "").unwrap();
             check(&resolving.join().unwrap(), code, outcome);

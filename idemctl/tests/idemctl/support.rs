@@ -3,9 +3,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use idem_testsuite::nodes::Node;
-use idem_testsuite::process::program::{self, Output};
-use idem_testsuite::wait::wait_until;
+use idem_harness::nodes::Node;
+use idem_harness::process::program::{self, Output};
+use idem_harness::wait::wait_until;
 use serde_json::Value;
 
 pub(crate) const IDEMCTL: &str = env!("CARGO_BIN_EXE_idemctl");

@@ -3,13 +3,13 @@
 use std::fs::{self, File};
 use std::process::Command;
 
-use idem_testsuite::certificates::{Authority, Identity};
-use idem_testsuite::cluster::Cluster;
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::process::binaries;
-use idem_testsuite::process::kill::Process;
-use idem_testsuite::site::Site;
-use idem_testsuite::wait::wait_until;
+use idem_harness::certificates::{Authority, Identity};
+use idem_harness::cluster::Cluster;
+use idem_harness::nodes::{Node, options};
+use idem_harness::process::binaries;
+use idem_harness::process::kill::Process;
+use idem_harness::site::Site;
+use idem_harness::wait::wait_until;
 
 use crate::support::{check, idemctl, run};
 

@@ -2,13 +2,13 @@
 
 use std::fs;
 
-use idem_testsuite::cluster::{Cluster, Timeouts};
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::process::{Client, Strace};
-use idem_testsuite::require::{not_permitted, skip};
-use idem_testsuite::site::Site;
-use idem_testsuite::wait::wait_until;
+use idem_harness::cluster::{Cluster, Timeouts};
+use idem_harness::nodes::{Node, options};
+use idem_harness::process::namespace::SmallDisk;
+use idem_harness::process::{Client, Strace};
+use idem_harness::require::{not_permitted, skip};
+use idem_harness::site::Site;
+use idem_harness::wait::wait_until;
 
 use crate::support::{check, idemctl, run, shell};
 

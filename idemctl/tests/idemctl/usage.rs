@@ -2,10 +2,10 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
-use idem_testsuite::cluster::Cluster;
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::site::Site;
-use idem_testsuite::wait::wait_until;
+use idem_harness::cluster::Cluster;
+use idem_harness::nodes::{Node, options};
+use idem_harness::site::Site;
+use idem_harness::wait::wait_until;
 
 use crate::support::{check, idemctl};
 

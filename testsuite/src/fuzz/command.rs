@@ -8,7 +8,8 @@ use std::time::Duration;
 use idem_protocol::resp::decode::{Decoder, Limits, Step};
 
 use super::bytes::plan;
-use crate::contract::{Connection, NodeTarget, Target};
+use crate::contract::{Connection, Target};
+use crate::node_target::NodeTarget;
 
 /// Large enough to exceed every token limit, and small enough to be fast.
 const LIMITS: Limits = Limits {

@@ -6,7 +6,6 @@
 //! * **bystander**: a well-behaved client whose latency an attack must not raise.
 //! * **baseline** and **attacked** windows: the measurement intervals. They alternate, so that background load affects
 //!   both.
-//! * **probe**: reads the memory and descriptor usage of the server from `/proc` ([`Probe`]).
 //!
 //! # Invariants
 //!
@@ -20,8 +19,6 @@
 pub mod attack;
 mod bystanders;
 mod cores;
-mod probe;
 mod scenario;
 
-pub use probe::{Probe, raise_open_files_limit};
 pub use scenario::{Scenario, window_pairs};

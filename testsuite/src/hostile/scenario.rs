@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use super::bystanders::Bystanders;
 use super::cores;
-use super::probe::Probe;
 use crate::env::{is_long, quick_or_long};
+use crate::process::Probe;
 use crate::process::{Client, Idemd, IdemdOptions};
 use crate::testdir::TestDir;
 

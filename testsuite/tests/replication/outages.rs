@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use idem_testsuite::hostile::Probe;
+use idem_testsuite::process::Probe;
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::require::not_permitted;
 use idem_testsuite::testdir::TestDir;

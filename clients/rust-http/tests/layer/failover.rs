@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use idem_testsuite::cluster::Cluster;
-use idem_testsuite::wait::wait_until;
+use idem_harness::cluster::Cluster;
+use idem_harness::wait::wait_until;
 
 use crate::payments::Payments;
 use crate::server::{can_start, namespace, pending_keys};

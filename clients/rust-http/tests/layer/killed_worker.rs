@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::wait::wait_until;
+use idem_harness::nodes::{Node, options};
+use idem_harness::wait::wait_until;
 use tempfile::NamedTempFile;
 use tokio::task::JoinSet;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use idem_client::{Begin, BeginOptions, State, Store};
+use idem_harness::wait::wait_until;
 use idem_http::{Principal, Profile, storage_key};
-use idem_testsuite::wait::wait_until;
 
 use crate::support::{
     Fault, TestStore, builder, builder_in, numbered_service, post, request, send, with_timeout,

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::rng::{Rng, seed};
-use idem_testsuite::wait::wait_until;
+use idem_harness::nodes::{Node, options};
+use idem_harness::rng::{Rng, seed};
+use idem_harness::wait::wait_until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -154,7 +154,7 @@ async fn restarts_under_load_leave_no_key_pending() {
     let Some((mut store, payments)) = start("restarts_under_load", &[]) else {
         return;
     };
-    let is_long = idem_testsuite::env::is_long();
+    let is_long = idem_harness::env::is_long();
     let (rounds, downtime_ms_max) = if is_long { (10, 2000) } else { (1, 200) };
     let (payments, progress) = (Arc::new(payments), Arc::new(Progress::default()));
     let mut rng = Rng::new(seed(1));

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
 use idem_client::{Begin, BeginOptions, Error, OwnerToken, RedisStore, Store};
+use idem_harness::nodes::{Node, text};
+use idem_harness::process::{Client, Idemd, IdemdOptions, Policy, binaries};
+use idem_harness::require::skip;
+use idem_harness::testdir::TestDir;
 use idem_http::ConfigError;
-use idem_testsuite::nodes::{Node, text};
-use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy, binaries};
-use idem_testsuite::require::skip;
-use idem_testsuite::testdir::TestDir;
 
 use crate::support::{builder, builder_in, marked, numbered, numbered_service, post, send, with_timeout};
 

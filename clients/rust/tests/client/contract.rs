@@ -9,8 +9,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use idem_client::{
     Begin, BeginOptions, Error, ErrorKind, Inspection, MemoryStore, OwnerToken, RedisStore, State, Store,
 };
+use idem_harness::contract::{Case, Step, files};
 use idem_protocol::resp::value::Value;
-use idem_testsuite::contract::{Case, Step, files};
 
 use crate::support::Server;
 

@@ -2,10 +2,10 @@
 
 use std::process::{Command, Output, Stdio};
 
-use idem_testsuite::process::binaries::example;
-use idem_testsuite::process::kill::{Process, read_lines};
-use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::TIMEOUT;
+use idem_harness::process::binaries::example;
+use idem_harness::process::kill::{Process, read_lines};
+use idem_harness::testdir::TestDir;
+use idem_harness::wait::TIMEOUT;
 use sha2::{Digest, Sha256};
 
 use crate::support::Server;

@@ -12,9 +12,9 @@ use idem_client::{
     Begin, BeginOptions, Error, ErrorKind, IdempotentExecutor, LazyConnection, Outcome, RedisStore, State,
     Store,
 };
-use idem_testsuite::cluster::{Cluster, Timeouts, Traffic};
-use idem_testsuite::nodes::{options, reserve_port};
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_harness::cluster::{Cluster, Timeouts, Traffic};
+use idem_harness::nodes::{options, reserve_port};
+use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 use tokio::task::JoinHandle;
 

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use idem_client::{
     Begin, BeginOptions, ErrorKind, IdempotencyCommands, IdempotencyPipeline, RedisStore, Store,
 };
-use idem_testsuite::contract::RedisTarget;
-use idem_testsuite::nodes::reserve_port;
-use idem_testsuite::require::skip;
-use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::assert_fast;
+use idem_harness::contract::RedisTarget;
+use idem_harness::nodes::reserve_port;
+use idem_harness::require::skip;
+use idem_harness::testdir::TestDir;
+use idem_harness::wait::assert_fast;
 
 use crate::support::{Server, can_start, options, start_idemd};
 

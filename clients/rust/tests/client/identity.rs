@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_client::{Begin, BeginOptions, ErrorKind, ExecuteError, IdempotentExecutor, RedisStore, Store};
-use idem_testsuite::cluster::Cluster;
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::shards::{Shard, Shards, key_in};
-use idem_testsuite::wait::TIMEOUT;
+use idem_harness::cluster::Cluster;
+use idem_harness::nodes::{Node, options};
+use idem_harness::shards::{Shard, Shards, key_in};
+use idem_harness::wait::TIMEOUT;
 use tokio::net::{TcpListener, TcpStream};
 
 fn url(node: &Node) -> String {

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_client::{ExecuteError, IdempotentExecutor, NotCompleted, RedisStore, State};
-use idem_testsuite::process::Client;
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_harness::process::Client;
+use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -96,7 +96,7 @@ async fn forty_clients_leave_no_key_pending_across_restarts() {
     let Some(mut server) = Server::start("forty_clients") else {
         return;
     };
-    let is_long = idem_testsuite::env::is_long();
+    let is_long = idem_harness::env::is_long();
     let (restarts, response_ms, freeze_ms) = if is_long {
         (10, 6_000, 7_000)
     } else {

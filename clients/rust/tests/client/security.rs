@@ -4,9 +4,9 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use idem_client::{BeginOptions, ErrorKind, IdempotentExecutor, RedisStore, Store};
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::site::Site;
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_harness::nodes::{Node, options};
+use idem_harness::site::Site;
+use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
 use crate::identity::assert_fails_at_once;
@@ -49,7 +49,7 @@ async fn complete_is_repeated_until_the_login_works_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_store_follows_a_failover_over_tls() {
     use idem_client::redis::{Client, ClientTlsConfig, TlsCertificates};
-    use idem_testsuite::cluster::{Cluster, Timeouts};
+    use idem_harness::cluster::{Cluster, Timeouts};
 
     if !can_start("the_store_follows_a_failover_over_tls") {
         return;

@@ -8,8 +8,8 @@ use idem_client::{
     ErrorKind, ExecuteError, IdempotencyCommands, IdempotentExecutor, MemoryStore, RETENTION_CEILING,
     RedisStore, Store,
 };
-use idem_testsuite::nodes::Node;
-use idem_testsuite::wait::TIMEOUT;
+use idem_harness::nodes::Node;
+use idem_harness::wait::TIMEOUT;
 use tokio::time::timeout;
 
 use crate::executor::{DAY, executor, never_run, succeed};

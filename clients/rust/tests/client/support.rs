@@ -7,12 +7,12 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use idem_client::{OwnerToken, RedisStore};
-use idem_testsuite::nodes::reserve_port;
-use idem_testsuite::process::kill::Process;
-use idem_testsuite::process::{Idemd, IdemdOptions, Policy, binaries};
-use idem_testsuite::require::{REQUIRE_VARIABLE, skip};
-use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_harness::nodes::reserve_port;
+use idem_harness::process::kill::Process;
+use idem_harness::process::{Idemd, IdemdOptions, Policy, binaries};
+use idem_harness::require::{REQUIRE_VARIABLE, skip};
+use idem_harness::testdir::TestDir;
+use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
 /// Names an external server as `host:port`.

@@ -5,9 +5,9 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use idem_testsuite::hostile::Probe;
 use idem_testsuite::nodes::{receive, reserve_port};
 use idem_testsuite::process::Client;
+use idem_testsuite::process::Probe;
 use idem_testsuite::wait::{assert_fast, wait_until};
 
 use super::support::{USERS, ask, assert_closed, check, every_call, log_in, start};

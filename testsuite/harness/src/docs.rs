@@ -19,7 +19,9 @@ pub fn check_table<const N: usize>(
         + "|\n"
         + &rows.into_iter().map(line).collect::<String>();
     let is_blessing = crate::env::number("IDEM_BLESS", 0) == 1;
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../docs")
+        .join(page);
     let mut file = File::options()
         .read(true)
         .write(is_blessing)

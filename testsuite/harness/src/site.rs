@@ -24,8 +24,10 @@ impl Site {
     /// Writes the files.
     pub fn create() -> Site {
         let dir = TestDir::in_memory("site", 1, 1 << 30);
-        let manual =
-            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides/security.md"));
+        let manual = std::fs::read_to_string(concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/guides/security.md"
+        ));
         let manual = manual.expect("the manual is readable");
         let rules = manual.split("```").find_map(|block| block.strip_prefix("acl\n"));
         let users = rules.expect("the manual has rules").to_owned() + "user tester on >tester ~* &* +@all\n";

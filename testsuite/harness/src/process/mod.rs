@@ -5,12 +5,14 @@ pub mod client;
 pub mod kill;
 pub mod loopfs;
 pub mod namespace;
+mod probe;
 pub mod program;
 pub mod ready;
 pub mod spawn;
 pub mod strace;
 
 pub use client::{Client, ClientError};
+pub use probe::{Probe, raise_open_files_limit};
 pub use ready::Ready;
 pub use spawn::{Idemd, IdemdOptions, Policy};
 pub use strace::Strace;

@@ -210,5 +210,5 @@ fn packages() -> PathBuf {
 
 /// The directory of the scripts and manifests.
 pub fn sources() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../clients")
 }

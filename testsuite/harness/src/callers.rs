@@ -35,15 +35,15 @@ pub enum Program {
 impl Program {
     /// The command for these nodes, or the reason why the program cannot run. Several nodes form the cluster `idem`.
     pub fn command(self, nodes: &[SocketAddr]) -> Result<Command, String> {
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let sources = crate::clients::sources();
         let mut command = match self {
             Program::Rust => Command::new(target_directory().join("debug/examples/orders")),
             Program::Package(library) => {
                 let mut command = library.missing().map_or_else(|| Ok(library.interpreter()), Err)?;
                 let script = if library == Library::RedisPy {
-                    "clients/orders.py"
+                    "orders.py"
                 } else {
-                    "clients/orders.cjs"
+                    "orders.cjs"
                 };
                 command.arg(sources.join(script)).arg(format!("{library:?}"));
                 command

@@ -10,7 +10,6 @@
 //! with a simulated clock advances that clock instead of sleeping.
 
 mod case;
-mod node;
 mod pattern;
 mod redis;
 mod run;
@@ -18,7 +17,6 @@ mod server;
 mod text;
 
 pub use case::{Case, CaseFile, Scope, Step, parse};
-pub use node::NodeTarget;
 pub use pattern::Pattern;
 pub use redis::RedisTarget;
 pub use run::{Connection, Report, Target, run};
@@ -38,7 +36,7 @@ pub fn command_files() -> Vec<CaseFile> {
 
 fn files_in(directory: &str) -> Vec<CaseFile> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../protocol/testdata")
+        .join("../../protocol/testdata")
         .join(directory);
     let mut paths: Vec<PathBuf> = std::fs::read_dir(directory)
         .expect("the cases are part of the repository")

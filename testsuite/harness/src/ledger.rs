@@ -1,6 +1,6 @@
 //! Records the acknowledged IDEM transitions of one sequential client, for tests that inject a single fault.
 //!
-//! [`crate::oracle`] handles concurrent clients and random kills.
+//! The testsuite's oracle handles concurrent clients and random kills.
 
 use idem_protocol::resp::value::Value;
 

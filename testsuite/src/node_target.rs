@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use idem_engine::digest::digest;
 use idem_engine::snapshot::SnapshotCursor;
 use idem_engine::{Durability, Log, Node, NodeConfig, Reservation};
+use idem_harness::contract::{Connection, Target};
 use idem_protocol::command::{self, CommandSpec};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
@@ -25,8 +26,6 @@ use idem_server::core::{Phase, ServerAction, State};
 use idem_server::os::clock::{Clock, boot_time};
 use idem_server::pubsub::Publication;
 use idem_server::stats::Identity;
-
-use super::run::{Connection, Target};
 
 /// The initial clock value.
 const START_MS: u64 = 1_750_000_000_000;

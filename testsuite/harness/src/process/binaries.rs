@@ -139,7 +139,8 @@ fn cargo_build(cargo: &OsString) -> Command {
         }
     }
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
+        .ancestors()
+        .nth(2)
         .expect("this crate is in the workspace");
     command
         .arg("build")
