@@ -21,6 +21,7 @@ pub mod errors;
 mod flags;
 mod glob;
 mod keys;
+mod removed;
 mod route;
 mod spec;
 pub mod syntax;
@@ -28,6 +29,7 @@ mod table;
 
 pub use flags::{Categories, Flags};
 pub use keys::{Keys, keys};
+pub use removed::removed;
 pub use route::{Route, is_http, resolve};
 pub use spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 pub use table::{all, lookup, spec};

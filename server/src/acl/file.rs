@@ -9,9 +9,12 @@ use crate::config::Options;
 use crate::config::file::{FILE_BYTES_MAX, read};
 use crate::config::rewrite::replace_file;
 
-/// Reads all users, and warns about unprotected ones. The error names the file and its first invalid line.
+/// Reads all users, and warns about unprotected ones and outdated rules. The error names the file and its first invalid line.
 pub(crate) fn load(path: &Path, options: &Options) -> Result<Users, String> {
-    parse(path, options).inspect(warn_if_unprotected)
+    let users = parse(path, options)?;
+    warn_if_unprotected(&users);
+    users.iter().for_each(|user| user.warn_about_removed_commands());
+    Ok(users)
 }
 
 /// Like [`load`], without the warnings.

@@ -112,6 +112,16 @@ impl User {
         Ok(())
     }
 
+    /// Logs the rules that name a removed command.
+    pub(crate) fn warn_about_removed_commands(&self) {
+        for (target, advice) in self.commands.removed() {
+            tracing::warn!(
+                "the rule for `{target}` of the user `{}` has no effect, because the command was removed. {advice}",
+                self.name
+            );
+        }
+    }
+
     pub(super) fn accepts(&self, password: Digest) -> bool {
         self.passwords.accepts(password) && self.is_enabled
     }

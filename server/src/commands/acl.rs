@@ -64,6 +64,7 @@ fn set_user<'a>(request: Request<'_>, context: &mut Context<'_>) -> CommandResul
     {
         return Err("ERR The peer port of this node would still need no password. Restart the nodes with cluster-secret-file first".into());
     }
+    user.warn_about_removed_commands();
     users
         .insert(user, context.state.config.options())
         .map_err(|error| format!("ERR {error}"))?;

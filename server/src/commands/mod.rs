@@ -191,8 +191,6 @@ fn dispatch<'a>(
             Ok(sentinel::role(context, node).unwrap_or_else(|| replication::role(context, node)))
         }
         CommandId::Save => save::save(context),
-        // The only subcommand besides HELP is KILL.
-        CommandId::Script => Err("NOTBUSY No scripts in execution right now.".into()),
         CommandId::Sentinel => sentinel::execute(request, context, node),
         CommandId::Shards => shards::execute(request, context, node),
         CommandId::Shutdown => shutdown::execute(request, context),

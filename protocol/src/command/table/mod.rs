@@ -14,7 +14,6 @@ mod monitoring;
 mod nodes;
 mod pubsub;
 mod replication;
-mod scripting;
 mod server;
 mod shards;
 mod string;
@@ -90,7 +89,6 @@ static TABLE: [CommandSpec; COUNT] = [
     cluster::CLUSTER,
     cluster::READONLY,
     cluster::READWRITE,
-    scripting::SCRIPT,
     pubsub::PSUBSCRIBE,
     pubsub::PUBLISH,
     pubsub::PUBSUB,
