@@ -2,12 +2,12 @@
 
 use std::time::Instant;
 
-use idem_cluster::Consensus;
 use idem_cluster::failover::{LogState, Timeouts};
 use idem_cluster::role::{Effect, Event as RoleEvent, Inputs, Level, LinkId, Overview, Terms, VoterChange};
 use idem_engine::{Log, NotReplicated, Reservation};
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, Epoch};
+use idem_raft::Consensus;
 use idem_replica::sender::{Source, SourceRole};
 use idem_replica::{Address, Inbox, LinkError, LinkEvent, NodeList, Progress, history};
 use idem_transport::Stream;

@@ -6,13 +6,13 @@
 use std::rc::Rc;
 use std::time::Instant;
 
-use idem_cluster::Event as RaftEvent;
 use idem_cluster::role::{Event as RoleEvent, LinkId, Overview};
 use idem_engine::Node;
 use idem_engine::snapshot::{Conditions, Due};
 use idem_protocol::lsn::Lsn;
 use idem_protocol::results::FileId;
 use idem_protocol::shard::Hint;
+use idem_raft::Event as RaftEvent;
 use idem_replica::LinkEvent;
 use idem_shard::Peer;
 use idem_wal::housekeeping::{Task, TaskEvent};

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use idem_cluster::Consensus;
+use idem_raft::Consensus;
 use idem_transport::{Address, Dialer, NodeAddress, PeerAuth, Secrets, Tls};
 
 use super::error::StartError;

@@ -5,12 +5,12 @@ use std::sync::mpsc::channel;
 use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
-use idem_cluster::Event;
 use idem_cluster::failover::Recopy;
 use idem_cluster::register::{Topology, Voter as Primary};
 use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_protocol::repl::LinkKind;
+use idem_raft::Event;
 use idem_replica::first_copy::{self, Copied};
 use idem_replica::follower::{Fence, Follower};
 use idem_replica::receiver::Receiver;

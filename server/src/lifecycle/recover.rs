@@ -227,7 +227,7 @@ fn refusal(report: &LogReport, options: &Options, by_option: bool) -> String {
     for finding in reasons {
         write!(text, "\n  {}", describe(finding)).expect("a string takes every write");
     }
-    if report.control.is_none() && options.dir.join(idem_cluster::FILE_NAME).exists() {
+    if report.control.is_none() && options.dir.join(idem_raft::FILE_NAME).exists() {
         text.push_str("\nthis is a cluster node; while its cluster runs, start it with an empty directory and --cluster-nodes");
     }
     write!(

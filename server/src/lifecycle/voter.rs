@@ -16,9 +16,9 @@ use std::path::Path;
 use std::{fs, io};
 
 use idem_cluster::role::ClusterSettings;
-use idem_cluster::{Config, Consensus, FILE_NAME, Identity};
 use idem_protocol::control::{Control, Role};
 use idem_protocol::{Epoch, Lsn, UnixMs};
+use idem_raft::{Config, Consensus, FILE_NAME, Identity};
 use idem_replica::install;
 use idem_transport::{NodeAddress, PeerAuth, Secrets};
 use idem_wal::control::CONTROL_NAME;
@@ -111,7 +111,7 @@ pub(super) fn resume(
     links: Links<'_>,
 ) -> Result<Option<Voter>, StartError> {
     // `start` reports an unusable file.
-    match (idem_cluster::read_identity(dir), control) {
+    match (idem_raft::read_identity(dir), control) {
         (Ok(Some(identity)), Some(control))
             if identity.cluster.is_some()
                 && identity.node == control.node
@@ -145,10 +145,10 @@ enum RaftFile {
 
 impl RaftFile {
     fn read(dir: &Path, report: &LogReport) -> Result<RaftFile, StartError> {
-        let identity = match idem_cluster::read_identity(dir) {
+        let identity = match idem_raft::read_identity(dir) {
             Ok(Some(identity)) => identity,
             Ok(None) => return Ok(RaftFile::Missing),
-            Err(idem_cluster::Error::Damaged(reason)) => return Ok(RaftFile::Damaged(reason)),
+            Err(idem_raft::Error::Damaged(reason)) => return Ok(RaftFile::Damaged(reason)),
             Err(error) => return Err(raft_error(dir, &error)),
         };
         let is_own = report.control.as_ref().is_some_and(|control| {
@@ -226,7 +226,7 @@ pub(super) fn start(
     })
 }
 
-fn raft_error(dir: &Path, error: &idem_cluster::Error) -> StartError {
+fn raft_error(dir: &Path, error: &idem_raft::Error) -> StartError {
     StartError::failure(format!("cannot use {}: {error}", dir.join(FILE_NAME).display()))
 }
 

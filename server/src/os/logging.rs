@@ -25,7 +25,7 @@ impl Levels {
 /// Installs the global logger. Only the binary calls this function.
 pub fn install(level: LevelFilter, is_json: bool) -> Levels {
     let (filter, handle) = reload::Layer::new(level);
-    // openraft logs an error for every message to a node that is down. The cluster crate logs the state changes instead.
+    // openraft logs an error for every message to a node that is down. The Raft thread logs the state changes instead.
     let targets = Targets::new()
         .with_default(LevelFilter::TRACE)
         .with_target("openraft", LevelFilter::OFF);

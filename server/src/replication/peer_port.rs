@@ -13,9 +13,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use idem_cluster::Consensus;
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
 use idem_protocol::shard::{MoveId, ShardId, ShardMessage};
+use idem_raft::Consensus;
 use idem_transport::{AsyncStream, Handshake, PeerAuth, Secrets, Stream, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

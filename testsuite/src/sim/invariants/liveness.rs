@@ -2,7 +2,7 @@
 //!
 //! A cluster that never replies satisfies all other checks.
 
-use idem_cluster::Topology;
+use idem_cluster::register::Topology;
 
 use super::Violation;
 use crate::sim::machine::Machine;

@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::harness::{Cluster, until};
 use crate::FILE_NAME;
-use crate::raft::log::{Membership, StoredMembership};
-use crate::raft::message::{Change, Phase};
-use crate::raft::state::{Endpoint, Id, State};
-use crate::raft::voters::Planner;
+use crate::log::{Membership, StoredMembership};
+use crate::message::{Change, Phase};
+use crate::state::{Endpoint, Id, State};
+use crate::voters::Planner;
 
 #[test]
 fn every_node_can_be_replaced_in_turn() {

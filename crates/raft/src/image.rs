@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::log::{Entry, LeaderId, LogId};
-use super::state::{Endpoint, Id, State};
 use crate::Config;
+use crate::log::{Entry, LeaderId, LogId};
+use crate::state::{Endpoint, Id, State};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Image {
+pub(crate) struct Image {
     pub node: Id,
     pub endpoint: Endpoint,
     /// `cluster-nodes`. It matters only until the node belongs to a cluster.
@@ -19,7 +19,7 @@ pub(super) struct Image {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct RaftImage {
+pub(crate) struct RaftImage {
     /// The file does not say whether the candidate won, so a restarted leader needs a new term. A leader that resumed
     /// its term from an old copy of the file would write different entries under the same log ids.
     pub vote: LeaderId,
@@ -35,7 +35,7 @@ pub(super) struct RaftImage {
 
 impl Image {
     /// Combines the configuration with the stored image.
-    pub(super) fn at_start(config: &Config, stored: Option<Image>) -> Image {
+    pub(crate) fn at_start(config: &Config, stored: Option<Image>) -> Image {
         let mut image = Image {
             node: Id(config.node.0),
             endpoint: Endpoint {
@@ -62,7 +62,7 @@ impl Image {
     }
 
     /// Enters a cluster, as if the leader that wrote the committed `state` had sent it as a snapshot.
-    pub(super) fn enter(&mut self, state: State) {
+    pub(crate) fn enter(&mut self, state: State) {
         assert!(self.raft.is_none(), "a node enters only one cluster");
         self.plan = None;
         self.raft = Some(RaftImage {
@@ -77,12 +77,12 @@ impl Image {
 }
 
 impl RaftImage {
-    pub(super) fn last_log(&self) -> LogId {
+    pub(crate) fn last_log(&self) -> LogId {
         self.log.last().map_or(self.purged, |entry| entry.log_id)
     }
 
     /// Ignores a position after the snapshot: openraft purges before it installs a snapshot, and a crash would leave a gap.
-    pub(super) fn purge(&mut self, last: LogId) {
+    pub(crate) fn purge(&mut self, last: LogId) {
         if (self.purged.index..=self.snapshot.applied.index).contains(&last.index) {
             self.log.retain(|entry| entry.log_id.index > last.index);
             self.purged = last;

@@ -3,19 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use idem_cluster::register::{Register, Topology, Voter};
 use idem_protocol::{ClusterId, NodeId};
 use idem_transport::NodeAddress;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::log::{Entry, LogId, Payload, StoredMembership, counter};
-use crate::Topology;
-use crate::register::{Register, Voter};
+use crate::log::{Entry, LogId, Payload, StoredMembership, counter};
 
 /// A node id or a cluster id: 32 hexadecimal digits in JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub(super) struct Id(pub [u8; 16]);
+pub(crate) struct Id(pub [u8; 16]);
 
 impl fmt::Display for Id {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -39,7 +38,7 @@ impl TryFrom<String> for Id {
 
 /// The address and the kind of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Endpoint {
+pub(crate) struct Endpoint {
     /// A valid [`NodeAddress`] in its shortest form.
     #[serde(deserialize_with = "node_address")]
     pub address: String,
@@ -47,7 +46,7 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    pub(super) fn node_address(&self) -> NodeAddress {
+    pub(crate) fn node_address(&self) -> NodeAddress {
         self.address.parse().expect("the address was validated")
     }
 }
@@ -61,7 +60,7 @@ fn node_address<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D:
 
 /// Identifies one forming of a cluster. The cluster id is not enough, because one log can found a cluster twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Incarnation {
+pub(crate) struct Incarnation {
     pub cluster: Id,
     /// The CRC-32 of the first voters' ids.
     pub founders_crc: u32,
@@ -69,7 +68,7 @@ pub(super) struct Incarnation {
 
 /// The serializable form of a [`Register`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct StoredRegister {
+pub(crate) struct StoredRegister {
     #[serde(deserialize_with = "counter")]
     pub version: u64,
     #[serde(deserialize_with = "counter")]
@@ -105,7 +104,7 @@ impl From<&StoredRegister> for Register {
 
 /// The result of the Raft log up to `applied`. It also serves as the snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct State {
+pub(crate) struct State {
     #[serde(rename = "group")]
     pub incarnation: Incarnation,
     pub applied: LogId,
@@ -114,7 +113,7 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn apply(&mut self, entry: Entry) {
+    pub(crate) fn apply(&mut self, entry: Entry) {
         self.applied = entry.log_id;
         match entry.payload {
             Payload::Blank => {}
@@ -133,7 +132,7 @@ impl State {
     }
 
     /// Describes why `other` cannot be an earlier or a later committed state of the same Raft log.
-    pub(super) fn conflict_with(&self, other: &State) -> Option<String> {
+    pub(crate) fn conflict_with(&self, other: &State) -> Option<String> {
         let (own, theirs) = (Register::from(&self.register), Register::from(&other.register));
         let is_misordered = own.version != theirs.version
             && self.applied.index.cmp(&other.applied.index) != own.version.cmp(&theirs.version);
@@ -146,11 +145,11 @@ impl State {
     }
 
     /// The voters and the learners.
-    pub(super) fn endpoints(&self) -> &BTreeMap<Id, Endpoint> {
+    pub(crate) fn endpoints(&self) -> &BTreeMap<Id, Endpoint> {
         &self.nodes.membership.nodes
     }
 
-    pub(super) fn is_voter(&self, id: Id) -> bool {
+    pub(crate) fn is_voter(&self, id: Id) -> bool {
         self.nodes
             .membership
             .configs
@@ -159,7 +158,7 @@ impl State {
     }
 
     /// The client address alone names a voter.
-    pub(super) fn voter_at(&self, address: &str) -> Option<Id> {
+    pub(crate) fn voter_at(&self, address: &str) -> Option<Id> {
         let is_there = |node: &Endpoint| node.address.split('@').next() == address.split('@').next();
         self.endpoints()
             .iter()
@@ -168,26 +167,26 @@ impl State {
     }
 
     /// The new voters, while a change needs majorities of both the old and the new voters.
-    pub(super) fn next_voters(&self) -> Option<&BTreeSet<Id>> {
+    pub(crate) fn next_voters(&self) -> Option<&BTreeSet<Id>> {
         self.nodes.membership.configs.get(1)
     }
 
     /// The addresses of the voters and the learners.
-    pub(super) fn addresses(&self) -> BTreeSet<String> {
+    pub(crate) fn addresses(&self) -> BTreeSet<String> {
         self.endpoints()
             .values()
             .map(|node| node.address.clone())
             .collect()
     }
 
-    pub(super) fn voters(&self) -> Vec<Voter> {
+    pub(crate) fn voters(&self) -> Vec<Voter> {
         let nodes = self.endpoints().iter().filter(|(id, _)| self.is_voter(**id));
         let mut voters: Vec<Voter> = nodes.map(|(id, node)| voter(*id, node)).collect();
         voters.sort_by(|a, b| a.address.cmp(&b.address));
         voters
     }
 
-    pub(super) fn topology(&self) -> Topology {
+    pub(crate) fn topology(&self) -> Topology {
         Topology {
             cluster: ClusterId(self.incarnation.cluster.0),
             register: Register::from(&self.register),
@@ -196,7 +195,7 @@ impl State {
     }
 }
 
-pub(super) fn voter(id: Id, node: &Endpoint) -> Voter {
+pub(crate) fn voter(id: Id, node: &Endpoint) -> Voter {
     let NodeAddress { client, peer_port } = node.node_address();
     Voter {
         id: NodeId(id.0),
@@ -206,6 +205,6 @@ pub(super) fn voter(id: Id, node: &Endpoint) -> Voter {
     }
 }
 
-pub(super) fn has_majority(voters: &BTreeSet<Id>, present: &BTreeSet<Id>) -> bool {
+pub(crate) fn has_majority(voters: &BTreeSet<Id>, present: &BTreeSet<Id>) -> bool {
     2 * voters.intersection(present).count() > voters.len()
 }

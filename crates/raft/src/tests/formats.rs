@@ -5,13 +5,13 @@ use std::os::unix::fs::FileExt;
 
 use tempfile::TempDir;
 
-use crate::raft::file::{self, RaftFile};
-use crate::raft::image::Image;
-use crate::raft::link::frame;
-use crate::raft::message::{Call, Notice};
+use crate::file::{self, RaftFile};
+use crate::image::Image;
+use crate::link::frame;
+use crate::message::{Call, Notice};
 use crate::{Error, FILE_NAME};
 
-const COPY: &[u8] = include_bytes!("../../../testdata/copy-v1.bin");
+const COPY: &[u8] = include_bytes!("../../testdata/copy-v1.bin");
 const SLOT_BYTES: usize = 131_072;
 
 fn golden_file() -> Vec<u8> {
@@ -39,13 +39,13 @@ fn the_file_matches_its_golden_bytes() {
 
 #[test]
 fn the_messages_match_their_golden_bytes() {
-    for line in include_str!("../../../testdata/calls-v1.jsonl").lines() {
+    for line in include_str!("../../testdata/calls-v1.jsonl").lines() {
         assert_eq!(
             str::from_utf8(&frame(&serde_json::from_str::<Call>(line).unwrap())[5..]),
             Ok(line)
         );
     }
-    for line in include_str!("../../../testdata/notices-v1.jsonl").lines() {
+    for line in include_str!("../../testdata/notices-v1.jsonl").lines() {
         assert_eq!(
             str::from_utf8(&frame(&serde_json::from_str::<Notice>(line).unwrap())[5..]),
             Ok(line)

@@ -10,19 +10,19 @@ use idem_transport::Stream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
-use super::image::Image;
-use super::link::{Link, check_version, frame, hello};
-use super::message::{Call, Gossip, Notice};
-use super::peers::Pending;
-use super::runtime::Task;
-use super::state::Id;
+use crate::image::Image;
+use crate::link::{Link, check_version, frame, hello};
+use crate::message::{Call, Gossip, Notice};
+use crate::peers::Pending;
+use crate::runtime::Task;
+use crate::state::Id;
 
-pub(super) const LINKS_MAX: usize = 32;
+pub(crate) const LINKS_MAX: usize = 32;
 /// A link is not read while it has this many unanswered requests.
 const UNANSWERED_MAX: usize = 32;
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-pub(super) struct Inbound {
+pub(crate) struct Inbound {
     /// The oldest link is first.
     links: Vec<(Id, Task)>,
     /// The newest gossip as a frame. A slow link skips older gossip.
@@ -31,7 +31,7 @@ pub(super) struct Inbound {
 }
 
 impl Inbound {
-    pub(super) fn new(requests: mpsc::Sender<Pending>) -> Inbound {
+    pub(crate) fn new(requests: mpsc::Sender<Pending>) -> Inbound {
         Inbound {
             links: Vec::new(),
             gossip: watch::Sender::new(Rc::default()),
@@ -39,12 +39,12 @@ impl Inbound {
         }
     }
 
-    pub(super) fn broadcast(&self, gossip: Gossip) {
+    pub(crate) fn broadcast(&self, gossip: Gossip) {
         self.gossip
             .send_replace(frame(&Notice::Gossip(Box::new(gossip))).into());
     }
 
-    pub(super) fn accept(&mut self, stream: Stream, input: &[u8], image: &Image) {
+    pub(crate) fn accept(&mut self, stream: Stream, input: &[u8], image: &Image) {
         let Ok(Some((Message::Hello(peer), size))) = repl::decode(input) else {
             return;
         };
@@ -70,7 +70,7 @@ impl Inbound {
             .push((Id(peer.node.0), Task::spawn(async { drop(served.await) })));
     }
 
-    pub(super) fn close_all(&mut self) {
+    pub(crate) fn close_all(&mut self) {
         self.links.clear();
     }
 }

@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::state::{Endpoint, Id, StoredRegister};
+use crate::state::{Endpoint, Id, StoredRegister};
 
 /// A term and its candidate. Several candidates can share a term, so the order also compares the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct LeaderId {
+pub(crate) struct LeaderId {
     #[serde(deserialize_with = "counter")]
     pub term: u64,
     pub node_id: Id,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Vote {
+pub(crate) struct Vote {
     pub leader_id: LeaderId,
     /// A majority has granted the vote.
     pub committed: bool,
@@ -24,20 +24,20 @@ pub(super) struct Vote {
 
 /// The order of the fields is Raft's order of logs: the leader counts before the index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct LogId {
+pub(crate) struct LogId {
     pub leader_id: LeaderId,
     #[serde(deserialize_with = "counter")]
     pub index: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     pub log_id: LogId,
     pub payload: Payload,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Payload {
+pub(crate) enum Payload {
     /// The first entry of a leader.
     Blank,
     /// A proposed register.
@@ -46,7 +46,7 @@ pub(super) enum Payload {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Membership {
+pub(crate) struct Membership {
     /// The voters. During a change, a second set holds the new voters.
     pub configs: Vec<BTreeSet<Id>>,
     /// The voters and the learners.
@@ -54,7 +54,7 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    pub(super) fn of_voters(nodes: BTreeMap<Id, Endpoint>) -> Membership {
+    pub(crate) fn of_voters(nodes: BTreeMap<Id, Endpoint>) -> Membership {
         Membership {
             configs: vec![nodes.keys().copied().collect()],
             nodes,
@@ -64,12 +64,12 @@ impl Membership {
 
 /// A membership and the entry that set it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct StoredMembership {
+pub(crate) struct StoredMembership {
     pub log_id: Option<LogId>,
     pub membership: Membership,
 }
 
 /// Accepts only numbers below 2^63, so that incrementing a peer's number cannot overflow.
-pub(super) fn counter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+pub(crate) fn counter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     u64::try_from(i64::deserialize(deserializer)?).map_err(D::Error::custom)
 }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use idem_cluster::register::{NodeStatus, Problem};
 use idem_protocol::Lsn;
 use serde::{Deserialize, Serialize};
 
-use super::log::{Entry, LeaderId, LogId, Vote};
-use super::state::{Endpoint, Id, Incarnation, State, StoredRegister};
-use crate::register::{NodeStatus, Problem};
+use crate::log::{Entry, LeaderId, LogId, Vote};
+use crate::state::{Endpoint, Id, Incarnation, State, StoredRegister};
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Call {
+pub(crate) enum Call {
     /// Keeps an idle link open.
     Ping,
     /// The reply repeats the number.
@@ -19,7 +19,7 @@ pub(super) enum Call {
 
 /// A request and its intended receiver. Another node or another cluster may hold the address by now.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Envelope {
+pub(crate) struct Envelope {
     #[serde(rename = "group")]
     pub incarnation: Incarnation,
     pub to: Id,
@@ -28,7 +28,7 @@ pub(super) struct Envelope {
 
 impl Envelope {
     /// Whether a correct node could have sent the request. openraft and the store panic on the other requests.
-    pub(super) fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let is_other_node = |vote: &Vote| vote.leader_id.node_id != self.to;
         let is_leader = |vote: &Vote| vote.committed && is_other_node(vote);
         match &self.request {
@@ -41,7 +41,7 @@ impl Envelope {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Request {
+pub(crate) enum Request {
     Append(AppendRequest),
     Vote(VoteRequest),
     Snapshot(Vote, State),
@@ -53,7 +53,7 @@ pub(super) enum Request {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct AppendRequest {
+pub(crate) struct AppendRequest {
     pub vote: Vote,
     /// The entry before the first one of `entries`.
     pub prev_log_id: Option<LogId>,
@@ -79,27 +79,27 @@ impl AppendRequest {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct VoteRequest {
+pub(crate) struct VoteRequest {
     pub vote: Vote,
     pub last_log_id: Option<LogId>,
 }
 
 /// An operator's change of the voters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Change {
+pub(crate) enum Change {
     Add(String),
     Remove(Id),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Notice {
+pub(crate) enum Notice {
     Gossip(Box<Gossip>),
     /// `None` means that the request has no reply or was ignored.
     Reply(u64, Option<Reply>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Reply {
+pub(crate) enum Reply {
     Append(AppendReply),
     Vote(VoteReply),
     Snapshot(Vote),
@@ -108,7 +108,7 @@ pub(super) enum Reply {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum AppendReply {
+pub(crate) enum AppendReply {
     Success,
     /// The follower lacks the entry `prev_log_id`.
     Conflict,
@@ -117,7 +117,7 @@ pub(super) enum AppendReply {
 
 impl AppendReply {
     /// Whether a correct node could answer a request of this vote and `prev_log_id` so. openraft panics on other replies.
-    pub(super) fn is_valid(&self, vote: Vote, prev_log_id: Option<LogId>) -> bool {
+    pub(crate) fn is_valid(&self, vote: Vote, prev_log_id: Option<LogId>) -> bool {
         match self {
             AppendReply::Success => true,
             AppendReply::Conflict => prev_log_id.is_some(),
@@ -127,7 +127,7 @@ impl AppendReply {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct VoteReply {
+pub(crate) struct VoteReply {
     pub vote: Vote,
     pub vote_granted: bool,
     pub last_log_id: Option<LogId>,
@@ -135,7 +135,7 @@ pub(super) struct VoteReply {
 
 /// A node's report about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Gossip {
+pub(crate) struct Gossip {
     pub id: Id,
     /// A random number for each process. It tells a node from a running copy of its directory.
     pub process: u64,
@@ -147,13 +147,13 @@ pub(super) struct Gossip {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Phase {
+pub(crate) enum Phase {
     Forming(Forming),
     Formed(State, RaftStatus),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Forming {
+pub(crate) struct Forming {
     pub list: Vec<String>,
     pub log_cluster: Id,
     pub has_data: bool,
@@ -163,7 +163,7 @@ pub(super) struct Forming {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct RaftStatus {
+pub(crate) struct RaftStatus {
     pub vote: LeaderId,
     pub last_log: LogId,
     pub was_voter: bool,
@@ -177,7 +177,7 @@ pub(super) struct RaftStatus {
 
 impl Gossip {
     /// The node's Raft status, if the node belongs to `incarnation`.
-    pub(super) fn raft_in(&self, incarnation: Incarnation) -> Option<RaftStatus> {
+    pub(crate) fn raft_in(&self, incarnation: Incarnation) -> Option<RaftStatus> {
         match &self.phase {
             Phase::Formed(state, raft) if state.incarnation == incarnation => Some(*raft),
             _ => None,
@@ -187,7 +187,7 @@ impl Gossip {
 
 /// The serializable form of a [`NodeStatus`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Status {
+pub(crate) struct Status {
     pub version: u64,
     pub is_primary: bool,
     pub problem: Option<Problem>,
@@ -206,7 +206,7 @@ pub(super) struct Status {
 
 impl Status {
     /// The fields whose change the other nodes must learn at once.
-    pub(super) fn urgent_part(self) -> impl PartialEq {
+    pub(crate) fn urgent_part(self) -> impl PartialEq {
         (self.version, self.is_primary, self.problem, self.is_log_final)
     }
 }

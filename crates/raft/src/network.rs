@@ -11,18 +11,18 @@ use openraft::raft::{
 use openraft::{RaftNetwork, RaftNetworkFactory, Snapshot, Vote};
 use tokio::sync::oneshot;
 
-use super::convert::{Raft, Types, append_reply};
-use super::message::{AppendReply, AppendRequest, Reply, Request};
-use super::peers::Peers;
-use super::state::{Endpoint, Id};
-use super::store::Store;
+use crate::convert::{Raft, Types, append_reply};
+use crate::message::{AppendReply, AppendRequest, Reply, Request};
+use crate::peers::Peers;
+use crate::state::{Endpoint, Id};
+use crate::store::Store;
 
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 type Called<T> = Result<T, RPCError<Id, Endpoint, RaftError<Id>>>;
 
 /// Passes another node's request to Raft.
-pub(super) async fn answer(raft: Raft, request: Request) -> Option<Reply> {
+pub(crate) async fn answer(raft: Raft, request: Request) -> Option<Reply> {
     match request {
         Request::Append(request) => {
             let reply = raft.append_entries(request.into()).await.ok()?;
@@ -38,7 +38,7 @@ pub(super) async fn answer(raft: Raft, request: Request) -> Option<Reply> {
 }
 
 #[derive(Clone)]
-pub(super) struct Network {
+pub(crate) struct Network {
     pub peers: Peers,
     pub store: Store,
 }
@@ -54,7 +54,7 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-pub(super) struct Client {
+pub(crate) struct Client {
     network: Network,
     target: Id,
 }

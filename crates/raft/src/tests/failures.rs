@@ -4,15 +4,16 @@ use std::io::Write;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use idem_cluster::register::{NodeStatus, Register};
+
 use super::harness::{Cluster, is_long, until};
 use super::world::read_notice;
 use crate::FILE_NAME;
-use crate::raft::election::ElectionTimer;
-use crate::raft::link::frame;
-use crate::raft::log::{LeaderId, Vote};
-use crate::raft::message::{AppendRequest, Call, Envelope, Notice, RaftStatus, Request};
-use crate::raft::state::{Id, Incarnation};
-use crate::register::{NodeStatus, Register};
+use crate::election::ElectionTimer;
+use crate::link::frame;
+use crate::log::{LeaderId, Vote};
+use crate::message::{AppendRequest, Call, Envelope, Notice, RaftStatus, Request};
+use crate::state::{Id, Incarnation};
 
 #[test]
 fn a_stopped_isolated_or_stalled_leader_is_replaced() {

@@ -6,16 +6,16 @@
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::{EntryPayload, Snapshot, SnapshotMeta};
 
-use super::log::{Entry, LeaderId, LogId, Membership, Payload, StoredMembership, Vote};
-use super::message::{AppendReply, AppendRequest, VoteReply, VoteRequest};
-use super::runtime::Runtime;
-use super::state::{Endpoint, Id, State, StoredRegister};
+use crate::log::{Entry, LeaderId, LogId, Membership, Payload, StoredMembership, Vote};
+use crate::message::{AppendReply, AppendRequest, VoteReply, VoteRequest};
+use crate::runtime::Runtime;
+use crate::state::{Endpoint, Id, State, StoredRegister};
 
 openraft::declare_raft_types!(
-    pub(super) Types: D = StoredRegister, R = (), NodeId = Id, Node = Endpoint, SnapshotData = State, AsyncRuntime = Runtime
+    pub(crate) Types: D = StoredRegister, R = (), NodeId = Id, Node = Endpoint, SnapshotData = State, AsyncRuntime = Runtime
 );
 
-pub(super) type Raft = openraft::Raft<Types>;
+pub(crate) type Raft = openraft::Raft<Types>;
 
 /// Implements `From` in both directions for two structs with the same fields. Each field names its conversion.
 macro_rules! convert_fields {
@@ -117,7 +117,7 @@ impl From<AppendReply> for AppendEntriesResponse<Id> {
     }
 }
 
-pub(super) fn append_reply(response: AppendEntriesResponse<Id>) -> Option<AppendReply> {
+pub(crate) fn append_reply(response: AppendEntriesResponse<Id>) -> Option<AppendReply> {
     match response {
         AppendEntriesResponse::Success => Some(AppendReply::Success),
         AppendEntriesResponse::Conflict => Some(AppendReply::Conflict),

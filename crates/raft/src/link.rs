@@ -11,14 +11,14 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::image::Image;
+use crate::image::Image;
 
 /// The version of the JSON messages, sent as the hello's format.
 const FORMAT_VERSION: u32 = 1;
 /// The largest message is an append of eight voter changes, with less than 32 KiB.
 const FRAME_BYTES_MAX: usize = 64 << 10;
 
-pub(super) fn hello(image: &Image) -> Vec<u8> {
+pub(crate) fn hello(image: &Image) -> Vec<u8> {
     let cluster = image
         .raft
         .as_ref()
@@ -36,7 +36,7 @@ pub(super) fn hello(image: &Image) -> Vec<u8> {
 }
 
 /// A node must not guess at messages of another version, because a misread field could elect the wrong leader.
-pub(super) fn check_version(peer: &Hello) -> io::Result<()> {
+pub(crate) fn check_version(peer: &Hello) -> io::Result<()> {
     if peer.format == FORMAT_VERSION {
         return Ok(());
     }
@@ -47,7 +47,7 @@ pub(super) fn check_version(peer: &Hello) -> io::Result<()> {
     Err(io::Error::new(ErrorKind::InvalidData, text))
 }
 
-pub(super) fn frame(message: &impl Serialize) -> Vec<u8> {
+pub(crate) fn frame(message: &impl Serialize) -> Vec<u8> {
     encode(&Message::Cluster(
         &serde_json::to_vec(message).expect("all map keys are strings"),
     ))
@@ -59,7 +59,7 @@ fn encode(message: &Message<'_>) -> Vec<u8> {
     bytes
 }
 
-pub(super) struct Link {
+pub(crate) struct Link {
     stream: AsyncStream,
     input: Vec<u8>,
     /// The link fails after this time without a whole message. TCP would need minutes to notice a partition.
@@ -68,7 +68,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(stream: Stream, input: Vec<u8>, silence_max: Duration) -> io::Result<Link> {
+    pub(crate) fn new(stream: Stream, input: Vec<u8>, silence_max: Duration) -> io::Result<Link> {
         stream.socket().set_nodelay(true)?;
         Ok(Link {
             stream: AsyncStream::from_std(stream)?,
@@ -79,7 +79,7 @@ impl Link {
     }
 
     /// Exchanges the hellos on the connecting node.
-    pub(super) async fn greet(&mut self, hello: &[u8]) -> io::Result<()> {
+    pub(crate) async fn greet(&mut self, hello: &[u8]) -> io::Result<()> {
         self.send(hello).await?;
         self.next(|message| match message {
             Message::Hello(hello) if hello.kind == LinkKind::Voter => check_version(&hello),
@@ -88,12 +88,12 @@ impl Link {
         .await
     }
 
-    pub(super) async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         timeout(self.silence_max, self.stream.write_all(bytes)).await?
     }
 
     /// A cancelled call loses no input.
-    pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+    pub(crate) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
         self.next(|message| match message {
             Message::Cluster(json) => serde_json::from_slice(json).map_err(|_| ErrorKind::InvalidData.into()),
             _ => Err(ErrorKind::InvalidData.into()),

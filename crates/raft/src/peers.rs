@@ -14,12 +14,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::link::{Link, frame, hello};
-use super::message::{Call, Envelope, Gossip, Notice, Reply, Request};
-use super::runtime::Task;
-use super::state::Id;
-use super::store::Store;
 use crate::Config;
+use crate::link::{Link, frame, hello};
+use crate::message::{Call, Envelope, Gossip, Notice, Reply, Request};
+use crate::runtime::Task;
+use crate::state::Id;
+use crate::store::Store;
 
 /// A node counts as absent after five missed reports.
 const GOSSIP_AGE_MAX: Duration = Duration::from_millis(500);
@@ -32,13 +32,13 @@ const PING_EVERY: Duration = Duration::from_secs(1);
 const QUEUED_MAX: usize = 32;
 
 /// A request, and the channel for its reply. Dropping the channel means that there is no reply.
-pub(super) type Pending = (Box<Envelope>, oneshot::Sender<Reply>);
+pub(crate) type Pending = (Box<Envelope>, oneshot::Sender<Reply>);
 
 /// The current gossip from each address, or the reason why it is missing.
-pub(super) type Contacts = BTreeMap<String, Result<Rc<Gossip>, String>>;
+pub(crate) type Contacts = BTreeMap<String, Result<Rc<Gossip>, String>>;
 
 /// A report from an outgoing link.
-pub(super) enum News {
+pub(crate) enum News {
     Gossip(Rc<Gossip>),
     /// The process of this node has ended.
     Gone(Id),
@@ -53,7 +53,7 @@ struct Connected {
 type Connection = Rc<RefCell<Result<Connected, String>>>;
 
 #[derive(Clone)]
-pub(super) struct Peers {
+pub(crate) struct Peers {
     links: Rc<RefCell<BTreeMap<String, (Connection, Task)>>>,
     dialer: Dialer,
     auth: PeerAuth,
@@ -62,7 +62,7 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    pub(super) fn new(config: &Config, store: Store, received: mpsc::Sender<News>) -> Peers {
+    pub(crate) fn new(config: &Config, store: Store, received: mpsc::Sender<News>) -> Peers {
         Peers {
             links: Rc::default(),
             dialer: config.dialer.clone(),
@@ -73,7 +73,7 @@ impl Peers {
     }
 
     /// Keeps links to exactly these addresses, except for this node's own address.
-    pub(super) fn connect_to(&self, mut addresses: BTreeSet<String>) {
+    pub(crate) fn connect_to(&self, mut addresses: BTreeSet<String>) {
         addresses.remove(&self.store.image().endpoint.address);
         let mut links = self.links.borrow_mut();
         links.retain(|address, _| addresses.remove(address));
@@ -92,7 +92,7 @@ impl Peers {
         }
     }
 
-    pub(super) fn contacts(&self) -> Contacts {
+    pub(crate) fn contacts(&self) -> Contacts {
         let contact = |connection: &Connection| match &*connection.borrow() {
             Ok(peer) if peer.heard_at.elapsed() <= GOSSIP_AGE_MAX => Ok(peer.gossip.clone()),
             Ok(_) => Err("timed out".to_owned()),
@@ -106,7 +106,7 @@ impl Peers {
     }
 
     /// Drops `reply` if the node is not connected, its queue is full, or its link fails.
-    pub(super) fn forward(&self, to: Id, request: Request, reply: oneshot::Sender<Reply>) {
+    pub(crate) fn forward(&self, to: Id, request: Request, reply: oneshot::Sender<Reply>) {
         let incarnation = self.store.raft().known.incarnation;
         for (connection, _) in self.links.borrow().values() {
             if let Ok(peer) = &*connection.borrow()
@@ -126,7 +126,7 @@ impl Peers {
     }
 
     /// Sends a request that has no reply.
-    pub(super) fn send(&self, to: Id, request: Request) {
+    pub(crate) fn send(&self, to: Id, request: Request) {
         self.forward(to, request, oneshot::channel().0);
     }
 }

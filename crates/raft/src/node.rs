@@ -13,20 +13,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use idem_cluster::register::Problem;
 use idem_protocol::NodeId;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::forming::{self, Applicant, Decision};
-use super::inbound::Inbound;
-use super::mailbox::{Mailbox, Orders};
-use super::message::{Forming, Gossip, Phase, Request, Status};
-use super::peers::{Contacts, News, Peers, Pending};
-use super::report::{Operation, Reporter};
-use super::running::Running;
-use super::state::{Endpoint, Id};
-use super::store::Store;
-use crate::register::Problem;
+use crate::forming::{self, Applicant, Decision};
+use crate::inbound::Inbound;
+use crate::mailbox::{Mailbox, Orders};
+use crate::message::{Forming, Gossip, Phase, Request, Status};
+use crate::peers::{Contacts, News, Peers, Pending};
+use crate::report::{Operation, Reporter};
+use crate::running::Running;
+use crate::state::{Endpoint, Id};
+use crate::store::Store;
 use crate::{Config, Event};
 
 const TICK_EVERY: Duration = Duration::from_millis(50);
@@ -37,7 +37,7 @@ const STATUS_AGE_MAX: Duration = Duration::from_millis(300);
 const REFUSAL_DELAY_MAX: Duration = Duration::from_secs(2);
 const QUEUED_MAX: usize = 16;
 
-pub(super) struct Node {
+pub(crate) struct Node {
     id: Id,
     /// See [`Gossip::process`].
     process: u64,
@@ -60,7 +60,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(config: &Config, store: Store, mailbox: Arc<Mailbox>) -> Node {
+    pub(crate) fn new(config: &Config, store: Store, mailbox: Arc<Mailbox>) -> Node {
         let (gossip_sender, received) = mpsc::channel(QUEUED_MAX);
         let (request_sender, requests) = mpsc::channel(QUEUED_MAX);
         let image = store.image().clone();
@@ -91,7 +91,7 @@ impl Node {
     }
 
     /// Runs until the last handle is dropped, or until Raft fails.
-    pub(super) async fn run(mut self) -> Result<(), String> {
+    pub(crate) async fn run(mut self) -> Result<(), String> {
         let mut tick = interval(TICK_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut must_stop = false;

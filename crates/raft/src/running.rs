@@ -6,19 +6,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use idem_cluster::register::Register;
 use openraft::{RaftMetrics, SnapshotPolicy, Vote};
 use tokio::sync::{oneshot, watch};
 
-use super::convert::Raft;
-use super::election::ElectionTimer;
-use super::message::{Change, Gossip, RaftStatus, Reply, Request};
-use super::network::{Network, answer};
-use super::peers::{Contacts, Peers};
-use super::runtime::Task;
-use super::state::{Endpoint, Id, StoredRegister, has_majority};
-use super::store::Store;
-use super::voters::{Planner, Step, is_complete};
-use crate::register::Register;
+use crate::convert::Raft;
+use crate::election::ElectionTimer;
+use crate::message::{Change, Gossip, RaftStatus, Reply, Request};
+use crate::network::{Network, answer};
+use crate::peers::{Contacts, Peers};
+use crate::runtime::Task;
+use crate::state::{Endpoint, Id, StoredRegister, has_majority};
+use crate::store::Store;
+use crate::voters::{Planner, Step, is_complete};
 
 /// One relay is enough for one cut link. The limit ends a loop between nodes with outdated gossip.
 const HOPS_MAX: u8 = 2;
@@ -53,7 +53,7 @@ struct Requested {
     last_at: Instant,
 }
 
-pub(super) struct Running {
+pub(crate) struct Running {
     id: Id,
     process: u64,
     raft: Raft,
@@ -77,7 +77,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    pub(super) async fn start(process: u64, store: Store, peers: Peers) -> Result<Running, String> {
+    pub(crate) async fn start(process: u64, store: Store, peers: Peers) -> Result<Running, String> {
         let id = store.image().node;
         let config = Arc::new(raft_config().validate().expect("the constants are valid"));
         let network = Network {
@@ -107,12 +107,12 @@ impl Running {
         })
     }
 
-    pub(super) async fn stop(self) {
+    pub(crate) async fn stop(self) {
         let _ = self.raft.shutdown().await;
     }
 
     /// Waits until Raft has changed its role or applied an entry since the last step. Fails if Raft has ended.
-    pub(super) async fn changed(&mut self) -> Result<(), String> {
+    pub(crate) async fn changed(&mut self) -> Result<(), String> {
         let key = |metrics: &RaftMetrics<Id, Endpoint>| (metrics.state, metrics.last_applied);
         let old = key(&self.metrics.borrow());
         let has_ended = self
@@ -138,7 +138,7 @@ impl Running {
     }
 
     /// The addresses that this node needs links to.
-    pub(super) fn addresses(&self) -> BTreeSet<String> {
+    pub(crate) fn addresses(&self) -> BTreeSet<String> {
         if self.is_removed() {
             return BTreeSet::new();
         }
@@ -158,7 +158,7 @@ impl Running {
     }
 
     /// The node's condition, for the log.
-    pub(super) fn condition(&self) -> String {
+    pub(crate) fn condition(&self) -> String {
         let known = &self.store.raft().known;
         let next_hop = self.next_hop.and_then(|id| known.endpoints().get(&id));
         match next_hop.map(|node| &node.address) {
@@ -172,7 +172,7 @@ impl Running {
         }
     }
 
-    pub(super) fn serve(&mut self, request: Request, reply: oneshot::Sender<Reply>) {
+    pub(crate) fn serve(&mut self, request: Request, reply: oneshot::Sender<Reply>) {
         self.answers.retain(Task::is_running);
         let committed = self.store.raft().known.applied;
         match request {
@@ -192,7 +192,7 @@ impl Running {
         }
     }
 
-    pub(super) fn propose(&mut self, proposal: StoredRegister, hops: u8) {
+    pub(crate) fn propose(&mut self, proposal: StoredRegister, hops: u8) {
         if proposal.version <= self.store.raft().known.register.version {
             return;
         }
@@ -204,7 +204,7 @@ impl Running {
     }
 
     /// Only a rejection gets a reply. A change is ignored while the leader works on another one.
-    pub(super) fn request_change(&mut self, change: Change, hops: u8, reply: oneshot::Sender<Reply>) {
+    pub(crate) fn request_change(&mut self, change: Change, hops: u8, reply: oneshot::Sender<Reply>) {
         if !self.is_leader() {
             if let Some(next) = self.next_hop.filter(|_| hops < HOPS_MAX) {
                 self.peers.forward(next, Request::Change(change, hops + 1), reply);
@@ -247,7 +247,7 @@ impl Running {
     }
 
     /// Without `can_work`, the node leaves the leadership to another one. `is_primary` is from this node's status.
-    pub(super) async fn step(&mut self, contacts: &Contacts, can_work: bool, is_primary: bool, now: Instant) {
+    pub(crate) async fn step(&mut self, contacts: &Contacts, can_work: bool, is_primary: bool, now: Instant) {
         let peers = self.observe(contacts, can_work);
         // The other voters reject every candidate while they get heartbeats.
         self.raft.runtime_config().heartbeat(can_work);

@@ -10,7 +10,7 @@ use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Runtime;
+pub(crate) struct Runtime;
 
 impl AsyncRuntime for Runtime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
@@ -68,16 +68,16 @@ impl AsyncRuntime for Runtime {
 }
 
 /// A task on this thread. Dropping the value cancels the task.
-pub(super) struct Task(tokio::task::JoinHandle<()>);
+pub(crate) struct Task(tokio::task::JoinHandle<()>);
 
 impl Task {
-    pub(super) fn spawn(work: impl Future<Output = ()> + 'static) -> Task {
+    pub(crate) fn spawn(work: impl Future<Output = ()> + 'static) -> Task {
         // With one future type, the compiler instantiates Tokio's task code only once.
         let work: std::pin::Pin<Box<dyn Future<Output = ()>>> = Box::pin(work);
         Task(tokio::task::spawn_local(work))
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         !self.0.is_finished()
     }
 }

@@ -4,10 +4,10 @@ use std::io::Write;
 
 use super::harness::{Cluster, until};
 use super::world::read_notice;
-use crate::raft::link::frame;
-use crate::raft::log::{Entry, LeaderId, LogId, Payload, Vote};
-use crate::raft::message::{AppendReply, AppendRequest, Call, Envelope, Notice, Request, VoteRequest};
-use crate::raft::state::{Id, State};
+use crate::link::frame;
+use crate::log::{Entry, LeaderId, LogId, Payload, Vote};
+use crate::message::{AppendReply, AppendRequest, Call, Envelope, Notice, Request, VoteRequest};
+use crate::state::{Id, State};
 
 const STRANGER: Id = Id([9; 16]);
 
@@ -97,7 +97,7 @@ fn a_reply_must_fit_its_request() {
 
 #[test]
 fn a_number_that_could_overflow_is_malformed() {
-    let golden = include_str!("../../../testdata/calls-v1.jsonl");
+    let golden = include_str!("../../testdata/calls-v1.jsonl");
     let snapshot = golden.lines().find(|line| line.contains("Snapshot")).unwrap();
     for field in [r#""term":1"#, r#""index":2"#, r#""version":2"#, r#""epoch":1"#] {
         let parses = |number: u64| {

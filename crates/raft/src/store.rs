@@ -17,22 +17,22 @@ use openraft::{
 };
 use tokio::sync::Notify;
 
-use super::convert::Types;
-use super::image::{Image, RaftImage};
-use super::mailbox::Mailbox;
-use super::state::{Endpoint, Id, State};
+use crate::convert::Types;
+use crate::image::{Image, RaftImage};
+use crate::mailbox::Mailbox;
+use crate::state::{Endpoint, Id, State};
 
 /// A write counts as stalled after three times the duration of the previous write, within these limits.
 const STALL_MIN: Duration = Duration::from_secs(1);
 const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// Blocks until the image is durable.
-pub(super) type WriteImage = Arc<dyn Fn(&Image) -> io::Result<()> + Send + Sync>;
+pub(crate) type WriteImage = Arc<dyn Fn(&Image) -> io::Result<()> + Send + Sync>;
 
 type Stored<T> = Result<T, StorageError<Id>>;
 
 #[derive(Clone)]
-pub(super) struct Store(Rc<Shared>);
+pub(crate) struct Store(Rc<Shared>);
 
 struct Shared {
     image: RefCell<Image>,
@@ -49,7 +49,7 @@ struct Shared {
 
 impl Store {
     /// `image` must be durable.
-    pub(super) fn new(image: Image, mailbox: Arc<Mailbox>) -> Store {
+    pub(crate) fn new(image: Image, mailbox: Arc<Mailbox>) -> Store {
         Store(Rc::new(Shared {
             machine: RefCell::new(
                 image
@@ -69,7 +69,7 @@ impl Store {
     }
 
     /// Performs the requested writes. Returns only after a failure.
-    pub(super) async fn write_forever(&self, write: WriteImage) -> io::Error {
+    pub(crate) async fn write_forever(&self, write: WriteImage) -> io::Error {
         let mut previous = Duration::ZERO;
         loop {
             while self.is_durable() {
@@ -99,7 +99,7 @@ impl Store {
     }
 
     /// Waits for the writes that were requested so far.
-    pub(super) async fn flush(&self) {
+    pub(crate) async fn flush(&self) {
         let requested = self.0.requested.get();
         while self.0.durable.get() < requested {
             self.0.on_durable.notified().await;
@@ -111,19 +111,19 @@ impl Store {
         self.flush().await;
     }
 
-    pub(super) fn is_durable(&self) -> bool {
+    pub(crate) fn is_durable(&self) -> bool {
         self.0.durable == self.0.requested
     }
 
-    pub(super) fn is_stalled(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         self.0.stalled_at.get().is_some_and(|at| at <= Instant::now())
     }
 
-    pub(super) fn image(&self) -> Ref<'_, Image> {
+    pub(crate) fn image(&self) -> Ref<'_, Image> {
         self.0.image.borrow()
     }
 
-    pub(super) fn raft(&self) -> Ref<'_, RaftImage> {
+    pub(crate) fn raft(&self) -> Ref<'_, RaftImage> {
         Ref::map(self.image(), |image| {
             image.raft.as_ref().expect("Raft runs only in a cluster")
         })
@@ -135,19 +135,19 @@ impl Store {
         })
     }
 
-    pub(super) fn set_plan(&self, plan: State) {
+    pub(crate) fn set_plan(&self, plan: State) {
         self.0.image.borrow_mut().plan = Some(plan);
         self.request_write();
     }
 
-    pub(super) fn enter(&self, state: State) {
+    pub(crate) fn enter(&self, state: State) {
         self.0.machine.replace(state.clone());
         self.0.image.borrow_mut().enter(state);
         self.request_write();
     }
 
     /// Takes a committed state, if it belongs to this cluster and is newer than the known one.
-    pub(super) fn learn(&self, state: &State) {
+    pub(crate) fn learn(&self, state: &State) {
         let id = self.image().node;
         let mut raft = self.raft_mut();
         if state.incarnation != raft.known.incarnation || state.applied.index <= raft.known.applied.index {

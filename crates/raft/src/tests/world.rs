@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::thread::spawn;
 
+use idem_cluster::register::{NodeStatus, Register, Topology};
 use idem_protocol::NodeId;
 use idem_protocol::repl::{self, Message};
 use idem_transport::PeerAuth;
 
-use crate::raft::message::Notice;
-use crate::register::{NodeStatus, Register};
-use crate::{Consensus, Event, Topology};
+use crate::message::Notice;
+use crate::{Consensus, Event};
 
 #[derive(Clone, Default)]
 pub(super) struct Seen {

@@ -5,8 +5,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::message::RaftStatus;
-use super::state::Id;
+use crate::message::RaftStatus;
+use crate::state::Id;
 
 /// Longer than the leader lease, during which a voter rejects all candidates.
 const DELAY: Duration = Duration::from_millis(150);
@@ -14,13 +14,13 @@ const DELAY_PER_BETTER_NODE: Duration = Duration::from_millis(500);
 /// Later attempts wait longer, so that an election also completes on a slow network.
 const DELAY_FACTOR_MAX: u32 = 6;
 
-pub(super) struct ElectionTimer {
+pub(crate) struct ElectionTimer {
     quiet_since: Instant,
     delay_factor: u32,
 }
 
 impl ElectionTimer {
-    pub(super) fn new(now: Instant) -> ElectionTimer {
+    pub(crate) fn new(now: Instant) -> ElectionTimer {
         ElectionTimer {
             quiet_since: now,
             delay_factor: 1,
@@ -28,7 +28,7 @@ impl ElectionTimer {
     }
 
     /// Returns true once for each election that the node `id` should start.
-    pub(super) fn is_due(
+    pub(crate) fn is_due(
         &mut self,
         id: Id,
         own: RaftStatus,

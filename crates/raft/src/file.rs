@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::image::Image;
+use crate::image::Image;
 use crate::{Error, FILE_NAME, TEMPORARY_NAME};
 
 const MAGIC: &[u8; 8] = b"IDEMRAFT";
@@ -49,7 +49,7 @@ fn verify(slot: &[u8]) -> Option<(u32, &[u8])> {
 }
 
 /// Returns the first valid copy and the index of its slot, or `None` if the file does not exist.
-pub(super) fn read(dir: &Path) -> Result<Option<(Image, usize)>, Error> {
+pub(crate) fn read(dir: &Path) -> Result<Option<(Image, usize)>, Error> {
     let path = dir.join(FILE_NAME);
     let file = match File::open(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -94,11 +94,11 @@ fn offset(slot: usize) -> u64 {
     (slot * SLOT_BYTES) as u64
 }
 
-pub(super) struct RaftFile(File);
+pub(crate) struct RaftFile(File);
 
 impl RaftFile {
     /// Makes `image` durable in both slots. `valid_slot` comes from [`read`]; without it, the file is created.
-    pub(super) fn open(dir: &Path, image: &Image, valid_slot: Option<usize>) -> io::Result<RaftFile> {
+    pub(crate) fn open(dir: &Path, image: &Image, valid_slot: Option<usize>) -> io::Result<RaftFile> {
         let mut copy = encode(image)?;
         copy.resize(SLOT_BYTES, 0);
         let file = if let Some(valid) = valid_slot {
@@ -118,7 +118,7 @@ impl RaftFile {
         Ok(file)
     }
 
-    pub(super) fn write(&self, image: &Image) -> io::Result<()> {
+    pub(crate) fn write(&self, image: &Image) -> io::Result<()> {
         self.write_slots(&encode(image)?, [0, 1])
     }
 

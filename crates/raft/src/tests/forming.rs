@@ -1,8 +1,9 @@
 //! The first start of a cluster.
 
+use idem_cluster::register::Register;
+
 use super::harness::{Cluster, until, wait};
-use crate::raft::message::{Forming, Phase};
-use crate::register::Register;
+use crate::message::{Forming, Phase};
 use crate::{FILE_NAME, read_identity};
 
 #[track_caller]

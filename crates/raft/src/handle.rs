@@ -6,19 +6,19 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
+use idem_cluster::register::{NodeStatus, Register};
 use idem_protocol::{ClusterId, NodeId};
 use idem_transport::Stream;
 use tokio::task::LocalSet;
 
-use super::file::{self, RaftFile};
-use super::image::Image;
-use super::inbound::LINKS_MAX;
-use super::mailbox::Mailbox;
-use super::message::{Change, Status};
-use super::node::Node;
-use super::state::Id;
-use super::store::{Store, WriteImage};
-use crate::register::{NodeStatus, Register};
+use crate::file::{self, RaftFile};
+use crate::image::Image;
+use crate::inbound::LINKS_MAX;
+use crate::mailbox::Mailbox;
+use crate::message::{Change, Status};
+use crate::node::Node;
+use crate::state::Id;
+use crate::store::{Store, WriteImage};
 use crate::{Config, Done, Error, Event, FILE_NAME, Identity};
 
 /// Verifies the Raft file in `dir` without changing it. Returns `None` if it does not exist.
@@ -47,7 +47,7 @@ impl Consensus {
     }
 
     /// Tests pass a `writer` that simulates a slow disk.
-    pub(super) fn start_with(
+    pub(crate) fn start_with(
         config: Config,
         writer: impl FnOnce(RaftFile) -> WriteImage,
     ) -> Result<Consensus, Error> {

@@ -7,25 +7,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use idem_cluster::register::{Register, Voter, minimum_members};
 use idem_protocol::NodeId;
 use openraft::ChangeMembers;
 
-use super::forming::{Applicant, check_invitation};
-use super::message::{Change, Gossip, Phase};
-use super::peers::Contacts;
-use super::state::{Endpoint, Id, State, has_majority, voter};
 use crate::VOTERS_MAX;
-use crate::register::{Register, Voter, minimum_members};
+use crate::forming::{Applicant, check_invitation};
+use crate::message::{Change, Gossip, Phase};
+use crate::peers::Contacts;
+use crate::state::{Endpoint, Id, State, has_majority, voter};
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(crate) enum Step {
     /// The new node is not connected, or is catching up.
     Wait,
     Invite(Id),
     Append(ChangeMembers<Id, Endpoint>),
 }
 
-pub(super) fn is_complete(change: &Change, state: &State) -> bool {
+pub(crate) fn is_complete(change: &Change, state: &State) -> bool {
     state.next_voters().is_none()
         && match change {
             Change::Add(address) => state.voter_at(address).is_some(),
@@ -33,7 +33,7 @@ pub(super) fn is_complete(change: &Change, state: &State) -> bool {
         }
 }
 
-pub(super) struct Planner<'a> {
+pub(crate) struct Planner<'a> {
     pub state: &'a State,
     pub contacts: &'a Contacts,
     /// The leader and the nodes that have links to it in both directions.
@@ -42,7 +42,7 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    pub(super) fn next_step(&self, requested: Option<&Change>) -> Step {
+    pub(crate) fn next_step(&self, requested: Option<&Change>) -> Step {
         if let Some(voters) = self.state.next_voters() {
             return Step::Append(ChangeMembers::ReplaceAllVoters(voters.clone()));
         }
@@ -73,7 +73,7 @@ impl Planner<'_> {
     }
 
     /// The next step of an operator's change, or the reason to reject the change.
-    pub(super) fn step_of(&self, change: &Change) -> Result<Step, String> {
+    pub(crate) fn step_of(&self, change: &Change) -> Result<Step, String> {
         if self.state.next_voters().is_some() || is_complete(change, self.state) {
             return Ok(Step::Wait);
         }

@@ -6,17 +6,17 @@
 
 use std::collections::BTreeMap;
 
+use idem_cluster::register::Register;
 use idem_protocol::NodeId;
 
-use super::log::{LogId, Membership, StoredMembership};
-use super::message::{Forming, Phase};
-use super::peers::Contacts;
-use super::state::{Endpoint, Id, Incarnation, State, voter};
 use crate::VOTERS_MAX;
-use crate::register::Register;
+use crate::log::{LogId, Membership, StoredMembership};
+use crate::message::{Forming, Phase};
+use crate::peers::Contacts;
+use crate::state::{Endpoint, Id, Incarnation, State, voter};
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Decision {
+pub(crate) enum Decision {
     Wait(String),
     Refuse(String),
     Store(State),
@@ -25,13 +25,13 @@ pub(super) enum Decision {
 
 /// A node without a cluster.
 #[derive(Clone, Copy)]
-pub(super) struct Applicant<'a> {
+pub(crate) struct Applicant<'a> {
     pub id: Id,
     pub endpoint: &'a Endpoint,
     pub forming: &'a Forming,
 }
 
-pub(super) fn decide(own: Applicant<'_>, contacts: &Contacts) -> Decision {
+pub(crate) fn decide(own: Applicant<'_>, contacts: &Contacts) -> Decision {
     let list = &own.forming.list;
     let (mut present, mut missing) = (Vec::new(), Vec::new());
     for address in list {
@@ -175,7 +175,7 @@ fn meet(own: Applicant<'_>, state: &State) -> Decision {
 }
 
 /// Both the leader and the invited node check whether the node may join the cluster of `state`.
-pub(super) fn check_invitation(node: Applicant<'_>, state: &State) -> Result<(), &'static str> {
+pub(crate) fn check_invitation(node: Applicant<'_>, state: &State) -> Result<(), &'static str> {
     let mut listed = node
         .forming
         .list

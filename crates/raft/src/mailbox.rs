@@ -3,15 +3,15 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use idem_cluster::register::{NodeStatus, Register};
 use idem_transport::Stream;
 use tokio::sync::Notify;
 
-use super::message::Change;
-use crate::register::{NodeStatus, Register};
+use crate::message::Change;
 use crate::{Done, Event};
 
 #[derive(Default)]
-pub(super) struct Mailbox {
+pub(crate) struct Mailbox {
     orders: Mutex<Orders>,
     status: Mutex<Option<(NodeStatus, Instant)>>,
     /// Makes the Raft thread run one step.
@@ -20,7 +20,7 @@ pub(super) struct Mailbox {
 
 /// The calls since the last step.
 #[derive(Default)]
-pub(super) struct Orders {
+pub(crate) struct Orders {
     pub subscriber: Option<Box<dyn Fn(Event) + Send>>,
     pub connections: Vec<(Stream, Vec<u8>)>,
     pub proposal: Option<Register>,
@@ -30,17 +30,17 @@ pub(super) struct Orders {
 }
 
 impl Mailbox {
-    pub(super) fn post(&self, change: impl FnOnce(&mut Orders)) {
+    pub(crate) fn post(&self, change: impl FnOnce(&mut Orders)) {
         change(&mut self.orders.lock().unwrap_or_else(PoisonError::into_inner));
         self.wake.notify_one();
     }
 
-    pub(super) fn take(&self) -> Orders {
+    pub(crate) fn take(&self) -> Orders {
         std::mem::take(&mut self.orders.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// The last published status and its time.
-    pub(super) fn status(&self) -> MutexGuard<'_, Option<(NodeStatus, Instant)>> {
+    pub(crate) fn status(&self) -> MutexGuard<'_, Option<(NodeStatus, Instant)>> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

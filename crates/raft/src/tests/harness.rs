@@ -8,17 +8,17 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
+use idem_cluster::register::{Register, Topology};
 use idem_protocol::{ClusterId, NodeId};
 use idem_transport::{NodeAddress, PeerAuth, Secrets};
 use tempfile::TempDir;
 
 use super::world::{Seen, World, read_frame, read_notice};
-use crate::raft::image::Image;
-use crate::raft::message::{Gossip, Notice, Phase, RaftStatus};
-use crate::raft::state::Id;
-use crate::raft::{file, link};
-use crate::register::Register;
-use crate::{Config, Consensus, Done, Topology};
+use crate::image::Image;
+use crate::message::{Gossip, Notice, Phase, RaftStatus};
+use crate::state::Id;
+use crate::{Config, Consensus, Done};
+use crate::{file, link};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use idem_cluster::register::Topology;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use super::message::{Change, Reply};
-use super::running::Running;
-use super::state::State;
-use super::voters::is_complete;
-use crate::{Done, Event, Topology};
+use crate::message::{Change, Reply};
+use crate::running::Running;
+use crate::state::State;
+use crate::voters::is_complete;
+use crate::{Done, Event};
 
 /// A shorter condition is not logged. Nodes that start together would otherwise log each step.
 const LOG_AFTER: Duration = Duration::from_millis(500);
@@ -18,7 +19,7 @@ const REPEAT_EVERY: Duration = Duration::from_millis(100);
 const ADDRESS_BYTES_MAX: usize = 261;
 
 #[derive(Default)]
-pub(super) struct Reporter {
+pub(crate) struct Reporter {
     subscriber: Option<Box<dyn Fn(Event) + Send>>,
     /// The topology or the refusal that a new subscriber gets first.
     current: Option<Event>,
@@ -28,7 +29,7 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    pub(super) fn subscribe(&mut self, subscriber: Box<dyn Fn(Event) + Send>) {
+    pub(crate) fn subscribe(&mut self, subscriber: Box<dyn Fn(Event) + Send>) {
         self.current
             .iter()
             .chain(&self.conflict)
@@ -37,14 +38,14 @@ impl Reporter {
         self.subscriber = Some(subscriber);
     }
 
-    pub(super) fn send(&self, event: Event) {
+    pub(crate) fn send(&self, event: Event) {
         if let Some(subscriber) = &self.subscriber {
             subscriber(event);
         }
     }
 
     /// Sends a topology or a refusal, unless it is the current one.
-    pub(super) fn set(&mut self, event: Event) {
+    pub(crate) fn set(&mut self, event: Event) {
         if self.current.as_ref() != Some(&event) {
             self.current = Some(event.clone());
             self.send(event);
@@ -52,18 +53,18 @@ impl Reporter {
     }
 
     /// Only the end of the process ends a conflict.
-    pub(super) fn set_conflict(&mut self, text: String) {
+    pub(crate) fn set_conflict(&mut self, text: String) {
         if !self.has_conflict() {
             self.conflict = Some(Event::Conflict(text.clone()));
             self.send(Event::Conflict(text));
         }
     }
 
-    pub(super) fn has_conflict(&self) -> bool {
+    pub(crate) fn has_conflict(&self) -> bool {
         self.conflict.is_some()
     }
 
-    pub(super) fn set_topology(&mut self, topology: Topology) {
+    pub(crate) fn set_topology(&mut self, topology: Topology) {
         if !matches!(&self.current, Some(Event::Topology(old)) if old.voters == topology.voters) {
             let voters: Vec<String> = topology
                 .voters
@@ -81,7 +82,7 @@ impl Reporter {
     }
 
     /// Logs the node's condition once.
-    pub(super) fn set_condition(&mut self, text: String, now: Instant) {
+    pub(crate) fn set_condition(&mut self, text: String, now: Instant) {
         match &self.condition {
             Some((old, since)) if *old == text => {
                 if now >= *since + LOG_AFTER && self.logged != text {
@@ -95,7 +96,7 @@ impl Reporter {
 }
 
 /// A change that an operator has requested on this node. The node repeats it to the leader until its own topology shows it.
-pub(super) struct Operation {
+pub(crate) struct Operation {
     change: Change,
     done: Done,
     deadline: Instant,
@@ -104,7 +105,7 @@ pub(super) struct Operation {
 }
 
 impl Operation {
-    pub(super) fn new(change: Change, done: Done, now: Instant) -> Operation {
+    pub(crate) fn new(change: Change, done: Done, now: Instant) -> Operation {
         Operation {
             change,
             done,
@@ -114,7 +115,7 @@ impl Operation {
         }
     }
 
-    pub(super) fn check(&self, state: &State) -> Result<(), String> {
+    pub(crate) fn check(&self, state: &State) -> Result<(), String> {
         let reason = match &self.change {
             Change::Add(address) if address.len() > ADDRESS_BYTES_MAX => "the address is too long",
             Change::Add(address) if state.voter_at(address).is_some() => {
@@ -127,7 +128,7 @@ impl Operation {
     }
 
     /// Returns the outcome, once there is one.
-    pub(super) fn poll(
+    pub(crate) fn poll(
         &mut self,
         state: &State,
         running: &mut Running,
@@ -148,7 +149,7 @@ impl Operation {
         (now >= self.deadline).then(|| Err("timed out. A majority of the voters must be reachable. The change may still complete; check NODES".to_owned()))
     }
 
-    pub(super) fn finish(self, outcome: Result<(), String>) {
+    pub(crate) fn finish(self, outcome: Result<(), String>) {
         (self.done)(outcome.map_err(|reason| match self.change {
             Change::Add(address) => format!("cannot add {address:.ADDRESS_BYTES_MAX$}: {reason}"),
             Change::Remove(id) => format!("cannot remove node {id}: {reason}"),
