@@ -1,4 +1,4 @@
-//! Import circles. The top-level modules of a crate form none. Inside a folder, only plain files may form one.
+//! Import circles. The files and subfolders of a folder form none. The folder's own file counts as one of them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -21,12 +21,10 @@ pub(super) fn check(imports: &Imports) -> Vec<Finding> {
     let mut findings: Vec<_> = globs
         .map(|place| place.finding("a glob import can hide a circle; import each item by name"))
         .collect();
-    for (folder, graph) in &folders {
+    for graph in folders.values() {
         let mut shown = BTreeSet::new();
         for (pair, edge) in graph {
-            let is_checked = folder.is_empty() || edge.from != *folder && imports.is_folder(edge.from);
-            if is_checked
-                && !shown.contains(pair)
+            if !shown.contains(pair)
                 && let Some(circle) = shortest_circle(graph, edge)
             {
                 shown.extend(circle.iter().map(|edge| (edge.from, edge.to)));
@@ -149,16 +147,14 @@ mod tests {
     }
 
     #[test]
-    fn inside_a_folder_only_a_circle_with_a_subfolder_is_a_finding() {
-        let mut files = vec![
-            ("c/src/lib.rs", ""),
-            ("c/src/f/mod.rs", "pub use a::A;"),
-            ("c/src/f/a.rs", "use super::b::B;"),
-            ("c/src/f/b.rs", "use super::A;"),
-        ];
-        assert_eq!(findings(&files).len(), 0);
-        files.push(("c/src/f/b/inner.rs", ""));
-        assert_eq!(findings(&files).len(), 1);
+    fn a_circle_between_the_files_of_a_folder_is_a_finding() {
+        let count = |own, a, b| {
+            let files = [("c/src/lib.rs", ""), ("c/src/f/mod.rs", own), ("c/src/f/a.rs", a), ("c/src/f/b.rs", b)];
+            findings(&files).len()
+        };
+        assert_eq!(count("pub use a::A;", "", "use super::A;"), 0);
+        assert_eq!(count("pub use a::A;", "use super::b::B;", "use super::A;"), 1);
+        assert_eq!(count("struct Own(a::A);", "use super::Own;", ""), 1);
     }
 
     #[test]

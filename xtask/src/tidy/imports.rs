@@ -87,14 +87,6 @@ impl Imports {
             })
     }
 
-    /// Whether `module` has a child in another file.
-    pub(super) fn is_folder(&self, module: &[String]) -> bool {
-        let mut family = self.0.iter().filter(|(path, _)| path.starts_with(module));
-        family
-            .next()
-            .is_some_and(|(_, own)| family.any(|(_, child)| child.file != own.file))
-    }
-
     /// Follows `path` from `scope` until it ends or leaves the ancestors of `source`. Another crate yields `None`.
     fn resolve(
         &self,
