@@ -3,7 +3,7 @@
 use idem_cluster::role::Event as RoleEvent;
 
 use super::Connection;
-use super::execute::Stopped;
+use super::stopped::Stopped;
 use super::time_slice::CommandBatch;
 use crate::clients::Wait;
 use crate::core::{Core, ServerAction, ShutdownOptions};

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::time::timeout;
 
-use super::execute::Stopped;
+use super::stopped::Stopped;
 use super::{Connection, socket};
 use crate::clients::{DropReason, Wait};
 

@@ -12,6 +12,7 @@ use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs, command};
 
 use super::limits::MESSAGES_UNSENT_BYTES_MAX;
+use super::stopped::Stopped;
 use super::time_slice::CommandBatch;
 use super::{Connection, socket};
 use crate::clients::{Drained, DropReason, Wait};
@@ -19,21 +20,6 @@ use crate::commands::{self, Context};
 use crate::core::{Core, loads};
 use crate::os::clock::boot_time;
 use crate::stats::stopwatch::Stopwatch;
-
-/// The reason why command execution stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stopped {
-    /// No complete command is left in the buffer.
-    NeedsInput,
-    /// The client is on a wait list, and its next command waits.
-    Blocked,
-    /// The client must read some replies first.
-    Backpressure,
-    /// The time slice is used up.
-    Yield,
-    /// QUIT, a protocol error or a limit closes the connection.
-    Closing,
-}
 
 impl Connection {
     /// Runs complete commands, and stores the reason for stopping in `self.stopped`.

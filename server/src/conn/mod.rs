@@ -23,6 +23,7 @@ mod listener;
 mod query_buffer;
 mod replica_waits;
 mod socket;
+mod stopped;
 mod time_slice;
 mod tls;
 
@@ -39,11 +40,11 @@ use tokio::io::AsyncReadExt;
 use tokio::time::timeout_at;
 
 use self::backpressure::Backpressure;
-use self::execute::Stopped;
 use self::limits::{ClientLimits, MESSAGES_UNSENT_BYTES_MAX};
 pub(crate) use self::listener::{Listener, accept};
 use self::query_buffer::QueryBuffer;
 use self::replica_waits::ReplicaWaits;
+use self::stopped::Stopped;
 use self::time_slice::TimeSlice;
 use crate::clients::{Client, DropReason, OutputBuffer, Socket, Wait};
 use crate::core::Shared;

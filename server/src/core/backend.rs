@@ -14,7 +14,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::commit::Commit;
 use super::events::Event;
 use super::log::ServerLog;
-use super::results::ResultStore;
+use super::result_store::ResultStore;
 use crate::config::Options;
 use crate::os::exit::end_at_once;
 use crate::replication::{Links, PeerPort};

@@ -25,7 +25,7 @@ use idem_engine::{EvictionPolicy, Node};
 use idem_protocol::command::{self, CommandId, Route};
 use idem_wal::housekeeping::Task;
 
-use super::events::Serving;
+use super::serving::Serving;
 use crate::clients::{ClientLine, Wait, client_bounds, clients_allowed};
 use crate::config::{Changes, Options, warnings};
 

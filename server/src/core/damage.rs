@@ -15,7 +15,8 @@ use idem_wal::results::marks;
 use idem_wal::scrub::{DataFile, Finding, Plan};
 use tokio::task::spawn_blocking;
 
-use super::events::{Event, Serving};
+use super::events::Event;
+use super::serving::Serving;
 use crate::clients::ClientLine;
 use crate::results::peers::{self, Fetched, Lookup};
 use crate::scrub::{Kind, Pass, ScrubReport};

@@ -15,9 +15,10 @@ use idem_wal::housekeeping::Task;
 use idem_wal::recovery::epoch_start_bytes;
 use idem_wal::thread::Policy;
 
-use super::events::{Event, Serving};
+use super::discovery;
+use super::events::Event;
+use super::serving::{Ending, Serving};
 use super::state::Phase;
-use super::{Ending, discovery};
 use crate::clients::{ClientLine, DropReason, Wait};
 use crate::os::clock::{boot_time, wall_time};
 use crate::os::entropy::random;

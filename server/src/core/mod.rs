@@ -29,7 +29,9 @@ pub(crate) mod loads;
 mod log;
 mod moves;
 mod pending;
+mod result_store;
 mod results;
+mod serving;
 pub(crate) mod shards;
 mod shared;
 mod shutdown;
@@ -43,14 +45,15 @@ use std::time::{Duration, Instant};
 
 use idem_cluster::role::Event as RoleEvent;
 use idem_engine::Node;
-use idem_protocol::Lsn;
 
 pub use self::action::{ServerAction, WaitCommand};
 pub(crate) use self::backend::Backend;
 pub(crate) use self::configure::configure_node;
 pub(crate) use self::core_loop::CoreLoop;
-use self::events::{Event, Serving};
+use self::events::Event;
 use self::log::ServerLog;
+pub(crate) use self::serving::Ending;
+use self::serving::Serving;
 pub(crate) use self::shared::Shared;
 pub use self::shutdown::{ShutdownOptions, ShutdownState};
 pub(crate) use self::state::ExecUsage;
@@ -58,15 +61,6 @@ pub use self::state::{Phase, State};
 use self::timers::Timers;
 use crate::clients::Wait;
 use crate::config::Options;
-
-/// The reason why a run ends without a signal or SHUTDOWN.
-#[derive(Clone, Debug)]
-pub(crate) enum Ending {
-    /// The server loads a new copy, or truncates its log at this lsn.
-    Restart { truncate_at: Option<Lsn> },
-    /// The node cannot form or join its cluster, for this reason.
-    Refused(String),
-}
 
 /// The mutable state of a run.
 pub(crate) struct Core {

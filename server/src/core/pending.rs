@@ -6,7 +6,7 @@ use std::time::Instant;
 use idem_engine::keyspace::KeyExcerpt;
 use idem_protocol::escape::escape;
 
-use super::events::Serving;
+use super::serving::Serving;
 use super::state::State;
 use crate::clients::{Client, ClientLine};
 

@@ -3,89 +3,18 @@
 //! While space is short, spilling and BEGIN stop. Completions and snapshots continue, so expired records free the disk.
 //! If not even a snapshot fits, the server removes the files of those records without waiting for a snapshot.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use idem_engine::Node;
-use idem_engine::results::Load;
-use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
 use idem_wal::housekeeping::Task;
 
-use super::events::Serving;
+use super::result_store::RETRY_REMOVAL_EVERY;
+use super::serving::Serving;
 use crate::clients::{ClientLine, Wait};
-use crate::results::{SpillReport, SpillThread, has_less_space, reserve_bytes};
+use crate::results::{SpillReport, has_less_space, reserve_bytes};
 
 /// The interval between two searches for unused files, and between two attempts after a failed write.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-
-/// The interval between two attempts to remove the files that a pin or an error has kept.
-const RETRY_REMOVAL_EVERY: Duration = Duration::from_secs(10);
-
-/// The search for stragglers takes at most a tenth of the command thread, however often the timer fires.
-const SEARCH_EVERY: Duration = Duration::from_millis(10);
-
-/// The result files of an open log.
-pub(super) struct ResultStore {
-    pub(super) writer: SpillThread,
-    /// A task is reading stragglers.
-    pub(super) is_relocating: bool,
-    search_at: Instant,
-    sweep_at: Instant,
-    retry_removal_at: Instant,
-    /// Spilling pauses until then, because a write has failed.
-    retry_at: Option<Instant>,
-    /// While free space is short: the expected size of the next snapshot.
-    shortage: Option<u64>,
-    /// No snapshot fits. Stragglers then stay, because only snapshots can release a file that they have left.
-    lacks_snapshot_room: bool,
-    /// Housekeeping has not answered the last request for a removal.
-    is_removing: bool,
-    /// The unused files that the last removal has left to the snapshots.
-    held_bytes: u64,
-    /// The files to discard once the log is synced and committed up to this lsn.
-    dead: Option<(Lsn, BTreeSet<FileId>)>,
-}
-
-impl ResultStore {
-    pub(super) fn new(writer: SpillThread) -> ResultStore {
-        ResultStore {
-            writer,
-            is_relocating: false,
-            search_at: Instant::now(),
-            sweep_at: Instant::now(),
-            retry_removal_at: Instant::now() + RETRY_REMOVAL_EVERY,
-            retry_at: None,
-            shortage: None,
-            lacks_snapshot_room: false,
-            is_removing: false,
-            held_bytes: 0,
-            dead: None,
-        }
-    }
-
-    /// Advances the search for stragglers. The caller starts a task that reads them.
-    pub(super) fn next_stragglers(&mut self, node: &mut Node) -> Vec<Load> {
-        let now = Instant::now();
-        if self.is_relocating || self.lacks_snapshot_room || now < self.search_at {
-            return Vec::new();
-        }
-        let (spiller, keyspace) = node.spilling();
-        let stragglers = spiller.next_stragglers(keyspace);
-        (self.search_at, self.is_relocating) = (now + SEARCH_EVERY, !stragglers.is_empty());
-        stragglers
-    }
-
-    /// The bytes of the files that only snapshots hold. It is zero while a removal may change that.
-    pub(super) fn held_bytes(&self) -> u64 {
-        if self.is_removing { 0 } else { self.held_bytes }
-    }
-
-    /// While free space is short: the expected size of the next snapshot.
-    pub(super) fn shortage(&self) -> Option<u64> {
-        self.shortage
-    }
-}
 
 impl Serving<'_> {
     /// Starts the next spill and the next removal, if they are due.

@@ -11,7 +11,8 @@ use idem_transport::{NodeAddress, Stream};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-use super::events::{Event, Serving};
+use super::events::Event;
+use super::serving::Serving;
 use super::shared::Shared;
 use super::timers::Timers;
 use super::{Ending, moves};
