@@ -50,7 +50,12 @@ impl Connection {
                 }
                 ServerAction::ChangeShard(request) => {
                     result = Err(self.block(core, Wait::Background, false));
-                    core.serving().request_of_shard(self.client.id, request);
+                    let sharding = core
+                        .state
+                        .sharding
+                        .as_mut()
+                        .expect("only a shard accepts the command");
+                    sharding.shard.request(self.client.id, request);
                 }
                 ServerAction::BackgroundSave => core.state.snapshots.request(None),
                 ServerAction::Shutdown(options) => result = Err(self.request_shutdown(core, options)),

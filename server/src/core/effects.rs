@@ -310,9 +310,15 @@ impl Serving<'_> {
                 self.drive(RoleEvent::Incoming { link, peer });
             }
             PeerEvent::Lookup(lookup) => self.look_up(lookup),
-            PeerEvent::Move(source, id, stream) => self.accept_move(source, id, stream),
+            PeerEvent::Move(source, id, stream) => {
+                if let Some(sharding) = &self.state.sharding {
+                    sharding.accept_move(source, id, stream);
+                }
+            }
             PeerEvent::SecretRemoved => {
-                self.close_shard_links();
+                if let Some(sharding) = &mut self.state.sharding {
+                    sharding.close_links();
+                }
                 for link in self.backend.links.without_user() {
                     self.drive(ended(link, LinkError::Stopped));
                 }

@@ -52,6 +52,7 @@ pub(crate) use self::configure::configure_node;
 pub(crate) use self::core_loop::CoreLoop;
 use self::events::Event;
 use self::log::ServerLog;
+pub(crate) use self::moves::Moves;
 pub(crate) use self::serving::Ending;
 use self::serving::Serving;
 pub(crate) use self::shared::Shared;

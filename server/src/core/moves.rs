@@ -2,6 +2,7 @@
 
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use idem_engine::transfer::KeyBatch;
@@ -11,17 +12,19 @@ use idem_protocol::escape::escape;
 use idem_protocol::shard::{MoveId, ShardId, ShardMessage};
 use idem_shard::{NextMessage, Peer, Shard};
 use idem_transport::AsyncStream;
-use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::Notify;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
+use super::events::Event;
 use super::log::ServerLog;
-use super::shards::{Job, may_append};
+use super::shards::{Job, Ports, Sharding, may_append};
 use super::shared::Shared;
 use super::{Core, loads};
 use crate::os::clock::boot_time;
 use crate::results::{READS_PER_TURN, Room};
-use crate::shards::Link;
+use crate::shards::{Connector, Link, Subscriptions};
 
 /// A link that is silent for this long is broken. Paused commands have their own, shorter limit.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -37,38 +40,6 @@ struct Parts<'a> {
     log: &'a mut ServerLog,
     time: UnixMs,
     may_append: bool,
-}
-
-/// Runs `step` on the core.
-fn with_core<T>(shared: &Shared, step: impl FnOnce(Parts<'_>) -> T) -> T {
-    let core = &mut *shared.core.borrow_mut();
-    let may_append = may_append(&core.state.role, &core.timers);
-    let sharding = core.state.sharding.as_mut().expect("the task belongs to a shard");
-    step(Parts {
-        shard: &mut sharding.shard,
-        node: &mut core.node,
-        log: &mut core.log,
-        time: core.state.clock.now(),
-        may_append,
-    })
-}
-
-/// Runs `step` on the core, and lets the core loop submit its records and advance the shard.
-fn with_core_and_wake<T>(shared: &Shared, step: impl FnOnce(Parts<'_>) -> T) -> T {
-    shared.wake_core();
-    with_core(shared, step)
-}
-
-/// Waits for the core's next event.
-async fn next_event(shared: &Shared) {
-    let progress = shared
-        .core
-        .borrow()
-        .state
-        .sharding
-        .as_ref()
-        .map(|sharding| Rc::clone(&sharding.progress));
-    progress.expect("the task belongs to a shard").notified().await;
 }
 
 /// Leaves most of the thread to the clients, if there are any.
@@ -89,65 +60,232 @@ impl Pace {
     }
 }
 
-pub(super) async fn run_jobs(shared: Rc<Shared>, mut jobs: UnboundedReceiver<Job>) {
-    while let Some(job) = jobs.recv().await {
-        let own = Rc::clone(&shared);
+/// The tasks of a shard's node that copy and remove the keys of moves.
+pub(crate) struct Moves {
+    shared: Rc<Shared>,
+    connector: Connector,
+    /// Signals the core's events during a cleanup.
+    progress: Rc<Notify>,
+}
+
+impl Moves {
+    /// Makes an open run a node of a shard, and starts its tasks.
+    pub(crate) fn start(shared: &Rc<Shared>, ports: Ports) {
+        let core = &mut *shared.core.borrow_mut();
+        let mut serving = core.serving();
+        let (port, events) = (serving.peers(), serving.backend.events.clone());
+        let connector = Connector::new(serving.state.config.dialer().clone(), &port.auth, serving.hello());
+        // A send fails only after the run has ended.
+        let report = Arc::new(move |peer, outcome| drop(events.send(Event::Hint(Box::new((peer, outcome))))));
+        let subscriptions = Subscriptions::new(
+            port.hints.clone(),
+            connector.clone(),
+            port.runtime.clone(),
+            report,
+        );
+        let (jobs, queue) = unbounded_channel();
+        let sharding = Sharding::new(&serving.state.role, ports, subscriptions, jobs);
+        let moves = Rc::new(Moves {
+            shared: Rc::clone(shared),
+            connector,
+            progress: Rc::clone(&sharding.progress),
+        });
+        shared.tasks.spawn(Rc::clone(&moves).run_jobs(queue));
+        shared.tasks.spawn(moves.clean());
+        serving.state.sharding = Some(Box::new(sharding));
+        serving.advance_shard();
+    }
+
+    async fn run_jobs(self: Rc<Moves>, mut jobs: UnboundedReceiver<Job>) {
+        while let Some(job) = jobs.recv().await {
+            self.shared.tasks.spawn(Rc::clone(&self).run(job));
+        }
+    }
+
+    async fn run(self: Rc<Moves>, job: Job) {
         match job {
-            Job::Export(id, target) => shared.tasks.spawn(async move {
-                if let Err(error) = export(&own, id, &target).await {
-                    with_core_and_wake(&own, |core| {
+            Job::Export(id, target) => {
+                if let Err(error) = self.export(id, &target).await {
+                    self.with_core_and_wake(|core| {
                         core.shard.fail_transfer(id, &format!("{target}: {error}"))
                     });
                 }
-            }),
-            Job::Import(source, id, stream) => shared.tasks.spawn(async move {
+            }
+            Job::Import(source, id, stream) => {
                 if let Ok(stream) = AsyncStream::from_std(*stream) {
-                    serve_import(&own, source, id, Link::new(stream, Vec::new())).await;
+                    self.serve_import(source, id, Link::new(stream, Vec::new())).await;
                 }
-            }),
+            }
         }
     }
-}
 
-async fn export(shared: &Shared, id: MoveId, target: &Peer) -> io::Result<()> {
-    let connector = shared
-        .core
-        .borrow()
-        .state
-        .sharding
-        .as_ref()
-        .map(|sharding| sharding.connector.clone());
-    let mut link = connector
-        .expect("the task belongs to a shard")
-        .open(target)
-        .await?;
-    let source = with_core(shared, |core| core.shard.hint().shard);
-    call(&mut link, &ShardMessage::Start { source, id }).await?;
-    let (mut pace, mut last_sent) = (Pace::default(), Instant::now());
-    loop {
-        let began = Instant::now();
-        let next = with_core(shared, |core| {
-            core.shard.export(id, core.node, boot_time(), core.time)
-        });
-        // `export` can pause the slots or end the move, and the core must perform the effects.
-        shared.wake_core();
-        let batch = match next {
-            NextMessage::Keys(batch) => batch,
-            NextMessage::End => return call(&mut link, &ShardMessage::End).await,
-            NextMessage::Stop => return Ok(()),
-        };
-        let worked = began.elapsed();
-        // A long pass over other slots' keys must not look like a broken link.
-        if !batch.is_empty() || last_sent.elapsed() >= SILENCE_MAX / 4 {
-            let records = load(shared, batch).await?;
-            let time = with_core(shared, |core| core.time.max(core.node.log_time()));
-            call(&mut link, &ShardMessage::Keys { time, records }).await?;
-            last_sent = Instant::now();
+    /// Runs `step` on the core.
+    fn with_core<T>(&self, step: impl FnOnce(Parts<'_>) -> T) -> T {
+        let core = &mut *self.shared.core.borrow_mut();
+        let may_append = may_append(&core.state.role, &core.timers);
+        let sharding = core.state.sharding.as_mut().expect("the task belongs to a shard");
+        step(Parts {
+            shard: &mut sharding.shard,
+            node: &mut core.node,
+            log: &mut core.log,
+            time: core.state.clock.now(),
+            may_append,
+        })
+    }
+
+    /// Runs `step` on the core, and lets the core loop submit its records and advance the shard.
+    fn with_core_and_wake<T>(&self, step: impl FnOnce(Parts<'_>) -> T) -> T {
+        self.shared.wake_core();
+        self.with_core(step)
+    }
+
+    async fn export(&self, id: MoveId, target: &Peer) -> io::Result<()> {
+        let mut link = self.connector.open(target).await?;
+        let source = self.with_core(|core| core.shard.hint().shard);
+        call(&mut link, &ShardMessage::Start { source, id }).await?;
+        let (mut pace, mut last_sent) = (Pace::default(), Instant::now());
+        loop {
+            let began = Instant::now();
+            let next = self.with_core(|core| core.shard.export(id, core.node, boot_time(), core.time));
+            // `export` can pause the slots or end the move, and the core must perform the effects.
+            self.shared.wake_core();
+            let batch = match next {
+                NextMessage::Keys(batch) => batch,
+                NextMessage::End => return call(&mut link, &ShardMessage::End).await,
+                NextMessage::Stop => return Ok(()),
+            };
+            let worked = began.elapsed();
+            // A long pass over other slots' keys must not look like a broken link.
+            if !batch.is_empty() || last_sent.elapsed() >= SILENCE_MAX / 4 {
+                let records = self.load(batch).await?;
+                let time = self.with_core(|core| core.time.max(core.node.log_time()));
+                call(&mut link, &ShardMessage::Keys { time, records }).await?;
+                last_sent = Instant::now();
+            }
+            if self.with_core(|core| core.shard.is_export_urgent(core.node)) {
+                yield_now().await;
+            } else {
+                pace.rest(&self.shared, worked).await;
+            }
         }
-        if with_core(shared, |core| core.shard.is_export_urgent(core.node)) {
-            yield_now().await;
-        } else {
-            pace.rest(shared, worked).await;
+    }
+
+    /// Reads the batch's spilled records, and returns all its records.
+    async fn load(&self, mut batch: KeyBatch) -> io::Result<Vec<u8>> {
+        let mut wanted = std::mem::take(&mut batch.loads);
+        wanted.sort_unstable_by_key(|(load, _)| load.reference);
+        for wanted in wanted.chunks(READS_PER_TURN) {
+            let values = loads::read(
+                &self.shared,
+                wanted.iter().map(|(load, _)| load.clone()).collect(),
+            )
+            .await;
+            let node = &mut self.shared.core.borrow_mut().node;
+            for ((load, value), (_, deadline)) in values.into_iter().zip(wanted) {
+                match value {
+                    Some(value) => batch.put_string(&load.key, *deadline, &value),
+                    None if !node.is_current(&load) => node.export_again(&load.key),
+                    None => {
+                        let key = escape(&load.key[..load.key.len().min(256)]);
+                        // The reason reaches monitoring users, who must not see keys.
+                        tracing::error!("a move cannot read the result of the key {key}");
+                        return Err(io::Error::other(
+                            "the source cannot read a result; its log names the key",
+                        ));
+                    }
+                }
+            }
+        }
+        if batch.records.len() as u64 > ShardMessage::RECORDS_BYTES_MAX {
+            return Err(io::Error::other(
+                "a key with its value exceeds 512 MiB; a hash counts its key twice",
+            ));
+        }
+        Ok(batch.records)
+    }
+
+    async fn serve_import(&self, source: ShardId, id: MoveId, mut link: Link) {
+        let offered = self.with_core_and_wake(|core| core.shard.offer(source, id, core.node, boot_time()));
+        let reason = match offered {
+            Err(reason) => reason.to_owned(),
+            Ok(()) => {
+                let Err(error) = self.import(id, &mut link).await else {
+                    return;
+                };
+                self.with_core_and_wake(|core| core.shard.fail_transfer(id, &error.to_string()));
+                error.to_string()
+            }
+        };
+        let _ = link.send(&ShardMessage::Refused(reason), SILENCE_MAX).await;
+    }
+
+    async fn import(&self, id: MoveId, link: &mut Link) -> io::Result<()> {
+        let ready = async {
+            while !self
+                .with_core(|core| core.shard.is_ready(id, core.node))
+                .map_err(io::Error::other)?
+            {
+                let _ = timeout(RECHECK_EVERY, self.progress.notified()).await;
+            }
+            io::Result::Ok(())
+        };
+        let late = |_| {
+            io::Error::other(
+                "the target has no link to the peer port of the source, or is still removing old keys",
+            )
+        };
+        timeout(SILENCE_MAX / 2, ready).await.map_err(late)??;
+        loop {
+            link.send(&ShardMessage::Accepted, SILENCE_MAX).await?;
+            match link.receive_up_to(u64::MAX, SILENCE_MAX).await? {
+                ShardMessage::Keys { time, records } => self.append(id, &records, time).await?,
+                ShardMessage::End => {
+                    self.with_core_and_wake(|core| core.shard.finish_import(id))
+                        .map_err(io::Error::other)?;
+                    return link.send(&ShardMessage::Accepted, SILENCE_MAX).await;
+                }
+                _ => return Err(io::ErrorKind::InvalidData.into()),
+            }
+        }
+    }
+
+    async fn append(&self, id: MoveId, mut records: &[u8], sent: UnixMs) -> io::Result<()> {
+        check_room(&self.shared.core.borrow(), records.len() as u64).map_err(io::Error::other)?;
+        loop {
+            let imported = self.with_core_and_wake(|core| match core.may_append {
+                true => core
+                    .shard
+                    .import(id, &mut records, sent, core.time, core.node, core.log),
+                false => Err(NotImported::Refused(
+                    "the target is switching over or shutting down",
+                )),
+            });
+            match imported {
+                Ok(()) => return Ok(()),
+                Err(NotImported::Refused(reason)) => return Err(io::Error::other(reason)),
+                Err(NotImported::Later) => sleep(Duration::from_millis(1)).await,
+            }
+        }
+    }
+
+    /// Removes the keys of moves, for the whole run.
+    async fn clean(self: Rc<Moves>) {
+        let mut pace = Pace::default();
+        loop {
+            let began = Instant::now();
+            let step = self.with_core(|core| {
+                (core.shard.is_cleaning() && core.may_append)
+                    .then(|| core.shard.clean(core.node, core.log, core.time))
+            });
+            if step.is_some() {
+                self.shared.wake_core();
+            }
+            match step {
+                Some(true) => pace.rest(&self.shared, began.elapsed()).await,
+                // Waiting for the event that this task has just caused would spin.
+                Some(false) => sleep(Duration::from_millis(5)).await,
+                None => self.progress.notified().await,
+            }
         }
     }
 }
@@ -157,79 +295,6 @@ async fn call(link: &mut Link, message: &ShardMessage) -> io::Result<()> {
     match link.receive(SILENCE_MAX).await? {
         ShardMessage::Accepted => Ok(()),
         _ => Err(io::ErrorKind::InvalidData.into()),
-    }
-}
-
-/// Reads the batch's spilled records, and returns all its records.
-async fn load(shared: &Shared, mut batch: KeyBatch) -> io::Result<Vec<u8>> {
-    let mut wanted = std::mem::take(&mut batch.loads);
-    wanted.sort_unstable_by_key(|(load, _)| load.reference);
-    for wanted in wanted.chunks(READS_PER_TURN) {
-        let values = loads::read(shared, wanted.iter().map(|(load, _)| load.clone()).collect()).await;
-        let node = &mut shared.core.borrow_mut().node;
-        for ((load, value), (_, deadline)) in values.into_iter().zip(wanted) {
-            match value {
-                Some(value) => batch.put_string(&load.key, *deadline, &value),
-                None if !node.is_current(&load) => node.export_again(&load.key),
-                None => {
-                    let key = escape(&load.key[..load.key.len().min(256)]);
-                    // The reason reaches monitoring users, who must not see keys.
-                    tracing::error!("a move cannot read the result of the key {key}");
-                    return Err(io::Error::other(
-                        "the source cannot read a result; its log names the key",
-                    ));
-                }
-            }
-        }
-    }
-    if batch.records.len() as u64 > ShardMessage::RECORDS_BYTES_MAX {
-        return Err(io::Error::other(
-            "a key with its value exceeds 512 MiB; a hash counts its key twice",
-        ));
-    }
-    Ok(batch.records)
-}
-
-async fn serve_import(shared: &Shared, source: ShardId, id: MoveId, mut link: Link) {
-    let offered = with_core_and_wake(shared, |core| {
-        core.shard.offer(source, id, core.node, boot_time())
-    });
-    let reason = match offered {
-        Err(reason) => reason.to_owned(),
-        Ok(()) => {
-            let Err(error) = import(shared, id, &mut link).await else {
-                return;
-            };
-            with_core_and_wake(shared, |core| core.shard.fail_transfer(id, &error.to_string()));
-            error.to_string()
-        }
-    };
-    let _ = link.send(&ShardMessage::Refused(reason), SILENCE_MAX).await;
-}
-
-async fn import(shared: &Shared, id: MoveId, link: &mut Link) -> io::Result<()> {
-    let ready = async {
-        while !with_core(shared, |core| core.shard.is_ready(id, core.node)).map_err(io::Error::other)? {
-            let _ = timeout(RECHECK_EVERY, next_event(shared)).await;
-        }
-        io::Result::Ok(())
-    };
-    let late = |_| {
-        io::Error::other(
-            "the target has no link to the peer port of the source, or is still removing old keys",
-        )
-    };
-    timeout(SILENCE_MAX / 2, ready).await.map_err(late)??;
-    loop {
-        link.send(&ShardMessage::Accepted, SILENCE_MAX).await?;
-        match link.receive_up_to(u64::MAX, SILENCE_MAX).await? {
-            ShardMessage::Keys { time, records } => append(shared, id, &records, time).await?,
-            ShardMessage::End => {
-                with_core_and_wake(shared, |core| core.shard.finish_import(id)).map_err(io::Error::other)?;
-                return link.send(&ShardMessage::Accepted, SILENCE_MAX).await;
-            }
-            _ => return Err(io::ErrorKind::InvalidData.into()),
-        }
     }
 }
 
@@ -244,45 +309,5 @@ fn check_room(core: &Core, bytes: u64) -> Result<(), String> {
             "the disk of the target's replica {replica} would be too full for its own clients; free space there, or add a shard"
         )),
         None => Ok(()),
-    }
-}
-
-async fn append(shared: &Shared, id: MoveId, mut records: &[u8], sent: UnixMs) -> io::Result<()> {
-    check_room(&shared.core.borrow(), records.len() as u64).map_err(io::Error::other)?;
-    loop {
-        let imported = with_core_and_wake(shared, |core| match core.may_append {
-            true => core
-                .shard
-                .import(id, &mut records, sent, core.time, core.node, core.log),
-            false => Err(NotImported::Refused(
-                "the target is switching over or shutting down",
-            )),
-        });
-        match imported {
-            Ok(()) => return Ok(()),
-            Err(NotImported::Refused(reason)) => return Err(io::Error::other(reason)),
-            Err(NotImported::Later) => sleep(Duration::from_millis(1)).await,
-        }
-    }
-}
-
-/// Removes the keys of moves, for the whole run.
-pub(super) async fn clean(shared: Rc<Shared>) {
-    let mut pace = Pace::default();
-    loop {
-        let began = Instant::now();
-        let step = with_core(&shared, |core| {
-            (core.shard.is_cleaning() && core.may_append)
-                .then(|| core.shard.clean(core.node, core.log, core.time))
-        });
-        if step.is_some() {
-            shared.wake_core();
-        }
-        match step {
-            Some(true) => pace.rest(&shared, began.elapsed()).await,
-            // Waiting for the event that this task has just caused would spin.
-            Some(false) => sleep(Duration::from_millis(5)).await,
-            None => next_event(&shared).await,
-        }
     }
 }

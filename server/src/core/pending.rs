@@ -3,10 +3,10 @@
 use std::fmt;
 use std::time::Instant;
 
+use idem_engine::Node;
 use idem_engine::keyspace::KeyExcerpt;
 use idem_protocol::escape::escape;
 
-use super::serving::Serving;
 use super::state::State;
 use crate::clients::{Client, ClientLine};
 
@@ -20,10 +20,10 @@ impl fmt::Display for Quoted<'_> {
     }
 }
 
-impl Serving<'_> {
-    pub(super) fn log_expired_pending(&mut self, now: Instant) {
-        let expired = self.node.take_expired_pending();
-        let log = &mut self.state.client_log;
+impl State {
+    pub(super) fn log_expired_pending(&mut self, node: &mut Node, now: Instant) {
+        let expired = node.take_expired_pending();
+        let log = &mut self.client_log;
         for key in &expired.keys {
             log.write(ClientLine::ExpiredPending, now, || {
                 tracing::warn!(db = key.db, key = %Quoted(key), "a pending operation has expired and can run again");
@@ -34,9 +34,7 @@ impl Serving<'_> {
             expired.count - expired.keys.len() as u64,
         );
     }
-}
 
-impl State {
     /// Logs that `client` has ended an abandoned operation. `outcome` is `completed` or `aborted`.
     pub(crate) fn log_resolved(&mut self, client: &Client, outcome: &str, key: &KeyExcerpt) {
         self.client_log.write(ClientLine::Resolved, Instant::now(), || {

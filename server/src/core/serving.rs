@@ -19,6 +19,7 @@ use idem_wal::thread::WalEvent;
 use super::backend::Backend;
 use super::events::Event;
 use super::log::ServerLog;
+use super::shards;
 use super::state::State;
 use super::timers::Timers;
 use crate::clients::{ClientLine, Wait};
@@ -61,10 +62,16 @@ impl Serving<'_> {
             Event::SentDamage(id, offset) => self.note_sent_damage(id, offset),
             Event::Link(link, report) => self.link_event(link, report),
             Event::Peer(event) => self.peer_event(event),
-            Event::Hint(report) => self.note_hint(&report.0, report.1),
+            Event::Hint(report) => {
+                if let Some(sharding) = &mut self.state.sharding {
+                    sharding.shard.note_link(&report.0, report.1);
+                }
+            }
             Event::Raft(RaftEvent::Topology(topology)) => {
                 self.drive(RoleEvent::Topology(topology));
-                self.note_shard_nodes();
+                if let Some(sharding) = &mut self.state.sharding {
+                    sharding.note_nodes(&self.state.role);
+                }
             }
             Event::Raft(RaftEvent::Status(node, status)) => self.drive(RoleEvent::Status(node, status)),
             Event::Raft(RaftEvent::Gone(node)) => self.drive(RoleEvent::Gone(node)),
@@ -229,11 +236,13 @@ impl Serving<'_> {
                     self.node.append_clock(time, self.log);
                 }
             }
-            self.log_expired_pending(now);
+            self.state.log_expired_pending(self.node, now);
             self.state.stats.set_write_wait(self.backend.commit.busy_for());
             self.tick_results(now);
             self.tick_scrubber(now);
-            self.measure_room();
+            if let Some(sharding) = &mut self.state.sharding {
+                sharding.measure_room(self.node, self.state.config.options());
+            }
             self.timers.ticked(now, has_more);
             self.state.stats.sample(now, self.node.counters().commands);
         }
@@ -281,6 +290,25 @@ impl Serving<'_> {
             && !state.role.is_paused()
         {
             self.node.append_clock(state.clock.now(), log);
+        }
+    }
+
+    pub(super) fn advance_shard(&mut self) {
+        let state = &mut *self.state;
+        if let Some(sharding) = &mut state.sharding {
+            sharding.advance(shards::Context {
+                node: self.node,
+                log: self.log,
+                clients: &mut state.clients,
+                role: &state.role,
+                clock: &state.clock,
+                timers: self.timers,
+                log_id: state.stats.identity().cluster,
+            });
+        } else if !state.config.options().cluster_enabled && self.node.keyspace().ownership().is_some() {
+            // A replica gets the record from its primary. After a promotion, it would serve every slot.
+            self.ending
+                .get_or_insert(Ending::Refused(shards::NEEDS_OPTION.to_owned()));
         }
     }
 

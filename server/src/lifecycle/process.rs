@@ -18,7 +18,7 @@ use super::sockets::Addresses;
 use super::{copy, shutdown};
 use crate::config::Options;
 use crate::conn::{self, Listener};
-use crate::core::{Backend, Core, CoreLoop, Ending, Phase, Shared, State, shards};
+use crate::core::{Backend, Core, CoreLoop, Ending, Moves, Phase, Shared, State, shards};
 use crate::metrics::MetricsPort;
 use crate::os::clock::{Clock, boot_time, wall_time};
 use crate::os::exit::Exit;
@@ -189,7 +189,7 @@ impl Process {
         core.open(node, log, backend);
         drop(core);
         if let Some(own) = own.filter(|_| options.cluster_enabled) {
-            shards::start(shared, self.ports(own, &options));
+            Moves::start(shared, self.ports(own, &options));
         }
         shared.tasks.spawn(copy::expire_diverged(Rc::clone(shared), path));
         shared.wake_core();
