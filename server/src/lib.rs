@@ -36,6 +36,7 @@ pub mod core;
 pub mod lifecycle;
 mod metrics;
 pub mod os;
+pub mod program;
 pub mod pubsub;
 pub mod replication;
 mod results;

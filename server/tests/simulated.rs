@@ -66,8 +66,6 @@ pub(crate) fn node() -> Node {
         policy: Durability::Always,
         bulk_bytes_max: 1 << 20,
         is_shard: false,
-        #[cfg(feature = "sabotage")]
-        sabotage: idem_engine::Sabotage::None,
     })
 }
 

@@ -107,8 +107,6 @@ fn new_node(start: u64) -> Node {
         policy: Durability::Always,
         bulk_bytes_max: 16 << 20,
         is_shard: false,
-        #[cfg(feature = "sabotage")]
-        sabotage: idem_engine::Sabotage::None,
     })
 }
 

@@ -1,6 +1,6 @@
 //! Proves that the harness can fail. Each of four deliberate bugs must fail a check that the normal build passes.
 //!
-//! The server is built once with the feature `sabotage`, and `IDEM_SABOTAGE` selects the bug. That build must also pass
+//! `IDEM_SABOTAGE` selects the bug of `sabotaged-idemd`. That program must also pass
 //! without the variable, which shows that the bug causes the failure.
 
 use std::time::{Duration, Instant};

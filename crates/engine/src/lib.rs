@@ -48,6 +48,8 @@ pub mod node;
 mod random;
 pub mod request;
 pub mod results;
+#[cfg(feature = "sabotage")]
+mod sabotage;
 mod session;
 pub mod snapshot;
 mod transaction;
@@ -62,8 +64,8 @@ pub use decide::limits;
 pub use eviction::{EvictionPolicy, MemoryLimit};
 pub use keyspace::Keyspace;
 pub use log::{Log, Reservation};
-#[cfg(feature = "sabotage")]
-pub use node::Sabotage;
 pub use node::{Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, Retry, Tick};
 pub use request::Request;
+#[cfg(feature = "sabotage")]
+pub use sabotage::Sabotage;
 pub use session::Session;

@@ -238,7 +238,7 @@ impl Loader {
             self.voter = voter::resume(&path, self.stored_control().as_ref(), links)?;
         }
         copy::finish_rewind(&storage, &path)?;
-        let (rebuild, report) = recover::recover(&storage, options, node_config(options, &self.settings));
+        let (rebuild, report) = recover::recover(&storage, options, node_config(options));
         // Without its Raft file, a node gives up its log anyway.
         let floor_check = self
             .voter
@@ -393,16 +393,13 @@ impl Loader {
     }
 }
 
-#[cfg_attr(not(feature = "sabotage"), allow(unused_variables))]
-pub(super) fn node_config(options: &Options, settings: &Settings) -> NodeConfig {
+pub(super) fn node_config(options: &Options) -> NodeConfig {
     NodeConfig {
         databases: options.databases,
         hash_seed: std::array::from_fn(|_| u64::from_le_bytes(random())),
         policy: options.appendfsync.into(),
         bulk_bytes_max: options.proto_max_bulk_len,
         is_shard: options.cluster_enabled,
-        #[cfg(feature = "sabotage")]
-        sabotage: settings.sabotage.node,
     }
 }
 

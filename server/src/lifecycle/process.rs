@@ -104,7 +104,7 @@ impl Process {
     fn begin_run(&self, mut state: State, stored: Option<Control>) -> Rc<Shared> {
         systemd::loading();
         let options = state.config.options();
-        let mut node = Node::new(node_config(options, &self.settings));
+        let mut node = Node::new(node_config(options));
         // Sentinel would reconfigure a loading replica whose INFO called it a primary.
         let control = stored.unwrap_or_else(|| first_control(options));
         if control.role != control::Role::Primary || !options.cluster_nodes.is_empty() {
@@ -187,6 +187,8 @@ impl Process {
         }
         let path = backend.path();
         core.open(node, log, backend);
+        #[cfg(feature = "sabotage")]
+        core.node.set_sabotage(self.settings.sabotage.node);
         drop(core);
         if let Some(own) = own.filter(|_| options.cluster_enabled) {
             Moves::start(shared, self.ports(own, &options));

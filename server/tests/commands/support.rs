@@ -90,8 +90,6 @@ impl World {
             policy: Durability::Always,
             bulk_bytes_max: 16 << 20,
             is_shard: false,
-            #[cfg(feature = "sabotage")]
-            sabotage: idem_engine::Sabotage::None,
         });
         node.open(Lsn::ZERO, UnixMs::ZERO, Epoch { number: 1, nonce: 7 });
         let identity = Identity {

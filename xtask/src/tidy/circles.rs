@@ -149,7 +149,12 @@ mod tests {
     #[test]
     fn a_circle_between_the_files_of_a_folder_is_a_finding() {
         let count = |own, a, b| {
-            let files = [("c/src/lib.rs", ""), ("c/src/f/mod.rs", own), ("c/src/f/a.rs", a), ("c/src/f/b.rs", b)];
+            let files = [
+                ("c/src/lib.rs", ""),
+                ("c/src/f/mod.rs", own),
+                ("c/src/f/a.rs", a),
+                ("c/src/f/b.rs", b),
+            ];
             findings(&files).len()
         };
         assert_eq!(count("pub use a::A;", "", "use super::A;"), 0);

@@ -37,8 +37,6 @@ pub use crate::barrier::Durability;
 pub use execute::Retry;
 pub use host::{Host, NoHost};
 pub use role::NotReplicated;
-#[cfg(feature = "sabotage")]
-pub use sabotage::Sabotage;
 pub use shard::NotImported;
 pub use tick::Tick;
 
@@ -51,11 +49,11 @@ use crate::keyspace::Keyspace;
 use crate::log::Log;
 use crate::random::Random;
 use crate::results::Spiller;
+#[cfg(feature = "sabotage")]
+use crate::sabotage::{LateDeadlines, Sabotage};
 use crate::session::Session;
 use crate::transaction::watch::WatchTable;
 use crate::transfer::Export;
-#[cfg(feature = "sabotage")]
-use sabotage::LateDeadlines;
 
 /// Maximum entries freed or moved per expiry step during recovery.
 const RECOVERY_BUDGET: usize = 8192;
@@ -79,9 +77,6 @@ pub struct NodeConfig {
     pub bulk_bytes_max: usize,
     /// `cluster-enabled`.
     pub is_shard: bool,
-    /// The deliberate bug of this build.
-    #[cfg(feature = "sabotage")]
-    pub sabotage: Sabotage,
 }
 
 /// The keyspace and the log positions.
@@ -115,6 +110,8 @@ pub struct Node {
     export: Option<Box<Export>>,
     transaction_bytes_max: usize,
     ttl_ms_max: u64,
+    #[cfg(feature = "sabotage")]
+    sabotage: Sabotage,
     #[cfg(feature = "sabotage")]
     late: LateDeadlines,
 }
@@ -152,6 +149,8 @@ impl Node {
             export: None,
             transaction_bytes_max: TRANSACTION_BYTES_DEFAULT,
             ttl_ms_max: TTL_MS_MAX,
+            #[cfg(feature = "sabotage")]
+            sabotage: Sabotage::None,
             #[cfg(feature = "sabotage")]
             late: LateDeadlines::default(),
             config,
@@ -222,7 +221,7 @@ impl Node {
     /// Like [`Node::barrier`], but reads the clock only if the policy needs it. This runs for every reply.
     pub fn barrier_at(&self, now: impl FnOnce() -> UnixMs) -> Lsn {
         #[cfg(feature = "sabotage")]
-        if self.config.sabotage == Sabotage::ReplyBeforeSync {
+        if self.sabotage == Sabotage::ReplyBeforeSync {
             return self.barrier.marks().appended();
         }
         self.barrier.position_at(now)

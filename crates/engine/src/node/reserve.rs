@@ -76,9 +76,7 @@ pub(super) fn reserve<L: Log>(
     if !joins_group && !log.close_group() {
         return Err(Shortage::LogBusy);
     }
-    // A sabotage build may log a transition as a StringPut, which has one more length prefix.
-    let extra = if cfg!(feature = "sabotage") { 4 } else { 0 };
-    let bytes = record_bytes.max(RECORD_HEADER_BYTES as u64) + extra;
+    let bytes = record_bytes.max(RECORD_HEADER_BYTES as u64);
     let reservation = if is_completion {
         log.reserve_completion(bytes)
     } else {

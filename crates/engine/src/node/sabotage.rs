@@ -7,29 +7,17 @@ use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::Node;
 use crate::log::{Log, Reservation};
-
-/// The deliberate bug to enable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Sabotage {
-    /// No bug.
-    #[default]
-    None,
-    /// The barrier is the appended lsn, so replies are sent before their data is on disk.
-    ReplyBeforeSync,
-    /// An IDEM transition logs its value now and its deadline with the next command or tick. A crash between the two
-    /// leaves a record that never expires.
-    DeadlineInSecondRecord,
-    /// Pub/Sub messages are sent before the publisher's writes are on disk.
-    MessageBeforeSync,
-}
-
-/// Deadlines that were not written with their values.
-pub(super) type LateDeadlines = Vec<(u8, Vec<u8>, Deadline)>;
+use crate::sabotage::Sabotage;
 
 impl Node {
+    /// Switches a bug on.
+    pub fn set_sabotage(&mut self, sabotage: Sabotage) {
+        self.sabotage = sabotage;
+    }
+
     /// Whether Pub/Sub messages bypass the barrier.
     pub fn messages_skip_barrier(&self) -> bool {
-        self.config.sabotage == Sabotage::MessageBeforeSync
+        self.sabotage == Sabotage::MessageBeforeSync
     }
 
     /// Commits an IDEM transition without its deadline. Returns `None` if the bug does not apply to this record.
@@ -48,24 +36,23 @@ impl Node {
         else {
             return None;
         };
-        let broken =
-            self.config.sabotage == Sabotage::DeadlineInSecondRecord && record.state != IdemState::Aborted;
+        let broken = self.sabotage == Sabotage::DeadlineInSecondRecord && record.state != IdemState::Aborted;
         if !broken {
             return None;
         }
         let mut value = Vec::new();
         record.encode(&mut value);
+        let half = Record::StringPut {
+            key,
+            deadline: Deadline::NONE,
+            value: &value,
+        };
+        // This record has one more length prefix than the reserved one.
+        if log.reserve(half.encoded_len()) != Reservation::Granted {
+            return None;
+        }
         self.late.push((db, key.to_vec(), deadline));
-        Some(self.commit(
-            log,
-            now,
-            db,
-            &Record::StringPut {
-                key,
-                deadline: Deadline::NONE,
-                value: &value,
-            },
-        ))
+        Some(self.commit(log, now, db, &half))
     }
 
     /// Logs the deadlines that `commit_without_deadline` omitted.

@@ -32,8 +32,8 @@ fn run_begin(sabotage: Sabotage) -> (Node, OpcodeLog) {
         policy: Durability::Always,
         bulk_bytes_max: 1 << 20,
         is_shard: false,
-        sabotage,
     });
+    node.set_sabotage(sabotage);
     node.open(Lsn::ZERO, UnixMs::new(1000), Epoch::default());
     let mut log = OpcodeLog(Vec::new(), 0);
     let arguments: [&[u8]; 6] = [b"IDEM", b"k", b"BEGIN", b"f", b"a", b"1000"];

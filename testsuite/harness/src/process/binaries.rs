@@ -12,9 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
-/// Cargo enables the features of dev-dependencies only if a test is selected. The test `protocol` needs no other crate of
-/// the workspace.
-const WORKSPACE_FEATURES: [&str; 3] = ["--workspace", "--test", "protocol"];
+/// Cargo enables the features of dev-dependencies only if a test or an example is selected.
+const WORKSPACE_FEATURES: [&str; 3] = ["--workspace", "--example", "sabotaged-idemd"];
 
 /// If this variable is 1, tests use idemd, walctl and the examples in the target directory without rebuilding them.
 const BUILT_VARIABLE: &str = "IDEM_TEST_BUILT";
@@ -50,24 +49,10 @@ pub fn example(name: &str) -> PathBuf {
     existing(profile_directory().join("examples").join(executable_name(name)))
 }
 
-/// The server with the `sabotage` feature. It has its own target directory, so it never replaces the normal binary.
+/// The path of the deliberately broken server. `IDEM_SABOTAGE` selects its bug.
 pub fn sabotaged_idemd() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
-    PATH.get_or_init(|| {
-        let target = profile_directory().with_file_name("sabotage");
-        let mut command = cargo_build(&cargo().expect("the sabotage tests run under `cargo test`"));
-        // With the build directory of the normal build, cargo reuses the compiled dependencies.
-        command.env("CARGO_BUILD_BUILD_DIR", target_directory());
-        command.args(["--bin", "idemd", "--features", "idem-server/sabotage"]);
-        // The feature recompiles these crates, and optimizing them would take longer than their tests.
-        for package in ["cluster", "engine", "replica", "server", "wal"] {
-            for setting in ["opt-level=0", "incremental=false"] {
-                command.arg(format!("--config=profile.dev.package.idem-{package}.{setting}"));
-            }
-        }
-        run(command.arg("--target-dir").arg(&target));
-        target.join("debug").join(executable_name("idemd"))
-    })
+    PATH.get_or_init(|| located("examples/sabotaged-idemd"))
 }
 
 /// Cargo's target directory. It also holds the installed client libraries.

@@ -145,8 +145,6 @@ pub(in crate::sim) fn empty_node(seed: u64, is_shard: bool) -> Node {
         policy: Durability::Always,
         bulk_bytes_max: 1 << 20,
         is_shard,
-        #[cfg(feature = "sabotage")]
-        sabotage: idem_engine::Sabotage::None,
     })
 }
 

@@ -33,8 +33,6 @@ fn probes_allocate_nothing() {
         policy: Durability::Always,
         bulk_bytes_max: 16 << 20,
         is_shard: false,
-        #[cfg(feature = "sabotage")]
-        sabotage: idem_engine::Sabotage::None,
     });
     node.open(Lsn::ZERO, UnixMs::new(1000), Epoch::default());
     let mut log = NullLog(0);

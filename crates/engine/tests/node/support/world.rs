@@ -53,8 +53,6 @@ impl World {
             policy,
             bulk_bytes_max: 16 << 20,
             is_shard: false,
-            #[cfg(feature = "sabotage")]
-            sabotage: idem_engine::Sabotage::None,
         };
         let mut node = Node::new(config);
         for raw in log.records(0) {

@@ -1,0 +1,21 @@
+//! The names of the engine's deliberate bugs. `node/sabotage.rs` has their code.
+
+use idem_protocol::Deadline;
+
+/// The deliberate bug to enable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Sabotage {
+    /// No bug.
+    #[default]
+    None,
+    /// The barrier is the appended lsn, so replies are sent before their data is on disk.
+    ReplyBeforeSync,
+    /// An IDEM transition logs its value now and its deadline with the next command or tick. A crash between the two
+    /// leaves a record that never expires.
+    DeadlineInSecondRecord,
+    /// Pub/Sub messages are sent before the publisher's writes are on disk.
+    MessageBeforeSync,
+}
+
+/// Deadlines that were not written with their values.
+pub(crate) type LateDeadlines = Vec<(u8, Vec<u8>, Deadline)>;

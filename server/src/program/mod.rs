@@ -1,0 +1,85 @@
+//! The program `idemd`: parses the flags, sets up the process and runs the server.
+
+use std::io::Write;
+
+use tokio::runtime::LocalOptions;
+
+use crate::config::{self, Flags, LogFormat, cli};
+use crate::lifecycle::{Ready, Settings, run};
+use crate::os::exit::{Exit, exit_on_panic};
+use crate::os::{logging, reload};
+
+/// Runs the program `idemd` with the arguments of this process. The flags override `settings`.
+pub fn main(mut settings: Settings) -> Exit {
+    exit_on_panic();
+    if let Err(error) = reload::on_sighup() {
+        return fail(Exit::Failure, &format!("cannot handle SIGHUP: {error}"));
+    }
+    let flags = match Flags::parse(std::env::args_os()) {
+        Ok(flags) => flags,
+        Err(error) => {
+            // clap returns --help and --version as errors. They exit with 0, even if stdout is closed.
+            let _ = error.print();
+            return if error.use_stderr() {
+                Exit::Usage
+            } else {
+                Exit::Clean
+            };
+        }
+    };
+    if let Some(what) = flags.generate() {
+        return match cli::generate(what, &mut std::io::stdout()) {
+            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
+                fail(Exit::Failure, &error.to_string())
+            }
+            Ok(()) | Err(_) => Exit::Clean,
+        };
+    }
+    let options = match config::load(&flags) {
+        Ok(options) => options,
+        Err(error) => return fail(Exit::Usage, &error.to_string()),
+    };
+    let levels = logging::install(options.log_level.into(), options.log_format == LogFormat::Json);
+    for warning in config::warnings(&options) {
+        tracing::warn!("{warning}");
+    }
+    (settings.config_file, settings.levels) = (flags.config().cloned(), levels);
+    use_small_pages();
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = match builder.enable_all().build_local(LocalOptions::default()) {
+        Ok(runtime) => runtime,
+        Err(error) => return fail(Exit::Failure, &format!("cannot start the async runtime: {error}")),
+    };
+    // The core loop runs as a task because waking the `block_on` future costs a system call.
+    let serving = runtime.spawn_local(async move {
+        let result = run(options, settings, announce).await;
+        result.unwrap_or_else(|error| fail(error.exit, &error.message))
+    });
+    let exit = match runtime.block_on(serving) {
+        Ok(exit) => exit,
+        Err(error) => fail(Exit::Failure, &format!("the server task failed: {error}")),
+    };
+    // Background disk work is crash-safe, so the exit does not wait for it.
+    runtime.shutdown_background();
+    exit
+}
+
+/// Disables transparent huge pages, as Redis does. Faulting in a 2 MiB page stalled all clients for 5 ms on a virtual
+/// machine.
+fn use_small_pages() {
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::debug!("cannot disable transparent huge pages: {error}");
+    }
+}
+
+/// Prints the reason for an exit on stderr, regardless of the log level.
+fn fail(exit: Exit, message: &str) -> Exit {
+    let _ = writeln!(std::io::stderr(), "idemd: {message}");
+    exit
+}
+
+/// Prints the ready line. A closed stdout does not stop the server.
+fn announce(ready: &Ready) {
+    let mut out = std::io::stdout();
+    let _ = writeln!(out, "{ready}").and_then(|()| out.flush());
+}
