@@ -9,7 +9,7 @@ use idem_client::redis::{
     AsyncConnectionConfig, Client, ClientTlsConfig, Cmd, ConnectionAddr, ErrorKind, FromRedisValue,
     IntoConnectionInfo, RedisConnectionInfo, RedisError, RedisResult, TlsCertificates,
 };
-use idem_client::{diagnose, tls_problem};
+use idem_client::{diagnose, is_at_maxclients, tls_problem};
 
 use crate::exit::{Error, Result};
 use crate::identity::is_foreign;
@@ -153,9 +153,9 @@ pub(crate) fn is_denied(error: &RedisError) -> bool {
         || matches!(error.code(), Some("NOAUTH" | "WRONGPASS" | "NOPERM"))
 }
 
-/// Whether the node has refused the connection at `maxclients`. Redis's reply has no code of its own.
-pub(crate) fn is_at_maxclients(error: &RedisError) -> bool {
-    error.detail() == Some("max number of clients reached")
+/// Whether the node has judged the command and refused it for good. A refusal that can end has a code of its own.
+pub(crate) fn is_refused(error: &RedisError) -> bool {
+    error.code() == Some("ERR") && !is_at_maxclients(error)
 }
 
 /// The error as safe text, with advice where it is known.
@@ -190,7 +190,35 @@ pub(crate) fn describe(error: &RedisError) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::normalize;
+    use idem_client::redis::parse_redis_value;
+
+    use super::{is_denied, is_refused, normalize};
+
+    #[test]
+    fn a_changed_sentence_changes_no_decision() {
+        for (code, expected) in [
+            ("ERR", (true, false)),
+            ("READONLY", (false, false)),
+            ("BUSY", (false, false)),
+            ("UNCOMMITTED", (false, false)),
+            ("NOPERM", (false, true)),
+            ("NOTLS", (false, true)),
+        ] {
+            for sentence in [
+                "this shard takes part in another move",
+                "this port requires TLS",
+                "other words",
+            ] {
+                let reply = parse_redis_value(format!("-{code} {sentence}\r\n").as_bytes());
+                let error = reply.unwrap().extract_error().unwrap_err();
+                assert_eq!(
+                    (is_refused(&error), is_denied(&error)),
+                    expected,
+                    "{code} {sentence}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn addresses_get_the_default_port_and_urls_are_rejected() {

@@ -15,7 +15,7 @@ const RECONNECT_AFTER = ["READONLY", "NOREPLICAS", "LOADING", "CLUSTERDOWN", "MO
 const RETRY_AFTER = ["READONLY", "NOREPLICAS", "MISCONF", "LOADING", "CLUSTERDOWN", "MOVED"];
 /** The next step for an error reply. */
 const ADVICE = [
-  [/^ERR this port requires TLS/, "; use rediss://"],
+  [/^NOTLS /, "; use rediss://"],
   [/^NOPERM /, "; give the user +idem and a key pattern that covers the prefix, which is idem:http: for HTTP"],
   [/^READONLY /, "; unless a failover is running, use the primary's address, or a Sentinel client for a cluster"],
 ];
@@ -30,6 +30,7 @@ class StoreError extends Error {
     // ioredis attaches the command's arguments. Logging the error would print a password, a key or a result.
     delete cause.command;
     const isReply = cause.name === "ReplyError" || ["SimpleError", "BlobError"].includes(cause.constructor.name);
+    // Redis gives this refusal no code, and its text is fixed.
     const isRefusedConnection = cause.message?.startsWith("ERR max number of clients");
     const word = isReply && !isRefusedConnection ? cause.message.split(" ")[0] : undefined;
     /** The first word of the server's error reply, if there was one. */

@@ -35,7 +35,7 @@ both("only the listed errors are repeated", async ({ executor, proxy }) => {
   proxy.begins.length = 0;
   proxy.refusals.push(...VECTORS.retry.repeated);
   assert.equal(await once.runOnce("k", () => 7), 7);
-  assert.deepEqual([proxy.begins.length, new Set(owners(proxy)).size, count(proxy, "ABORT")], [6, 1, 0]);
+  assert.deepEqual([proxy.begins.length, new Set(owners(proxy)).size, count(proxy, "ABORT")], [VECTORS.retry.repeated.length + 1, 1, 0]);
 });
 
 both("a refused BEGIN does not start the hold", async ({ executor, proxy }) => {

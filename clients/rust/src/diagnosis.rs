@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use idem_protocol::command::errors::MAX_CLIENTS;
 use redis::aio::MultiplexedConnection;
 use redis::{
     AsyncConnectionConfig, Client, ErrorKind, ProtocolVersion, RedisConnectionInfo, RedisError, RedisResult,
 };
 
-/// The reply of a TLS port to a client without TLS. A build without the feature `tls` needs it too.
-pub(crate) const TLS_REQUIRED: &str = "this port requires TLS";
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Connects, with the real reason for a failure.
@@ -16,9 +15,28 @@ pub(crate) async fn dial(
     client: &Client,
     config: &AsyncConnectionConfig,
 ) -> RedisResult<MultiplexedConnection> {
-    match client.get_multiplexed_async_connection_with_config(config).await {
-        Err(error) => Err(diagnose(client, error).await),
-        connected => connected,
+    // The `redis` crate would drop the code of a failed SELECT, so it connects to database 0.
+    let info = client.get_connection_info().clone();
+    let login = info.redis_settings().clone();
+    let (db, client) = (
+        login.db(),
+        Client::open(info.set_redis_settings(login.set_db(0)))?,
+    );
+    let mut connection = match client.get_multiplexed_async_connection_with_config(config).await {
+        Ok(connection) => connection,
+        Err(error) => return Err(diagnose(&client, error).await),
+    };
+    if db == 0 {
+        return Ok(connection);
+    }
+    match redis::cmd("SELECT").arg(db).exec_async(&mut connection).await {
+        Err(error) if error.code() == Some("ERR") => Err((
+            ErrorKind::InvalidClientConfig,
+            "cannot select the database",
+            error.to_string(),
+        )
+            .into()),
+        selected => selected.map(|()| connection),
     }
 }
 
@@ -54,5 +72,10 @@ pub fn tls_problem(error: &RedisError, use_tls: &str) -> Option<String> {
     {
         return idem_tls_errors::client_error(source.downcast_ref()?);
     }
-    (error.detail() == Some(TLS_REQUIRED)).then(|| format!("{TLS_REQUIRED}; {use_tls}"))
+    (error.code() == Some("NOTLS")).then(|| format!("this port requires TLS; {use_tls}"))
+}
+
+/// Whether the node has refused the connection at `maxclients`.
+pub fn is_at_maxclients(error: &RedisError) -> bool {
+    error.code().zip(error.detail()) == MAX_CLIENTS.split_once(' ')
 }

@@ -36,9 +36,9 @@ pub enum ErrorKind {
     NoMemory,
     /// The node's disk is full (`MISCONF`). Transient.
     NoSpace,
-    /// Too few replicas (`NOREPLICAS`). Transient. An idemd cluster replies this before it executes the command.
+    /// Too few replicas (`NOREPLICAS`). Transient.
     NoReplicas,
-    /// The key holds another type (`WRONGTYPE`), or its record has no deadline.
+    /// The key holds another type (`WRONGTYPE`).
     WrongType,
     /// Wrong or missing credentials (`NOAUTH`, `WRONGPASS`, `NOPERM`).
     Denied,

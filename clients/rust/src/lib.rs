@@ -84,7 +84,7 @@ pub use codec::{Codec, CodecError, Json};
 pub use commands::{AsyncIdempotencyCommands, IdempotencyCommands, IdempotencyPipeline};
 pub use connect::ServerAddress;
 #[doc(hidden)]
-pub use diagnosis::{diagnose, tls_problem};
+pub use diagnosis::{diagnose, is_at_maxclients, tls_problem};
 pub use error::{Error, ErrorKind};
 pub use executor::{
     AbandonedOperation, ExecuteError, ExecutorBuilder, Fingerprint, IdempotentExecutor, NotCompleted, Outcome,

@@ -6,8 +6,8 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
-/// The reply of a TLS port to a client without TLS, after `ERR`. Each program adds the name of its own setting.
-pub const TLS_REQUIRED: &str = "this port requires TLS";
+/// The error reply of a TLS port to a client without TLS. Each program adds the name of its own setting.
+pub const TLS_REQUIRED: &str = "NOTLS this port requires TLS";
 
 /// Whether `bytes` begin with a TLS alert or handshake record. No RESP message does.
 pub fn looks_like_tls(bytes: &[u8]) -> bool {

@@ -252,7 +252,7 @@ fn read_ok(stream: &mut Stream, wait: Wait<'_>) -> io::Result<()> {
 
 fn explain(reply: &[u8]) -> String {
     let text = if looks_like_tls(reply) {
-        TLS_REQUIRED.to_owned()
+        format!("-{TLS_REQUIRED}")
     } else {
         String::from_utf8_lossy(reply).replace(char::is_control, "")
     };
@@ -260,9 +260,9 @@ fn explain(reply: &[u8]) -> String {
         Some("-NOAUTH" | "-WRONGPASS") => {
             "; check primaryuser and primaryauth, or the login options of walctl fetch"
         }
+        Some("-NOTLS") => "; set tls-replication, or pass --tls to walctl fetch",
         Some("-NOPERM") => "; the link needs a user with +idemrepl",
         _ if reply == PEER_MAGIC => return "this is a peer port; use the node's client port".to_owned(),
-        _ if text.ends_with(TLS_REQUIRED) => "; set tls-replication, or pass --tls to walctl fetch",
         _ => "",
     };
     format!("{}{advice}", text.trim_end_matches('.'))

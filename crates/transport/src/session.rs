@@ -158,7 +158,7 @@ impl Session {
             // The other side gets the reason if the socket has room for it.
             let _ = if self.awaits_hello() && is_plaintext(&error) {
                 // A Redis client shows this line. It would report an alert as a protocol error.
-                socket.write_all(format!("-ERR {TLS_REQUIRED}\r\n").as_bytes())
+                socket.write_all(format!("-{TLS_REQUIRED}\r\n").as_bytes())
             } else {
                 self.flush(socket)
             };

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use idem_client::redis::Cmd;
-use idem_protocol::shard::{Layout, ShardEntry, ShardId, SlotSet, refusal};
+use idem_protocol::shard::{Layout, ShardEntry, ShardId, SlotSet};
 use tokio::time::sleep;
 
 pub(crate) use self::state::{ShardState, ask, find_primary};
 use crate::deployment::Deployment;
-use crate::dialer::{describe, is_at_maxclients, is_denied, join};
+use crate::dialer::{describe, is_denied, is_refused, join};
 use crate::exit::{Error, Result};
 
 /// The server answers a change within five seconds.
@@ -93,11 +93,7 @@ pub(crate) async fn send(deployment: &Deployment, address: &str, command: &Cmd) 
     };
     let Err(error) = sent.await else { return Ok(Ok(())) };
     let text = format!("{address}: {}", describe(&error));
-    let is_refused = error.code() == Some("ERR")
-        && !is_at_maxclients(&error)
-        && ![refusal::NOT_PRIMARY, refusal::UNCOMMITTED, refusal::BUSY]
-            .contains(&error.detail().unwrap_or_default());
-    match (is_denied(&error), is_refused) {
+    match (is_denied(&error), is_refused(&error)) {
         (true, _) => Err(Error::new(text)),
         (_, true) => Err(Error::unresolved(text)),
         _ => Ok(Err(Error::unresolved(text))),

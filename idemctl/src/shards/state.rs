@@ -9,7 +9,7 @@ use idem_client::redis::{self, ErrorKind, FromRedisValue, RedisResult, Value};
 use idem_protocol::shard::{Layout, Move, Ownership, ShardEntry, ShardId, SlotSet};
 
 use crate::deployment::Deployment;
-use crate::dialer::{CONNECT_TIMEOUT, describe, is_at_maxclients, is_denied};
+use crate::dialer::{CONNECT_TIMEOUT, describe, is_denied, is_refused};
 use crate::exit::Error;
 use crate::identity::is_foreign;
 use crate::output::escaped;
@@ -152,7 +152,7 @@ pub(crate) async fn find_primary(
                 next = state.addresses();
                 "it does not serve as the primary".to_owned()
             }
-            Err(error) if error.code() == Some("ERR") && !is_denied(&error) && !is_at_maxclients(&error) => {
+            Err(error) if is_refused(&error) => {
                 no.is_permanent = true;
                 "it is not a shard; start it with --cluster-enabled yes".to_owned()
             }

@@ -6,10 +6,11 @@ mod shards;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use idem_client::is_at_maxclients;
 use idem_client::redis::{self, RedisError, RedisResult};
 
 pub(crate) use self::info::{Info, Replica, Voter};
-use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, is_at_maxclients, is_denied};
+use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, is_denied};
 use crate::exit::{Error, Result};
 use crate::identity::{Identity, is_foreign};
 

@@ -12,6 +12,9 @@ use crate::resp::{Args, ProtocolError};
 /// The text of one error.
 pub type Text = Cow<'static, str>;
 
+/// The reply to a connection above `maxclients`. Redis gives it no code, so client libraries compare this text.
+pub const MAX_CLIENTS: &str = "ERR max number of clients reached";
+
 /// The maximum bytes that an error quotes of a command name, and of all its arguments together.
 const QUOTED_BYTES: usize = 128;
 

@@ -20,13 +20,3 @@ pub use slot_table::{Assignment, SlotTable};
 
 /// Identifies a shard.
 pub type ShardId = crate::ClusterId;
-
-/// The texts after `ERR` with which a SHARDS command may succeed later. idemctl compares them.
-pub mod refusal {
-    /// The node is a replica.
-    pub const NOT_PRIMARY: &str = "this node is not the primary of its shard";
-    /// The outcome is unknown.
-    pub const UNCOMMITTED: &str = "the shard has not committed the change in time; it may still take effect";
-    /// A new move or an adoption needs an idle shard.
-    pub const BUSY: &str = "this shard takes part in another move";
-}

@@ -145,7 +145,7 @@ pub struct Client {
     waker: RefCell<Option<Waker>>,
     woken: Cell<bool>,
     dropped: Cell<Option<DropReason>>,
-    background_result: RefCell<Option<BackgroundResult>>,
+    background_result: RefCell<Option<Result<(), String>>>,
     depends_on: Cell<Progress>,
     pub(super) slots: Slots,
     /// The blocked command's place in the order of arrival. A retried command keeps it.
@@ -247,13 +247,13 @@ impl Client {
         self.dropped.get()
     }
 
-    pub(super) fn set_background_result(&self, result: BackgroundResult) {
+    pub(super) fn set_background_result(&self, result: Result<(), String>) {
         *self.background_result.borrow_mut() = Some(result);
         self.wake();
     }
 
-    /// Takes the result that ends [`Wait::Background`].
-    pub fn take_background_result(&self) -> Option<BackgroundResult> {
+    /// Takes the result that ends [`Wait::Background`]. An error includes its code.
+    pub fn take_background_result(&self) -> Option<Result<(), String>> {
         self.background_result.borrow_mut().take()
     }
 

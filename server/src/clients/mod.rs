@@ -344,9 +344,14 @@ impl Clients {
 
     /// Ends the [`Wait::Background`] of a client, if it is still connected.
     pub fn finish_background(&mut self, id: u64, result: BackgroundResult) {
+        self.reply_to_background(id, result.map_err(|text| format!("ERR {text}")));
+    }
+
+    /// Like [`Clients::finish_background`], for an error that begins with its own code.
+    pub fn reply_to_background(&mut self, id: u64, result: Result<(), impl ToString>) {
         if let Some(client) = self.all.get(&id) {
             self.waits.remove(Wait::Background, client);
-            client.set_background_result(result);
+            client.set_background_result(result.map_err(|error| error.to_string()));
         }
     }
 

@@ -255,11 +255,11 @@ impl Connection {
                 return Err(Stopped::Closing);
             }
             self.has_sent_shutdown = false;
-            result = Err("Errors trying to SHUTDOWN. Check logs.".to_owned());
+            result = Err("ERR Errors trying to SHUTDOWN. Check logs.".to_owned());
         }
         let reply = match result {
             Ok(()) => Reply::Ok,
-            Err(reason) => Reply::error(format!("ERR {reason}")),
+            Err(error) => Reply::error(error),
         };
         self.append_deferred(&reply);
         Ok(())

@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::time::Duration;
 
+use idem_protocol::command::errors::MAX_CLIENTS;
 use idem_protocol::lsn::Lsn;
 use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
@@ -98,7 +99,7 @@ async fn send_first(stream: &mut AsyncStream, reply: &Reply<'_>) -> io::Result<u
 
 /// Sends the `maxclients` error and closes the socket.
 pub(super) async fn refuse(socket: Socket) {
-    let error = Reply::error("ERR max number of clients reached");
+    let error = Reply::error(MAX_CLIENTS);
     if let Ok((mut socket, Ok(()))) = tokio::time::timeout(SHORT_HANDSHAKE, socket.handshake()).await
         && send_first(&mut socket.stream, &error).await.is_ok()
     {

@@ -132,7 +132,7 @@ impl Sharding {
                 Effect::Subscribe(peers) => self.subscriptions.set(peers, self.shard.hint().shard),
                 Effect::Export(id, target) => _ = self.jobs.send(Job::Export(id, target)),
                 Effect::ResumeClients => core.clients.waits.wake(Wait::Pause),
-                Effect::Answer(client, result) => core.clients.finish_background(client, result),
+                Effect::Answer(client, result) => core.clients.reply_to_background(client, result),
                 Effect::Info(text) => tracing::info!("{text}"),
                 Effect::Warn(text) => tracing::warn!("{text}"),
                 Effect::Error(text) => tracing::error!("{text}"),

@@ -1,7 +1,6 @@
 //! Converts errors of the `redis` crate into [`Error`], and decides whether the command may have run.
 //!
-//! * An error reply to a single command means that nothing was written. The exceptions are unknown error codes, and any
-//!   `NOREPLICAS` that says neither "not enough" nor "not executed".
+//! * An error reply to a single command means that nothing was written, unless its code is unknown. The text never matters.
 //! * After a socket error, the command may have run, unless connecting failed ([`NotSent`]).
 //! * After an error in a pipeline or transaction, some commands may have run. Even a queueing error proves nothing: the
 //!   server may have rejected `MULTI`, and some errors do not abort `EXEC`.
@@ -12,7 +11,7 @@ use std::io;
 
 use redis::{RedisError, ServerError};
 
-use crate::diagnosis::{TLS_REQUIRED, tls_problem};
+use crate::diagnosis::{is_at_maxclients, tls_problem};
 use crate::error::{Error, ErrorKind};
 
 /// Maximum number of bytes that a message quotes from an error reply.
@@ -132,10 +131,10 @@ impl Error {
         let replies = error.clone().into_server_errors();
         let reply = replies.as_ref().and_then(|replies| replies.first());
         let (kind, may_have_run) = match reply {
-            Some((_, reply)) => {
-                let (kind, may_have_run) = classify_reply(reply.code(), reply.details());
-                (kind, may_have_run || !is_one_command)
-            }
+            Some((_, reply)) => match classify_reply(reply) {
+                Some(kind) => (kind, !is_one_command),
+                None => (ErrorKind::Server, true),
+            },
             None => classify_local(&error),
         };
         let mut classified = Error::new(
@@ -173,11 +172,10 @@ fn classify_local(error: &RedisError) -> Classification {
         redis::ErrorKind::ClusterConnectionNotFound | redis::ErrorKind::Client => {
             (ErrorKind::Connection, true)
         }
-        // The connection closed in the middle of a reply.
+        // The connection closed in the middle of a reply. The `redis` crate has no kind for that.
         redis::ErrorKind::Parse if mentions(error, "end of input") => (ErrorKind::Connection, true),
         redis::ErrorKind::Parse | redis::ErrorKind::UnexpectedReturnType => (ErrorKind::Protocol, true),
-        // SELECT failed in the handshake. The `redis` crate replaces the server's error code with its own.
-        redis::ErrorKind::Server(_) if mentions(error, "DB index") => (ErrorKind::InvalidArgument, true),
+        // SELECT failed in a handshake of the `redis` crate, which replaces the server's error code with its own.
         redis::ErrorKind::Server(_) => (ErrorKind::Connection, true),
         _ => (ErrorKind::Server, true),
     }
@@ -187,49 +185,43 @@ fn mentions(error: &RedisError, words: &str) -> bool {
     error.to_string().contains(words)
 }
 
-/// Classifies an error reply by its code and text.
-fn classify_reply(code: &str, detail: Option<&str>) -> Classification {
-    let detail = detail.unwrap_or_default();
-    let starts_with = |text: &str| {
-        detail
-            .get(..text.len())
-            .is_some_and(|start| start.eq_ignore_ascii_case(text))
-    };
-    match code {
-        "READONLY" | "MASTERDOWN" | "LOADING" | "BUSY" | "MOVED" | "ASK" | "TRYAGAIN" | "CLUSTERDOWN"
-        | "FAILOVER" => (ErrorKind::NotWritable, false),
-        "OOM" => (ErrorKind::NoMemory, false),
-        "MISCONF" => (ErrorKind::NoSpace, false),
-        "IOERR" => (ErrorKind::Unreadable, false),
-        "NOREPLICAS" => (
-            ErrorKind::NoReplicas,
-            !starts_with("not enough") && !detail.contains("not executed"),
-        ),
-        "WRONGTYPE" => (ErrorKind::WrongType, false),
-        "NOAUTH" | "WRONGPASS" | "NOPERM" | "DENIED" => (ErrorKind::Denied, false),
-        "NOPROTO" => (ErrorKind::Unsupported, false),
-        "CROSSSLOT" => (ErrorKind::InvalidArgument, false),
-        "EXECABORT" => (ErrorKind::Server, false),
-        // This crate sends only well-formed commands, so a syntax error means that the server lacks the feature.
-        "ERR"
-            if [
-                "unknown command",
-                "unknown subcommand",
-                "syntax error",
-                "wrong number",
-            ]
-            .into_iter()
-            .any(starts_with) =>
-        {
-            (ErrorKind::Unsupported, false)
+/// The kind of an error reply that proves that the command did not run. `None` for an unknown code.
+fn classify_reply(reply: &ServerError) -> Option<ErrorKind> {
+    Some(match reply.code() {
+        "READONLY" | "MASTERDOWN" | "LOADING" | "BUSY" | "MOVED" | "ASK" | "TRYAGAIN" | "CLUSTERDOWN" => {
+            ErrorKind::NotWritable
         }
-        "ERR" if starts_with("max number of clients") || starts_with(TLS_REQUIRED) => {
-            (ErrorKind::Connection, false)
-        }
-        "ERR" if starts_with("the record has no deadline") => (ErrorKind::WrongType, false),
-        "ERR" if starts_with("value is not an integer") => (ErrorKind::InvalidArgument, false),
-        "ERR" => (ErrorKind::Server, false),
-        _ => (ErrorKind::Server, true),
+        "OOM" => ErrorKind::NoMemory,
+        "MISCONF" => ErrorKind::NoSpace,
+        "IOERR" => ErrorKind::Unreadable,
+        "NOREPLICAS" => ErrorKind::NoReplicas,
+        "WRONGTYPE" => ErrorKind::WrongType,
+        "NOAUTH" | "WRONGPASS" | "NOPERM" | "DENIED" => ErrorKind::Denied,
+        "NOTLS" => ErrorKind::Tls,
+        "NOPROTO" => ErrorKind::Unsupported,
+        "CROSSSLOT" => ErrorKind::InvalidArgument,
+        "EXECABORT" => ErrorKind::Server,
+        "ERR" if is_at_maxclients(&reply.clone().into()) => ErrorKind::Connection,
+        "ERR" => classify_redis_text(reply.details().unwrap_or_default()),
+        _ => return None,
+    })
+}
+
+/// Redis gives these errors no code. Their first words are a fixed part of its protocol, which idemd keeps.
+fn classify_redis_text(text: &str) -> ErrorKind {
+    // This crate sends only well-formed commands, so a syntax error means that the server lacks the feature.
+    let unsupported = [
+        "unknown command",
+        "unknown subcommand",
+        "syntax error",
+        "wrong number",
+    ];
+    if unsupported.iter().any(|words| text.starts_with(words)) {
+        ErrorKind::Unsupported
+    } else if text.starts_with("value is not an integer") {
+        ErrorKind::InvalidArgument
+    } else {
+        ErrorKind::Server
     }
 }
 

@@ -18,7 +18,7 @@ fn not_sent(error: RedisError) -> RedisError {
 }
 
 #[test]
-fn error_replies_are_classified_by_code_and_text() {
+fn error_replies_are_classified() {
     use ErrorKind::*;
     for (line, kind, transient, may_have_run) in [
         (
@@ -47,31 +47,8 @@ fn error_replies_are_classified_by_code_and_text() {
         ),
         ("MISCONF no log space can be reserved", NoSpace, true, false),
         ("IOERR The stored result cannot be read", Unreadable, true, false),
-        (
-            "NOREPLICAS not enough members are connected",
-            NoReplicas,
-            true,
-            false,
-        ),
-        (
-            "NOREPLICAS Not enough good replicas to write.",
-            NoReplicas,
-            true,
-            false,
-        ),
-        (
-            "NOREPLICAS timeout: 1 of 2 disks within 5000 ms",
-            NoReplicas,
-            true,
-            true,
-        ),
-        (
-            "NOREPLICAS Too few members of the cluster are in reach; the command was not executed.",
-            NoReplicas,
-            true,
-            false,
-        ),
-        ("NOREPLICAS", NoReplicas, true, true),
+        ("NOREPLICAS Too few members are in reach", NoReplicas, true, false),
+        ("NOTLS this port requires TLS", Tls, true, false),
         (
             "WRONGTYPE Operation against a key holding the wrong kind of value",
             WrongType,
@@ -80,7 +57,7 @@ fn error_replies_are_classified_by_code_and_text() {
         ),
         (
             "ERR the record has no deadline: it was removed",
-            WrongType,
+            Server,
             false,
             false,
         ),
@@ -153,6 +130,35 @@ fn error_replies_are_classified_by_code_and_text() {
 }
 
 #[test]
+fn a_changed_sentence_changes_no_decision() {
+    let decisions = |line: &str| {
+        let error = Error::from_command(error_reply(line));
+        (
+            error.kind(),
+            error.may_have_run(),
+            error.is_unanswered(),
+            error.may_end_with_failover(),
+        )
+    };
+    let codes = "READONLY LOADING MOVED CLUSTERDOWN NOREPLICAS MISCONF OOM IOERR WRONGTYPE NOAUTH NOPERM NOTLS ERR NEWCODE";
+    for code in codes.split(' ') {
+        for sentence in [
+            "the command was not executed",
+            "not enough replicas",
+            "timeout: the command may have run",
+            "the record has no deadline",
+            "this port requires TLS",
+        ] {
+            assert_eq!(
+                decisions(&format!("{code} {sentence}")),
+                decisions(code),
+                "{code} {sentence}"
+            );
+        }
+    }
+}
+
+#[test]
 fn local_errors_are_classified() {
     use ErrorKind::*;
     let io = |kind: io::ErrorKind| RedisError::from(io::Error::from(kind));
@@ -183,12 +189,7 @@ fn local_errors_are_classified() {
         (not_sent(local(redis::ErrorKind::Parse)), Protocol, false),
         (truncated(), Connection, true),
         (not_sent(truncated()), Connection, false),
-        (refused("DB index is out of range"), InvalidArgument, true),
-        (
-            not_sent(refused("DB index is out of range")),
-            InvalidArgument,
-            false,
-        ),
+        (refused("DB index is out of range"), Connection, true),
         (
             not_sent(refused("Redis is loading the dataset in memory")),
             Connection,

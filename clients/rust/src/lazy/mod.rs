@@ -35,7 +35,6 @@ use tokio::task;
 use crate::classify::{NotSent, with_address};
 use crate::connect::{address, open, with_resp3_and_nodelay};
 use crate::discovery::{Wanted, find_primary};
-use crate::error::Error;
 use crate::identity::Identity;
 use crate::routing::{Node, Routing};
 
@@ -374,6 +373,7 @@ fn needs_reconnect(error: &RedisError) -> bool {
 }
 
 /// Another node may be the primary now. The host name of a single server may resolve to that node.
+/// Each of these codes proves that the command has not run.
 fn may_be_demoted(reply: &ServerError) -> bool {
     matches!(reply.code(), "READONLY" | "NOREPLICAS" | "LOADING")
 }
@@ -388,7 +388,6 @@ impl ConnectionLike for LazyConnection {
             // Otherwise a planned switchover would reject COMPLETE and leave finished operations pending.
             if let (Target::Cluster(..), Value::ServerError(error)) = (&self.shared.target, &reply)
                 && may_be_demoted(error)
-                && !Error::from_command(error.clone().into()).may_have_run()
             {
                 return self.send(cmd).await;
             }

@@ -241,7 +241,7 @@ fn real_error_replies_are_classified() {
     redis::cmd("PERSIST").arg(&key).exec(&mut connection).unwrap();
     check(
         connection.idempotency_begin(&key, "f", "o", TTL, None),
-        ErrorKind::WrongType,
+        ErrorKind::Server,
     );
     // An action that this server does not support.
     let error = redis::cmd("IDEM")

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use idem_engine::{Log, Node};
 use idem_protocol::UnixMs;
-use idem_protocol::shard::{Change, Hint, MoveId, Ownership, ShardId, ShardNode, SlotSet, refusal};
+use idem_protocol::shard::{Change, Hint, MoveId, Ownership, ShardId, ShardNode, SlotSet};
 
 use self::routing::Outage;
 pub use self::routing::Route;
 use self::transfer::Copying;
 pub use self::transfer::NextMessage;
 use crate::directory::{Directory, Peer};
-use crate::machine::{Facts, LogState, Machine, Request};
+use crate::machine::{Facts, LogState, Machine, Refusal, Request};
 
 /// A command waits this long for a slot. A longer pause cancels a move, or gives `CLUSTERDOWN`.
 pub const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ pub enum Effect {
     /// Run the commands again that got [`Route::Wait`].
     ResumeClients,
     /// Reply to this client's [`Request`].
-    Answer(u64, Result<(), String>),
+    Answer(u64, Result<(), Refusal>),
     /// Log a step.
     Info(String),
     /// Log a failed move.
@@ -247,7 +247,7 @@ impl Shard {
                 Err(reason) => Err(reason),
                 Ok(true) if self.machine.is_committed() => Ok(()),
                 Ok(_) if !self.machine.is_primary() || inputs.now >= since + REQUEST_TIME_MAX => {
-                    Err(refusal::UNCOMMITTED.to_owned())
+                    Err(Refusal::Uncommitted)
                 }
                 Ok(is_appended) => {
                     pending.request.take_if(|_| is_appended);
@@ -265,7 +265,7 @@ impl Shard {
         node: &mut Node,
         log: &mut L,
         inputs: &Inputs,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Refusal> {
         let Some(record) = self
             .machine
             .request(request, facts(self.own.shard, &self.nodes, node))?

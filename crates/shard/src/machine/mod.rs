@@ -12,7 +12,7 @@ use std::sync::Arc;
 use idem_protocol::shard::{Change, Layout, MoveId, Ownership, ShardId, ShardNode, Standing, Step};
 use idem_protocol::{Epoch, Lsn};
 
-pub use self::requests::Request;
+pub use self::requests::{Refusal, Request};
 
 /// The shard's log, as this node has it.
 #[derive(Clone, Copy, Debug)]

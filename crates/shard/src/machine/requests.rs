@@ -1,9 +1,12 @@
 //! The operator's requests. idemctl can die at any moment, so a repeated request changes nothing or fails.
 
+use std::fmt;
+
 use idem_protocol::shard::{
-    Change, Layout, Move, MoveId, Ownership, SHARDS_MAX, ShardId, SlotSet, Standing, Step, refusal,
+    Change, Layout, Move, MoveId, Ownership, SHARDS_MAX, ShardId, SlotSet, Standing, Step,
 };
 
+use self::Refusal::Invalid;
 use super::steps::acquire;
 use super::{Facts, Machine, Stage, Transfer};
 
@@ -20,17 +23,40 @@ pub enum Request {
     Move(ShardId, SlotSet),
 }
 
-type Decided = Result<Option<Ownership>, String>;
+/// The reason why a request has failed. It displays as the error reply. Only `ERR` tells idemctl to give up.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The node is a replica.
+    NotPrimary,
+    /// A new move or an adoption needs an idle shard.
+    Busy,
+    /// The outcome is unknown.
+    Uncommitted,
+    /// The request does not fit the shard's state. The sentence is for the operator.
+    Invalid(String),
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Refusal::NotPrimary => out.write_str("READONLY This node is not the primary of its shard"),
+            Refusal::Busy => out.write_str("BUSY This shard takes part in another move"),
+            Refusal::Uncommitted => out.write_str(
+                "UNCOMMITTED The shard has not committed the change in time; it may still take effect",
+            ),
+            Invalid(reason) => write!(out, "ERR {reason}"),
+        }
+    }
+}
+
+type Decided = Result<Option<Ownership>, Refusal>;
 
 impl Machine {
     /// The record for a request, or `None` if the log already has its effect. The caller appends the record, or drops it,
     /// and then calls [`Machine::observe`].
-    ///
-    /// # Errors
-    /// A sentence for the operator.
     pub fn request(&mut self, request: &Request, facts: Facts<'_>) -> Decided {
         if !self.is_primary() {
-            return Err(refusal::NOT_PRIMARY.to_owned());
+            return Err(Refusal::NotPrimary);
         }
         let next = match (request, self.record.clone()) {
             (Request::Create(layout), None) => create(layout, facts),
@@ -41,7 +67,7 @@ impl Machine {
             (Request::Move(target, slots), Some(record)) => {
                 self.begin_move(*target, slots, self.learn(&record, None), facts)
             }
-            (_, None) => Err("this shard belongs to no deployment".to_owned()),
+            (_, None) => Err(Invalid("this shard belongs to no deployment".to_owned())),
         }?;
         let lsn = facts.appended;
         Ok(next.map(|next| Ownership { lsn, ..next }))
@@ -49,14 +75,14 @@ impl Machine {
 
     fn merge(&self, layout: &Layout, record: &Ownership, facts: Facts<'_>) -> Decided {
         if layout.deployment != record.layout.deployment {
-            return Err("this shard belongs to another deployment".to_owned());
+            return Err(Invalid("this shard belongs to another deployment".to_owned()));
         }
         // idemctl asks the shards in the order of their ids, so the first one decides between two adoptions.
         for id in layout.shards.keys() {
             if let Some((known, given)) = record.layout.successor(*id).zip(layout.successor(*id))
                 && known != given
             {
-                return Err(format!("the shard {known} has already replaced {id}"));
+                return Err(Invalid(format!("the shard {known} has already replaced {id}")));
             }
         }
         let next = self.successor(record, Some(layout), facts);
@@ -78,17 +104,17 @@ impl Machine {
                 && record.layout.standing(*id) == Some(Standing::Active)
                 && is_busy
             {
-                return Err(format!(
+                return Err(Invalid(format!(
                     "the shard {id} owns slots or takes part in a move; drain it first"
-                ));
+                )));
             }
         }
         if layout.successor(new.shard).is_some() {
-            return Err("this shard answers, so it is not dead".to_owned());
+            return Err(Invalid("this shard answers, so it is not dead".to_owned()));
         } else if !lost.is_empty() {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "the layout is from another history: it takes the slots {lost} from this shard"
-            ));
+            )));
         }
         Ok(next)
     }
@@ -102,11 +128,13 @@ impl Machine {
     ) -> Decided {
         let foreign = slots.without(&own.owned);
         if own.open.is_some() || self.transfer.is_some() {
-            return Err(refusal::BUSY.to_owned());
+            return Err(Refusal::Busy);
         } else if !foreign.is_empty() {
-            return Err(format!("this shard does not own the slots {foreign}"));
+            return Err(Invalid(format!("this shard does not own the slots {foreign}")));
         } else if target == own.shard || own.layout.standing(target) != Some(Standing::Active) {
-            return Err(format!("{target} is not another active shard of this deployment"));
+            return Err(Invalid(format!(
+                "{target} is not another active shard of this deployment"
+            )));
         }
         let id = MoveId {
             version: own.layout.slots.version_of(slots),
@@ -128,19 +156,19 @@ impl Machine {
     }
 }
 
-fn check_size(layout: &Layout) -> Result<(), String> {
+fn check_size(layout: &Layout) -> Result<(), Refusal> {
     let active = layout
         .shards
         .values()
         .filter(|entry| entry.standing == Standing::Active);
     if active.count() > SHARDS_MAX {
-        return Err(format!("a deployment has at most {SHARDS_MAX} shards"));
+        return Err(Invalid(format!("a deployment has at most {SHARDS_MAX} shards")));
     }
     Ok(())
 }
 
 /// Checks that a shard without a record may enter `layout`.
-fn check_new(layout: &Layout, facts: Facts<'_>, may_have_keys: bool) -> Result<(), String> {
+fn check_new(layout: &Layout, facts: Facts<'_>, may_have_keys: bool) -> Result<(), Refusal> {
     check_size(layout)?;
     let problem = if layout.standing(facts.shard) != Some(Standing::Active) {
         "the layout does not list this shard"
@@ -151,13 +179,13 @@ fn check_new(layout: &Layout, facts: Facts<'_>, may_have_keys: bool) -> Result<(
     } else {
         return Ok(());
     };
-    Err(problem.to_owned())
+    Err(Invalid(problem.to_owned()))
 }
 
 fn create(layout: &Layout, facts: Facts<'_>) -> Decided {
     check_new(layout, facts, layout.shards.len() == 1)?;
     if layout.slots.version_of(&SlotSet::all()) != 1 {
-        return Err("the layout is not that of a new deployment".to_owned());
+        return Err(Invalid("the layout is not that of a new deployment".to_owned()));
     }
     Ok(Some(Ownership {
         owned: layout.slots.slots_of(facts.shard),
@@ -174,20 +202,22 @@ fn check_repeated_create(layout: &Layout, record: &Ownership) -> Decided {
             assignment.version > 1 || slots.all(|slot| layout.slots.get(slot) == assignment)
         });
     match record.restored_from {
-        Some(old) => Err(format!(
+        Some(old) => Err(Invalid(format!(
             "this shard is restored from {old}; use `idemctl shards adopt`"
-        )),
+        ))),
         None if is_same => Ok(None),
-        None => {
-            Err("this shard already belongs to a deployment that was created from other shards".to_owned())
-        }
+        None => Err(Invalid(
+            "this shard already belongs to a deployment that was created from other shards".to_owned(),
+        )),
     }
 }
 
 fn join(layout: &Layout, facts: Facts<'_>) -> Decided {
     check_new(layout, facts, false)?;
     if !layout.slots.slots_of(facts.shard).is_empty() {
-        return Err("the layout gives this shard slots; repeat `idemctl shards create`".to_owned());
+        return Err(Invalid(
+            "the layout gives this shard slots; repeat `idemctl shards create`".to_owned(),
+        ));
     }
     Ok(Some(Ownership::new(facts.shard, Change::Learned, layout.clone())))
 }
@@ -201,19 +231,23 @@ fn adopt(dead: ShardId, mut own: Ownership, facts: Facts<'_>) -> Decided {
         .slots
         .select(|assignment| is_inherited(assignment.owner));
     if !is_inherited(dead) || own.layout.standing(own.shard) != Some(Standing::Active) {
-        return Err(format!("this shard is not the active successor of {dead}"));
+        return Err(Invalid(format!(
+            "this shard is not the active successor of {dead}"
+        )));
     } else if let Some(old) = own.restored_from.filter(|old| !is_inherited(*old)) {
-        return Err(format!("this shard has the data of {old}, not of {dead}"));
+        return Err(Invalid(format!(
+            "this shard has the data of {old}, not of {dead}"
+        )));
     } else if !own.forgotten().is_empty() {
         // The cleanup would remove their keys.
-        return Err(format!(
+        return Err(Invalid(format!(
             "this shard has once taken the slots {}, but its log lacks that record; restore it as a lost shard",
             own.forgotten()
-        ));
+        )));
     } else if slots.is_empty() && own.restored_from.is_none() {
         return Ok(None);
     } else if own.open.is_some() {
-        return Err(refusal::BUSY.to_owned());
+        return Err(Refusal::Busy);
     }
     let version = own.layout.slots.version_of(&slots);
     acquire(&mut own, &slots, version.saturating_add(1));

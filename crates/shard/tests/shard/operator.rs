@@ -64,6 +64,7 @@ impl Primary {
         self.machine
             .request(request, self.facts)
             .map(|record| self.commit(record))
+            .map_err(|refusal| refusal.to_string())
     }
 
     fn hear(&mut self, other: &Primary) {

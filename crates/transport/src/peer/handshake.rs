@@ -168,7 +168,8 @@ impl Handshake {
 
     fn parse_greeting(&self) -> Result<Option<(Address, String)>, String> {
         let input = &self.input[..];
-        if looks_like_tls(input) || input.starts_with(b"-ERR") {
+        // A RESP error begins with `-`.
+        if looks_like_tls(input) || input.starts_with(b"-") {
             return Err(
                 "only one node uses TLS, or this is a client port; check tls-replication and the peer port"
                     .into(),

@@ -182,7 +182,7 @@ fn the_wrong_port_gives_one_line_and_a_flood_is_summarized() {
         "the server does not use TLS",
     );
     logged(&server, "the client uses TLS on a plaintext port", 1);
-    assert_contains(&ping(tls_address(&server), None), "ERR this port requires TLS");
+    assert_contains(&ping(tls_address(&server), None), "NOTLS this port requires TLS");
     logged(&server, "the client does not use TLS", 1);
     logged(&server, "TLS handshake failed", 1);
     for _ in 0..100 {

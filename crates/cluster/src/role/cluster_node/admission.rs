@@ -5,7 +5,7 @@ use idem_protocol::Lsn;
 use super::overview::Overview;
 use crate::failover::Service;
 
-// idem-client resends a command after NOREPLICAS only if the text says "not executed".
+// Clients resend a command after NOREPLICAS or LOADING, so only this check before the execution may reply with them.
 const TOO_FEW_MEMBERS: &str = "NOREPLICAS Too few members of the cluster are in reach; the command was not executed. NODES shows their state.";
 const UNCONFIRMED: &str = "NOREPLICAS This node was a primary and has not caught up with the cluster; the command was not executed.";
 const CONFLICT: &str = "NOREPLICAS This node is in conflict with the cluster's history; the command was not executed. Its log has the details.";
