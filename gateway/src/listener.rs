@@ -11,6 +11,7 @@ use http::{Request, Version};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use idem_http_server::accept;
 use ipnet::IpNet;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -84,17 +85,6 @@ impl Connection {
     fn open_streams(&self) -> Option<Vec<Arc<Progress>>> {
         let streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
         Some(streams.as_ref()?.iter().filter_map(Weak::upgrade).collect())
-    }
-}
-
-/// Accepts the next connection. Errors such as a lack of file descriptors pass, so they do not end the gateway.
-pub(crate) async fn accept(socket: &TcpListener) -> (TcpStream, std::net::SocketAddr) {
-    loop {
-        match socket.accept().await {
-            Ok(accepted) => return accepted,
-            Err(error) => tracing::warn!("cannot accept a connection: {error}"),
-        }
-        sleep(Duration::from_millis(50)).await;
     }
 }
 

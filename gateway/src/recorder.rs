@@ -1,12 +1,13 @@
-//! Keeps the counters and gauges of the `metrics` facade, and renders them for Prometheus.
+//! Keeps the counters and gauges of the `metrics` facade.
 //!
-//! All names and labels are constants of this workspace, so they are few and need no escaping.
+//! All names and labels are constants of this workspace, so they are few.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use idem_http_server::{Exposition, Kind};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, SharedString, Unit};
 
 type Series = Mutex<BTreeMap<Key, Arc<AtomicU64>>>;
@@ -19,31 +20,19 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    pub(crate) fn render(&self) -> String {
-        render(&self.counters, "counter", |count| count.to_string())
-            + &render(&self.gauges, "gauge", |bits| f64::from_bits(bits).to_string())
+    pub(crate) fn expose(&self) -> Exposition {
+        let mut page = Exposition::default();
+        expose(&self.counters, Kind::Counter, |count| count as f64, &mut page);
+        expose(&self.gauges, Kind::Gauge, f64::from_bits, &mut page);
+        page
     }
 }
 
-fn render(series: &Series, kind: &str, format: impl Fn(u64) -> String) -> String {
-    let series = series.lock().unwrap_or_else(PoisonError::into_inner);
-    let (mut text, mut name) = (String::new(), "");
-    for (key, value) in series.iter() {
-        if std::mem::replace(&mut name, key.name()) != name {
-            text += &format!("# TYPE {name} {kind}\n");
-        }
-        let labels = Vec::from_iter(
-            key.labels()
-                .map(|label| format!("{}=\"{}\"", label.key(), label.value())),
-        );
-        let labels = if labels.is_empty() {
-            String::new()
-        } else {
-            format!("{{{}}}", labels.join(","))
-        };
-        text += &format!("{name}{labels} {}\n", format(value.load(Relaxed)));
+fn expose(series: &Series, kind: Kind, decode: fn(u64) -> f64, page: &mut Exposition) {
+    for (key, value) in series.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        let labels = key.labels().map(|label| (label.key(), label.value()));
+        page.add((key.name(), "", kind), labels, decode(value.load(Relaxed)));
     }
-    text
 }
 
 fn register(series: &Series, key: &Key) -> Arc<AtomicU64> {

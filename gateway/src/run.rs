@@ -4,7 +4,6 @@ use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -12,13 +11,13 @@ use sd_notify::NotifyState;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::{LocalSet, spawn_local};
 use tokio::time::timeout;
 
 use crate::config::Options;
 use crate::gateway::Gateway;
 use crate::listener::Listener;
-use crate::recorder::Recorder;
-use crate::status::Status;
+use crate::status::{self, Status};
 use crate::store::{self, ReloadableStore};
 use crate::tls::Certificates;
 use crate::{logging, reload};
@@ -49,7 +48,7 @@ pub(crate) fn run(options: &Arc<Options>) -> Result<(), Failure> {
             .build(),
     };
     let runtime = runtime.map_err(failed("start the async runtime"))?;
-    let result = runtime.block_on(serve(options));
+    let result = LocalSet::new().block_on(&runtime, serve(options));
     // A name lookup may hang in a thread.
     runtime.shutdown_background();
     result
@@ -59,13 +58,9 @@ async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
     let handle = |kind| signal(kind).map_err(failed("handle signals"));
     // Until this line, SIGHUP ends the process.
     let hangup = handle(SignalKind::hangup())?;
-    let recorder = Recorder::default();
-    let status = Arc::new(Status {
-        metrics: recorder.clone(),
-        is_ready: false.into(),
-    });
+    let status = Status::default();
     if options.metrics_port.is_some() {
-        metrics::set_global_recorder(recorder).expect("the process has one recorder");
+        metrics::set_global_recorder(status.metrics.clone()).expect("the process has one recorder");
     }
     let store = ReloadableStore::open(options).map_err(Failure::Usage)?;
     let certificates = Arc::new(Certificates::load(options).map_err(Failure::Usage)?);
@@ -88,7 +83,7 @@ async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
     if let Some(port) = options.metrics_port {
         let (socket, address) = bind(SocketAddr::new(options.listen.ip(), port))?;
         ready += &format!(" metrics={address}");
-        tokio::spawn(Arc::clone(&status).serve(socket));
+        spawn_local(idem_http_server::serve(socket, status::SETTINGS, status.clone()));
     }
     // Neither a closed stdout nor a missing systemd stops the gateway.
     let _ = writeln!(io::stdout(), "{ready} upstream={}", options.upstream);
@@ -99,7 +94,7 @@ async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
         store::wait_until_usable(&store, options).await;
         tracing::info!("the store accepts commands");
         ready.set(1);
-        status.is_ready.store(true, Relaxed);
+        status.is_ready.set(true);
         store::watch(&store, options).await
     };
     tokio::select! {
@@ -108,7 +103,7 @@ async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
-    status.is_ready.store(false, Relaxed);
+    status.is_ready.set(false);
     let _ = sd_notify::notify(&[NotifyState::Stopping]);
     tracing::info!("stopping: finishing the running requests");
     stop(&listener, &gateway, options.shutdown_timeout).await

@@ -5,19 +5,14 @@
 mod api;
 mod guard;
 
-use std::convert::Infallible;
 use std::net::Ipv4Addr;
-use std::rc::Rc;
-use std::time::Duration;
 
-use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
+use hyper::body::Incoming;
+use hyper::header::HeaderValue;
 use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use idem_http_server::{Service, Settings, line, response, serve};
 use serde_json::json;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 
 use self::api::Api;
 use self::guard::Guard;
@@ -29,9 +24,14 @@ const HELP: &str = "\
 The address contains a random token. Every local user who knows it can read what your login can read, so do not share \
 it. On a remote machine, forward the port: ssh -L 7380:127.0.0.1:7380 HOST idemctl console ADDR --port 7380";
 
-const CONNECTIONS_MAX: usize = 256;
-const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const SETTINGS: Settings = Settings {
+    connections_max: 256,
+    // The search has a whole key in its URI, and a browser adds the cookies of all other ports.
+    request_bytes_max: 256 << 10,
+    // The page gives up a slow request, which must then stop its scan.
+    allows_half_close: false,
+    tls: None,
+};
 
 /// Each path below the token, with its type and contents.
 const FILES: [(&str, &str, &str); 4] = [
@@ -83,61 +83,39 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     );
     out.print(&json!({ "url": url }), &url)?;
     note("open this address in a browser; Ctrl-C stops the console");
-    let console = Rc::new((guard, api, Semaphore::new(CONNECTIONS_MAX)));
-    loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
-            continue;
+    match serve(listener, SETTINGS, Console { guard, api }).await {}
+}
+
+struct Console {
+    guard: Guard,
+    api: Api,
+}
+
+impl Console {
+    async fn get(&self, path: &str, query: &str) -> Response<String> {
+        if let Some((_, content_type, text)) = FILES.iter().find(|(name, ..)| *name == path) {
+            return response(StatusCode::OK, content_type, (*text).to_owned());
+        }
+        let Some(result) = self.api.get(path, query).await else {
+            return line(StatusCode::NOT_FOUND, "No such page.");
         };
-        let console = Rc::clone(&console);
-        tokio::task::spawn_local(async move {
-            let (guard, api, permits) = &*console;
-            let Ok(_permit) = permits.try_acquire() else {
-                return;
-            };
-            let service =
-                service_fn(|request| async move { Ok::<_, Infallible>(respond(guard, api, request).await) });
-            let mut server = http1::Builder::new();
-            server
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEADER_TIMEOUT);
-            // A browser that disconnects is not the operator's problem.
-            let _ = server.serve_connection(TokioIo::new(stream), service).await;
-        });
+        // The page shows an error of the deployment. Any other status means that the console itself has failed.
+        let value = result.unwrap_or_else(|error| json!({ "error": error.to_string() }));
+        response(StatusCode::OK, "application/json", value.to_string())
     }
 }
 
-async fn respond<B>(guard: &Guard, api: &Api, request: Request<B>) -> Response<String> {
-    const TEXT: &str = "text/plain; charset=utf-8";
-    let (status, content_type, body) = match guard.admit(&request) {
-        Err((status, reason)) => (status, TEXT, format!("{reason}\n")),
-        Ok(path) => match FILES.iter().find(|(name, ..)| *name == path) {
-            Some((_, content_type, text)) => (StatusCode::OK, *content_type, (*text).to_owned()),
-            None => match api.get(path, request.uri().query().unwrap_or_default()).await {
-                // The page shows an error of the deployment. Any other status means that the console itself has failed.
-                Some(result) => {
-                    let value = result.unwrap_or_else(|error| json!({ "error": error.to_string() }));
-                    (StatusCode::OK, "application/json", value.to_string())
-                }
-                None => (StatusCode::NOT_FOUND, TEXT, "No such page.\n".to_owned()),
-            },
-        },
-    };
-    let mut response = Response::new(body);
-    *response.status_mut() = status;
-    // A client without the token must not keep one of the connections.
-    if status == StatusCode::FORBIDDEN {
+impl Service for Console {
+    async fn respond(&self, request: Request<Incoming>) -> Response<String> {
+        let mut response = match self.guard.admit(&request) {
+            Ok(path) => self.get(path, request.uri().query().unwrap_or_default()).await,
+            Err((status, reason)) => line(status, reason),
+        };
+        for (name, value) in guard::HEADERS {
+            response
+                .headers_mut()
+                .insert(name, HeaderValue::from_static(value));
+        }
         response
-            .headers_mut()
-            .insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    for (name, value) in guard::HEADERS {
-        response
-            .headers_mut()
-            .insert(name, HeaderValue::from_static(value));
-    }
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response
 }

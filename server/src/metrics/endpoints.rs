@@ -1,16 +1,19 @@
 //! The three endpoints, and the metrics that need no core.
 
+use std::cell::RefCell;
+use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
-use hyper::{Method, Response, StatusCode, Uri};
+use hyper::body::Incoming;
+use hyper::{Request, Response, StatusCode};
+use idem_http_server::{Endpoints, Exposition, Failure, Service, line, route};
 use idem_transport::Tls;
-use prometheus::TextEncoder;
 use tokio::sync::watch;
 
-use super::page;
 use super::sampler::{self, Source};
+use crate::clients::{ClientLine, ClientLog};
 use crate::core::figures::ROLES;
 use crate::os::disk;
 use crate::os::liveness::Liveness;
@@ -20,41 +23,46 @@ use crate::stats::{Histograms, Metric, Page};
 /// `/healthz` fails after this much silence of the core loop.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-pub(super) struct Endpoints {
+pub(super) struct Status {
     pub(super) source: watch::Receiver<Source>,
-    pub(super) histograms: Histograms,
+    pub(super) histograms: Arc<Histograms>,
     pub(super) liveness: Liveness,
     pub(super) tls: Option<Tls>,
     pub(super) dir: PathBuf,
     pub(super) started: Instant,
+    pub(super) log: RefCell<ClientLog>,
 }
 
-impl Endpoints {
-    pub(super) async fn respond(&self, method: &Method, uri: &Uri) -> Response<String> {
-        if method != Method::GET && method != Method::HEAD {
-            let mut response = line(StatusCode::METHOD_NOT_ALLOWED, "use GET or HEAD");
-            response
-                .headers_mut()
-                .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-            return response;
-        }
-        match uri.path() {
-            "/metrics" => self.metrics().await,
-            "/readyz" => self.readyz(uri.query().unwrap_or_default()).await,
-            "/healthz" if self.is_healthy() => line(StatusCode::OK, "ok"),
-            "/healthz" => line(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "blocked: the core loop does not run",
-            ),
-            _ => line(StatusCode::NOT_FOUND, "use /metrics, /healthz or /readyz"),
-        }
+impl Service for Status {
+    async fn respond(&self, request: Request<Incoming>) -> Response<String> {
+        route(self, request.method(), request.uri()).await
     }
 
-    fn is_healthy(&self) -> bool {
-        self.liveness.silent_for() < SILENCE_MAX
+    fn report(&self, address: SocketAddr, failure: Failure) {
+        let (mut log, now) = (self.log.borrow_mut(), Instant::now());
+        match failure {
+            Failure::Handshake(error) => log.write(ClientLine::Handshake, now, || {
+                tracing::warn!(%address, "TLS handshake failed on the metrics port: {error}");
+            }),
+            Failure::Protocol(error) => log.write(ClientLine::ProtocolError, now, || {
+                tracing::info!(%address, "closing client: {error}; the metrics port expects HTTP/1, and TLS only with tls-metrics");
+            }),
+        }
+    }
+}
+
+impl Endpoints for Status {
+    fn health(&self) -> Response<String> {
+        if self.is_healthy() {
+            return line(StatusCode::OK, "ok");
+        }
+        line(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "blocked: the core loop does not run",
+        )
     }
 
-    async fn readyz(&self, query: &str) -> Response<String> {
+    async fn readiness(&self, query: &str) -> Response<String> {
         let wanted = query.split('&').find_map(|pair| pair.strip_prefix("role="));
         if wanted.is_some_and(|role| !ROLES.contains(&role)) {
             return line(
@@ -74,14 +82,21 @@ impl Endpoints {
         }
     }
 
-    async fn metrics(&self) -> Response<String> {
+    async fn metrics(&self) -> Exposition {
         let sample = sampler::request(self.source.clone()).await;
-        let mut families: Vec<_> = page::families(&self.process(sample.readiness.is_ok())).collect();
-        families.extend(page::families(&sample.page).chain(self.histograms.families()));
-        match TextEncoder::new().encode_to_string(&families) {
-            Ok(text) => response(StatusCode::OK, prometheus::TEXT_FORMAT, text),
-            Err(error) => line(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+        let (process, mut exposition) = (self.process(sample.readiness.is_ok()), Exposition::default());
+        for (metric, label, value) in process.series().iter().chain(sample.page.series()) {
+            let label = metric.label.map(|name| (name, label.as_str()));
+            exposition.add((metric.name, metric.help, metric.kind), label, *value);
         }
+        self.histograms.expose(&mut exposition);
+        exposition
+    }
+}
+
+impl Status {
+    fn is_healthy(&self) -> bool {
+        self.liveness.silent_for() < SILENCE_MAX
     }
 
     fn process(&self, is_ready: bool) -> Page {
@@ -115,17 +130,4 @@ impl Endpoints {
         }
         page
     }
-}
-
-fn line(status: StatusCode, text: &str) -> Response<String> {
-    response(status, "text/plain; charset=utf-8", format!("{text}\n"))
-}
-
-fn response(status: StatusCode, content_type: &'static str, body: String) -> Response<String> {
-    let mut response = Response::new(body);
-    *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response
 }

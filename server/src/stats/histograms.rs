@@ -1,16 +1,13 @@
 //! The histograms of the log. They outlive a restart inside the process.
 
-use prometheus::core::Collector;
-use prometheus::proto::MetricFamily;
-use prometheus::{Histogram, HistogramOpts};
+use idem_http_server::{Exposition, Histogram};
 
 const SYNC_SECONDS: &[f64] = &[
     0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0,
 ];
 const GROUP_RECORDS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 1024.0, 4096.0];
 
-/// Clones share their buckets. An observation takes no lock.
-#[derive(Clone)]
+/// The core observes the values, and the metrics thread reads them.
 pub(crate) struct Histograms {
     pub(super) sync_seconds: Histogram,
     pub(super) group_records: Histogram,
@@ -18,27 +15,22 @@ pub(crate) struct Histograms {
 
 impl Histograms {
     pub(crate) fn new() -> Histograms {
-        let histogram = |name: &str, help: &str, buckets: &[f64]| {
-            Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets.to_vec()))
-                .expect("the name and the buckets are valid")
-        };
         Histograms {
-            sync_seconds: histogram(
-                "idem_wal_sync_duration_seconds",
-                "Duration of log syncs.",
-                SYNC_SECONDS,
-            ),
-            group_records: histogram(
-                "idem_wal_commit_group_records",
-                "Records per commit group.",
-                GROUP_RECORDS,
-            ),
+            sync_seconds: Histogram::new(SYNC_SECONDS),
+            group_records: Histogram::new(GROUP_RECORDS),
         }
     }
 
-    pub(crate) fn families(&self) -> impl Iterator<Item = MetricFamily> {
-        [&self.sync_seconds, &self.group_records]
-            .into_iter()
-            .flat_map(Collector::collect)
+    pub(crate) fn expose(&self, page: &mut Exposition) {
+        page.add_histogram(
+            "idem_wal_sync_duration_seconds",
+            "Duration of log syncs.",
+            &self.sync_seconds,
+        );
+        page.add_histogram(
+            "idem_wal_commit_group_records",
+            "Records per commit group.",
+            &self.group_records,
+        );
     }
 }

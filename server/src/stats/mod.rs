@@ -13,6 +13,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
@@ -78,7 +79,7 @@ pub struct Stats {
     sync_partial_err: u64,
     elections_won: u64,
     /// Present if the server has a metrics port.
-    histograms: Option<Histograms>,
+    histograms: Option<Arc<Histograms>>,
     groups: u64,
     records: u64,
     /// The value of `records` at the last reset.
@@ -147,7 +148,7 @@ impl Stats {
     }
 
     /// Also records syncs and groups in `histograms` from now on.
-    pub(crate) fn set_histograms(&mut self, histograms: Histograms) {
+    pub(crate) fn set_histograms(&mut self, histograms: Arc<Histograms>) {
         self.histograms = Some(histograms);
     }
 

@@ -9,7 +9,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use prometheus::proto::MetricType;
+use idem_http_server::Kind;
 
 use super::approximate;
 
@@ -53,13 +53,13 @@ impl Number for Duration {
 pub(crate) struct Metric {
     pub(crate) name: &'static str,
     pub(crate) help: &'static str,
-    pub(crate) kind: MetricType,
+    pub(crate) kind: Kind,
     pub(crate) label: Option<&'static str>,
 }
 
 impl Metric {
     pub(crate) fn gauge(name: &'static str, help: &'static str) -> Metric {
-        let (kind, label) = (MetricType::GAUGE, None);
+        let (kind, label) = (Kind::Gauge, None);
         Metric {
             name,
             help,
@@ -70,7 +70,7 @@ impl Metric {
 
     pub(crate) fn counter(name: &'static str, help: &'static str) -> Metric {
         let mut metric = Metric::gauge(name, help);
-        metric.kind = MetricType::COUNTER;
+        metric.kind = Kind::Counter;
         metric
     }
 
