@@ -55,7 +55,7 @@ fn main() -> ExitCode {
         Ok(Invocation::Run(options)) => run::run(&options.into()),
         Ok(Invocation::Print(text)) => {
             // A closed pipe is not a failure.
-            let _ = std::io::stdout().write_all(&text);
+            let _ = writeln!(std::io::stdout(), "{text}");
             Ok(())
         }
         Err(error) => error.exit(),

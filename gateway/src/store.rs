@@ -9,6 +9,7 @@ use idem_client::redis::{Client, ClientTlsConfig, ConnectionInfo, TlsCertificate
 use idem_client::{
     Begin, BeginOptions, Error, ErrorKind, Identity, RETENTION_MAX, RedisStore, ServerAddress, Store,
 };
+use idem_options::file::read_password;
 use idem_transport::TlsFiles;
 use tokio::sync::Notify;
 
@@ -155,13 +156,6 @@ fn open(options: &Options, mut nodes: Vec<ConnectionInfo>) -> Result<RedisStore,
         None => RedisStore::open(nodes.swap_remove(0)),
     };
     store.map_err(|error| format!("--store: {error}"))
-}
-
-fn read_password(path: &Path) -> Result<String, String> {
-    let text = std::fs::read_to_string(path).map_err(in_file(path))?;
-    let line = text.lines().next().filter(|line| !line.is_empty());
-    line.map(str::to_owned)
-        .ok_or_else(|| format!("{}: the first line has no password", path.display()))
 }
 
 /// Logs the start and the end of an outage. It probes only after a failed command, and with shards, only one of them.

@@ -77,7 +77,7 @@ fn main() -> ExitCode {
 async fn run(cli: Cli) -> Result<Exit> {
     let out = Output { is_json: cli.json };
     if let Some(what) = &cli.generate {
-        let text = idem_cli::generate(Cli::command(), what);
+        let text = idem_options::generate(Cli::command(), what);
         out.text(text.ok_or_else(|| Error::new(format!("cannot generate `{what}`; see idemctl --help")))?)?;
         return Ok(Exit::Fine);
     }

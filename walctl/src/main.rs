@@ -71,7 +71,7 @@ fn main() -> ExitCode {
 fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
     if let Some(what) = &cli.generate {
         let unknown = || Error::usage(format!("cannot generate `{what}`; see walctl --help"));
-        out.text(idem_cli::generate(Cli::command(), what).ok_or_else(unknown)?)?;
+        out.text(idem_options::generate(Cli::command(), what).ok_or_else(unknown)?)?;
         return Ok(Exit::Clean);
     }
     match &cli.command {

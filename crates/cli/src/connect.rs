@@ -1,13 +1,12 @@
 //! The flags for a connection to a server. They follow redis-cli, but no flag takes the password: `ps` would show it.
 
 use std::env::{self, VarError};
-use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+
+use idem_options::file::read_password;
 
 /// The variable that holds the password.
 pub const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
-const PASSWORD_BYTES_MAX: u64 = 4096;
 
 /// The login and the TLS files.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -40,7 +39,7 @@ impl ConnectArgs {
     /// The file or the variable is unreadable, or `--user` lacks a password.
     pub fn password(&self) -> Result<String, String> {
         let password = match (&self.password_file, env::var(PASSWORD_VARIABLE)) {
-            (Some(path), _) => read_password(path).map_err(|error| format!("{}: {error}", path.display()))?,
+            (Some(path), _) => read_password(path)?,
             (None, Err(VarError::NotUnicode(_))) => return Err(format!("{PASSWORD_VARIABLE} is not UTF-8")),
             (None, password) => password.unwrap_or_default(),
         };
@@ -51,13 +50,4 @@ impl ConnectArgs {
         }
         Ok(password)
     }
-}
-
-fn read_password(path: &Path) -> std::io::Result<String> {
-    let line = BufReader::new(File::open(path)?.take(PASSWORD_BYTES_MAX))
-        .lines()
-        .next()
-        .transpose()?;
-    line.filter(|line| !line.is_empty())
-        .ok_or_else(|| std::io::Error::other("the first line has no password"))
 }

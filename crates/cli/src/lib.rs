@@ -3,9 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod connect;
-mod generate;
 pub mod parse;
 pub mod text;
 
 pub use connect::{ConnectArgs, PASSWORD_VARIABLE};
-pub use generate::generate;

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Command, CommandFactory, Parser};
-use toml_edit::{Document, Value};
+use clap::{ArgMatches, CommandFactory, Parser};
+use idem_options::toml::{self, Entry, Words};
+use idem_options::{file, generate};
 
 pub(crate) use self::options::Options;
 pub(crate) use self::values::{PrincipalSource, Scope};
@@ -17,7 +18,7 @@ pub(crate) use self::values::{PrincipalSource, Scope};
 pub(crate) enum Invocation {
     Run(Box<Options>),
     /// The output of `--generate`.
-    Print(Vec<u8>),
+    Print(String),
 }
 
 /// `arguments` begin with the program's name. clap also reports `--help` and `--version` as errors.
@@ -41,7 +42,8 @@ fn read(mut arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
         Options::command().mut_args(|arg| arg.required(false).requires(clap::builder::Resettable::Reset));
     let flags = flags.try_get_matches_from(&arguments)?;
     if let Some(what) = flags.get_one::<String>("generate") {
-        return Ok(Invocation::Print(generate(what)));
+        let text = generate(Options::command(), what).expect("clap has checked the word");
+        return Ok(Invocation::Print(text));
     }
     if let Some(path) = flags.get_one::<PathBuf>("config") {
         let from_file =
@@ -55,50 +57,30 @@ fn read(mut arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
 
 /// Returns the entries of the file as flags, except those that the command line sets.
 fn read_file(path: &Path, flags: &ArgMatches) -> Result<Vec<OsString>, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
-    // The error's own text quotes the line, which may have a password.
-    let document = Document::parse(text.as_str()).map_err(|error| {
-        let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-        format!(
-            "line {}: {}",
-            before.filter(|byte| *byte == b'\n').count() + 1,
-            error.message()
-        )
-    })?;
+    let text = file::read(path).map_err(|error| error.to_string())?;
     let (command, mut arguments) = (Options::command(), Vec::new());
-    for (name, item) in document.iter() {
-        let option = command
-            .get_arguments()
-            .find(|option| option.get_long() == Some(name) && !matches!(name, "config" | "generate"))
-            .ok_or_else(|| format!("`{name}` is not an option; see --help"))?;
+    let find = |name: &str| {
+        let mut options = command.get_arguments();
+        options.find(|option| option.get_long() == Some(name) && !matches!(name, "config" | "generate"))
+    };
+    for Entry { name, line, value } in toml::parse(&text, |name| find(name).is_some())? {
+        let error = |problem| format!("line {line}: `{name}` {problem}");
+        let option = find(&name).ok_or_else(|| error("is not an option; see --help"))?;
         if flags.value_source(option.get_id().as_str()) == Some(ValueSource::CommandLine) {
             continue;
         }
-        let values = match item.as_value() {
+        let words = match value {
             // Without a flag, the default would apply.
-            Some(Value::Array(values)) if values.is_empty() && name == "release-status" => {
-                vec![Some("none".to_owned())]
+            Some(Words::List(words)) if words.is_empty() && name == "release-status" => {
+                vec!["none".to_owned()]
             }
-            Some(Value::Array(values)) => values.iter().map(scalar).collect(),
-            value => vec![value.and_then(scalar)],
+            Some(Words::List(words)) => words,
+            Some(Words::One(word)) => vec![word],
+            None => return Err(error("must be a string, an integer, a boolean or a list of them")),
         };
-        for value in values {
-            let value = value.ok_or_else(|| {
-                format!("`{name}` must be a string, an integer, a boolean or a list of them")
-            })?;
-            arguments.push(format!("--{name}={value}").into());
-        }
+        arguments.extend(words.iter().map(|word| format!("--{name}={word}").into()));
     }
     Ok(arguments)
-}
-
-fn scalar(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) => Some(text.value().clone()),
-        Value::Integer(number) => Some(number.value().to_string()),
-        Value::Boolean(switch) => Some(switch.value().to_string()),
-        _ => None,
-    }
 }
 
 /// Checks the options against each other.
@@ -120,18 +102,4 @@ fn check(options: &Options) -> Result<(), &'static str> {
         return Err("--cluster-name and --store-shards exclude each other");
     }
     Ok(())
-}
-
-fn generate(what: &str) -> Vec<u8> {
-    let (mut command, mut text): (Command, _) = (Options::command(), Vec::new());
-    match what
-        .strip_prefix("completions-")
-        .and_then(|shell| shell.parse::<clap_complete::Shell>().ok())
-    {
-        Some(shell) => clap_complete::generate(shell, &mut command, "idem-gateway", &mut text),
-        None => clap_mangen::Man::new(command)
-            .render(&mut text)
-            .expect("a vector accepts every write"),
-    }
-    text
 }

@@ -151,8 +151,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE", requires = "store_cert_file")]
     pub(crate) store_key_file: Option<PathBuf>,
     /// Print the man page or a completion script, and exit
-    #[arg(long, value_name = "WHAT", exclusive = true,
-          value_parser = ["man", "completions-bash", "completions-fish", "completions-zsh"])]
+    #[arg(long, value_name = "WHAT", exclusive = true, value_parser = idem_options::GENERATE_WORDS)]
     generate: Option<String>,
 }
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use idem_options::file::{FILE_BYTES_MAX, read};
+
 use super::user::User;
 use super::users::{Users, check_protected_mode};
 use crate::config::Options;
-use crate::config::file::{FILE_BYTES_MAX, read};
 use crate::config::rewrite::replace_file;
 
 /// Reads all users, and warns about unprotected ones and outdated rules. The error names the file and its first invalid line.

@@ -1,7 +1,6 @@
 //! The command line. The parser, help, completions and man page are all generated from [`OPTIONS`].
 
 use std::ffi::OsString;
-use std::io::Write;
 use std::path::PathBuf;
 
 use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
@@ -12,40 +11,6 @@ use idem_replica::Address;
 use super::Options;
 use super::error::ConfigError;
 use super::table::{Kind, OPTIONS};
-
-/// An output of `--generate`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Generate {
-    /// A completion script for this shell.
-    Completions(clap_complete::Shell),
-    /// The man page, in roff.
-    Man,
-}
-
-/// The values of `--generate`.
-const GENERATE: &[(&str, Generate)] = &[
-    (
-        "completions-bash",
-        Generate::Completions(clap_complete::Shell::Bash),
-    ),
-    (
-        "completions-elvish",
-        Generate::Completions(clap_complete::Shell::Elvish),
-    ),
-    (
-        "completions-fish",
-        Generate::Completions(clap_complete::Shell::Fish),
-    ),
-    (
-        "completions-powershell",
-        Generate::Completions(clap_complete::Shell::PowerShell),
-    ),
-    (
-        "completions-zsh",
-        Generate::Completions(clap_complete::Shell::Zsh),
-    ),
-    ("man", Generate::Man),
-];
 
 /// The definition of the command line.
 pub fn command() -> Command {
@@ -84,9 +49,7 @@ pub fn command() -> Command {
         Arg::new("generate")
             .long("generate")
             .value_name("WHAT")
-            .value_parser(clap::builder::PossibleValuesParser::new(
-                GENERATE.iter().map(|(word, _)| *word),
-            ))
+            .value_parser(idem_options::GENERATE_WORDS)
             .help("Print shell completions or the man page to stdout and exit"),
     )
 }
@@ -178,13 +141,10 @@ impl Flags {
         Ok(Flags { matches })
     }
 
-    /// The value of `--generate`.
-    pub fn generate(&self) -> Option<Generate> {
-        let word = self.matches.get_one::<String>("generate")?;
-        GENERATE
-            .iter()
-            .find(|(name, _)| name == word)
-            .map(|(_, what)| *what)
+    /// The output of `--generate`.
+    pub fn generate(&self) -> Option<String> {
+        let what = self.matches.get_one::<String>("generate")?;
+        idem_options::generate(command(), what)
     }
 
     /// The configuration file.
@@ -205,17 +165,4 @@ impl Flags {
         }
         Ok(())
     }
-}
-
-/// Writes a completion script or the man page.
-///
-/// # Errors
-/// Writing to `out` fails.
-pub fn generate(what: Generate, out: &mut dyn Write) -> std::io::Result<()> {
-    let mut buffer = Vec::new();
-    match what {
-        Generate::Completions(shell) => clap_complete::generate(shell, &mut command(), "idemd", &mut buffer),
-        Generate::Man => clap_mangen::Man::new(command()).render(&mut buffer)?,
-    }
-    out.write_all(&buffer)
 }

@@ -1,24 +1,13 @@
-//! The configuration file: TOML `option = value` lines, with the same names as the flags.
-//!
-//! Values are strings, integers or booleans, and use the same setters as the flags. Tables are rejected, because an
-//! option under a `[section]` would otherwise be ignored.
-//!
-//! `CONFIG REWRITE` reads the file while all clients wait. The file must therefore be a small regular file: reading a
-//! pipe or a device might never finish.
+//! Applies the configuration file. Its values use the same setters as the flags.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::Path;
 
-use rustix::fs::{Mode, OFlags, open};
-use toml_edit::{Document, Item, Value};
+use idem_options::file::read;
+use idem_options::toml::{self, Entry, Words};
 
 use super::Options;
 use super::error::ConfigError;
 use super::table::{option, suggestion};
-
-/// Size limit of a configuration file. A file with every option needs under 1% of it.
-pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Applies the file at `path` to `options`.
 ///
@@ -31,80 +20,32 @@ pub fn load_file(path: &Path, options: &mut Options) -> Result<(), ConfigError> 
     apply_text(&path.display().to_string(), &text, options)
 }
 
-/// Reads the file at `path`, following symbolic links.
-///
-/// # Errors
-/// The file is unreadable, not a regular file, larger than [`FILE_BYTES_MAX`], or not UTF-8.
-pub(crate) fn read(path: &Path) -> io::Result<String> {
-    // Without NONBLOCK, opening a pipe blocks until it has a writer.
-    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let file = File::from(rustix::io::retry_on_intr(|| open(path, flags, Mode::empty()))?);
-    if !file.metadata()?.is_file() {
-        return Err(io::Error::other("is not a regular file"));
-    }
-    let mut text = String::new();
-    // The size in the metadata is unreliable: the file may grow, and files in /proc report zero.
-    file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
-    if u64::try_from(text.len()).unwrap_or(u64::MAX) > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!(
-            "exceeds the limit of {FILE_BYTES_MAX} bytes"
-        )));
-    }
-    Ok(text)
-}
-
 /// Applies the contents of a configuration file to `options`. Errors refer to the file as `name`.
 ///
 /// # Errors
 /// See [`load_file`].
 pub fn apply_text(name: &str, text: &str, options: &mut Options) -> Result<(), ConfigError> {
-    let document = Document::parse(text).map_err(|error| {
-        // The parser's own diagram has several lines, which an error reply cannot hold.
-        let line = error.span().map_or(1, |span| line_of(text, span.start));
-        let source = text.lines().nth(line - 1).unwrap_or_default().trim();
-        // Any other part of a mistyped line can be a password.
-        let row = source.split([' ', '\t', '=', ':']).next().and_then(option);
-        let hint = row.map(|row| format!(" (`{}`)", row.name)).unwrap_or_default();
-        ConfigError::new(format!(
-            "{name}: invalid TOML at line {line}{hint}: {}; write each option as name = \"value\"",
-            error.message()
-        ))
-    })?;
-    for (key, item) in document.as_table().iter() {
-        let line = document
-            .as_table()
-            .key(key)
-            .and_then(toml_edit::Key::span)
-            .map_or(1, |span| line_of(text, span.start));
+    let entries = toml::parse(text, |key| option(key).is_some())
+        .map_err(|reason| ConfigError::new(format!("{name}: {reason}")))?;
+    for Entry {
+        name: key,
+        line,
+        value,
+    } in entries
+    {
         let error = |what: String| ConfigError::new(format!("{name}:{line}: {key}: {what}"));
-        let row = option(key).ok_or_else(|| {
-            let next = suggestion(key).unwrap_or_else(|| "; idemd --help lists the options".to_owned());
+        let row = option(&key).ok_or_else(|| {
+            let next = suggestion(&key).unwrap_or_else(|| "; idemd --help lists the options".to_owned());
             error(format!("unknown option{next}"))
         })?;
-        let value = value_text(item)
-            .ok_or_else(|| error("the value must be a string, an integer or a boolean".to_owned()))?;
+        let Some(Words::One(value)) = value else {
+            return Err(error(
+                "the value must be a string, an integer or a boolean".to_owned(),
+            ));
+        };
         (row.set)(options, &value).map_err(error)?;
     }
     Ok(())
-}
-
-/// Converts a TOML value to its command-line form.
-fn value_text(item: &Item) -> Option<String> {
-    match item.as_value()? {
-        Value::String(text) => Some(text.value().clone()),
-        Value::Integer(number) => Some(number.value().to_string()),
-        Value::Boolean(yes) => Some(if *yes.value() { "yes" } else { "no" }.to_owned()),
-        Value::Float(_) | Value::Datetime(_) | Value::Array(_) | Value::InlineTable(_) => None,
-    }
-}
-
-fn line_of(text: &str, offset: usize) -> usize {
-    text.as_bytes()
-        .iter()
-        .take(offset)
-        .filter(|byte| **byte == b'\n')
-        .count()
-        + 1
 }
 
 #[cfg(test)]
@@ -112,9 +53,10 @@ mod tests {
     use std::os::unix::fs::symlink;
     use std::path::Path;
 
+    use idem_options::file::FILE_BYTES_MAX;
     use rustix::fs::{CWD, FileType, Mode, mknodat};
 
-    use super::{FILE_BYTES_MAX, apply_text, load_file};
+    use super::{apply_text, load_file};
     use crate::config::Options;
 
     #[test]

@@ -22,7 +22,7 @@ mod validate;
 mod validate_tls;
 
 pub use changes::Changes;
-pub use cli::{Flags, Generate};
+pub use cli::Flags;
 pub(crate) use cluster::is_loopback;
 pub use cluster::{Announced, check_cluster_node};
 pub use error::ConfigError;

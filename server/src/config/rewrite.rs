@@ -13,9 +13,10 @@ use tempfile::NamedTempFile;
 use toml_edit::{DocumentMut, Item, Value};
 
 use super::Options;
-use super::file::{apply_text, read};
+use super::file::apply_text;
 use super::size::format_size;
 use super::table::{Kind, OPTIONS, OptionRow};
+use idem_options::file::read;
 
 /// The comment above appended options.
 const HEADING: &str = "# Written by CONFIG REWRITE:";

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use tokio::runtime::LocalOptions;
 
-use crate::config::{self, Flags, LogFormat, cli};
+use crate::config::{self, Flags, LogFormat};
 use crate::lifecycle::{Ready, Settings, run};
 use crate::os::exit::{Exit, exit_on_panic};
 use crate::os::{logging, reload};
@@ -27,8 +27,8 @@ pub fn main(mut settings: Settings) -> Exit {
             };
         }
     };
-    if let Some(what) = flags.generate() {
-        return match cli::generate(what, &mut std::io::stdout()) {
+    if let Some(text) = flags.generate() {
+        return match writeln!(std::io::stdout(), "{text}") {
             Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
                 fail(Exit::Failure, &error.to_string())
             }

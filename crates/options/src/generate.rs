@@ -3,6 +3,16 @@
 use clap_complete::Shell;
 use clap_mangen::Man;
 
+/// The values of `--generate` for a program without subcommands.
+pub const GENERATE_WORDS: [&str; 6] = [
+    "completions-bash",
+    "completions-elvish",
+    "completions-fish",
+    "completions-powershell",
+    "completions-zsh",
+    "man",
+];
+
 /// Renders `what`: `completions-SHELL`, `man` or `man-COMMAND[-SUBCOMMAND]`. Returns `None` for any other word.
 pub fn generate(mut command: clap::Command, what: &str) -> Option<String> {
     command.build();
