@@ -12,8 +12,6 @@ use serde::Serialize;
 
 pub(crate) use self::differences::between_nodes;
 pub(crate) use self::problem::{Problem, Severity};
-pub(crate) use self::shards::ShardRow;
-use crate::deployment::Deployment;
 use crate::survey::{Info, Node, Survey};
 
 #[derive(Debug, Serialize)]
@@ -50,6 +48,17 @@ pub(crate) struct NodeRow {
     pub(crate) version: Option<String>,
 }
 
+#[derive(Debug, Serialize)]
+pub(crate) struct ShardRow {
+    pub(crate) id: String,
+    pub(crate) primary: Option<String>,
+    pub(crate) slot_count: usize,
+    /// Ranges, such as `0-99,200`.
+    pub(crate) slots: String,
+    /// `None` without a primary.
+    pub(crate) keys: Option<u64>,
+}
+
 /// The primary's figures.
 #[derive(Debug, Serialize)]
 pub(crate) struct Operations {
@@ -60,16 +69,6 @@ pub(crate) struct Operations {
 }
 
 impl Status {
-    /// The status of the whole deployment. Also returns the surveys of the other shards.
-    pub(crate) async fn gather(survey: &Survey, deployment: &Deployment) -> (Status, Vec<Survey>) {
-        let mut status = Status::of(survey, &deployment.arguments(survey));
-        let others = status.add_shards(survey, deployment).await;
-        status.add_problems(differences::between_nodes(&Vec::from_iter(
-            [survey].into_iter().chain(&others),
-        )));
-        (status, others)
-    }
-
     /// `arguments` are ADDR and the connection flags, for the suggested commands.
     fn of(survey: &Survey, arguments: &str) -> Status {
         let (problems, primary) = (problems::find(survey, arguments), survey.primary());

@@ -1,31 +1,19 @@
-//! The status of a sharded deployment: that of each shard, and the check that each slot has exactly one owner.
+//! The status of a whole deployment: that of each shard, and the check that each slot has exactly one owner.
 
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use idem_protocol::shard::{ShardId, SlotSet, Step};
-use serde::Serialize;
 
 use super::Severity::{Critical, Notice, Warning};
 use super::problem::problem;
 use super::problems::of_failure;
-use super::{NodeRow, Problem, Status};
+use super::{NodeRow, Problem, ShardRow, Status, differences};
 use crate::deployment::Deployment;
 use crate::dialer::describe;
 use crate::output::{counted, shell_word};
 use crate::shards::{Roster, addresses, ask};
 use crate::survey::{FailureKind, Survey, Unreachable};
-
-#[derive(Debug, Serialize)]
-pub(crate) struct ShardRow {
-    pub(crate) id: String,
-    pub(crate) primary: Option<String>,
-    pub(crate) slot_count: usize,
-    /// Ranges, such as `0-99,200`.
-    pub(crate) slots: String,
-    /// `None` without a primary.
-    pub(crate) keys: Option<u64>,
-}
 
 /// A sign of life from a shard. Such a shard must not get the advice to adopt its slots.
 enum Sighting<'a> {
@@ -36,8 +24,18 @@ enum Sighting<'a> {
 }
 
 impl Status {
+    /// The status of the whole deployment. Also returns the surveys of the other shards.
+    pub(crate) async fn gather(survey: &Survey, deployment: &Deployment) -> (Status, Vec<Survey>) {
+        let mut status = Status::of(survey, &deployment.arguments(survey));
+        let others = status.add_shards(survey, deployment).await;
+        status.add_problems(differences::between_nodes(&Vec::from_iter(
+            [survey].into_iter().chain(&others),
+        )));
+        (status, others)
+    }
+
     /// If `survey` is that of a shard, adds all other shards. Returns their surveys.
-    pub(super) async fn add_shards(&mut self, survey: &Survey, deployment: &Deployment) -> Vec<Survey> {
+    async fn add_shards(&mut self, survey: &Survey, deployment: &Deployment) -> Vec<Survey> {
         let Some(address) = survey.shard_node() else {
             return Vec::new();
         };

@@ -14,23 +14,14 @@ use idem_client::redis::Cmd;
 use idem_protocol::shard::{Layout, ShardEntry, ShardId, SlotSet};
 use tokio::time::sleep;
 
-pub(crate) use self::state::{ShardState, ask, find_primary};
+pub(crate) use self::state::{ShardState, addresses, ask, find_primary};
 use crate::deployment::Deployment;
-use crate::dialer::{describe, is_denied, is_refused, join};
+use crate::dialer::{describe, is_denied, is_refused};
 use crate::exit::{Error, Result};
 
 /// The server answers a change within five seconds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The client addresses of a shard's data nodes.
-pub(crate) fn addresses(entry: &ShardEntry) -> Vec<String> {
-    entry
-        .nodes
-        .iter()
-        .map(|node| join(&node.host, node.port))
-        .collect()
-}
 
 /// Repeats `attempt` for at most `--timeout`. `attempt` returns `Ok(Err(_))` to be repeated.
 pub(crate) async fn retry<T>(

@@ -9,7 +9,7 @@ use idem_client::redis::{self, ErrorKind, FromRedisValue, RedisResult, Value};
 use idem_protocol::shard::{Layout, Move, Ownership, ShardEntry, ShardId, SlotSet};
 
 use crate::deployment::Deployment;
-use crate::dialer::{CONNECT_TIMEOUT, describe, is_denied, is_refused};
+use crate::dialer::{CONNECT_TIMEOUT, describe, is_denied, is_refused, join};
 use crate::exit::Error;
 use crate::identity::is_foreign;
 use crate::output::escaped;
@@ -39,7 +39,7 @@ pub(crate) struct ShardState {
 
 impl ShardState {
     pub(crate) fn addresses(&self) -> Vec<String> {
-        let announced = self.entry.iter().flat_map(super::addresses);
+        let announced = self.entry.iter().flat_map(addresses);
         [self.dialed.clone()].into_iter().chain(announced).collect()
     }
 
@@ -62,6 +62,15 @@ impl ShardState {
             .map(|record| record.owned.clone())
             .unwrap_or_default()
     }
+}
+
+/// The client addresses of a shard's data nodes.
+pub(crate) fn addresses(entry: &ShardEntry) -> Vec<String> {
+    entry
+        .nodes
+        .iter()
+        .map(|node| join(&node.host, node.port))
+        .collect()
 }
 
 pub(crate) async fn ask(deployment: &Deployment, address: &str) -> RedisResult<ShardState> {

@@ -21,6 +21,7 @@
 mod builder;
 mod error;
 mod fingerprint;
+mod settings;
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -36,9 +37,10 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
-pub use builder::{AbandonedOperation, ExecutorBuilder};
+pub use builder::ExecutorBuilder;
 pub use error::{ExecuteError, NotCompleted};
 pub use fingerprint::Fingerprint;
+pub use settings::AbandonedOperation;
 
 use crate::codec::{Codec, CodecError, Json};
 use crate::error::Error;
@@ -46,7 +48,7 @@ use crate::outcome::Abandoned;
 use crate::settler::{Admission, Attempt, Operation, Resolution, Settler, count_outcome};
 use crate::store::Store;
 use crate::validate;
-use builder::Settings;
+use settings::Settings;
 
 /// The result of [`IdempotentExecutor::execute_once`].
 #[derive(Clone, Debug, PartialEq, Eq)]

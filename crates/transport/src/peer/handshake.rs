@@ -20,7 +20,7 @@ use idem_tls_errors::looks_like_tls;
 use ring::hmac::{self, HMAC_SHA256, Key};
 use ring::rand::{SecureRandom, SystemRandom};
 
-use super::Secrets;
+use super::secrets::Secrets;
 use crate::address::Address;
 
 /// The first bytes of a greeting.

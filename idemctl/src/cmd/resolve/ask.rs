@@ -12,7 +12,8 @@ use idem_protocol::idem::RESULT_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
-use super::{Action, result};
+use super::action::Action;
+use super::result;
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::output::escaped;

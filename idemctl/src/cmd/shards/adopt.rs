@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use idem_client::redis;
 use idem_protocol::shard::ShardId;
 
-use super::{advise_adoption, print_shards, wait_for_links, with_layout};
+use super::steps::{advise_adoption, print_shards, wait_for_links, with_layout};
 use crate::deployment::{Connection, Deployment};
 use crate::dialer::{describe, is_denied, normalize};
 use crate::exit::{Error, Result};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use idem_protocol::shard::{Layout, SHARDS_MAX, Standing, Step};
 
-use super::{advise_adoption, print_shards, wait_for_links, with_layout};
+use super::steps::{advise_adoption, print_shards, wait_for_links, with_layout};
 use crate::deployment::{Connection, Deployment, Target};
 use crate::dialer::normalize;
 use crate::exit::{Error, Result};

@@ -8,7 +8,7 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::print_shards;
+use super::steps::print_shards;
 use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Result};
 use crate::output::{Output, counted, note};

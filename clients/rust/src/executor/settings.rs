@@ -1,0 +1,79 @@
+//! The settings of the executor.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+
+use crate::codec::{Codec, CodecError};
+use crate::settler::{Resolution, SettlerOptions};
+
+/// The argument of the [`resolve_abandoned`](crate::ExecutorBuilder::resolve_abandoned) callback.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct AbandonedOperation {
+    /// The key of the call, without the executor's prefix.
+    pub key: Vec<u8>,
+    /// The fingerprint of the call and of the record.
+    pub fingerprint: Vec<u8>,
+    /// The owner token of the attempt that did not finish.
+    pub owner: Vec<u8>,
+    /// The end of that attempt's hold, by the server's clock.
+    pub since: SystemTime,
+}
+
+/// Omits the key and the tokens.
+impl fmt::Debug for AbandonedOperation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AbandonedOperation")
+            .field("since", &self.since)
+            .finish_non_exhaustive()
+    }
+}
+
+type Callback<V> = dyn Fn(AbandonedOperation) -> BoxFuture<'static, Resolution<V>> + Send + Sync;
+
+#[derive(Clone)]
+pub(super) struct Resolver<V>(pub(super) Arc<Callback<V>>);
+
+impl<V> fmt::Debug for Resolver<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Resolver")
+    }
+}
+
+impl<V: Serialize + 'static> Resolver<V> {
+    /// Erases the value type, so that the type of the executor does not depend on the callback.
+    pub(super) fn encoded(self, codec: impl Codec) -> Resolver<Result<Vec<u8>, CodecError>> {
+        Resolver(Arc::new(move |operation| {
+            let codec = codec.clone();
+            let encode = move |resolution| match resolution {
+                Resolution::Completed(value) => Resolution::Completed(codec.encode(&value)),
+                Resolution::RunAgain => Resolution::RunAgain,
+                Resolution::Unknown => Resolution::Unknown,
+            };
+            (self.0)(operation).map(encode).boxed()
+        }))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Options {
+    pub(super) key_prefix: Vec<u8>,
+    pub(super) retention: Duration,
+    pub(super) max_retention: Duration,
+    pub(super) hold: Option<Duration>,
+    pub(super) abort_on_error: bool,
+    pub(super) is_hold_default: bool,
+    pub(super) settler: SettlerOptions,
+}
+
+#[derive(Debug)]
+pub(super) struct Settings<C> {
+    pub(super) options: Options,
+    pub(super) codec: C,
+    pub(super) resolver: Option<Resolver<Result<Vec<u8>, CodecError>>>,
+}
