@@ -4,12 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use idem_cli::ConnectArgs;
+use idem_client::internal::{diagnose, is_at_maxclients, tls_problem};
 use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{
     AsyncConnectionConfig, Client, ClientTlsConfig, Cmd, ConnectionAddr, ErrorKind, FromRedisValue,
     IntoConnectionInfo, RedisConnectionInfo, RedisError, RedisResult, TlsCertificates,
 };
-use idem_client::{diagnose, is_at_maxclients, tls_problem};
 
 use crate::exit::{Error, Result};
 use crate::identity::is_foreign;

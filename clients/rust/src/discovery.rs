@@ -1,7 +1,7 @@
 //! Finds the primary of an idemd cluster.
 //!
-//! The search polls all listed nodes concurrently, so that a silent node does not delay it. A node counts only if it
-//! confirms that it serves commands. An isolated old primary still reports the role `master`, but not that state.
+//! Each listed node begins its own [`Search`] again and again, so that a silent node delays no repeat. A node counts only if
+//! it confirms that it serves commands.
 //!
 //! A replaced primary cannot acknowledge a command, so an outdated result is safe. A node of another cluster would grant
 //! every key again, so each node must report the cluster's name and the pinned id.
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
+use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, InfoDict, RedisResult};
 use tokio::time::{sleep, timeout};
 
@@ -20,9 +21,10 @@ use crate::connect::{address, check_identity};
 use crate::diagnosis::dial;
 use crate::error::{self, Error};
 use crate::identity::{Identity, other_deployment};
+use crate::search::{Search, is_working};
 
 /// The limit for each connect and each reply. A node may name a primary that has stopped responding.
-pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The cluster that a search looks for.
@@ -34,7 +36,7 @@ pub(crate) struct Wanted<'a> {
 
 /// One node's view of the primary.
 enum Primary {
-    ThisNode,
+    This(Box<Client>),
     At(String, u16),
     Unknown,
 }
@@ -82,31 +84,38 @@ async fn poll(wanted: Wanted<'_>, node: &Client, failure: &mut Option<String>) -
     }
 }
 
-/// Follows one referral, because the primary may have joined the cluster after the application started.
-async fn resolve(wanted: Wanted<'_>, node: &Client) -> RedisResult<Option<Client>> {
-    Ok(match probe(wanted, node).await? {
-        Primary::ThisNode => Some(node.clone()),
-        Primary::At(host, port) => {
-            let named = with_address(node, host, port)?;
-            let view = probe(wanted, &named).await.map_err(NotSent::at_one_node)?;
-            matches!(view, Primary::ThisNode).then_some(named)
+/// Asks `seed`, and then the primary that it names.
+async fn resolve(wanted: Wanted<'_>, seed: &Client) -> RedisResult<Option<Client>> {
+    let mut search = Search::new([address(seed).clone()], |at| probe(wanted, seed, at));
+    while let Some((at, view)) = search.fastest().await {
+        match view {
+            Ok(Primary::This(node)) => return Ok(Some(*node)),
+            Ok(Primary::At(host, port)) => search.add([address(&with_address(seed, host, port)?).clone()]),
+            Ok(Primary::Unknown) => {}
+            Err(error) if at == *address(seed) => return Err(error),
+            Err(error) => return Err(NotSent::at_one_node(error)),
         }
-        Primary::Unknown => None,
-    })
+    }
+    Ok(None)
 }
 
-async fn probe(wanted: Wanted<'_>, node: &Client) -> RedisResult<Primary> {
-    ask(wanted, node)
-        .await
-        .map_err(|error| NotSent::wrap(error, address(node)))
+async fn probe(wanted: Wanted<'_>, seed: &Client, at: ConnectionAddr) -> RedisResult<Primary> {
+    let node = Client::open(seed.get_connection_info().clone().set_addr(at))?;
+    let view = ask(wanted, &node).await;
+    view.map_err(|error| NotSent::wrap(error, address(&node)))
+}
+
+/// Connects for a question about the nodes.
+pub(crate) async fn dial_briefly(node: &Client) -> RedisResult<MultiplexedConnection> {
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(Some(PROBE_TIMEOUT))
+        .set_response_timeout(Some(PROBE_TIMEOUT));
+    dial(node, &config).await
 }
 
 async fn ask(wanted: Wanted<'_>, node: &Client) -> RedisResult<Primary> {
     let Wanted { name, identity } = wanted;
-    let config = AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(PROBE_TIMEOUT))
-        .set_response_timeout(Some(PROBE_TIMEOUT));
-    let mut connection = dial(node, &config).await?;
+    let mut connection = dial_briefly(node).await?;
     let info: InfoDict = redis::cmd("INFO")
         .arg(&["persistence", "replication"])
         .query_async(&mut connection)
@@ -127,8 +136,8 @@ async fn ask(wanted: Wanted<'_>, node: &Client) -> RedisResult<Primary> {
     // The name comes first, so that a node of another cluster is not pinned.
     check_identity(identity, &mut connection, node).await?;
     if info.get::<String>("role").as_deref() == Some("master") {
-        return Ok(if matches!(&*state, "ok" | "damaged") {
-            Primary::ThisNode
+        return Ok(if is_working(&state) {
+            Primary::This(Box::new(node.clone()))
         } else {
             Primary::Unknown
         });

@@ -71,6 +71,7 @@ mod outcome;
 mod owner;
 mod redis_store;
 mod routing;
+mod search;
 mod settler;
 mod store;
 mod validate;
@@ -83,8 +84,6 @@ pub use idem_protocol::DeploymentId;
 pub use codec::{Codec, CodecError, Json};
 pub use commands::{AsyncIdempotencyCommands, IdempotencyCommands, IdempotencyPipeline};
 pub use connect::ServerAddress;
-#[doc(hidden)]
-pub use diagnosis::{diagnose, is_at_maxclients, tls_problem};
 pub use error::{Error, ErrorKind};
 pub use executor::{
     AbandonedOperation, ExecuteError, ExecutorBuilder, Fingerprint, IdempotentExecutor, NotCompleted, Outcome,
@@ -99,3 +98,10 @@ pub use redis_store::RedisStore;
 pub use settler::{Admission, Attempt, Operation, Resolution, Settler, SettlerOptions};
 pub use store::Store;
 pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_CEILING, RETENTION_MAX, TOKEN_BYTES};
+
+/// The parts that idemctl shares. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::diagnosis::{diagnose, is_at_maxclients, tls_problem};
+    pub use crate::search::{Search, is_working};
+}

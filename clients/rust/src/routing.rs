@@ -12,13 +12,12 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
 use idem_protocol::slot::SLOT_COUNT;
-use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, RedisError, RedisResult, Value};
+use redis::{Client, ConnectionAddr, ErrorKind, RedisError, RedisResult, Value};
 use tokio::time::{Instant, sleep};
 
 use crate::classify::NotSent;
 use crate::connect::{address, check_identity};
-use crate::diagnosis::dial;
-use crate::discovery::{PROBE_TIMEOUT, with_address};
+use crate::discovery::{dial_briefly, with_address};
 use crate::error::Error;
 use crate::identity::Identity;
 
@@ -154,10 +153,7 @@ pub(crate) fn redirect(detail: &str) -> Option<Node> {
 
 /// The primary of each slot and all nodes, according to one node.
 async fn read(client: &Client, identity: &Identity) -> RedisResult<(Vec<Node>, Vec<Node>)> {
-    let config = AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(PROBE_TIMEOUT))
-        .set_response_timeout(Some(PROBE_TIMEOUT));
-    let mut connection = dial(client, &config).await?;
+    let mut connection = dial_briefly(client).await?;
     let ranges: Vec<Value> = match redis::cmd("CLUSTER")
         .arg("SLOTS")
         .query_async(&mut connection)

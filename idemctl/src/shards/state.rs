@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
+use idem_client::internal::Search;
 use idem_client::redis::{self, ErrorKind, FromRedisValue, RedisResult, Value};
 use idem_protocol::shard::{Layout, Move, Ownership, ShardEntry, ShardId, SlotSet};
 
@@ -137,28 +136,22 @@ impl From<NoPrimary> for Error {
     }
 }
 
-/// Asks `addresses` and the nodes that they name at the same time, so that a silent node delays nothing.
+/// Asks `addresses` and the nodes that they name. With `id`, only that shard counts.
 pub(crate) async fn find_primary(
     deployment: &Deployment,
     addresses: &[String],
     id: Option<ShardId>,
 ) -> Result<ShardState, NoPrimary> {
-    let (mut asked, mut no) = (BTreeSet::new(), NoPrimary::default());
-    let (mut pending, mut next) = (FuturesUnordered::new(), addresses.to_vec());
-    loop {
-        for address in next.drain(..).filter(|address| asked.insert(address.clone())) {
-            pending.push(async move { (ask(deployment, &address).await, address) });
-        }
-        let Some((answer, address)) = pending.next().await else {
-            return Err(no);
-        };
+    let question = |address: String| async move { ask(deployment, &address).await };
+    let (mut search, mut no) = (Search::new(addresses.to_vec(), question), NoPrimary::default());
+    while let Some((address, answer)) = search.fastest().await {
         let reason = match answer {
             Ok(state) if id.is_some_and(|id| id != state.shard) => {
                 format!("it belongs to the shard {}", state.shard)
             }
             Ok(state) if state.is_serving && state.entry.is_some() => return Ok(state),
             Ok(state) => {
-                next = state.addresses();
+                search.add(state.addresses());
                 "it does not serve as the primary".to_owned()
             }
             Err(error) if is_refused(&error) => {
@@ -172,4 +165,5 @@ pub(crate) async fn find_primary(
         };
         no.reasons.insert(format!("{address}: {reason}"));
     }
+    Err(no)
 }

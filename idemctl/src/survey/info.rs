@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use idem_client::internal::is_working;
 use idem_protocol::ClusterId;
 
 use crate::dialer::join;
@@ -67,7 +68,7 @@ impl Info {
         self.get("cluster_state").is_some()
     }
 
-    /// Whether the node acts as a primary. An isolated old primary keeps its role, but not its state.
+    /// Whether the node acts as a primary.
     pub(crate) fn is_serving(&self) -> bool {
         self.is("role", "master")
             && !self.is_loading()
@@ -76,7 +77,7 @@ impl Info {
 
     /// Whether this cluster node is a working primary, member or witness.
     pub(crate) fn is_working(&self) -> bool {
-        matches!(self.get("cluster_state"), Some("ok" | "damaged"))
+        self.get("cluster_state").is_some_and(is_working)
     }
 
     /// The server's clock in Unix milliseconds.

@@ -6,7 +6,7 @@ mod take;
 
 use std::collections::BTreeSet;
 
-use idem_client::is_at_maxclients;
+use idem_client::internal::is_at_maxclients;
 use idem_client::redis::RedisError;
 
 pub(crate) use self::info::{Info, Replica, Voter};

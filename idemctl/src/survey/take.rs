@@ -1,49 +1,43 @@
 //! Collects the answers for a survey.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use futures_util::future::join_all;
+use idem_client::internal::Search;
 use idem_client::redis::{self, RedisResult};
 
 use super::{Answer, Failure, FailureKind, Info, Survey, Unreachable, Voter, shards};
 use crate::dialer::{CONNECT_TIMEOUT, Dialer};
 use crate::identity::Identity;
 
-/// A survey connects to at most this many addresses.
-const ADDRESSES_MAX: usize = 64;
-
 /// Asks `addresses`, and then the voters and primaries that they name.
 pub(crate) async fn take(
     dialer: &Dialer,
     identity: &Identity,
-    mut addresses: Vec<String>,
+    addresses: Vec<String>,
 ) -> Result<Survey, Unreachable> {
-    let (mut answers, mut asked) = (Vec::<Answer>::new(), BTreeSet::new());
-    while !addresses.is_empty() {
-        addresses.retain(|address| asked.len() < ADDRESSES_MAX && asked.insert(address.clone()));
-        let replies = join_all(addresses.iter().map(|address| ask(dialer, address))).await;
-        for (address, reply) in std::mem::take(&mut addresses).into_iter().zip(replies) {
-            // The order of the addresses decides which id is the first.
-            let reply = reply.and_then(|reply| identity.admit(reply.0.deployment()).map(|()| reply));
-            let (info, voters) = match reply {
-                Ok((info, voters)) if info.is("server_name", "idemd") => (Ok(info), voters),
-                Ok(_) => {
-                    let (kind, text) = (
-                        FailureKind::Unverified,
-                        "the server is not idemd; check the address".to_owned(),
-                    );
-                    (Err(Failure { kind, text }), Vec::new())
-                }
-                Err(error) => (Err(error.into()), Vec::new()),
-            };
-            addresses.extend(voters.iter().map(|voter| voter.address.clone()));
-            addresses.extend(info.as_ref().ok().and_then(Info::upstream));
-            answers.push(Answer {
-                address,
-                info,
-                voters,
-            });
-        }
+    let mut search = Search::new(addresses, |address| ask(dialer, address));
+    let mut answers = Vec::new();
+    // The order of the addresses decides which id is the first.
+    while let Some((address, reply)) = search.in_order().await {
+        let reply = reply.and_then(|reply| identity.admit(reply.0.deployment()).map(|()| reply));
+        let (info, voters) = match reply {
+            Ok((info, voters)) if info.is("server_name", "idemd") => (Ok(info), voters),
+            Ok(_) => {
+                let (kind, text) = (
+                    FailureKind::Unverified,
+                    "the server is not idemd; check the address".to_owned(),
+                );
+                (Err(Failure { kind, text }), Vec::new())
+            }
+            Err(error) => (Err(error.into()), Vec::new()),
+        };
+        search.add(voters.iter().map(|voter| voter.address.clone()));
+        search.add(info.as_ref().ok().and_then(Info::upstream));
+        answers.push(Answer {
+            address,
+            info,
+            voters,
+        });
     }
     if answers.iter().any(|answer| answer.info.is_ok()) {
         return Ok(shards::by_shard(answers));
@@ -54,10 +48,10 @@ pub(crate) async fn take(
     Err(Unreachable(failures.collect()))
 }
 
-async fn ask(dialer: &Dialer, address: &str) -> RedisResult<(Info, Vec<Voter>)> {
+async fn ask(dialer: &Dialer, address: String) -> RedisResult<(Info, Vec<Voter>)> {
     let mut command = redis::cmd("INFO");
     command.arg(("default", "comparison"));
-    let (mut connection, text): (_, String) = dialer.open(address, CONNECT_TIMEOUT, &command).await?;
+    let (mut connection, text): (_, String) = dialer.open(&address, CONNECT_TIMEOUT, &command).await?;
     let info = Info::parse(&text);
     if !info.is_cluster_node() || info.is_loading() {
         return Ok((info, Vec::new()));
