@@ -7,8 +7,8 @@ use idem_protocol::idem::IdemRecord;
 use serde::Serialize;
 
 use crate::exit::Result;
-use crate::operation::{Fields, Name, Operation, db_flag, is_http};
-use crate::output::{counted, duration, escaped, key_word};
+use crate::operation::{Fields, Name, Operation, State, db_flag, is_http};
+use crate::output::{counted, duration, escaped, key_word, word};
 use crate::primary::{Primary, Session};
 
 /// The bytes of a result that the text shows.
@@ -30,12 +30,12 @@ enum Json {
     Missing {
         #[serde(flatten)]
         name: Name,
-        state: &'static str,
+        state: State,
     },
     Found {
         #[serde(flatten)]
         fields: Fields,
-        state: &'static str,
+        state: State,
         ttl_ms: u64,
         result_bytes: u64,
         result: Option<String>,
@@ -73,23 +73,23 @@ async fn read(session: &mut Session, db: u8, key: &[u8]) -> RedisResult<Descript
 }
 
 impl Description {
-    pub(crate) fn state(&self) -> &'static str {
-        self.operation.as_ref().map_or("missing", Operation::state)
+    pub(crate) fn state(&self) -> State {
+        self.operation.as_ref().map_or(State::Missing, Operation::state)
     }
 
     /// The description in words.
     pub(crate) fn rows(&self) -> Vec<(&'static str, String)> {
         let meaning = match self.state() {
-            "completed" => "a retry gets the stored result",
-            "abandoned" => "its worker has died or hangs, and its work may have taken effect",
-            "pending" => "a worker has begun it and has not completed it",
-            _ => {
+            State::Completed => "a retry gets the stored result",
+            State::Abandoned => "its worker has died or hangs, and its work may have taken effect",
+            State::Pending => "a worker has begun it and has not completed it",
+            State::Missing => {
                 "the operation was never begun, was aborted or has expired, so a retry runs it; check the key's prefix and database"
             }
         };
         let mut rows = vec![
             ("key", key_word(&self.key) + &db_flag(self.db)),
-            ("state", format!("{}: {meaning}", self.state())),
+            ("state", format!("{}: {meaning}", word(self.state()))),
         ];
         let Some(operation) = &self.operation else {
             return rows;

@@ -1,7 +1,7 @@
 //! One operation as the server has described it.
 
+use idem_client::Inspection;
 use idem_client::redis::{self, Cmd};
-use idem_client::{Inspection, State};
 use idem_http::{OperationKey, STORAGE_PREFIX};
 use serde::Serialize;
 
@@ -12,6 +12,16 @@ pub(crate) struct Operation {
     pub(crate) db: u8,
     pub(crate) key: Vec<u8>,
     pub(crate) record: Inspection,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum State {
+    Completed,
+    Pending,
+    Abandoned,
+    /// The key has no record.
+    Missing,
 }
 
 /// The line of `idemctl pending --json`.
@@ -74,20 +84,14 @@ impl Operation {
     }
 
     pub(crate) fn is_completed(&self) -> bool {
-        self.record.state == State::Completed
+        self.state() == State::Completed
     }
 
-    pub(crate) fn is_abandoned(&self) -> bool {
-        self.record
-            .hold_until_ms
-            .is_some_and(|until_ms| until_ms <= self.now_ms())
-    }
-
-    pub(crate) fn state(&self) -> &'static str {
-        match (self.is_completed(), self.is_abandoned()) {
-            (true, _) => "completed",
-            (false, true) => "abandoned",
-            (false, false) => "pending",
+    pub(crate) fn state(&self) -> State {
+        match self.record.hold_until_ms {
+            _ if self.record.state == idem_client::State::Completed => State::Completed,
+            Some(until_ms) if until_ms <= self.now_ms() => State::Abandoned,
+            _ => State::Pending,
         }
     }
 

@@ -50,6 +50,11 @@ pub(crate) fn to_json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("all maps have string keys")
 }
 
+/// The name of an enum's variant, as in JSON.
+pub(crate) fn word(variant: impl Serialize) -> String {
+    std::fmt::from_fn(|out| variant.serialize(out)).to_string()
+}
+
 /// Untrusted bytes as text without control characters and invisible characters.
 pub(crate) fn escaped(bytes: impl AsRef<[u8]>) -> String {
     Escaped(bytes.as_ref()).to_string()

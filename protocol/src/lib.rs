@@ -29,6 +29,7 @@ pub mod idem;
 pub mod ids;
 pub mod limit;
 pub mod lsn;
+pub mod option_limits;
 pub mod repl;
 pub mod resp;
 pub mod results;

@@ -110,14 +110,22 @@ pub(crate) fn original_uri(parts: &http::request::Parts) -> &Uri {
     &parts.uri
 }
 
-/// The name of the first request field that exceeds [`FIELD_BYTES_MAX`].
-pub(crate) fn too_long(uri: &Uri, content_type: Option<&[u8]>) -> Option<&'static str> {
+/// A hashed field whose length the client controls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Field {
+    Path,
+    Query,
+    ContentType,
+}
+
+/// The first request field that exceeds [`FIELD_BYTES_MAX`].
+pub(crate) fn too_long(uri: &Uri, content_type: Option<&[u8]>) -> Option<Field> {
     if uri.path().len() > FIELD_BYTES_MAX {
-        Some("path")
+        Some(Field::Path)
     } else if uri.query().is_some_and(|query| query.len() > FIELD_BYTES_MAX) {
-        Some("query")
+        Some(Field::Query)
     } else if content_type.is_some_and(|value| value.len() > FIELD_BYTES_MAX) {
-        Some("Content-Type")
+        Some(Field::ContentType)
     } else {
         None
     }

@@ -11,6 +11,7 @@ use http::{HeaderValue, Response, StatusCode};
 
 use crate::body::{RequestError, ResponseError};
 use crate::extensions::Unfinished;
+use crate::fingerprint::Field;
 use crate::key::{IDEMPOTENCY_KEY, KeyError};
 use crate::policy::Settings;
 use crate::stored_response::EnvelopeError;
@@ -25,13 +26,12 @@ pub(crate) enum Problem {
     NestedLayer,
     Method,
     Unauthenticated,
-    /// The named closure (`principal` or `scope`) returned an invalid value.
-    InvalidCaller(&'static str),
-    /// One of those closures panicked.
+    InvalidPrincipal,
+    InvalidScope,
+    /// The closure for the principal or the scope panicked.
     CallerPanicked,
     Key(KeyError),
-    /// The named request field is too long.
-    FieldTooLong(&'static str),
+    FieldTooLong(Field),
     RepeatedContentType,
     Body(RequestError),
     TooManyInFlight,
@@ -133,7 +133,8 @@ impl Problem {
             Problem::Pending | Problem::Abandoned => StatusCode::CONFLICT,
             Problem::Reused => settings.profile.reused(),
             Problem::NestedLayer
-            | Problem::InvalidCaller(_)
+            | Problem::InvalidPrincipal
+            | Problem::InvalidScope
             | Problem::CallerPanicked
             | Problem::Stored(_)
             | Problem::Unstorable(_)
@@ -170,10 +171,8 @@ impl Problem {
             Problem::Method => "This resource accepts only POST, PUT, PATCH and DELETE.",
             Problem::NestedLayer => "The service is misconfigured: this route has two idempotency layers.",
             Problem::Unauthenticated => "The request has no authenticated subject.",
-            Problem::InvalidCaller("scope") => {
-                "The service is misconfigured: the scope is empty or too long."
-            }
-            Problem::InvalidCaller(_) => "The service is misconfigured: the principal is too long.",
+            Problem::InvalidScope => "The service is misconfigured: the scope is empty or too long.",
+            Problem::InvalidPrincipal => "The service is misconfigured: the principal is too long.",
             Problem::CallerPanicked => {
                 "The callback for the principal or the scope panicked. The handler did not run."
             }
@@ -183,9 +182,9 @@ impl Problem {
             Problem::Key(KeyError::Invalid) => {
                 "The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted."
             }
-            Problem::FieldTooLong("path") => "The path is longer than 8192 bytes.",
-            Problem::FieldTooLong("query") => "The query is longer than 8192 bytes.",
-            Problem::FieldTooLong(_) => "The Content-Type is longer than 8192 bytes.",
+            Problem::FieldTooLong(Field::Path) => "The path is longer than 8192 bytes.",
+            Problem::FieldTooLong(Field::Query) => "The query is longer than 8192 bytes.",
+            Problem::FieldTooLong(Field::ContentType) => "The Content-Type is longer than 8192 bytes.",
             Problem::RepeatedContentType => "There is more than one Content-Type header.",
             Problem::Body(RequestError::TooLarge) => {
                 "The request body is over the limit. The handler did not run."

@@ -242,11 +242,11 @@ fn caller<S>(policy: &Policy<S>, parts: &Parts) -> Result<(Principal, String), P
         .filter(|principal| !principal.subject.is_empty())
         .ok_or(Problem::Unauthenticated)?;
     if !principal.fits() {
-        return Err(Problem::InvalidCaller("principal"));
+        return Err(Problem::InvalidPrincipal);
     }
     let scope = (policy.scope)(parts);
     if scope.is_empty() || scope.len() > FIELD_BYTES_MAX {
-        return Err(Problem::InvalidCaller("scope"));
+        return Err(Problem::InvalidScope);
     }
     Ok((principal, scope))
 }

@@ -5,7 +5,7 @@ use idem_cli::parse::{self, Bytes};
 use crate::deployment::{Deployment, Target};
 use crate::exit::{Exit, Result};
 use crate::operation::db_flag;
-use crate::output::{Output, counted, duration, key_word, note, table, to_json};
+use crate::output::{Output, counted, duration, key_word, note, table, to_json, word};
 use crate::primary::Primary;
 use crate::scan::{Query, scan};
 
@@ -52,7 +52,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         let rows = found.operations.iter().map(|operation| {
             [
                 key_word(&operation.key) + &db_flag(operation.db),
-                operation.state().to_owned(),
+                word(operation.state()),
                 operation.hold(),
                 duration(operation.ttl_ms()),
                 key_word(&operation.record.owner),

@@ -6,8 +6,8 @@ use tokio::time::sleep;
 
 use crate::deployment::{Deployment, POLL_INTERVAL, Target};
 use crate::exit::{Exit, Result};
-use crate::health::{NodeRow, Problem, Severity, ShardRow, Status};
-use crate::output::{Output, counted, size, table};
+use crate::health::{Kind, NodeRow, Problem, Severity, ShardRow, Status};
+use crate::output::{Output, counted, size, table, word};
 
 const HELP: &str = "\
 The exit code is 2 if a problem is critical or a warning, such as an abandoned operation. A notice does not count. \
@@ -46,8 +46,8 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         };
         let (mut status, _) = Status::gather(&survey, &deployment).await;
         status.ignore(|problem| match problem.kind {
-            "abandoned" => args.nodes_only,
-            "options" | "users" => args.allow_differences,
+            Kind::Abandoned => args.nodes_only,
+            Kind::Options | Kind::Users => args.allow_differences,
             _ => false,
         });
         if !args.wait || status.is_healthy() || wait.is_over() {
@@ -77,15 +77,13 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
 
 impl Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let health = word(self.health);
         match &self.cluster {
-            _ if !self.shards.is_empty() => write!(
-                f,
-                "{}: {}",
-                counted(self.shards.len() as u64, "shard"),
-                self.health
-            )?,
-            Some(name) => write!(f, "Cluster {name}: {}", self.health)?,
-            None => write!(f, "Server: {}", self.health)?,
+            _ if !self.shards.is_empty() => {
+                write!(f, "{}: {health}", counted(self.shards.len() as u64, "shard"))?
+            }
+            Some(name) => write!(f, "Cluster {name}: {health}")?,
+            None => write!(f, "Server: {health}")?,
         }
         if let Some(id) = &self.deployment {
             write!(f, "\nDeployment: {id}")?;
@@ -134,7 +132,7 @@ fn cells(node: &NodeRow) -> [String; 7] {
         .map(|bytes| format!(" of {}", size(bytes)));
     [
         node.address.clone(),
-        node.role.to_owned(),
+        word(node.role),
         node.state.clone(),
         or_dash(node.lag_bytes),
         or_dash(node.memory_bytes) + &limit.unwrap_or_default(),
@@ -145,7 +143,7 @@ fn cells(node: &NodeRow) -> [String; 7] {
 
 impl Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.severity.name(), self.title())?;
+        write!(f, "{}: {}", word(self.severity), self.title())?;
         write!(f, "\n  Cause: {}\n  Next:  {}", self.cause, self.next)?;
         self.commands
             .iter()

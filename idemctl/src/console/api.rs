@@ -11,7 +11,7 @@ use crate::deployment::Deployment;
 use crate::description::describe;
 use crate::exit::{Error, Result};
 use crate::health::Status;
-use crate::operation::{Operation, db_flag, is_http};
+use crate::operation::{Operation, State, db_flag, is_http};
 use crate::output::{escaped, key_word};
 use crate::primary::Primary;
 use crate::scan::{Query, scan};
@@ -117,7 +117,7 @@ impl Api {
         let abandoned = description
             .operation
             .as_ref()
-            .filter(|operation| operation.is_abandoned());
+            .filter(|operation| operation.state() == State::Abandoned);
         let commands = abandoned
             .map(|operation| commands(operation, &arguments))
             .unwrap_or_default();

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Severity::{Notice, Warning};
-use super::problem::{Problem, problem};
+use super::problem::{Kind, Problem, problem};
 use crate::survey::{Info, Node, Survey};
 
 type Answered<'a> = (&'a Node, &'a Info);
@@ -42,7 +42,7 @@ fn options(nodes: &[Answered<'_>], prefix: &str) -> Vec<Problem> {
         let next = format!(
             "Give {name} one value on all nodes, with CONFIG SET or a restart, and save it in their configuration files."
         );
-        Some(problem(Warning, "options", cause, &next).on(minority(&groups)))
+        Some(problem(Warning, Kind::Options, cause, &next).on(minority(&groups)))
     });
     differing.collect()
 }
@@ -58,7 +58,7 @@ fn users(nodes: &[Answered<'_>]) -> Option<Problem> {
         sides.join("; ")
     );
     let next = "Compare ACL LIST. Give all nodes the same users file, and send ACL LOAD to each.";
-    Some(problem(Warning, "users", cause, next).on(minority(&groups)))
+    Some(problem(Warning, Kind::Users, cause, next).on(minority(&groups)))
 }
 
 /// Each value of a field with its nodes, the most common first.
@@ -118,5 +118,5 @@ pub(super) fn after_restart(info: &Info) -> Option<Problem> {
         ),
         _ => return None,
     };
-    Some(problem(severity, "unsaved-users", cause, next))
+    Some(problem(severity, Kind::UnsavedUsers, cause, next))
 }

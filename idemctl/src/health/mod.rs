@@ -11,13 +11,13 @@ mod tests;
 use serde::Serialize;
 
 pub(crate) use self::differences::between_nodes;
-pub(crate) use self::problem::{Problem, Severity};
+pub(crate) use self::problem::{Kind, Problem, Severity};
+use crate::output::word;
 use crate::survey::{Info, Node, Survey};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Status {
-    /// `healthy`, `degraded`, or `critical`.
-    pub(crate) health: &'static str,
+    pub(crate) health: Health,
     /// `None` while no node has an id.
     pub(crate) deployment: Option<String>,
     pub(crate) cluster: Option<String>,
@@ -32,12 +32,29 @@ pub(crate) struct Status {
     pub(crate) problems: Vec<Problem>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Health {
+    Healthy,
+    Degraded,
+    Critical,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Role {
+    Primary,
+    Replica,
+    Witness,
+    #[default]
+    Unknown,
+}
+
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct NodeRow {
     pub(crate) address: String,
     pub(crate) id: Option<String>,
-    /// `primary`, `replica`, `witness` or `unknown`.
-    pub(crate) role: &'static str,
+    pub(crate) role: Role,
     /// `ok`, or the word of the node's first problem.
     pub(crate) state: String,
     /// The log that the node has not acknowledged, according to the primary.
@@ -78,11 +95,13 @@ impl Status {
             match nodes.iter_mut().find(|node| node.address == replica.address) {
                 Some(node) => node.lag_bytes = lag_bytes,
                 None => nodes.push(NodeRow {
-                    state: state(&replica.address, &problems)
-                        .unwrap_or(if replica.is_copying { "syncing" } else { "ok" })
-                        .to_owned(),
+                    state: state(
+                        &replica.address,
+                        &problems,
+                        if replica.is_copying { "syncing" } else { "ok" },
+                    ),
                     address: replica.address,
-                    role: "replica",
+                    role: Role::Replica,
                     lag_bytes,
                     ..NodeRow::default()
                 }),
@@ -122,22 +141,25 @@ impl Status {
     }
 
     pub(crate) fn is_healthy(&self) -> bool {
-        self.health == "healthy"
+        self.health == Health::Healthy
     }
 }
 
-fn health(problems: &[Problem]) -> &'static str {
+fn health(problems: &[Problem]) -> Health {
     match problems.iter().map(|problem| problem.severity).max() {
-        None | Some(Severity::Notice) => "healthy",
-        Some(Severity::Warning) => "degraded",
-        Some(Severity::Critical) => "critical",
+        None | Some(Severity::Notice) => Health::Healthy,
+        Some(Severity::Warning) => Health::Degraded,
+        Some(Severity::Critical) => Health::Critical,
     }
 }
 
 /// The word of a node's first problem.
-fn state(address: &String, problems: &[Problem]) -> Option<&'static str> {
+fn state(address: &String, problems: &[Problem], otherwise: &str) -> String {
     let is_own = |problem: &&Problem| problem.severity > Severity::Notice && problem.nodes.contains(address);
-    problems.iter().find(is_own).map(|problem| problem.kind)
+    problems
+        .iter()
+        .find(is_own)
+        .map_or(otherwise.to_owned(), |problem| word(problem.kind))
 }
 
 fn row(node: &Node, problems: &[Problem]) -> NodeRow {
@@ -148,12 +170,12 @@ fn row(node: &Node, problems: &[Problem]) -> NodeRow {
         address: node.address.clone(),
         id: node.voter.as_ref().map(|voter| voter.id.clone()),
         role: match loaded {
-            _ if node.voter.as_ref().is_some_and(|voter| voter.is_witness) => "witness",
-            Some(info) if info.is("role", "master") => "primary",
-            Some(_) => "replica",
-            None => "unknown",
+            _ if node.voter.as_ref().is_some_and(|voter| voter.is_witness) => Role::Witness,
+            Some(info) if info.is("role", "master") => Role::Primary,
+            Some(_) => Role::Replica,
+            None => Role::Unknown,
         },
-        state: state(&node.address, problems).unwrap_or("ok").to_owned(),
+        state: state(&node.address, problems, "ok"),
         lag_bytes: None,
         memory_bytes: number("used_memory"),
         memory_limit_bytes: number("maxmemory").filter(|bytes| *bytes > 0),

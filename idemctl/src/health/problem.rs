@@ -1,10 +1,11 @@
 //! A problem, with its cause and its next step.
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
-use Severity::{Critical, Notice, Warning};
+use crate::output::word;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Severity {
     /// The deployment is healthy, but the operator should know.
     Notice,
@@ -13,27 +14,63 @@ pub(crate) enum Severity {
     Critical,
 }
 
-impl Severity {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Notice => "notice",
-            Warning => "warning",
-            Critical => "critical",
-        }
-    }
-}
-
-impl Serialize for Severity {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.name())
-    }
+/// One stable word for each problem. For a cluster node, it is the `cluster_state` or `cluster_health` of INFO.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Kind {
+    Abandoned,
+    Backup,
+    Certificate,
+    ClientPause,
+    Conflict,
+    Damaged,
+    Disconnected,
+    Disk,
+    Down,
+    Electing,
+    Expired,
+    FewVoters,
+    Foreign,
+    Forming,
+    Full,
+    Lagging,
+    Loading,
+    Maxclients,
+    Memory,
+    Moving,
+    NoOwner,
+    NoPrimary,
+    NoSlots,
+    Noreplicas,
+    Options,
+    Paused,
+    Recovering,
+    Removed,
+    Replaced,
+    SeveralPrimaries,
+    ShardDown,
+    ShardLink,
+    ShardsUnknown,
+    Silent,
+    Slow,
+    Snapshot,
+    Stalled,
+    Stopping,
+    Syncing,
+    Ttl,
+    TwoOwners,
+    Unreachable,
+    Unreadable,
+    UnsavedUsers,
+    Unverified,
+    Unwritable,
+    Users,
 }
 
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Problem {
     pub(crate) severity: Severity,
-    /// One stable word. For a cluster node, it is the `cluster_state` or `cluster_health` of INFO.
-    pub(crate) kind: &'static str,
+    pub(crate) kind: Kind,
     /// The nodes that have the problem. Empty for a problem of the whole deployment.
     pub(crate) nodes: Vec<String>,
     pub(crate) cause: String,
@@ -42,12 +79,7 @@ pub(crate) struct Problem {
     pub(crate) commands: Vec<String>,
 }
 
-pub(super) fn problem(
-    severity: Severity,
-    kind: &'static str,
-    cause: impl Into<String>,
-    next: &str,
-) -> Problem {
+pub(super) fn problem(severity: Severity, kind: Kind, cause: impl Into<String>, next: &str) -> Problem {
     Problem {
         severity,
         kind,
@@ -62,30 +94,31 @@ impl Problem {
     /// The kind and the nodes.
     pub(crate) fn title(&self) -> String {
         match self.nodes.is_empty() {
-            true => self.kind.to_owned(),
-            false => format!("{} on {}", self.kind, self.nodes.join(", ")),
+            true => word(self.kind),
+            false => format!("{} on {}", word(self.kind), self.nodes.join(", ")),
         }
     }
 
     /// Whether the problem stays until an operator acts.
     pub(crate) fn needs_operator(&self) -> bool {
-        [
-            "abandoned",
-            "conflict",
-            "few-voters",
-            "foreign",
-            "no-slots",
-            "options",
-            "removed",
-            "replaced",
-            "several-primaries",
-            "shards-unknown",
-            "ttl",
-            "unsaved-users",
-            "unverified",
-            "users",
-        ]
-        .contains(&self.kind)
+        use Kind::*;
+        matches!(
+            self.kind,
+            Abandoned
+                | Conflict
+                | FewVoters
+                | Foreign
+                | NoSlots
+                | Options
+                | Removed
+                | Replaced
+                | SeveralPrimaries
+                | ShardsUnknown
+                | Ttl
+                | UnsavedUsers
+                | Unverified
+                | Users
+        )
     }
 
     pub(super) fn on(self, nodes: Vec<String>) -> Problem {

@@ -4,7 +4,7 @@
 
 use super::Severity::{Critical, Notice, Warning};
 use super::differences::after_restart;
-use super::problem::{Problem, problem};
+use super::problem::{Kind, Problem, problem};
 use super::resources::{of_health, of_resources};
 use crate::output::{counted, duration, shell_word};
 use crate::survey::{Failure, FailureKind, Info, Node, Replica, Survey};
@@ -59,7 +59,7 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
             };
             vec![problem(
                 Critical,
-                "no-primary",
+                Kind::NoPrimary,
                 "No node acts as the primary, so clients cannot begin or complete operations.",
                 next,
             )]
@@ -71,7 +71,7 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
                 addresses.join(" and ")
             );
             let next = "Check that ADDR names one deployment. If it does, stop the old primary, and see \"After a failure\" in replication.md.";
-            vec![problem(Critical, "several-primaries", cause, next)]
+            vec![problem(Critical, Kind::SeveralPrimaries, cause, next)]
         }
     };
     if (1..3).contains(&survey.voters.len()) {
@@ -81,7 +81,7 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
         );
         let few = problem(
             Warning,
-            "few-voters",
+            Kind::FewVoters,
             cause,
             "Start a node with an empty directory, and add it.",
         );
@@ -100,14 +100,11 @@ fn of_other_replica(replica: Replica, survey: &Survey) -> Option<Problem> {
         );
         let silent = problem(
             Warning,
-            "silent",
+            Kind::Silent,
             cause,
             "Check its process and its network, and do not promote it meanwhile.",
         );
-        Problem {
-            nodes: vec![replica.address],
-            ..silent
-        }
+        silent.on(vec![replica.address])
     })
 }
 
@@ -133,7 +130,7 @@ fn of_operations(primary: &Info, arguments: &str) -> Vec<Problem> {
             Warning
         };
         problems.push(
-            problem(severity, "abandoned", cause, next)
+            problem(severity, Kind::Abandoned, cause, next)
                 .with_command(format!("idemctl pending {arguments} --abandoned"))
                 .with_command(format!(
                     "idemctl resolve {arguments} --prefix PREFIX --ask PROGRAM --dry-run"
@@ -147,7 +144,7 @@ fn of_operations(primary: &Info, arguments: &str) -> Vec<Problem> {
         );
         problems.push(problem(
             Notice,
-            "expired",
+            Kind::Expired,
             cause,
             "Find the keys with \"has expired\" in the primary's log, and check them for duplicates.",
         ));
@@ -159,32 +156,32 @@ fn of_operations(primary: &Info, arguments: &str) -> Vec<Problem> {
 pub(super) fn of_failure(failure: &Failure, is_heard: bool, is_cluster: bool) -> Problem {
     let (kind, cause, next) = match failure.kind {
         FailureKind::Foreign => (
-            "foreign",
+            Kind::Foreign,
             "Another deployment answers at this address",
             "Correct ADDR or the node's name, or stop that server. Clients without a pinned id could run operations twice there.",
         ),
         FailureKind::Unverified => (
-            "unverified",
+            Kind::Unverified,
             "The node runs, but idemctl cannot verify it or log in",
             "Correct the node's certificate, CA file or users, and keep its directory. SIGHUP reloads certificates, and ACL LOAD users.",
         ),
         FailureKind::AtMaxclients => (
-            "maxclients",
+            Kind::Maxclients,
             "The node refuses new connections",
             "Close idle clients, or raise maxclients with CONFIG SET on an open connection.",
         ),
         _ if is_heard => (
-            "unreachable",
+            Kind::Unreachable,
             "The cluster hears this node, but idemctl does not",
             "Check the firewall. After CLIENT PAUSE, send CLIENT UNPAUSE.",
         ),
         _ if is_cluster => (
-            "down",
+            Kind::Down,
             "The node does not answer",
             "Start the node, or check its network. If its disk is lost, start it with an empty directory.",
         ),
         _ => (
-            "down",
+            Kind::Down,
             "The node does not answer",
             "Start the server, or check its network. Its log says why it has stopped.",
         ),
@@ -207,7 +204,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
         let loading = || {
             problem(
                 Warning,
-                "loading",
+                Kind::Loading,
                 "The node is loading its log, or waits for a copy.",
                 "Wait. Its log shows the progress.",
             )
@@ -229,7 +226,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
         );
         return vec![problem(
             Warning,
-            "foreign",
+            Kind::Foreign,
             cause,
             "Correct ADDR, or restart the node with the right cluster-name.",
         )];
@@ -246,7 +243,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
     // Clients notice a disk problem only on the primary.
     for problem in problems
         .iter_mut()
-        .filter(|problem| ["full", "stalled", "unwritable"].contains(&problem.kind))
+        .filter(|problem| matches!(problem.kind, Kind::Full | Kind::Stalled | Kind::Unwritable))
     {
         problem.severity = if info.is_serving() { Critical } else { Warning };
     }
@@ -259,39 +256,39 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
     Some(match info.get("cluster_state")? {
         "forming" => problem(
             Warning,
-            "forming",
+            Kind::Forming,
             "A listed node is missing or has another list, or the cluster has not added this node.",
             "Start all nodes with the same cluster-nodes and cluster-name, and check their peer ports. A node at a new address needs `idemctl nodes add`.",
         ),
         "electing" if info.is("cluster_waits_for_member", "1") => problem(
             Critical,
-            "electing",
+            Kind::Electing,
             "This member has restarted, and no other member has proven that its log is complete.",
             "Start another member. Force a failover only if all others are lost for good: it loses writes if this directory is an old copy.",
         )
         .with_command(format!("idemctl failover {arguments} --force --to {address}")),
         "electing" => problem(
             Warning,
-            "electing",
+            Kind::Electing,
             "The node sees no primary.",
             "Bring back a majority of the nodes, including a member. If they run, check their peer ports, and their logs for a wrong secret or TLS errors.",
         ),
-        "noreplicas" => problem(Warning, "noreplicas", "The primary reaches too few members, so it answers NOREPLICAS.", "Bring back another data node, or its network."),
-        "paused" => problem(Warning, "paused", "The primary is in a switchover, and commands wait.", "Wait. A switchover ends within seconds."),
+        "noreplicas" => problem(Warning, Kind::Noreplicas, "The primary reaches too few members, so it answers NOREPLICAS.", "Bring back another data node, or its network."),
+        "paused" => problem(Warning, Kind::Paused, "The primary is in a switchover, and commands wait.", "Wait. A switchover ends within seconds."),
         "syncing" => {
             let error = info.get("master_link_error").filter(|error| !error.is_empty());
             let link = error.map(|error| format!(" Its link is down: {error}."));
             let cause = format!("The node is copying or catching up.{}", link.unwrap_or_default());
-            problem(Warning, "syncing", cause, "Wait, and stop no other node meanwhile.")
+            problem(Warning, Kind::Syncing, cause, "Wait, and stop no other node meanwhile.")
                 .with_command(format!("idemctl status {arguments} --wait --nodes-only"))
         }
         "conflict" => problem(
             Critical,
-            "conflict",
+            Kind::Conflict,
             "The cluster's history lacks committed records of this node, so operations may run twice.",
             "Stop the applications, keep every directory, and follow \"A node reports conflict\" in runbook.md.",
         ),
-        "removed" => problem(Warning, "removed", "The cluster has removed this node.", "Stop it. It can return only with an empty directory."),
+        "removed" => problem(Warning, Kind::Removed, "The cluster has removed this node.", "Stop it. It can return only with an empty directory."),
         _ => return None,
     })
 }
@@ -303,7 +300,7 @@ fn of_link(info: &Info) -> Option<Problem> {
         let cause = format!("The replica does not follow {primary}: {error}.");
         return Some(problem(
             Warning,
-            "disconnected",
+            Kind::Disconnected,
             cause,
             "Fix that cause. The replica reconnects by itself.",
         ));
@@ -312,7 +309,7 @@ fn of_link(info: &Info) -> Option<Problem> {
     (lag_ms > LAG_MS_MAX).then(|| {
         problem(
             Warning,
-            "lagging",
+            Kind::Lagging,
             cause,
             "Check its disk and its network, and do not promote it meanwhile.",
         )

@@ -1,16 +1,15 @@
 //! The problems of a node's disk, memory and other limits. The thresholds are those of `packaging/monitoring/alerts.yml`.
 
+use idem_protocol::option_limits::{MAX_TTL_MS_MIN, MAXMEMORY_MIN};
+
 use super::Severity::{Critical, Notice, Warning};
-use super::problem::{Problem, problem};
+use super::problem::{Kind, Problem, problem};
 use crate::output::{duration, size};
 use crate::survey::Info;
 
 const WRITE_WAIT_MS_MAX: u64 = 5000;
 const ACK_DELAY_MS_MAX: u64 = 200;
 const USED_PERCENT_MAX: u64 = 85;
-/// The server refuses to start with lower limits, but CONFIG SET accepts them.
-const MAXMEMORY_MIN: u64 = 64 << 10;
-const MAX_TTL_MS_MIN: u64 = 1000;
 const BACKUP_AGE_MS_MAX: u64 = 300_000;
 const CERTIFICATE_MS_MIN: u64 = 14 * 86_400_000;
 
@@ -18,37 +17,37 @@ const CERTIFICATE_MS_MIN: u64 = 14 * 86_400_000;
 pub(super) fn of_health(health: &str) -> Option<Problem> {
     let (kind, cause, next) = match health {
         "recovering" => (
-            "recovering",
+            Kind::Recovering,
             "A problem of this node has ended less than ten seconds ago.",
             "Wait. Its log names the problem.",
         ),
         "damaged" => (
-            "damaged",
+            Kind::Damaged,
             "The node has found a damaged file, and replaces it.",
             "Do not restart it or replace another node meanwhile. If it lasts, follow \"A file is damaged\" in runbook.md.",
         ),
         "full" => (
-            "full",
+            Kind::Full,
             "The disk lacks space for new operations.",
             "Add space or lower wal-keep-bytes. \"The disk is full\" in runbook.md lists the files that you may delete.",
         ),
         "stopping" => (
-            "stopping",
+            Kind::Stopping,
             "The node shuts down.",
             "Start it again after its exit.",
         ),
         "unwritable" => (
-            "unwritable",
+            Kind::Unwritable,
             "The disk rejects writes.",
             "Check the kernel log and the mount. After a new disk, start with an empty directory.",
         ),
         "stalled" => (
-            "stalled",
+            Kind::Stalled,
             "The disk has not finished a write in time.",
             "Check the kernel log and the volume, and move other writers off this disk.",
         ),
         "unreadable" => (
-            "unreadable",
+            Kind::Unreadable,
             "The log is too damaged for a start, and the node waits for a copy from the primary.",
             "Wait, and check its disk. The copy needs a primary, and space beside the old files.",
         ),
@@ -58,24 +57,15 @@ pub(super) fn of_health(health: &str) -> Option<Problem> {
 }
 
 pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
+    let wait_ms = info
+        .number("wal_write_wait_ms")
+        .max(info.number("wal_space_wait_ms"));
     let faults = [
-        (
-            "full",
-            info.is("aof_last_write_status", "err") || info.is("result_disk_full", "1"),
-        ),
-        (
-            "stalled",
-            info.number("wal_write_wait_ms")
-                .max(info.number("wal_space_wait_ms"))
-                > WRITE_WAIT_MS_MAX,
-        ),
-        ("damaged", info.number("damaged_files") > 0),
+        (info.is("aof_last_write_status", "err") || info.is("result_disk_full", "1")).then_some("full"),
+        (wait_ms > WRITE_WAIT_MS_MAX).then_some("stalled"),
+        (info.number("damaged_files") > 0).then_some("damaged"),
     ];
-    let mut problems: Vec<Problem> = faults
-        .into_iter()
-        .filter(|(_, has)| *has)
-        .filter_map(|(kind, _)| of_health(kind))
-        .collect();
+    let mut problems = Vec::from_iter(faults.into_iter().flatten().filter_map(of_health));
     let is_almost_full = |used: u64, total: u64| total > 0 && used / USED_PERCENT_MAX > total / 100;
     let (used, limit) = (info.number("used_memory"), info.number("maxmemory"));
     let is_tiny = (1..MAXMEMORY_MIN).contains(&limit);
@@ -92,7 +82,7 @@ pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
         };
         problems.push(problem(
             severity,
-            "memory",
+            Kind::Memory,
             cause,
             "Raise maxmemory with CONFIG SET. Deleting records would let operations run twice.",
         ));
@@ -106,7 +96,7 @@ pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
         let cause = format!("The disk is more than {USED_PERCENT_MAX}% full.");
         problems.push(problem(
             Notice,
-            "disk",
+            Kind::Disk,
             cause,
             "Add space or lower wal-keep-bytes.",
         ));
@@ -115,7 +105,7 @@ pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
         let cause = "The last snapshot has failed, so the log keeps growing.";
         problems.push(problem(
             Warning,
-            "snapshot",
+            Kind::Snapshot,
             cause,
             "Fix the cause that the node's log names, and send BGSAVE.",
         ));
@@ -126,7 +116,7 @@ pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
         );
         let slow = problem(
             Notice,
-            "slow",
+            Kind::Slow,
             cause,
             "Look for packet loss and slow disks. Fail over if the primary's link is the cause.",
         );
@@ -137,14 +127,14 @@ pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
     if info.is_serving() && backup_age_ms > BACKUP_AGE_MS_MAX {
         let cause = format!("No backup has been current for {}.", duration(backup_age_ms));
         let next = "Read the log of walctl fetch, and start it again.";
-        problems.push(problem(Notice, "backup", cause, next));
+        problems.push(problem(Notice, Kind::Backup, cause, next));
     }
     let expiry_ms = info.number("tls_cert_expiry_time").saturating_mul(1000);
     if expiry_ms > 0 && expiry_ms < info.now_ms() + CERTIFICATE_MS_MIN {
         let cause = "The node's certificate expires within 14 days.";
         problems.push(problem(
             Notice,
-            "certificate",
+            Kind::Certificate,
             cause,
             "Replace the certificate and key files, and send SIGHUP.",
         ));
@@ -163,7 +153,7 @@ fn of_admission(info: &Info) -> Vec<Problem> {
         );
         problems.push(problem(
             severity,
-            "client-pause",
+            Kind::ClientPause,
             cause,
             "Send CLIENT UNPAUSE, unless a failover tool has set the pause.",
         ));
@@ -174,7 +164,7 @@ fn of_admission(info: &Info) -> Vec<Problem> {
             format!("idemctl has taken the last of {limit} connections, so the node refuses new ones.");
         problems.push(problem(
             severity,
-            "maxclients",
+            Kind::Maxclients,
             cause,
             "Close idle clients, or raise maxclients with CONFIG SET.",
         ));
@@ -184,7 +174,7 @@ fn of_admission(info: &Info) -> Vec<Problem> {
         let cause = format!("BEGIN gets an error for every TTL above {ttl_ms} milliseconds.");
         problems.push(problem(
             severity,
-            "ttl",
+            Kind::Ttl,
             cause,
             "Raise idem-max-ttl-ms with CONFIG SET. A day is 86400000.",
         ));

@@ -6,12 +6,12 @@ use futures_util::future::join_all;
 use idem_protocol::shard::{ShardId, SlotSet, Step};
 
 use super::Severity::{Critical, Notice, Warning};
-use super::problem::problem;
+use super::problem::{Kind, problem};
 use super::problems::of_failure;
-use super::{NodeRow, Problem, ShardRow, Status, differences};
+use super::{NodeRow, Problem, Role, ShardRow, Status, differences};
 use crate::deployment::Deployment;
 use crate::dialer::describe;
-use crate::output::{counted, shell_word};
+use crate::output::{counted, shell_word, word};
 use crate::shards::{Roster, addresses, ask};
 use crate::survey::{FailureKind, Survey, Unreachable};
 
@@ -67,9 +67,9 @@ impl Status {
         for (id, addresses, outcome) in surveys.await {
             // ADDR can name a node of this shard that does not answer. Its problem belongs here.
             self.nodes
-                .retain(|node| node.role != "unknown" || !addresses.contains(&node.address));
+                .retain(|node| node.role != Role::Unknown || !addresses.contains(&node.address));
             self.ignore(|problem| {
-                problem.kind == "down" && problem.nodes.iter().all(|node| addresses.contains(node))
+                problem.kind == Kind::Down && problem.nodes.iter().all(|node| addresses.contains(node))
             });
             match outcome {
                 Ok((other, survey)) => {
@@ -120,14 +120,10 @@ impl Status {
             let failure = unreachable.0.iter().find(|(failed, _)| *failed == address);
             let problem =
                 failure.map(|(_, failure)| of_failure(failure, false, false).on(vec![address.clone()]));
-            let problem = problem.filter(|problem| problem.kind != "down");
+            let problem = problem.filter(|problem| problem.kind != Kind::Down);
             self.nodes.push(NodeRow {
                 address,
-                role: "unknown",
-                state: problem
-                    .as_ref()
-                    .map_or("shard-down", |problem| problem.kind)
-                    .to_owned(),
+                state: word(problem.as_ref().map_or(Kind::ShardDown, |problem| problem.kind)),
                 ..NodeRow::default()
             });
             self.add_problems(problem);
@@ -174,7 +170,7 @@ async fn find_roster(deployment: &Deployment, address: &str) -> Result<(ShardId,
         let cause = format!("{address} does not list the other shards: {}.", describe(&error));
         problem(
             Warning,
-            "shards-unknown",
+            Kind::ShardsUnknown,
             cause,
             "The user needs the rule `+shards|state`.",
         )
@@ -185,20 +181,20 @@ async fn find_roster(deployment: &Deployment, address: &str) -> Result<(ShardId,
     );
     let (kind, cause, next) = match &first.record {
         None => (
-            "no-slots",
+            Kind::NoSlots,
             outside,
             "Run `idemctl shards create`, `add` or `adopt`.",
         ),
         Some(record) if record.restored_from.is_some() => {
-            ("no-slots", outside, "Run `idemctl shards adopt`.")
+            (Kind::NoSlots, outside, "Run `idemctl shards adopt`.")
         }
         Some(record) if record.layout.successor(own).is_some() => (
-            "replaced",
+            Kind::Replaced,
             "Another shard has replaced this one.",
             "Stop its nodes. See \"A shard has lost its slots\" in runbook.md.",
         ),
         Some(record) if record.layout.current().all(|(id, _)| id != own) => (
-            "removed",
+            Kind::Removed,
             "This shard was removed from its deployment.",
             "Stop its nodes, and give clients and idemctl the address of another shard.",
         ),
@@ -229,8 +225,8 @@ fn ownership_problems(roster: &Roster) -> Vec<Problem> {
     let next =
         "A shard may run on an old copy of its directory. See \"A shard has lost its slots\" in runbook.md.";
     let found = [
-        ("two-owners", "two owners", twice),
-        ("no-owner", "no owner", explained.complement()),
+        (Kind::TwoOwners, "two owners", twice),
+        (Kind::NoOwner, "no owner", explained.complement()),
     ];
     let found = found.into_iter().filter(|(.., slots)| !slots.is_empty());
     found
@@ -275,7 +271,7 @@ fn shard_problems(
                 };
                 let mut down = problem(
                     if slots > 0 { Critical } else { Warning },
-                    "shard-down",
+                    Kind::ShardDown,
                     cause,
                     next,
                 );
@@ -293,7 +289,7 @@ fn shard_problems(
             let cause = format!("{} has no link to {reason}.", state.dialed);
             problem(
                 Warning,
-                "shard-link",
+                Kind::ShardLink,
                 cause,
                 "Check the peer port, cluster-secret-file and the certificates. After a change of address, run `idemctl shards add`.",
             )
@@ -316,7 +312,12 @@ fn shard_problems(
                 _ => format!("The move ends by itself while the shard {partner} is in reach."),
             };
             let is_stuck = open.step == Step::Given && !is_in_reach;
-            problem(if is_stuck { Critical } else { Notice }, "moving", cause, &next)
+            problem(
+                if is_stuck { Critical } else { Notice },
+                Kind::Moving,
+                cause,
+                &next,
+            )
         }));
     }
     problems

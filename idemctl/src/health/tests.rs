@@ -221,7 +221,7 @@ fn the_manual_lists_every_unhealthy_state() {
         let problem = status
             .problems
             .iter()
-            .find(|problem| problem.kind == kind)
+            .find(|problem| crate::output::word(problem.kind) == kind)
             .expect(word);
         assert!(
             !status.is_healthy() && status.nodes.iter().any(|node| node.state == kind),

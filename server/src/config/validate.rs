@@ -2,6 +2,7 @@
 
 use idem_engine::EvictionPolicy;
 use idem_protocol::idem::TTL_MS_CEILING;
+use idem_protocol::option_limits::{MAX_TTL_MS_MIN, MAXMEMORY_MIN};
 
 use super::cluster::{check_node_list, check_shard};
 use super::error::ConfigError;
@@ -111,11 +112,6 @@ pub fn warnings(options: &Options) -> Vec<String> {
     }
     warnings
 }
-
-/// Below this limit, the server would reject almost every write.
-const MAXMEMORY_MIN: u64 = 64 << 10;
-/// A lower limit is a number of days or hours.
-const MAX_TTL_MS_MIN: u64 = 1000;
 
 fn format_bytes(bytes: usize) -> String {
     u64::try_from(bytes).map_or_else(|_| bytes.to_string(), format_size)

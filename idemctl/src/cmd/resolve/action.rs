@@ -4,8 +4,8 @@ use idem_client::redis;
 use serde::Serialize;
 
 use crate::exit::Result;
-use crate::operation::{Name, Operation, db_flag};
-use crate::output::{Output, duration, key_word};
+use crate::operation::{Name, Operation, State, db_flag};
+use crate::output::{Output, duration, key_word, word};
 use crate::primary::Primary;
 
 #[derive(Debug)]
@@ -105,10 +105,10 @@ pub(super) async fn apply(
     Ok(match (now, action) {
         // The key is not free. Only after an abort is a new attempt what the operator has wanted.
         (Some(now), _) if now.record.owner != operation.record.owner => Outcome {
-            is_resolved: matches!(action, Action::Abort) && now.state() != "abandoned",
+            is_resolved: matches!(action, Action::Abort) && now.state() != State::Abandoned,
             ..Outcome::unresolved(
                 "replaced",
-                format!("a newer attempt has the key, and is {}", now.state()),
+                format!("a newer attempt has the key, and is {}", word(now.state())),
             )
         },
         (Some(now), Action::Keep { .. }) if !now.is_completed() => Outcome {

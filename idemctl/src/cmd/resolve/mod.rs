@@ -17,6 +17,7 @@ use self::action::{Action, Outcome, apply, inspect};
 use self::ask::Program;
 use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Exit, Result};
+use crate::operation::State;
 use crate::output::{Output, counted, key_word, note};
 use crate::primary::Primary;
 use crate::scan::{Query, scan};
@@ -157,7 +158,7 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
         {
             Outcome::unresolved("unchanged", "the operation is completed")
         }
-        Some(operation) if operation.state() == "pending" && !args.force => Outcome::unresolved(
+        Some(operation) if operation.state() == State::Pending && !args.force => Outcome::unresolved(
             "unchanged",
             format!(
                 "its worker may still run (hold: {}); pass --force if that worker has stopped",
