@@ -61,11 +61,6 @@ impl OutcomeRecorder {
         self.span.clone().unwrap_or_else(Span::current)
     }
 
-    /// Starts an attempt, which counts as failed until another outcome is set.
-    pub(crate) fn begin(&mut self) {
-        self.set(Outcome::Failed);
-    }
-
     pub(crate) fn set(&mut self, outcome: Outcome) {
         self.outcome = Some(outcome);
     }

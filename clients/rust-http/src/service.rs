@@ -65,24 +65,7 @@ impl<S, Inner: fmt::Debug> fmt::Debug for IdempotencyService<S, Inner> {
 type ServiceResult<B, E> = Result<Response<LayerBody<B>>, E>;
 
 /// The response future of [`IdempotencyService`]. Dropping it does not cancel an attempt that has started.
-#[must_use = "futures do nothing unless polled"]
-pub struct ResponseFuture<B, E> {
-    future: Pin<Box<dyn Future<Output = ServiceResult<B, E>> + Send>>,
-}
-
-impl<B, E> fmt::Debug for ResponseFuture<B, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ResponseFuture").finish_non_exhaustive()
-    }
-}
-
-impl<B, E> Future for ResponseFuture<B, E> {
-    type Output = ServiceResult<B, E>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        self.future.as_mut().poll(context)
-    }
-}
+pub type ResponseFuture<B, E> = Pin<Box<dyn Future<Output = ServiceResult<B, E>> + Send>>;
 
 impl<S, Inner, RequestBody, ResponseBody> Service<Request<RequestBody>> for IdempotencyService<S, Inner>
 where
@@ -109,17 +92,15 @@ where
     fn call(&mut self, request: Request<RequestBody>) -> Self::Future {
         // Cloning is correct here: both futures call `poll_ready` on the clone.
         let (settings, mut inner) = (&self.policy.settings, self.inner.clone());
-        let future: Pin<Box<dyn Future<Output = _> + Send>> =
-            if settings.key_required || request.headers().contains_key(&settings.key_header) {
-                Box::pin(handle(Arc::clone(&self.policy), inner, request))
-            } else {
-                Box::pin(async move {
-                    poll_fn(|context| inner.poll_ready(context)).await?;
-                    let response = inner.call(request.map(LayerBody::untouched)).await?;
-                    Ok(response.map(LayerBody::untouched))
-                })
-            };
-        ResponseFuture { future }
+        if settings.key_required || request.headers().contains_key(&settings.key_header) {
+            Box::pin(handle(Arc::clone(&self.policy), inner, request))
+        } else {
+            Box::pin(async move {
+                poll_fn(|context| inner.poll_ready(context)).await?;
+                let response = inner.call(request.map(LayerBody::untouched)).await?;
+                Ok(response.map(LayerBody::untouched))
+            })
+        }
     }
 }
 
@@ -158,7 +139,8 @@ where
     let attempt = {
         let policy = Arc::clone(&policy);
         async move {
-            recorder.begin();
+            // An attempt counts as failed until another outcome is set.
+            recorder.set(Outcome::Failed);
             let finished = attempt::run(policy, operation, inner, request).await;
             if let Ok(Finished { outcome, .. }) = &finished {
                 recorder.set(*outcome);

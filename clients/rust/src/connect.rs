@@ -10,6 +10,9 @@ use crate::diagnosis::dial;
 use crate::error::Error;
 use crate::identity::Identity;
 
+/// Long enough for a slow sync.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
+
 /// The address of a server: a URL (`redis://user:password@host:port/database`), a host and port, or a
 /// `redis::ConnectionInfo`. A URL's user and password must be percent-encoded.
 pub trait ServerAddress {
@@ -63,19 +66,41 @@ pub(crate) fn address(client: &Client) -> &ConnectionAddr {
     client.get_connection_info().addr()
 }
 
+#[derive(Clone)]
+pub(crate) struct Options {
+    pub(crate) connect_timeout: Duration,
+    pub(crate) response_timeout: Duration,
+    /// `CLIENT DURABILITY REPLICAS`, or 0.
+    pub(crate) replicas: u8,
+    pub(crate) identity: Identity,
+}
+
+impl Options {
+    pub(crate) fn new(connect_timeout: Duration) -> Options {
+        Options {
+            connect_timeout,
+            response_timeout: RESPONSE_TIMEOUT,
+            replicas: 0,
+            identity: Identity::default(),
+        }
+    }
+}
+
 /// Connects, checks the deployment, and sends `CLIENT DURABILITY REPLICAS` unless `replicas` is 0.
 pub(crate) async fn open(
-    client: Client,
+    client: &Client,
     config: &AsyncConnectionConfig,
-    response_timeout: Duration,
-    replicas: u8,
-    identity: &Identity,
+    options: &Options,
 ) -> RedisResult<MultiplexedConnection> {
-    let mut connection = dial(&with_user_timeout(client.clone(), response_timeout)?, config).await?;
-    check_identity(identity, &mut connection, &client).await?;
-    if replicas > 0 {
+    let mut connection = dial(
+        &with_user_timeout(client.clone(), options.response_timeout)?,
+        config,
+    )
+    .await?;
+    check_identity(&options.identity, &mut connection, client).await?;
+    if options.replicas > 0 {
         redis::cmd("CLIENT")
-            .arg(("DURABILITY", "REPLICAS", u32::from(replicas)))
+            .arg(("DURABILITY", "REPLICAS", u32::from(options.replicas)))
             .exec_async(&mut connection)
             .await?;
     }

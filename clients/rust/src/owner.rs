@@ -1,5 +1,7 @@
 //! Owner tokens.
 
+use std::io::Write;
+
 use crate::error::{Error, ErrorKind};
 
 const RANDOM_BYTES: usize = 16;
@@ -25,15 +27,8 @@ impl OwnerToken {
                 false,
             )
         })?;
-        let digit = |nibble: u8| match nibble {
-            0..=9 => b'0' + nibble,
-            _ => b'a' + nibble - 10,
-        };
         let mut token = [0; 2 * RANDOM_BYTES];
-        for (pair, byte) in token.chunks_exact_mut(2).zip(random) {
-            pair[0] = digit(byte >> 4);
-            pair[1] = digit(byte & 15);
-        }
+        write!(&mut token[..], "{:032x}", u128::from_be_bytes(random)).expect("32 digits fill the token");
         Ok(OwnerToken(token))
     }
 

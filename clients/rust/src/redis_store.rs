@@ -6,10 +6,10 @@ use idem_protocol::DeploymentId;
 use redis::Client;
 
 use crate::commands::AsyncIdempotencyCommands;
-use crate::connect::ServerAddress;
+use crate::connect::{Options, ServerAddress};
 use crate::error::Error;
 use crate::identity::Identity;
-use crate::lazy::{LazyConnection, Options};
+use crate::lazy::LazyConnection;
 use crate::outcome::{Begin, BeginOptions, Inspection};
 use crate::store::Store;
 
@@ -25,10 +25,7 @@ use crate::store::Store;
 /// # let _ = store; Ok(()) }
 /// ```
 #[derive(Clone, Debug)]
-pub struct RedisStore {
-    connection: LazyConnection,
-    is_cluster: bool,
-}
+pub struct RedisStore(LazyConnection);
 
 impl RedisStore {
     /// Creates a store for one server, such as `redis://host:port/database`.
@@ -59,11 +56,7 @@ impl RedisStore {
         nodes: impl IntoIterator<Item: ServerAddress>,
     ) -> Result<RedisStore, Error> {
         let nodes: Result<Vec<Client>, _> = nodes.into_iter().map(ServerAddress::into_client).collect();
-        let connection = LazyConnection::cluster(name, &nodes?)?;
-        Ok(RedisStore {
-            connection,
-            is_cluster: true,
-        })
+        Ok(RedisStore(LazyConnection::cluster(name, &nodes?)?))
     }
 
     /// Creates a store that sends each key to the primary of its shard. `nodes` are addresses of any nodes, as for
@@ -81,10 +74,7 @@ impl RedisStore {
     /// `nodes` is empty, an address is invalid, or it selects another database than 0.
     pub fn open_shards(nodes: impl IntoIterator<Item: ServerAddress>) -> Result<RedisStore, Error> {
         let nodes: Result<Vec<Client>, _> = nodes.into_iter().map(ServerAddress::into_client).collect();
-        Ok(RedisStore {
-            connection: LazyConnection::shards(&nodes?)?,
-            is_cluster: true,
-        })
+        Ok(RedisStore(LazyConnection::shards(&nodes?)?))
     }
 
     /// Creates a store with the address and settings of `client`.
@@ -92,11 +82,9 @@ impl RedisStore {
     /// # Errors
     /// See [`RedisStore::open`].
     pub fn from_client(client: &Client) -> Result<RedisStore, Error> {
-        let connection = LazyConnection::new(client).map_err(Error::from_address)?;
-        Ok(RedisStore {
-            connection,
-            is_cluster: false,
-        })
+        Ok(RedisStore(
+            LazyConnection::new(client).map_err(Error::from_address)?,
+        ))
     }
 
     /// Sets the connect timeout (default: 2 s, or 5 s for a cluster). Existing clones are not affected.
@@ -119,10 +107,7 @@ impl RedisStore {
     /// Makes each reply wait until this many replicas have synced its data (default: 0). With too few replicas, calls
     /// time out and may have run. Existing clones are not affected.
     pub fn with_replicas(self, replicas: u8) -> RedisStore {
-        RedisStore {
-            connection: self.connection.with_replicas(replicas),
-            ..self
-        }
+        RedisStore(self.0.with(|options| options.replicas = replicas))
     }
 
     /// Accepts only this deployment, which `idemctl status` prints. By default, the store accepts the first one that it
@@ -133,15 +118,12 @@ impl RedisStore {
 
     /// Shares the accepted deployment with other stores, for example with the one that this store replaces.
     pub fn with_identity(self, identity: Identity) -> RedisStore {
-        RedisStore {
-            connection: self.connection.with_identity(identity),
-            ..self
-        }
+        RedisStore(self.0.with_identity(identity))
     }
 
     /// The deployment that this store accepts.
     pub fn identity(&self) -> &Identity {
-        self.connection.identity()
+        self.0.identity()
     }
 
     fn with_timeout(
@@ -152,10 +134,7 @@ impl RedisStore {
         if timeout.is_zero() {
             return Err(Error::invalid("timeouts must be greater than zero"));
         }
-        Ok(RedisStore {
-            connection: self.connection.with(|options| *field(options) = timeout),
-            ..self
-        })
+        Ok(RedisStore(self.0.with(|options| *field(options) = timeout)))
     }
 
     /// `IDEM key INSPECT`: describes the key's live record, if any.
@@ -163,13 +142,13 @@ impl RedisStore {
     /// # Errors
     /// The server replies with an error, or the connection fails.
     pub async fn inspect(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
-        self.connection.clone().idempotency_inspect(key).await
+        self.0.clone().idempotency_inspect(key).await
     }
 }
 
 impl Store for RedisStore {
     fn is_cluster(&self) -> bool {
-        self.is_cluster
+        self.0.is_cluster()
     }
 
     async fn begin(
@@ -180,7 +159,7 @@ impl Store for RedisStore {
         ttl: Duration,
         options: BeginOptions,
     ) -> Result<Begin, Error> {
-        self.connection
+        self.0
             .clone()
             .idempotency_begin(key, fingerprint, owner, ttl, options)
             .await
@@ -193,16 +172,13 @@ impl Store for RedisStore {
         owner: &[u8],
         result: &[u8],
     ) -> Result<bool, Error> {
-        self.connection
+        self.0
             .clone()
             .idempotency_complete(key, fingerprint, owner, result)
             .await
     }
 
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
-        self.connection
-            .clone()
-            .idempotency_abort(key, fingerprint, owner)
-            .await
+        self.0.clone().idempotency_abort(key, fingerprint, owner).await
     }
 }

@@ -1,7 +1,5 @@
 //! The storage interface of the executor and the HTTP layer.
 
-use std::future::Future;
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::Error;
@@ -47,35 +45,4 @@ pub trait Store: Clone + Send + Sync + 'static {
         fingerprint: &[u8],
         owner: &[u8],
     ) -> impl Future<Output = Result<bool, Error>> + Send;
-}
-
-impl<S: Store> Store for Arc<S> {
-    fn is_cluster(&self) -> bool {
-        S::is_cluster(self)
-    }
-
-    async fn begin(
-        &self,
-        key: &[u8],
-        fingerprint: &[u8],
-        owner: &[u8],
-        ttl: Duration,
-        options: BeginOptions,
-    ) -> Result<Begin, Error> {
-        S::begin(self, key, fingerprint, owner, ttl, options).await
-    }
-
-    async fn complete(
-        &self,
-        key: &[u8],
-        fingerprint: &[u8],
-        owner: &[u8],
-        result: &[u8],
-    ) -> Result<bool, Error> {
-        S::complete(self, key, fingerprint, owner, result).await
-    }
-
-    async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
-        S::abort(self, key, fingerprint, owner).await
-    }
 }

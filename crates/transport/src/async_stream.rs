@@ -48,13 +48,6 @@ impl AsyncStream {
         }
     }
 
-    /// Like [`Stream::connect`], without a timeout.
-    pub async fn connect(socket: TcpStream, tls: Option<&Tls>, host: &str) -> io::Result<AsyncStream> {
-        let mut stream = AsyncStream::new(socket, tls.map(|tls| tls.client_session(host)).transpose()?);
-        stream.handshake().await?;
-        Ok(stream)
-    }
-
     /// Wraps an accepted socket. [`AsyncStream::handshake`] must follow. Fails if `tls` has no certificate.
     pub fn accept(socket: TcpStream, tls: Option<&Tls>) -> io::Result<AsyncStream> {
         Ok(AsyncStream::new(

@@ -9,35 +9,46 @@ use crate::error::Error;
 /// The reason why a call has no [`Outcome`](super::Outcome).
 ///
 /// `Unstorable` and `Complete` carry the value: the work *succeeded*, and the caller must not run it again.
+#[derive(thiserror::Error)]
 pub enum ExecuteError<T, E> {
     /// An argument is invalid. Nothing was sent, and the work did not run.
-    Refused(Error),
+    #[error("nothing was sent: {0}")]
+    Refused(#[source] Error),
     /// The operation could not be acquired or resolved. The work did not run. If BEGIN
     /// [may have run](Error::may_have_run), the executor removes its record in the background.
-    Begin(Error),
+    #[error("BEGIN failed, so the work did not run: {0}")]
+    Begin(#[source] Error),
     /// The work returned this error. The record stays pending, unless `abort_on_error` removed it.
-    Work(E),
+    #[error("the work failed: {0}")]
+    Work(#[source] E),
     /// The executor dropped the work at the end of the hold. The work may have taken effect. The operation is
     /// abandoned, unless `abort_on_error` removed the record.
+    #[error("the work was cancelled at the end of its hold; it may have taken effect")]
     HoldExpired,
     /// The work succeeded, but the codec rejects its value or the value exceeds 4 MiB. The record stays pending.
+    #[error("the work ran, but its value cannot be stored: {error}")]
     Unstorable {
         /// The return value of the work.
         value: T,
         /// The codec or size error.
+        #[source]
         error: CodecError,
     },
     /// The work succeeded, but the server did not accept COMPLETE within `settle_for`. The executor keeps repeating
     /// COMPLETE, unless the server rejected it permanently or the record has expired.
+    #[error("the work ran, but its value may not be stored: {error}")]
     Complete {
         /// The return value of the work.
         value: T,
         /// The error of COMPLETE.
+        #[source]
         error: Error,
     },
     /// The work ran earlier, but its stored result or the value from `resolve_abandoned` is not a storable `T`.
+    #[error("the work ran earlier, but its value cannot be decoded: {error}")]
     Undecodable {
         /// The codec's error.
+        #[source]
         error: CodecError,
     },
 }
@@ -92,49 +103,14 @@ impl<T, E: fmt::Debug> fmt::Debug for ExecuteError<T, E> {
     }
 }
 
-impl<T, E: fmt::Display> fmt::Display for ExecuteError<T, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ExecuteError::Refused(error) => write!(f, "nothing was sent: {error}"),
-            ExecuteError::Begin(error) => write!(f, "BEGIN failed, so the work did not run: {error}"),
-            ExecuteError::Work(error) => write!(f, "the work failed: {error}"),
-            ExecuteError::HoldExpired => {
-                f.write_str("the work was cancelled at the end of its hold; it may have taken effect")
-            }
-            ExecuteError::Unstorable { error, .. } => {
-                write!(f, "the work ran, but its value cannot be stored: {error}")
-            }
-            ExecuteError::Complete { error, .. } => {
-                write!(f, "the work ran, but its value may not be stored: {error}")
-            }
-            ExecuteError::Undecodable { error } => {
-                write!(
-                    f,
-                    "the work ran earlier, but its value cannot be decoded: {error}"
-                )
-            }
-        }
-    }
-}
-
-impl<T, E: std::error::Error + 'static> std::error::Error for ExecuteError<T, E> {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            ExecuteError::Refused(error)
-            | ExecuteError::Begin(error)
-            | ExecuteError::Complete { error, .. } => Some(error),
-            ExecuteError::Work(error) => Some(error),
-            ExecuteError::HoldExpired => None,
-            ExecuteError::Unstorable { error, .. } | ExecuteError::Undecodable { error } => Some(&**error),
-        }
-    }
-}
-
 /// The reason why [`run_once`](super::IdempotentExecutor::run_once) has no value. Do not acknowledge the message.
+#[derive(thiserror::Error)]
 pub enum NotCompleted<T, E> {
     /// Another call is running the work, or a run failed and its hold has not ended. Retry later.
+    #[error("the operation is pending; retry later")]
     Pending,
     /// An earlier call did not complete within its hold. Its work may have taken effect.
+    #[error("the operation was abandoned; find out whether it took effect, and resolve it")]
     Abandoned {
         /// The owner token of that call.
         owner: Vec<u8>,
@@ -142,8 +118,10 @@ pub enum NotCompleted<T, E> {
         since: SystemTime,
     },
     /// The key was used with another fingerprint. A retry does not help.
+    #[error("the key was used with another fingerprint; use a new key")]
     Conflict,
     /// The work or the store failed.
+    #[error(transparent)]
     Failed(ExecuteError<T, E>),
 }
 
@@ -168,28 +146,6 @@ impl<T, E: fmt::Debug> fmt::Debug for NotCompleted<T, E> {
                 .finish_non_exhaustive(),
             NotCompleted::Conflict => f.write_str("Conflict"),
             NotCompleted::Failed(error) => f.debug_tuple("Failed").field(error).finish(),
-        }
-    }
-}
-
-impl<T, E: fmt::Display> fmt::Display for NotCompleted<T, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            NotCompleted::Pending => f.write_str("the operation is pending; retry later"),
-            NotCompleted::Abandoned { .. } => {
-                f.write_str("the operation was abandoned; find out whether it took effect, and resolve it")
-            }
-            NotCompleted::Conflict => f.write_str("the key was used with another fingerprint; use a new key"),
-            NotCompleted::Failed(error) => error.fmt(f),
-        }
-    }
-}
-
-impl<T, E: std::error::Error + 'static> std::error::Error for NotCompleted<T, E> {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            NotCompleted::Failed(error) => error.source(),
-            NotCompleted::Pending | NotCompleted::Abandoned { .. } | NotCompleted::Conflict => None,
         }
     }
 }

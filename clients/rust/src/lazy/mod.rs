@@ -33,7 +33,7 @@ use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tokio::task;
 
 use crate::classify::{NotSent, with_address};
-use crate::connect::{address, open, with_resp3_and_nodelay};
+use crate::connect::{Options, address, open, with_resp3_and_nodelay};
 use crate::discovery::{Wanted, find_primary};
 use crate::identity::Identity;
 use crate::routing::{Node, Routing};
@@ -41,8 +41,6 @@ use crate::routing::{Node, Routing};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Long enough for a failover with the default timeouts of the server.
 const CLUSTER_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Long enough for a slow sync.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A connection to one server, to the primary of a cluster, or to shards. It connects on the first command, and again on the first
 /// command after a disconnect.
@@ -71,26 +69,6 @@ impl fmt::Display for Target {
                 write!(f, "the cluster `{name}` at {}", nodes.join(", "))
             }
             Target::Shards(routing) => write!(f, "the shards at {}", address(&routing.seeds[0])),
-        }
-    }
-}
-
-#[derive(Clone)]
-pub(crate) struct Options {
-    pub(crate) connect_timeout: Duration,
-    pub(crate) response_timeout: Duration,
-    /// `CLIENT DURABILITY REPLICAS`, or 0.
-    replicas: u8,
-    identity: Identity,
-}
-
-impl Options {
-    fn new(connect_timeout: Duration, response_timeout: Duration) -> Options {
-        Options {
-            connect_timeout,
-            response_timeout,
-            replicas: 0,
-            identity: Identity::default(),
         }
     }
 }
@@ -140,28 +118,8 @@ impl LazyConnection {
     /// # Errors
     /// The client's configuration is invalid.
     pub fn new(client: &Client) -> RedisResult<LazyConnection> {
-        LazyConnection::with_timeouts(client, CONNECT_TIMEOUT, RESPONSE_TIMEOUT)
-    }
-
-    /// Uses custom timeouts. The response timeout should exceed the server's slowest sync, or successful commands will
-    /// appear to fail.
-    ///
-    /// # Errors
-    /// A timeout is zero, or the client's configuration is invalid.
-    pub fn with_timeouts(
-        client: &Client,
-        connect_timeout: Duration,
-        response_timeout: Duration,
-    ) -> RedisResult<LazyConnection> {
-        if connect_timeout.is_zero() || response_timeout.is_zero() {
-            let error = "timeouts must be greater than zero";
-            return Err((ErrorKind::InvalidClientConfig, error).into());
-        }
         let target = Target::Server(Box::new(with_resp3_and_nodelay(client)?));
-        Ok(LazyConnection::build(
-            target,
-            Options::new(connect_timeout, response_timeout),
-        ))
+        Ok(LazyConnection::build(target, Options::new(CONNECT_TIMEOUT)))
     }
 
     /// A connection that follows the primary of an idemd cluster. Does not connect yet.
@@ -184,7 +142,7 @@ impl LazyConnection {
         );
         Ok(LazyConnection::build(
             target,
-            Options::new(CLUSTER_CONNECT_TIMEOUT, RESPONSE_TIMEOUT),
+            Options::new(CLUSTER_CONNECT_TIMEOUT),
         ))
     }
 
@@ -199,12 +157,6 @@ impl LazyConnection {
         }
     }
 
-    /// Returns a new connection whose replies wait until `replicas` replicas have synced the data that they reveal. It
-    /// sends `CLIENT DURABILITY` after each connect. 0 turns this off.
-    pub fn with_replicas(&self, replicas: u8) -> LazyConnection {
-        self.with(|options| options.replicas = replicas)
-    }
-
     /// Returns a new connection that accepts only the deployment of `identity`.
     pub fn with_identity(&self, identity: Identity) -> LazyConnection {
         self.with(|options| options.identity = identity)
@@ -213,6 +165,11 @@ impl LazyConnection {
     /// The deployment that this connection accepts.
     pub fn identity(&self) -> &Identity {
         &self.shared.options.identity
+    }
+
+    /// Whether another node takes over after a failure.
+    pub(crate) fn is_cluster(&self) -> bool {
+        !matches!(self.shared.target, Target::Server(_))
     }
 
     /// Returns a new connection with changed options.
@@ -309,15 +266,7 @@ impl Settings {
                 }
             };
             let address = Arc::from(address(&client).to_string());
-            match open(
-                client,
-                &config,
-                options.response_timeout,
-                options.replicas,
-                identity,
-            )
-            .await
-            {
+            match open(&client, &config, &options).await {
                 Ok(connection) => Ok((connection, address)),
                 Err(error) => Err(NotSent::wrap(error, address)),
             }

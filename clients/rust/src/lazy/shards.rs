@@ -5,8 +5,8 @@ use std::sync::{Arc, PoisonError};
 use idem_protocol::slot::slot;
 use redis::{Arg, Client, Cmd, ErrorKind, RedisResult, Value};
 
-use super::{CONNECT_TIMEOUT, LazyConnection, Options, RESPONSE_TIMEOUT, Target, database, may_be_demoted};
-use crate::connect::with_resp3_and_nodelay;
+use super::{CONNECT_TIMEOUT, LazyConnection, Target, database, may_be_demoted};
+use crate::connect::{Options, with_resp3_and_nodelay};
 use crate::routing::{Node, Routing, redirect};
 
 /// A replica redirects to its primary, and a stale hint costs one more redirect.
@@ -31,10 +31,7 @@ impl LazyConnection {
             .map(with_resp3_and_nodelay)
             .collect::<RedisResult<_>>()?;
         let target = Target::Shards(Arc::new(Routing::new(seeds)));
-        Ok(LazyConnection::build(
-            target,
-            Options::new(CONNECT_TIMEOUT, RESPONSE_TIMEOUT),
-        ))
+        Ok(LazyConnection::build(target, Options::new(CONNECT_TIMEOUT)))
     }
 
     /// Resends a command only after `MOVED`, which proves that it has not run.
