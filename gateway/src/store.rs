@@ -1,11 +1,11 @@
 //! The connection to idemd.
 
 use std::collections::HashSet;
-use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use idem_client::redis::{Client, ClientTlsConfig, ConnectionInfo, TlsCertificates};
+use idem_client::internal::read_certificates;
+use idem_client::redis::{Client, ConnectionInfo};
 use idem_client::{
     Begin, BeginOptions, Error, ErrorKind, Identity, RETENTION_MAX, RedisStore, ServerAddress, Store,
 };
@@ -14,7 +14,7 @@ use idem_transport::TlsFiles;
 use tokio::sync::Notify;
 
 use crate::config::Options;
-use crate::tls::{Checked, in_file};
+use crate::tls::Checked;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -114,18 +114,11 @@ fn files(options: &Options) -> TlsFiles {
 
 /// No error quotes a URL, which may have a password.
 fn nodes(options: &Options, urls: &[String]) -> Result<Vec<ConnectionInfo>, String> {
-    let read = |path: Option<&Path>| {
-        path.map(|path| std::fs::read(path).map_err(in_file(path)))
-            .transpose()
-    };
-    let identity = read(options.store_cert_file.as_deref())?.zip(read(options.store_key_file.as_deref())?);
-    let certificates = TlsCertificates {
-        root_cert: read(options.store_ca_cert_file.as_deref())?,
-        client_tls: identity.map(|(client_cert, client_key)| ClientTlsConfig {
-            client_cert,
-            client_key,
-        }),
-    };
+    let certificates = read_certificates([
+        &options.store_ca_cert_file,
+        &options.store_cert_file,
+        &options.store_key_file,
+    ])?;
     let password = options
         .store_password_file
         .as_deref()

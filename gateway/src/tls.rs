@@ -1,15 +1,11 @@
 //! The certificates of the listener and the CAs of https:// URLs. Each error names its file.
 
 use std::error::Error;
-use std::fmt::Display;
 use std::io;
-use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use hyper_rustls::ConfigBuilderExt;
-use idem_transport::{ClientAuth, Tls, TlsFiles};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use idem_transport::{ClientAuth, Tls, TlsFiles, read_roots};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::TlsAcceptor;
 
@@ -26,14 +22,14 @@ impl Certificates {
         let listener = Checked::read(listener_files(options))?;
         listener.publish("listener");
         Ok(Certificates {
-            server: RwLock::new(acceptor(options)?),
+            server: RwLock::new(listener.acceptor()),
             client: RwLock::new(client(options)?),
         })
     }
 
     pub(crate) fn reload_server(&self, options: &Options) -> Result<(), String> {
         let listener = Checked::read(listener_files(options))?.valid_now()?;
-        *self.server.write().unwrap_or_else(PoisonError::into_inner) = acceptor(options)?;
+        *self.server.write().unwrap_or_else(PoisonError::into_inner) = listener.acceptor();
         listener.publish("listener");
         Ok(())
     }
@@ -57,7 +53,7 @@ impl Certificates {
 pub(crate) struct Checked {
     /// The reason why other sides reject the certificate now.
     problem: Option<String>,
-    expires_at: Option<u64>,
+    tls: Tls,
 }
 
 impl Checked {
@@ -67,7 +63,7 @@ impl Checked {
         let problem = path.zip(tls.problem());
         Ok(Checked {
             problem: problem.map(|(path, problem)| format!("{}: the certificate {problem}", path.display())),
-            expires_at: tls.expires_at(),
+            tls,
         })
     }
 
@@ -76,12 +72,20 @@ impl Checked {
         self.problem.clone().map_or(Ok(self), Err)
     }
 
+    /// Offers HTTP/2 and HTTP/1. `None` without a certificate.
+    fn acceptor(&self) -> Option<TlsAcceptor> {
+        let config = ServerConfig::builder().with_no_client_auth();
+        let mut config = config.with_cert_resolver(self.tls.certificate()?);
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
+        Some(Arc::new(config).into())
+    }
+
     /// Reports the certificate that is now in use. The metric has idemd's name, so one alert covers both programs.
     pub(crate) fn publish(&self, role: &'static str) {
         if let Some(problem) = &self.problem {
             tracing::error!("{problem}");
         }
-        if let Some(seconds) = self.expires_at {
+        if let Some(seconds) = self.tls.expires_at() {
             metrics::gauge!("idem_tls_certificate_expiry_timestamp_seconds", "certificate" => role)
                 .set(seconds as f64);
         }
@@ -100,24 +104,12 @@ pub(crate) fn explain(error: &(dyn Error + 'static), peer: &str) -> Option<Strin
     }
 }
 
-pub(crate) fn in_file<E: Display>(path: &Path) -> impl Fn(E) -> String {
-    move |error| format!("{}: {error}", path.display())
-}
-
 fn listener_files(options: &Options) -> TlsFiles {
     TlsFiles {
         cert: options.tls_cert_file.clone(),
         key: options.tls_key_file.clone(),
         ca: None,
     }
-}
-
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-    let certificates = Some(certificates.map_err(in_file(path))?).filter(|found| !found.is_empty());
-    certificates
-        .ok_or("the file has no PEM certificate")
-        .map_err(in_file(path))
 }
 
 /// Reads the system's CAs only if a URL needs them, because the container image has no CAs.
@@ -133,27 +125,8 @@ fn client(options: &Options) -> Result<Arc<ClientConfig>, String> {
             .with_native_roots()
             .map_err(|error| format!("cannot load the system's CAs: {error}; set --upstream-ca-cert-file"))?,
         None => ClientConfig::builder().with_root_certificates(RootCertStore::empty()),
-        Some(path) => {
-            let mut roots = RootCertStore::empty();
-            for certificate in certificates(path)? {
-                roots.add(certificate).map_err(in_file(path))?;
-            }
-            ClientConfig::builder().with_root_certificates(roots)
-        }
+        Some(path) => ClientConfig::builder()
+            .with_root_certificates(read_roots(path).map_err(|error| error.to_string())?),
     };
     Ok(Arc::new(config.with_no_client_auth()))
-}
-
-/// Offers HTTP/2 and HTTP/1.
-fn acceptor(options: &Options) -> Result<Option<TlsAcceptor>, String> {
-    let (Some(cert), Some(key)) = (&options.tls_cert_file, &options.tls_key_file) else {
-        return Ok(None);
-    };
-    let private_key = PrivateKeyDer::from_pem_file(key).map_err(in_file(key))?;
-    let config = ServerConfig::builder().with_no_client_auth();
-    let mut config = config
-        .with_single_cert(certificates(cert)?, private_key)
-        .map_err(in_file(key))?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
-    Ok(Some(Arc::new(config).into()))
 }

@@ -1,15 +1,15 @@
 //! Addresses, connections with the login and TLS, and their errors.
 
-use std::path::Path;
 use std::time::Duration;
 
 use idem_cli::ConnectArgs;
-use idem_client::internal::{diagnose, is_at_maxclients, tls_problem};
+use idem_client::internal::{diagnose, is_at_maxclients, read_certificates, tls_problem};
 use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{
-    AsyncConnectionConfig, Client, ClientTlsConfig, Cmd, ConnectionAddr, ErrorKind, FromRedisValue,
-    IntoConnectionInfo, RedisConnectionInfo, RedisError, RedisResult, TlsCertificates,
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, FromRedisValue, IntoConnectionInfo,
+    RedisConnectionInfo, RedisError, RedisResult, TlsCertificates,
 };
+use idem_transport::Address;
 
 use crate::exit::{Error, Result};
 use crate::identity::is_foreign;
@@ -36,9 +36,12 @@ impl Dialer {
         if let Some(user) = &args.user {
             login = login.set_username(user);
         }
+        let tls = args
+            .tls
+            .then(|| read_certificates([&args.cacert, &args.cert, &args.key]));
         let dialer = Dialer {
             login,
-            tls: args.tls.then(|| certificates(args)).transpose()?,
+            tls: tls.transpose().map_err(Error::new)?,
         };
         for address in addresses {
             dialer
@@ -73,15 +76,15 @@ impl Dialer {
     }
 
     fn client(&self, address: &str) -> RedisResult<Client> {
-        let address = match split(address) {
+        let address = match parse(address) {
             _ if address.starts_with('/') => ConnectionAddr::Unix(address.into()),
-            Some((host, port)) if self.tls.is_some() => ConnectionAddr::TcpTls {
-                host: host.to_owned(),
+            Some(Address { host, port }) if self.tls.is_some() => ConnectionAddr::TcpTls {
+                host,
                 port,
                 insecure: false,
                 tls_params: None,
             },
-            Some((host, port)) => ConnectionAddr::Tcp(host.to_owned(), port),
+            Some(Address { host, port }) => ConnectionAddr::Tcp(host, port),
             None => return Err((ErrorKind::InvalidClientConfig, "the address is not HOST:PORT").into()),
         };
         let info = address
@@ -94,56 +97,31 @@ impl Dialer {
     }
 }
 
-fn split(address: &str) -> Option<(&str, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    let host = match host.strip_prefix('[') {
-        Some(rest) => rest.strip_suffix(']')?,
-        None => Some(host).filter(|host| !host.contains(':'))?,
-    };
-    let is_host = |letter: char| letter.is_ascii_alphanumeric() || ".-_:%".contains(letter);
-    let port = port.parse().ok().filter(|port| *port > 0)?;
-    (!host.is_empty() && host.chars().all(is_host)).then_some((host, port))
+/// Accepts only the usual spelling, so that equal addresses have equal texts. An IPv6 host thus needs brackets.
+fn parse(text: &str) -> Option<Address> {
+    text.parse()
+        .ok()
+        .filter(|address: &Address| address.to_string() == text)
 }
 
-pub(crate) fn join(host: &str, port: impl std::fmt::Display) -> String {
-    if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    }
+pub(crate) fn join(host: &str, port: u16) -> String {
+    let host = host.to_owned();
+    Address { host, port }.to_string()
 }
 
 /// Adds the default port. The error does not quote the text, which could be a URL with a password.
 pub(crate) fn normalize(address: &str, argument: &str) -> Result<String> {
-    if address.starts_with('/') {
+    if address.starts_with('/') || parse(address).is_some() {
         return Ok(address.to_owned());
     }
     let with_port = format!("{address}:{PORT_DEFAULT}");
     let is_bare_port = address.parse::<u32>().is_ok();
-    let (host, port) = split(address).or_else(|| split(&with_port)).filter(|_| !is_bare_port).ok_or_else(|| {
-        Error::new(format!("{argument} must be HOST:PORT with a port of 1 to 65535, and not a URL; write an IPv6 host in brackets"))
-    })?;
-    Ok(join(host, port))
-}
-
-/// The host and the port of an address from a server.
-pub(crate) fn host_and_port(address: &str) -> Result<(&str, u16)> {
-    split(address).ok_or_else(|| Error::new(format!("{address} is not HOST:PORT")))
-}
-
-fn certificates(args: &ConnectArgs) -> Result<TlsCertificates> {
-    let read = |path: Option<&Path>| {
-        let bytes = path.map(|path| std::fs::read(path).map_err(Error::context(path.display())));
-        bytes.transpose()
-    };
-    let identity = read(args.cert.as_deref())?.zip(read(args.key.as_deref())?);
-    Ok(TlsCertificates {
-        root_cert: read(args.cacert.as_deref())?,
-        client_tls: identity.map(|(client_cert, client_key)| ClientTlsConfig {
-            client_cert,
-            client_key,
-        }),
-    })
+    if parse(&with_port).is_some() && !is_bare_port {
+        return Ok(with_port);
+    }
+    Err(Error::new(format!(
+        "{argument} must be HOST:PORT with a port of 1 to 65535, and not a URL; write an IPv6 host in brackets"
+    )))
 }
 
 /// Whether TLS, the login or the user's rules caused the error. The node runs then, and a retry does not help.

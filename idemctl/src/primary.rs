@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use idem_client::Inspection;
+use idem_client::internal::redirect;
 use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{self, Cmd, ErrorKind, FromRedisValue, RedisError, RedisResult};
 use tokio::time::Instant;
@@ -99,7 +100,8 @@ impl Primary {
                 Err(error) => error,
             };
             self.session = None;
-            self.address = redirect(&error);
+            let moved = error.detail().filter(|_| error.code() == Some("MOVED"));
+            self.address = moved.and_then(redirect).map(|node| join(&node.0, node.1));
             let failing_for = failing_since.get_or_insert_with(Instant::now).elapsed();
             let objection = Error::new(format!("{address}: {}", describe(&error)));
             if !may_end_with_failover(&error) || failing_for >= self.deployment.patience() {
@@ -143,11 +145,4 @@ fn may_end_with_failover(error: &RedisError) -> bool {
         // The connection has ended within a reply.
         || error.kind() == ErrorKind::Parse
         || matches!(error.code(), Some("READONLY" | "NOREPLICAS" | "LOADING" | "MOVED" | "CLUSTERDOWN"))
-}
-
-/// The address in a `MOVED` reply.
-fn redirect(error: &RedisError) -> Option<String> {
-    let detail = error.detail().filter(|_| error.code() == Some("MOVED"))?;
-    let (host, port) = detail.split_once(' ')?.1.rsplit_once(':')?;
-    Some(join(host, port))
 }

@@ -139,3 +139,26 @@ fn with_user_timeout(client: Client, timeout: Duration) -> RedisResult<Client> {
 fn with_user_timeout(client: Client, _timeout: Duration) -> RedisResult<Client> {
     Ok(client)
 }
+
+/// Reads the PEM files of a client for the `redis` crate.
+///
+/// # Errors
+/// A file is unreadable. The message names it.
+#[cfg(feature = "tls")]
+pub fn read_certificates(
+    [ca, cert, key]: [&Option<std::path::PathBuf>; 3],
+) -> Result<redis::TlsCertificates, String> {
+    let read = |path: &std::path::PathBuf| {
+        std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
+    };
+    let [ca, cert, key] = [ca, cert, key].map(|path| path.as_ref().map(read).transpose());
+    Ok(redis::TlsCertificates {
+        root_cert: ca?,
+        client_tls: cert?
+            .zip(key?)
+            .map(|(client_cert, client_key)| redis::ClientTlsConfig {
+                client_cert,
+                client_key,
+            }),
+    })
+}

@@ -99,9 +99,12 @@ pub use settler::{Admission, Attempt, Operation, Resolution, Settler, SettlerOpt
 pub use store::Store;
 pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_CEILING, RETENTION_MAX, TOKEN_BYTES};
 
-/// The parts that idemctl shares. They can change in any release.
+/// The parts that idemctl and the gateway share. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    #[cfg(feature = "tls")]
+    pub use crate::connect::read_certificates;
     pub use crate::diagnosis::{diagnose, is_at_maxclients, tls_problem};
+    pub use crate::routing::redirect;
     pub use crate::search::{Search, is_working};
 }

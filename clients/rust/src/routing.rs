@@ -146,7 +146,7 @@ impl Routing {
 }
 
 /// The node in the detail of a `MOVED` reply: `SLOT HOST:PORT`.
-pub(crate) fn redirect(detail: &str) -> Option<Node> {
+pub fn redirect(detail: &str) -> Option<Node> {
     let (host, port) = detail.split_once(' ')?.1.rsplit_once(':')?;
     Some(Arc::new((host.to_owned(), port.parse().ok()?)))
 }

@@ -10,7 +10,7 @@ use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, ClientConnection, Error, RootCertStore, ServerConfig};
 
@@ -54,7 +54,6 @@ struct Shared {
 }
 
 struct Loaded {
-    #[cfg_attr(not(feature = "tokio"), allow(dead_code))]
     server: Option<Arc<ServerConfig>>,
     /// Like `server`, but it always requires a certificate. It needs a CA file.
     #[cfg_attr(not(feature = "tokio"), allow(dead_code))]
@@ -116,6 +115,11 @@ impl Tls {
     pub fn problem(&self) -> Option<String> {
         let loaded = self.loaded();
         self.uses().problem(&loaded.chain, &loaded.roots)
+    }
+
+    /// This side's certificate and key, for a server with a TLS configuration of its own.
+    pub fn certificate(&self) -> Option<Arc<dyn ResolvesServerCert>> {
+        Some(Arc::clone(&self.loaded().server.as_ref()?.cert_resolver))
     }
 
     pub(crate) fn client_session(&self, host: &str) -> io::Result<Box<Session>> {
@@ -259,7 +263,11 @@ fn read_identity(cert: &Path, key: &Path, provider: &CryptoProvider) -> io::Resu
     })
 }
 
-fn read_roots(path: &Path) -> io::Result<RootCertStore> {
+/// Reads a file of CAs.
+///
+/// # Errors
+/// The file is unreadable or invalid. The message names the file.
+pub fn read_roots(path: &Path) -> io::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     for certificate in read_certificates(path)? {
         roots

@@ -35,7 +35,7 @@ mod uses;
 pub use address::{Address, NodeAddress};
 #[cfg(feature = "tokio")]
 pub use async_stream::AsyncStream;
-pub use certificates::{ClientAuth, Tls, TlsFiles};
+pub use certificates::{ClientAuth, Tls, TlsFiles, read_roots};
 pub use dial::{Dialer, Login};
 pub use idem_tls_errors::looks_like_tls;
 pub use peer::{Handshake, PEER_MAGIC, PeerAuth, Secrets};

@@ -1,11 +1,11 @@
 //! `idemctl failover`: makes another member the primary.
 
 use idem_client::redis;
+use idem_transport::Address;
 use serde_json::json;
 
 use crate::cluster::{change, cluster_with_primary, one_cluster};
 use crate::deployment::{Deployment, Target};
-use crate::dialer::host_and_port;
 use crate::exit::{Error, Exit, Result};
 use crate::health::between_nodes;
 use crate::output::{Output, note};
@@ -51,7 +51,8 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         wanted = Some(address);
     } else if wanted != old {
         if let Some(wanted) = &wanted {
-            command.arg("TO").arg(host_and_port(wanted)?);
+            let Address { host, port } = wanted.parse().map_err(Error::context(wanted))?;
+            command.arg(("TO", host, port));
         }
         change(&deployment, &survey.require_primary()?.0.dialed, &command).await?;
     }

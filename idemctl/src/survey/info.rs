@@ -90,7 +90,7 @@ impl Info {
         let host = self
             .get("master_host")
             .filter(|host| *host != "?" && !self.is_cluster_node())?;
-        Some(join(host, self.get("master_port")?))
+        Some(join(host, self.get("master_port")?.parse().ok()?))
     }
 
     pub(crate) fn replicas(&self) -> impl Iterator<Item = Replica> {
@@ -99,7 +99,7 @@ impl Info {
             .filter_map(|line| {
                 let part = |name| line.split(',').find_map(|part| part.strip_prefix(name));
                 Some(Replica {
-                    address: join(part("ip=")?, part("port=")?),
+                    address: join(part("ip=")?, part("port=")?.parse().ok()?),
                     is_copying: part("state=")? != "online",
                     silent_ms: part("lag=")
                         .and_then(|seconds| seconds.parse().ok())
