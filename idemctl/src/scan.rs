@@ -6,7 +6,6 @@ use std::time::Duration;
 use idem_client::Inspection;
 use idem_client::redis::{self, FromRedisValue, RedisResult, Value};
 use idem_protocol::shard::{ShardId, SlotSet};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
@@ -20,8 +19,6 @@ const STEP_ENTRIES: u32 = 2500;
 const PATTERN_PREFIX_BYTES_MAX: usize = 500;
 /// A scan waits this long for a shard without a primary. A failover takes less.
 const SHARD_PATIENCE: Duration = Duration::from_secs(4);
-/// The progress bar appears after this long, and only on a terminal.
-const BAR_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(crate) struct Query<'a> {
@@ -31,7 +28,6 @@ pub(crate) struct Query<'a> {
     pub(crate) only_abandoned: bool,
     /// Keeps this many operations, to bound the memory.
     pub(crate) limit: usize,
-    pub(crate) shows_progress: bool,
 }
 
 #[derive(Debug, Default)]
@@ -128,21 +124,15 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
 }
 
 async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Found> {
-    let databases: Vec<(u8, u64)> = match query.db {
-        Some(db) => vec![(db, 1 << 20)],
+    let databases = match query.db {
+        Some(db) => vec![db],
         None => {
             let text: String = session.query(0, redis::cmd("INFO").arg("keyspace")).await?;
             Info::parse(&text).databases().collect()
         }
     };
-    let style = ProgressStyle::with_template("scanning {bar:40} {percent}%, {msg} found")
-        .expect("the template is valid");
-    let bar = ProgressBar::hidden()
-        .with_style(style)
-        .with_finish(ProgressFinish::AndClear);
-    bar.set_length(databases.iter().map(|(_, keys)| keys).sum());
-    let (mut found, mut keys_done) = (Found::default(), 0);
-    for (db, keys) in databases {
+    let mut found = Found::default();
+    for db in databases {
         let mut cursor = 0;
         loop {
             let mut command = redis::cmd("IDEMSCAN");
@@ -170,14 +160,7 @@ async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Foun
             if cursor == 0 {
                 break;
             }
-            if query.shows_progress && bar.is_hidden() && bar.elapsed() > BAR_DELAY {
-                bar.set_draw_target(ProgressDrawTarget::stderr());
-            }
-            // The cursor rises evenly from 0 to 2^32.
-            bar.set_position(keys_done + (keys.saturating_mul(cursor.into()) >> 32));
-            bar.set_message(found.total.to_string());
         }
-        keys_done += keys;
     }
     found.keep_nearest(query.limit);
     Ok(found)

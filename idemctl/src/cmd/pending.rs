@@ -38,7 +38,6 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         prefix: args.prefix.as_ref().map_or(&[], |prefix| &prefix.0),
         only_abandoned: args.abandoned,
         limit: args.limit,
-        shows_progress: true,
     };
     let found = scan(&mut Primary::find(Deployment::new(&args.target)?).await?, &query).await?;
     if out.is_json {

@@ -85,7 +85,6 @@ impl Api {
             prefix: b"",
             only_abandoned: true,
             limit: LISTED_MAX,
-            shows_progress: false,
         };
         let found = scan(&mut self.primary().0, &query).await?;
         let operations = found.operations.iter().map(|operation| {

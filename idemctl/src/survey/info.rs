@@ -112,16 +112,9 @@ impl Info {
             })
     }
 
-    /// Each database that has keys, with their number.
-    pub(crate) fn databases(&self) -> impl Iterator<Item = (u8, u64)> {
-        (0..=u8::MAX).filter_map(|db| {
-            let keys = self
-                .get(&format!("db{db}"))?
-                .strip_prefix("keys=")?
-                .split(',')
-                .next()?;
-            Some((db, keys.parse().ok()?))
-        })
+    /// Each database that has keys.
+    pub(crate) fn databases(&self) -> impl Iterator<Item = u8> {
+        self.names_after("db").filter_map(|db| db.parse().ok())
     }
 }
 

@@ -188,7 +188,6 @@ async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
         prefix,
         only_abandoned: true,
         limit: OPERATIONS_MAX,
-        shows_progress: true,
     };
     let found = scan(&mut primary, &query).await?;
     if found.total == 0 && !prefix.is_empty() {
