@@ -327,14 +327,11 @@ fn a_pipeline_of_slow_commands_yields_to_other_clients() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
     let mut clients = [server.connect(), server.connect()];
-    let keys: Vec<String> = (0..20_000).map(|key| format!("key:{key}")).collect();
-    let mut fill: Vec<&[u8]> = vec![b"MSET"];
-    keys.iter()
-        .for_each(|key| fill.extend([key.as_bytes(), &b"v"[..]]));
-    for client in &mut clients {
-        client.command(&fill);
-        assert_eq!(client.line(), "+OK");
-    }
+    let fill = (0..20_000).flat_map(|key| encode(&[b"SET", format!("key:{key}").as_bytes(), b"v"]));
+    clients[0].send(&fill.collect::<Vec<u8>>());
+    (0..20_000).for_each(|_| assert_eq!(clients[0].line(), "+OK"));
+    clients[1].command(&[b"PING"]);
+    assert_eq!(clients[1].line(), "+PONG");
 
     let scan: [&[u8]; 6] = [b"SCAN", b"0", b"COUNT", b"10000", b"MATCH", b"nothing"];
     let increment = encode(&[b"INCR", b"n"]);

@@ -54,7 +54,7 @@ fn a_permission_check_does_not_allocate() {
     for rule in ["+@write", "+publish", "%R~other:*", "~p:*", "&c"] {
         user.apply(rule.as_bytes()).unwrap();
     }
-    for call in ["IDEM p:1 BEGIN f o 1", "MSET p:1 v p:2 v", "PUBLISH c m"] {
+    for call in ["IDEM p:1 BEGIN f o 1", "DEL p:1 p:2", "PUBLISH c m"] {
         let words: Vec<_> = call.split(' ').map(str::as_bytes).collect();
         let (args, before) = (Args::from(&words[..]), CALLS.get());
         assert_eq!(

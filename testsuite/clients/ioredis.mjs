@@ -99,7 +99,8 @@ async function checkMulti() {
 
 async function checkWatch() {
   const [client, other] = [connect(), connect()];
-  await client.mset("w", "1", "x", "1");
+  await client.set("w", "1");
+  await client.set("x", "1");
   await client.watch("w", "x");
   await other.set("w", "2");
   equal(await client.multi().set("x", "not done").exec(), null);

@@ -101,7 +101,8 @@ async function checkMulti() {
 
 async function checkWatch() {
   const [client, other] = [await connect(), await connect()];
-  await client.mSet({ w: "1", x: "1" });
+  await client.set("w", "1");
+  await client.set("x", "1");
   await client.watch(["w", "x"]);
   await other.set("w", "2");
   await fails(client.multi().set("x", "not done").exec(), "WatchError");

@@ -155,7 +155,8 @@ def check_multi():
 
 def check_watch():
     client, other = connect(), connect()
-    client.mset({"w": "1", "x": "1"})
+    client.set("w", "1")
+    client.set("x", "1")
     with client.pipeline() as pipe:
         pipe.watch("w", "x")
         equal(pipe.get("w"), b"1")

@@ -26,21 +26,20 @@ const SHOWN: usize = 10;
 
 /// Command templates, separated by commas. A capital letter expands to one word from [`WORDS`]. With `?` it expands to
 /// 0–2 words, with `*` to 0–4.
-const COMMAND_LINES: &str = "get K, set K V, set K V O?, set K V O T, setnx K V, setex K T V, psetex K T V, getset K V, getdel K, \
-    getex K, getex K O?, getex K O T, append K V, strlen K, incr K, decr K, incrby K I, decrby K I, mget K*, \
-    mset K V K V, mset K* V, msetnx K V K V, del K*, unlink K*, exists K*, touch K*, type K, keys P, \
-    scan C S*, randomkey K, dbsize, expire K T N?, pexpire K T, expireat K A G?, pexpireat K A G?, persist K, \
-    ttl K, pttl K, expiretime K, pexpiretime K, object refcount M, object freq K, object O K, hset K F V, \
+const COMMAND_LINES: &str = "get K, set K V, set K V O?, set K V O T, setnx K V, setex K T V, psetex K T V, \
+    strlen K, incr K, decr K, incrby K I, decrby K I, mget K*, \
+    del K*, unlink K*, exists K*, type K, keys P, \
+    scan C S*, dbsize, expire K T N?, pexpire K T, expireat K A G?, pexpireat K A G?, persist K, \
+    ttl K, pttl K, expiretime K, pexpiretime K, hset K F V, \
     hset K F V F V, hset K F*, hmset K F V, hmset K F V F, hsetnx K F V, hincrby K F I, hget K F, hmget K F*, \
     hlen K, hexists K F, hstrlen K F, hkeys K, hvals K, hgetall K, hdel K F*, hscan K C S*, hlen K*, hget K, \
     hsetnx K F, select D, select 0, select 0, flushdb O?, ping V?, echo V?, config get Q*, time V, debug O, \
-    client getname O?, client O, command O V, object K?";
+    client getname O?, client O, command O V";
 
 /// The expansions of each letter. `T` is far in the future both as a relative and as an absolute time, because Redis
 /// counts an expired key until a command accesses it.
 const WORDS: &[(char, &[&str])] = &[
     ('K', &["a", "b", "h", "i", "", "none"]),
-    ('M', &["nothing"]),
     ('F', &["f", "g", "n", ""]),
     (
         'V',

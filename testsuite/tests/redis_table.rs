@@ -64,8 +64,6 @@ const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
         "idemd replies when it is done, so MULTI rejects it",
     ),
     ("latency|reset tips", "7.2 sums the replies"),
-    ("msetnx tips", "7.0 wrongly splits the command across shards"),
-    ("randomkey tips", "7.2 says how answers are merged"),
     ("scan tips", "7.2 says how answers are merged"),
     ("wait flags", "7.2 allows it in scripts"),
     ("waitaof entry", "added in 7.2"),

@@ -103,13 +103,11 @@ impl<'c, 'k> Decision<'c, 'k> {
 pub(crate) struct Scratch<'a> {
     pairs: OnceCell<Vec<(&'a [u8], &'a [u8])>>,
     strings: OnceCell<Vec<&'a [u8]>>,
-    bytes: OnceCell<Computed>,
+    /// The digits of any 64-bit integer fit inline.
+    digits: OnceCell<SmallVec<[u8; 24]>>,
     records: OnceCell<Vec<(u8, Record<'a>)>>,
     counter: OnceCell<[u8; RECORD_BYTES]>,
 }
-
-/// A computed value. The digits of any 64-bit integer fit inline.
-pub(crate) type Computed = SmallVec<[u8; 24]>;
 
 impl<'a> Scratch<'a> {
     /// Stores an encoded LIMIT record.
@@ -127,15 +125,10 @@ impl<'a> Scratch<'a> {
         self.strings.get_or_init(make)
     }
 
-    /// Stores a computed value.
-    pub(crate) fn bytes(&self, make: impl FnOnce() -> Computed) -> &[u8] {
-        self.bytes.get_or_init(make)
-    }
-
     /// Stores a number in decimal.
     pub(crate) fn digits(&self, number: i64) -> &[u8] {
-        self.bytes(|| {
-            let mut digits = Computed::new();
+        self.digits.get_or_init(|| {
+            let mut digits = SmallVec::new();
             // Writing to memory cannot fail.
             let _ = write!(digits, "{number}");
             digits

@@ -1,4 +1,4 @@
-//! A non-cryptographic random number generator (splitmix64) for RANDOMKEY and eviction sampling.
+//! A non-cryptographic random number generator (splitmix64) for eviction sampling and the ids of result files.
 //!
 //! The node seeds it from its hash seed, so a test with the same seed sees the same choices. Replay does not depend on
 //! it.
@@ -15,17 +15,12 @@ impl Random {
         Random(words.into_iter().fold(0, |state, word| mix(state ^ word)))
     }
 
-    /// Advances the state without computing a number.
-    pub(crate) fn step(&mut self) {
-        self.0 = self.0.wrapping_add(STEP);
-    }
-
     pub(crate) fn next(&mut self) -> u64 {
-        self.step();
+        self.0 = self.0.wrapping_add(STEP);
         mix(self.0)
     }
 
-    /// An independent generator for a caller with read-only access. The result changes after each [`Random::step`].
+    /// An independent generator.
     pub(crate) const fn fork(self) -> Self {
         Random(mix(self.0 ^ STEP))
     }
@@ -40,7 +35,6 @@ const fn mix(bits: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashSet;
 
     use super::Random;
 
@@ -53,19 +47,6 @@ mod tests {
         assert_eq!(stream([1, 2, 3, 4]), stream([1, 2, 3, 4]));
         for other in [[0, 0, 0, 0], [2, 1, 3, 4], [1, 2, 3, 5]] {
             assert_ne!(stream([1, 2, 3, 4]), stream(other));
-        }
-    }
-
-    #[test]
-    fn forks_of_different_steps_do_not_overlap() {
-        let mut random = Random::seeded([5, 6, 7, 8]);
-        let mut seen = HashSet::new();
-        for _ in 0..1000 {
-            let mut fork = random.fork();
-            for _ in 0..8 {
-                assert!(seen.insert(fork.next()));
-            }
-            random.step();
         }
     }
 

@@ -10,9 +10,7 @@ use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use crate::barrier::Barrier;
 use crate::counters::Lookups;
-use crate::eviction::ACCESS_CLOCK_SHIFT;
 use crate::keyspace::{EntryRef, HashValue, Keyspace, PendingPart, ValueRef};
-use crate::random::Random;
 use crate::session::Session;
 use crate::transaction::watch::{Watch, WatchedKey};
 
@@ -24,9 +22,6 @@ pub(crate) struct State<'k> {
     pub(crate) session: &'k Session,
     pub(crate) bulk_bytes_max: usize,
     pub(crate) ttl_ms_max: u64,
-    /// The LRU clock, or `None` if access times are not tracked.
-    pub(crate) access_clock: Option<u32>,
-    pub(crate) random: Random,
 }
 
 /// What the log must contain before a reply may be sent.
@@ -146,21 +141,11 @@ impl<'k> View<'k> {
 
     /// The key's string, or WRONGTYPE.
     pub(crate) fn string(&mut self, db: u8, key: &[u8]) -> Result<Option<&'k [u8]>, Text> {
-        Ok(self.string_with_deadline(db, key)?.map(|(bytes, _)| bytes))
-    }
-
-    /// The key's string and deadline, or WRONGTYPE.
-    #[inline(always)]
-    pub(crate) fn string_with_deadline(
-        &mut self,
-        db: u8,
-        key: &[u8],
-    ) -> Result<Option<(&'k [u8], Deadline)>, Text> {
-        match self.live(db, key).map(|entry| (entry.value(), entry.deadline())) {
+        match self.live(db, key).map(|entry| entry.value()) {
             None => Ok(None),
-            Some((ValueRef::String(bytes), deadline)) => Ok(Some((bytes, deadline))),
-            Some((ValueRef::Spilled(reference), deadline)) => Ok(Some((self.loaded(reference)?, deadline))),
-            Some((ValueRef::Hash(_), _)) => Err(errors::wrong_type()),
+            Some(ValueRef::String(bytes)) => Ok(Some(bytes)),
+            Some(ValueRef::Spilled(reference)) => self.loaded(reference).map(Some),
+            Some(ValueRef::Hash(_)) => Err(errors::wrong_type()),
         }
     }
 
@@ -239,23 +224,6 @@ impl<'k> View<'k> {
     pub(crate) fn pending_part(&mut self, db: u8, from: u64) -> PendingPart<'k> {
         self.depend_on_everything();
         self.state.keyspace.pending_part(db, from)
-    }
-
-    /// Visits live entries from a random position until `visit` returns false or all were visited.
-    pub(crate) fn sample(&mut self, db: u8, visit: &mut dyn FnMut(EntryRef<'k>) -> bool) {
-        self.depend_on_everything();
-        let (keyspace, start) = (self.state.keyspace, self.state.random.fork().next());
-        if keyspace.owned_len(db) > 0 {
-            keyspace.sample(db, start, &mut |entry| {
-                keyspace.is_foreign(entry.key()) || self.is_expired(entry.deadline()) || visit(entry)
-            });
-        }
-    }
-
-    /// Seconds since the entry's last access or since startup. `None` if access times are not tracked.
-    pub(crate) fn idle_seconds(&self, entry: &EntryRef<'_>) -> Option<u64> {
-        let idle = self.state.access_clock?.saturating_sub(entry.last_access());
-        Some((u64::from(idle) << ACCESS_CLOCK_SHIFT) / 1000)
     }
 
     /// The number of entries in a database. As in Redis, it includes expired entries that are still in memory.

@@ -51,8 +51,10 @@ fn a_scan_starts_again_on_a_new_connection() {
     const REPLY: &[u8] = b"*2\r\n$1\r\n0\r\n*0\r\n";
     let node = Node::primary(options());
     for block in 0..30 {
-        let pairs: String = (0..1000).map(|number| format!(" {block}:{number} v")).collect();
-        assert_eq!(node.ask(&format!("MSET{pairs}")), "OK");
+        let sets: String = (0..1000)
+            .map(|number| format!("SET {block}:{number} v; "))
+            .collect();
+        assert!(node.ask(&format!("MULTI; {sets}EXEC")).ends_with("OK]"));
     }
     abandon(&node, (0..40).map(|number| format!("op:{number}")));
     let (listener, upstream) = (TcpListener::bind("127.0.0.1:0").unwrap(), node.address);

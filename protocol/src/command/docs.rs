@@ -117,8 +117,8 @@ pub fn command_list(options: Args<'_>) -> Reply<'static> {
 ///
 /// The reply is a flat list of slices to save memory: a call can have half a million keys.
 pub fn command_getkeys(call: Args<'_>) -> Reply<'_> {
-    match call_keys(call) {
-        Ok(keys) => Reply::Bulks(keys.collect()),
+    match resolve_for_getkeys(call) {
+        Ok((spec, _)) => Reply::Bulks(keys::keys(spec, call).collect()),
         Err(text) => Reply::Error(text),
     }
 }
@@ -164,10 +164,6 @@ fn access_of_call<'r>(
             .collect();
     }
     access_of(spec.keys_of(sub))
-}
-
-fn call_keys(call: Args<'_>) -> Result<keys::Keys<'_>, Text> {
-    resolve_for_getkeys(call).map(|(spec, _)| keys::keys(spec, call))
 }
 
 /// Resolves a call with the error texts of `COMMAND GETKEYS`.
@@ -260,7 +256,7 @@ fn entry_array(
         Reply::Set(flags.names().map(Reply::Simple).collect()),
         Reply::Int(keys.first.into()),
         Reply::Int(keys.last.into()),
-        Reply::Int(keys.step.into()),
+        Reply::Int((keys.first != 0).into()),
         Reply::Set(categories.names().map(Reply::Simple).collect()),
         Reply::Set(tips.iter().map(|tip| Reply::text(tip)).collect()),
         Reply::Set(key_specifications(keys)),
@@ -289,7 +285,7 @@ fn key_specifications(keys: &KeySpec) -> Vec<Reply<'static>> {
     ]);
     let range = map(vec![
         ("lastkey", Reply::Int(if last < 0 { last } else { last - first })),
-        ("keystep", Reply::Int(keys.step.into())),
+        ("keystep", Reply::Int(1)),
         ("limit", Reply::Int(0)),
     ]);
     vec![map(vec![

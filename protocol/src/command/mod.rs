@@ -28,7 +28,7 @@ pub mod syntax;
 mod table;
 
 pub use flags::{Categories, Flags};
-pub use keys::{Keys, keys};
+pub use keys::keys;
 pub use removed::removed;
 pub use route::{Route, is_http, resolve};
 pub use spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};

@@ -12,18 +12,12 @@ pub enum CommandId {
     Idemscan,
     Limit,
     Once,
-    Append,
     Decr,
     Decrby,
     Get,
-    Getdel,
-    Getex,
-    Getset,
     Incr,
     Incrby,
     Mget,
-    Mset,
-    Msetnx,
     Psetex,
     Set,
     Setex,
@@ -35,15 +29,12 @@ pub enum CommandId {
     Expireat,
     Expiretime,
     Keys,
-    Object,
     Persist,
     Pexpire,
     Pexpireat,
     Pexpiretime,
     Pttl,
-    Randomkey,
     Scan,
-    Touch,
     Ttl,
     Type,
     Unlink,
@@ -121,11 +112,6 @@ pub enum SubcommandId {
     IdemComplete,
     IdemAbort,
     IdemInspect,
-    ObjectEncoding,
-    ObjectFreq,
-    ObjectHelp,
-    ObjectIdletime,
-    ObjectRefcount,
     ClientCaching,
     ClientDurability,
     ClientGetname,
@@ -208,8 +194,6 @@ pub struct KeySpec {
     pub first: u16,
     /// The argument with the last key; negative counts from the end, -1 is the last argument.
     pub last: i16,
-    /// Arguments from one key to the next.
-    pub step: u16,
     /// The access flags that `COMMAND` reports: `RO`, `RW`, `OW` or `RM`, then details.
     pub access: &'static [&'static str],
 }
@@ -219,7 +203,6 @@ impl KeySpec {
     pub const NONE: KeySpec = KeySpec {
         first: 0,
         last: 0,
-        step: 0,
         access: &[],
     };
 
@@ -228,17 +211,6 @@ impl KeySpec {
         KeySpec {
             first: 1,
             last: 1,
-            step: 1,
-            access,
-        }
-    }
-
-    /// Alternating keys and values.
-    pub const fn pairs(access: &'static [&'static str]) -> KeySpec {
-        KeySpec {
-            first: 1,
-            last: -1,
-            step: 2,
             access,
         }
     }
@@ -248,7 +220,6 @@ impl KeySpec {
         KeySpec {
             first: 1,
             last: -1,
-            step: 1,
             access,
         }
     }
@@ -306,7 +277,7 @@ pub struct SubcommandSpec {
     pub arity: i16,
     /// See [`Flags`].
     pub flags: Flags,
-    /// The key positions. [`KeySpec::NONE`] inherits the container's positions.
+    /// The access flags of the container's keys. [`KeySpec::NONE`] inherits the container's flags.
     pub keys: KeySpec,
     /// See [`Categories`].
     pub categories: Categories,

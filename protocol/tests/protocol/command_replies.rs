@@ -254,12 +254,10 @@ fn getkeys() {
     check(&["DEL", "a", "b"], "[a, b]");
     check(&["idem", "k", "begin", "f", "o", "1"], "[k]");
     check(&["idem", "k", "whatever"], "[k]");
-    check(&["object", "encoding", "k"], "[k]");
-    check(&["OBJECT", "help"], "-ERR The command has no key arguments");
-    check(&["object"], "-ERR The command has no key arguments");
-    check(&["object", "nothing", "k"], "-ERR Invalid command specified");
+    check(&["config"], "-ERR The command has no key arguments");
+    check(&["config", "nothing", "k"], "-ERR Invalid command specified");
     check(
-        &["object", "freq"],
+        &["idem", "k", "abort"],
         "-ERR Invalid number of arguments specified for command",
     );
     check(&["config", "get", "k"], "-ERR The command has no key arguments");

@@ -1,6 +1,5 @@
 //! `CLIENT`: pauses, reply modes, listing and killing.
 
-use idem_engine::{EvictionPolicy, MemoryLimit};
 use idem_protocol::{Lsn, UnixMs};
 use idem_server::core::ServerAction;
 
@@ -144,37 +143,6 @@ fn a_suppressed_reply_keeps_its_dependency() {
     let result = world.line("SET k v");
     assert_eq!((result.reply, result.depends_on), (None, world.node.appended()));
     assert!(result.depends_on > Lsn::ZERO);
-}
-
-#[test]
-fn no_touch_leaves_access_times_unchanged() {
-    let mut world = World::new();
-    world.node.limit_memory(MemoryLimit {
-        bytes: 1 << 30,
-        policy: EvictionPolicy::AllkeysLru,
-        ..MemoryLimit::default()
-    });
-    check_in(
-        &mut world,
-        r#"
-        @1000
-        SET a v => OK
-        SET b v => OK
-        CLIENT NO-TOUCH ON => OK
-        @61100
-        GET a => "v"
-        OBJECT IDLETIME a => 60
-        MULTI => OK
-        GET a => QUEUED
-        EXEC => ["v"]
-        OBJECT IDLETIME a => 60
-        TOUCH b => 1
-        OBJECT IDLETIME b => 0
-        CLIENT NO-TOUCH OFF => OK
-        GET a => "v"
-        OBJECT IDLETIME a => 0
-        "#,
-    );
 }
 
 #[test]

@@ -17,11 +17,8 @@ fn paused_commands_resume_in_arrival_order() {
     let mut clients: Vec<Client> = (0..20).map(|_| server.client()).collect();
     assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS} WRITE")), ok());
     for (index, client) in clients.iter_mut().enumerate() {
-        // The GET must not overtake the paused APPEND.
-        send(
-            client,
-            &format!("APPEND log {}", char::from(b'a' + u8::try_from(index).unwrap())),
-        );
+        // The GET must not overtake the paused INCR.
+        send(client, "INCR log");
         send(client, "GET log");
         wait_for_info(
             &mut operator,

@@ -13,16 +13,8 @@ use super::support::{Server, redis};
 const PROGRAM: &str = "redis-benchmark";
 /// The built-in tests that idemd supports. Without `-t`, the program also uses lists, sets and sorted sets, and stops
 /// at the first error.
-const TESTS: &str = "ping,set,get,incr,hset,mset";
-const NAMES: [&str; 7] = [
-    "PING_INLINE",
-    "PING_MBULK",
-    "SET",
-    "GET",
-    "INCR",
-    "HSET",
-    "MSET (10 keys)",
-];
+const TESTS: &str = "ping,set,get,incr,hset";
+const NAMES: [&str; 6] = ["PING_INLINE", "PING_MBULK", "SET", "GET", "INCR", "HSET"];
 
 #[test]
 fn redis_benchmark() {

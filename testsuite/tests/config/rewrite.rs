@@ -142,7 +142,7 @@ fn an_aborted_transaction_writes_no_file() {
         client.ask("EXEC")
     };
     let config = ["CONFIG SET timeout 7", "CONFIG REWRITE"];
-    let whole: Vec<&str> = config.into_iter().chain(["APPEND big x"; 40]).collect();
+    let whole: Vec<&str> = config.into_iter().chain(["GET big"; 40]).collect();
     let refused = text(&queued(&whole));
     assert!(refused.starts_with("EXECABORT"), "{refused}");
     assert_eq!(read(&path), FILE, "the file is unchanged");

@@ -106,7 +106,7 @@ fn a_replica_rejects_writes_even_if_they_would_change_nothing() {
     let (primary, replica) = pair();
     primary.ask("SET k v; IDEM op BEGIN f o 600000");
     replica.catch_up(&primary);
-    let writes = "SET k w; SETNX k w; DEL missing; GETEX k PERSIST; EXPIRE k 1; HSET h f v; INCR n; FLUSHALL; \
+    let writes = "SET k w; SETNX k w; DEL missing; PERSIST k; EXPIRE k 1; HSET h f v; INCR n; FLUSHALL; \
                   IDEM new BEGIN f o 1000; IDEM op BEGIN f o 1000; IDEM op COMPLETE f o r; IDEM op ABORT f o";
     for write in writes.split("; ") {
         let reply = replica.ask(write);

@@ -85,7 +85,7 @@ fn a_replica_starts_without_its_primary_and_catches_up_over_several_epochs() {
     replica.stop();
     for _ in 0..3 {
         primary.kill_and_start();
-        primary.ask("SELECT 9; APPEND k er");
+        primary.ask("SELECT 9; INCR restarts");
     }
     primary.stop();
     replica.start();

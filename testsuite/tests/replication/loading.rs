@@ -237,8 +237,11 @@ fn shutdown_and_sigterm_end_a_loading_server() {
 fn write_mib(primary: &Node, mib: u64) {
     let (mut client, value) = (primary.client(), "x".repeat(1024));
     for batch in 0..mib {
-        let pairs: Vec<_> = (0..1024).map(|n| format!("data:{batch}:{n} {value}")).collect();
-        assert_eq!(text(&client.ask(&format!("MSET {}", pairs.join(" ")))), "OK");
+        client.ask("MULTI");
+        for n in 0..1024 {
+            client.ask(&format!("SET data:{batch}:{n} {value}"));
+        }
+        assert_eq!(client.ask("EXEC").as_items().map(<[_]>::len), Some(1024));
     }
 }
 

@@ -96,7 +96,7 @@ fn a_delayed_link_changes_no_deadline() {
         },
     );
     replica.wait_for("master_link_status", "down");
-    primary.ask("MSET a v b v; EXPIRE a 1000; GETEX b EX 1000; SETEX c 1000 v");
+    primary.ask("SET a v; EXPIRE a 1000; SET b v EX 1000; SETEX c 1000 v");
     wait_until("the key expires on the primary", || {
         primary.ask("GET short") == "nil"
     });

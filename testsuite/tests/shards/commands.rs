@@ -60,7 +60,7 @@ fn each_node_runs_only_the_commands_of_its_slots() {
 
     let zero = key_in("k", "0");
     check(primary, &format!("MGET {low} {zero}"), "CROSSSLOT");
-    check(primary, &format!("MSET {{{low}}}a 1 {{{low}}}b 2"), "OK");
+    check(primary, &format!("DEL {{{low}}}a {{{low}}}b"), ":0");
     assert!(
         primary
             .ask(&format!("MULTI; DEL {low}; DEL {zero}; EXEC"))

@@ -157,8 +157,8 @@ fn changes_during_the_copy_arrive_and_the_copy_stays_hidden() {
     move_until_held(&shards, &gate, "0-99");
     assert_eq!(target.number("shard_foreign_keys"), 3);
     assert_eq!(
-        target.ask("DBSIZE; KEYS *; RANDOMKEY; IDEMSCAN 0"),
-        format!(":1; [{own}]; {own}; [0 []]")
+        target.ask("DBSIZE; KEYS *; IDEMSCAN 0"),
+        format!(":1; [{own}]; [0 []]")
     );
     let changes =
         format!("IDEM {aborted} ABORT f o; IDEM {completed} COMPLETE f o r; HDEL {hash} a; SET {new} v");

@@ -1,4 +1,4 @@
-//! `EXISTS`, `TOUCH`, `TYPE`, `KEYS`, `RANDOMKEY`: commands for keys of any type.
+//! `EXISTS`, `TYPE` and `KEYS`: commands for keys of any type.
 
 use idem_protocol::command::args::Glob;
 use idem_protocol::resp::encode::Reply;
@@ -22,11 +22,6 @@ pub(super) fn exists<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     Ok(Decision::reply(Reply::Int(count(present))))
 }
 
-/// Replies like EXISTS. The node records the access afterwards.
-pub(super) fn touch<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    exists(call, view)
-}
-
 /// Scans the whole database and blocks all other clients meanwhile. SCAN is the incremental alternative.
 pub(super) fn keys<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let pattern = Glob::new(limits::pattern(call.arg(1))?, false);
@@ -37,16 +32,6 @@ pub(super) fn keys<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
         }
     });
     Ok(Decision::reply(Reply::Bulks(found)))
-}
-
-/// Skips expired entries. Replies null if the database has no live key.
-pub(super) fn randomkey<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    let mut found = None;
-    view.sample(call.db, &mut |entry| {
-        found = Some(entry.key());
-        false
-    });
-    Ok(Decision::reply(found.map_or(Reply::Null, Reply::Bulk)))
 }
 
 pub(super) fn type_of<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {

@@ -17,7 +17,6 @@ mod keys;
 mod limit;
 pub mod limits;
 mod multi_key;
-mod object;
 mod once;
 mod scan;
 mod set;
@@ -48,18 +47,12 @@ pub(crate) fn decide<'c: 'k, 'k>(
         CommandId::Idemscan => idem_scan::decide(call, view, may_read),
         CommandId::Limit => limit::decide(call, view),
         CommandId::Once => once::decide(call, view),
-        CommandId::Append => string::append(call, view),
         CommandId::Decr => counter::decr(call, view),
         CommandId::Decrby => counter::decrby(call, view),
         CommandId::Get => string::get(call, view),
-        CommandId::Getdel => string::getdel(call, view),
-        CommandId::Getex => string::getex(call, view),
-        CommandId::Getset => set::getset(call, view),
         CommandId::Incr => counter::incr(call, view),
         CommandId::Incrby => counter::incrby(call, view),
         CommandId::Mget => multi_key::mget(call, view),
-        CommandId::Mset => multi_key::mset(call),
-        CommandId::Msetnx => multi_key::msetnx(call, view),
         CommandId::Psetex => set::setex(call, view, Unit::Milliseconds),
         CommandId::Set => set::decide(call, view),
         CommandId::Setex => set::setex(call, view, Unit::Seconds),
@@ -67,11 +60,7 @@ pub(crate) fn decide<'c: 'k, 'k>(
         CommandId::Strlen => string::strlen(call, view),
         CommandId::Del | CommandId::Unlink => multi_key::del(call, view),
         CommandId::Exists => keys::exists(call, view),
-        CommandId::Touch => keys::touch(call, view),
         CommandId::Keys => keys::keys(call, view),
-        CommandId::Randomkey => keys::randomkey(call, view),
-        CommandId::Object if call.subcommand() == Some(SubcommandId::ObjectHelp) => return None,
-        CommandId::Object => object::decide(call, view),
         CommandId::Type => keys::type_of(call, view),
         CommandId::Expire => expire::expire(call, view, Unit::Seconds, Base::Now),
         CommandId::Expireat => expire::expire(call, view, Unit::Seconds, Base::Epoch),
@@ -113,9 +102,9 @@ pub(crate) fn decide<'c: 'k, 'k>(
 
 /// Whether the command may need the bytes of the strings under its keys. The node loads spilled ones first.
 pub(crate) fn reads_strings(request: Request<'_>) -> bool {
-    use CommandId::{Append, Get, Getdel, Getex, Getset, Idem, Mget, Set};
+    use CommandId::{Get, Idem, Mget, Set};
     match request.route.spec.id {
-        Append | Get | Getdel | Getex | Getset | Mget => true,
+        Get | Mget => true,
         Idem => request.subcommand() != Some(SubcommandId::IdemAbort),
         Set => request
             .args
@@ -128,7 +117,5 @@ pub(crate) fn reads_strings(request: Request<'_>) -> bool {
 
 /// As in Redis, a write counts as a hit or miss only if it returns the stored value. For SET, that depends on an option.
 fn is_read(call: Call<'_>) -> bool {
-    call.route.flags().contains(Flags::READONLY)
-        || matches!(call.route.spec.id, CommandId::Getdel | CommandId::Getex)
-        || call.subcommand() == Some(SubcommandId::IdemBegin)
+    call.route.flags().contains(Flags::READONLY) || call.subcommand() == Some(SubcommandId::IdemBegin)
 }

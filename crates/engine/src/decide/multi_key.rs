@@ -1,9 +1,7 @@
-//! Multi-key commands: `MGET`, `MSET`, `MSETNX`, `DEL` and `UNLINK`.
+//! Multi-key commands: `MGET`, `DEL` and `UNLINK`.
 //!
-//! Each logs one record: a plain record for one key, a Transaction for several. No log position lies inside a command.
+//! A deletion logs one record: a plain record for one key, a Transaction for several. No log position lies inside a command.
 
-use idem_protocol::Deadline;
-use idem_protocol::command::errors;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::{DeleteReason, Record};
 
@@ -34,44 +32,6 @@ pub(super) fn mget<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
         });
     }
     failure.map_or(Ok(Decision::reply(Reply::Array(values))), Err)
-}
-
-/// Overwrites keys of any type without reading them.
-pub(super) fn mset<'c: 'k, 'k>(call: Call<'c>) -> Decided<'c, 'k> {
-    check_pairs(call)?;
-    Ok(put_all(call, Reply::Ok))
-}
-
-/// Sets nothing if any of the keys exists.
-pub(super) fn msetnx<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    check_pairs(call)?;
-    let any_exists = (1..call.args.len())
-        .step_by(2)
-        .any(|index| view.live(call.db, call.arg(index)).is_some());
-    Ok(if any_exists {
-        Decision::reply(Reply::Int(0))
-    } else {
-        put_all(call, Reply::Int(1))
-    })
-}
-
-fn check_pairs(call: Call<'_>) -> Result<(), errors::Text> {
-    if call.args.len().is_multiple_of(2) {
-        Err(errors::wrong_arguments(call.name()))
-    } else {
-        Ok(())
-    }
-}
-
-/// A repeated key is written twice, and the last value wins.
-fn put_all<'c: 'k, 'k>(call: Call<'c>, reply: Reply<'k>) -> Decision<'c, 'k> {
-    let put = |index| Record::StringPut {
-        key: call.arg(index),
-        deadline: Deadline::NONE,
-        value: call.arg(index + 1),
-    };
-    let records = (1..call.args.len()).step_by(2).map(|index| (call.db, put(index)));
-    Decision::records(call.db, records.collect(), call.scratch, reply)
 }
 
 /// Replies with the number of deleted keys. DEL and UNLINK both free large values incrementally.

@@ -13,7 +13,6 @@ use idem_protocol::resp::encode::Reply;
 use super::call::{Call, Decided};
 use super::keys::type_name;
 use super::limits;
-use super::object::is_listpack;
 use crate::decision::Decision;
 use crate::keyspace::{HashValue, cursor_of, position_of};
 use crate::view::View;
@@ -26,6 +25,10 @@ const COUNT_MAX: usize = 10_000;
 const HSCAN_BYTES_MAX: usize = 1 << 20;
 /// An HSCAN step may skip this many empty partitions even with a small COUNT. A mass deletion leaves many of them.
 const HSCAN_PARTS_MIN: usize = 16;
+/// Redis's `hash-max-listpack-entries`.
+const LISTPACK_FIELDS_MAX: usize = 512;
+/// Redis's `hash-max-listpack-value`, which applies to fields and values.
+const LISTPACK_BYTES_MAX: usize = 64;
 
 pub(super) struct Filter<'c> {
     pattern: Option<Glob>,
@@ -76,6 +79,14 @@ pub(super) fn hscan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<
         visit_fields(hash, cursor, filter.count, &mut visit)
     };
     Ok(step(next, Reply::Bulks(found.into())))
+}
+
+/// Whether Redis would store the hash as a listpack. Reads at most [`LISTPACK_FIELDS_MAX`] fields.
+fn is_listpack(hash: &HashValue) -> bool {
+    hash.len() <= LISTPACK_FIELDS_MAX
+        && hash
+            .iter()
+            .all(|(field, value)| field.len().max(value.len()) <= LISTPACK_BYTES_MAX)
 }
 
 /// Visits about `count` fields from `cursor`. Returns the next cursor, or 0 at the end.

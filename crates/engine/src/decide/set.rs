@@ -1,5 +1,5 @@
 //! `SET key value [NX | XX] [GET] [EX seconds | PX ms | EXAT seconds | PXAT ms | KEEPTTL]` and its legacy forms
-//! `SETNX`, `SETEX`, `PSETEX` and `GETSET`.
+//! `SETNX`, `SETEX` and `PSETEX`.
 
 use idem_protocol::Deadline;
 use idem_protocol::command::args::is;
@@ -77,18 +77,6 @@ pub(super) fn setex<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, unit: Unit)
         refused: Reply::Null,
     };
     store(call, view, call.arg(3), options, replies)
-}
-
-pub(super) fn getset<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    let options = Options {
-        get: true,
-        ..Options::default()
-    };
-    let replies = Replies {
-        stored: Reply::Ok,
-        refused: Reply::Null,
-    };
-    store(call, view, call.arg(2), options, replies)
 }
 
 fn store<'c: 'k, 'k>(

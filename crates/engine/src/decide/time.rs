@@ -52,7 +52,7 @@ pub(super) fn absolute(time: i64, unit: Unit, base: i64, command: &str) -> Resul
         .ok_or_else(|| errors::invalid_expire_time(command))
 }
 
-/// An expiry option of `SET` or `GETEX`, or the time argument of `SETEX`.
+/// An expiry option of `SET`, or the time argument of `SETEX`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Expiry<'c> {
     pub(super) unit: Unit,

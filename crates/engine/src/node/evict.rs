@@ -213,7 +213,7 @@ impl Node {
 
     /// Records an access to the command's keys if the policy needs access times.
     pub(super) fn touch(&mut self, session: &Session, call: Call<'_>, now: UnixMs) {
-        let no_touch = session.no_touch && call.route.spec.id != CommandId::Touch;
+        let no_touch = session.no_touch;
         if !self.memory_limit.wants_access_times() || reads_only_metadata(call) || no_touch {
             return;
         }
@@ -236,7 +236,6 @@ fn reads_only_metadata(call: Call<'_>) -> bool {
     let is_metadata = matches!(
         call.route.spec.id,
         CommandId::Exists
-            | CommandId::Object
             | CommandId::Ttl
             | CommandId::Pttl
             | CommandId::Expiretime

@@ -180,7 +180,6 @@ impl Node {
                 self.reply(session, &Reply::Error(error), out);
                 continue;
             }
-            self.random.step();
             let scratch = Scratch::default();
             let call = Call::new(request, session.db, &scratch);
             let mut view = self.view(session, now);

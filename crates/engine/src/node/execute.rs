@@ -72,7 +72,6 @@ impl Node {
             self.queue(session, request, log.can_write(), out);
             return Ok(Lsn::ZERO);
         }
-        self.random.step();
         let (mut can_write, mut out_of_memory) = (log.can_write() && !self.is_replica, false);
         loop {
             // No key may expire while the log cannot record the time. A restart would bring the key back.
@@ -223,11 +222,6 @@ impl Node {
             session,
             bulk_bytes_max: self.config.bulk_bytes_max,
             ttl_ms_max: self.ttl_ms_max,
-            access_clock: self
-                .memory_limit
-                .wants_access_times()
-                .then(|| self.access_clock(now)),
-            random: self.random,
         };
         View::new(state, now)
     }

@@ -143,12 +143,10 @@ fn listpack_sized_hashes_are_scanned_in_one_step() {
     fill(&mut world, "f", 512, b"v");
     let (next, fields) = step(&mut world, "0", &["COUNT", "3"]);
     assert_eq!((next.as_str(), fields.len()), ("0", 512));
-    assert_eq!(world.line("OBJECT ENCODING h").text(), "\"listpack\"");
     world.line("HSET h one more");
     let (next, fields) = step(&mut world, "0", &["COUNT", "3"]);
     assert_ne!(next, "0");
     assert_eq!(fields.len(), 3);
-    assert_eq!(world.line("OBJECT ENCODING h").text(), "\"hashtable\"");
 }
 
 /// Repeating one field must not produce an unbounded reply.

@@ -17,7 +17,6 @@ use crate::support::{World, seeded};
 
 /// At least one example per write command. `$k` and `$j` are keys, `$v` is a value and `$t` is an IDEM token.
 const WRITES: &[&str] = &[
-    "APPEND $k $v",
     "DECR $k",
     "DECRBY $k 9000000000000000000",
     "DEL $k $j",
@@ -25,9 +24,6 @@ const WRITES: &[&str] = &[
     "EXPIREAT $k 1",
     "FLUSHALL",
     "FLUSHDB",
-    "GETDEL $k",
-    "GETEX $k PX 9",
-    "GETSET $k $v",
     "HDEL $k f $v",
     "HINCRBY $k n 1",
     "HMSET $k $v $v",
@@ -42,8 +38,6 @@ const WRITES: &[&str] = &[
     "LIMIT $k 9 9",
     "LIMIT $k 9 9 SLIDING",
     "LIMIT $k 9 9 TOKENS",
-    "MSET $k $v $j $v a 1 b 2 c 3 d 4 e 5 f 6",
-    "MSETNX $k $v $j $v",
     "ONCE $k 9",
     "PERSIST $k",
     "PEXPIRE $k 9",
@@ -66,7 +60,7 @@ const SETUPS: &[&str] = &[
 ];
 
 /// Commands that change which state a later write meets.
-const CONTEXT: &[&str] = &["SELECT 0", "SELECT 1", "SELECT 99", "GET $k", "APPEND $k $v"];
+const CONTEXT: &[&str] = &["SELECT 0", "SELECT 1", "SELECT 99", "GET $k"];
 
 fn expand(template: &str, long_key: bool, value_bytes: usize) -> String {
     let keys = ["k".to_owned(), "k".repeat(300)];
@@ -118,18 +112,14 @@ fn every_write_command_has_an_example() {
 
 /// Each example first runs alone, so that the slack of other commands cannot hide a bound that is too small.
 #[test]
-fn the_bound_covers_each_command_and_later_appends_to_its_keys() {
+fn the_bound_covers_each_command() {
     for example in WRITES {
         let mut wrote = false;
         for setup in SETUPS {
-            for (stored_bytes, value_bytes, appends) in
-                [(2000, 1, 0), (1, 2000, 0), (2000, 1, 8), (1, 2000, 8)]
-            {
+            for (stored_bytes, value_bytes) in [(2000, 1), (1, 2000)] {
                 let mut world = World::new(Durability::Always);
                 world.line(&expand(setup, false, stored_bytes));
-                let mut lines = vec![expand(example, false, value_bytes)];
-                lines.extend((0..appends).map(|index| expand("APPEND $k x", index % 2 == 0, 0)));
-                wrote |= exec(&mut world, &lines) && appends == 0;
+                wrote |= exec(&mut world, &[expand(example, false, value_bytes)]);
             }
         }
         assert!(wrote, "{example} never writes; add a matching state to SETUPS");

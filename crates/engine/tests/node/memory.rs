@@ -68,9 +68,7 @@ fn noeviction_refuses_only_writes() {
         "LIMIT l 2 1000",
         "SET s other",
         "SET new value",
-        "APPEND s more",
         "INCR counter",
-        "MSET a 1 b 2",
         "HSET h g v",
     ] {
         let result = world.line(line);
@@ -256,8 +254,6 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => key().prop_map(|k| Step::Run(format!("IDEM i{k} ABORT f o"))),
         2 => (key(), key()).prop_map(|(k, f)| Step::Run(format!("HSET h{k} f{f} value"))),
         2 => (key(), 1..3000_u32).prop_map(|(k, t)| Step::Run(format!("LIMIT l{k} 3 {t}"))),
-        1 => (key(), key()).prop_map(|(a, b)| Step::Run(format!("MSET s{a} 1 s{b} 2"))),
-        1 => key().prop_map(|k| Step::Run(format!("APPEND s{k} {}", "w".repeat(100)))),
         1 => key().prop_map(|k| Step::Run(format!("DEL s{k} t{k}"))),
         2 => key().prop_map(|k| Step::Run(format!("GET s{k}"))),
         1 => (0..3_u8).prop_map(|db| Step::Run(format!("SELECT {db}"))),
@@ -317,7 +313,7 @@ fn run(
             );
         });
     }
-    let grows = ["SET", "IDEM", "HSET", "LIMIT", "MSET", "APPEND"]
+    let grows = ["SET", "IDEM", "HSET", "LIMIT"]
         .iter()
         .any(|name| line.starts_with(name))
         && !line.ends_with("ABORT f o")

@@ -66,8 +66,6 @@ fn waiting_leaves_no_trace() {
         "IDEM p ABORT f a",
         // These reads find an expired key and need a Clock record.
         "GET dead",
-        "TOUCH dead",
-        "OBJECT ENCODING dead",
         "KEYS *",
     ];
     for line in writes {

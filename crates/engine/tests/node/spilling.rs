@@ -17,24 +17,17 @@ const READERS: [&str; 15] = [
     "IDEM a COMPLETE f o other",
     "IDEM a INSPECT",
     "GET a",
-    "GETDEL a",
-    "GETEX a PX 9000",
-    "GETEX a PERSIST",
-    "GETSET a v",
     "SET a v GET",
     "SET a v NX GET",
     "MGET a b a missing",
-    "APPEND a x",
 ];
 
 /// Commands that must read nothing.
 const OTHERS: [&str; 50] = [
     "IDEM a ABORT f o",
     "EXISTS a",
-    "TOUCH a",
     "TYPE a",
     "STRLEN a",
-    "OBJECT ENCODING a",
     "DEL a b",
     "UNLINK a",
     "TTL a",
@@ -51,8 +44,6 @@ const OTHERS: [&str; 50] = [
     "SETNX a v",
     "SETEX a 9 v",
     "PSETEX a 9 v",
-    "MSET a 1",
-    "MSETNX a 1",
     "INCR a",
     "DECR a",
     "INCRBY a 2",
@@ -141,7 +132,7 @@ fn the_examples_cover_every_data_command() {
         .map(|spec| spec.name)
         .filter(|name| !covered.contains(*name))
         .collect();
-    assert_eq!(missing, ["randomkey"]);
+    assert!(missing.is_empty(), "{missing:?}");
 }
 
 #[test]

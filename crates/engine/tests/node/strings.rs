@@ -27,50 +27,6 @@ fn counters_log_the_resulting_value() {
 }
 
 #[test]
-fn append_writes_the_whole_string() {
-    check(
-        r#"
-        @1000
-        APPEND k "" => 0
-        APPEND k ab => 2 ~ put k 0 ab
-        APPEND k "" => 2 ~ nothing
-        PEXPIRE k 500 => 1
-        APPEND k c => 3 ~ put k 1500 abc
-        @1500
-        APPEND k d => 1 ~ put k 0 d
-        "#,
-    );
-}
-
-#[test]
-fn getdel_and_getex() {
-    check(
-        r#"
-        @1000
-        GETDEL k => nil ~ nothing
-        GETEX k => nil ~ nothing
-        GETEX k PERSIST => nil ~ nothing
-        SET k v => OK
-        GETEX k => "v" ~ nothing
-        GETEX k PERSIST => "v" ~ nothing
-        GETEX k PX 500 => "v" ~ deadline k 1500
-        GETEX k PXAT 1500 => "v" ~ nothing
-        GETEX k => "v" ~ nothing
-        GETEX k PERSIST => "v" ~ deadline k 0
-        GETEX k EXAT 1 => "v" ~ delete k
-        GETEX k => nil ~ nothing
-        SET k v PX 500 => OK
-        GETDEL k => "v" ~ delete k
-        GETDEL k => nil ~ nothing
-        SET k v PX 500 => OK
-        @1500
-        GETEX k EX 10 => nil ~ clock
-        GETDEL k => nil ~ nothing
-        "#,
-    );
-}
-
-#[test]
 fn older_forms_of_set() {
     check(
         r#"
@@ -79,11 +35,11 @@ fn older_forms_of_set() {
         SETNX k w => 0 ~ nothing
         SETEX k 5 w => OK ~ put k 6000 w
         PSETEX k 5 w => OK ~ put k 1005 w
-        GETSET k x => "w" ~ put k 0 x
+        SET k x GET => "w" ~ put k 0 x
         SETEX k 0 y => -ERR invalid expire time in 'setex' command ~ nothing
         PSETEX k -1 y => -ERR invalid expire time in 'psetex' command ~ nothing
         HSET h f v => 1
-        GETSET h x => -WRONGTYPE ~ nothing
+        SET h x GET => -WRONGTYPE ~ nothing
         SETNX h x => 0 ~ nothing
         "#,
     );
@@ -95,13 +51,11 @@ fn several_keys_are_one_record() {
     check(
         r#"
         @1000
-        MSET a 1 => OK ~ put a 0 1
-        MSET a 2 b 3 => OK ~ all of (put a 0 2, put b 0 3)
-        MSET a 4 a 5 => OK ~ all of (put a 0 4, put a 0 5)
-        GET a => "5"
-        MSETNX c 1 b 2 => 0 ~ nothing
-        MSETNX c 1 => 1 ~ put c 0 1
-        MSETNX d 1 e 2 => 1 ~ all of (put d 0 1, put e 0 2)
+        SET a 5 => OK
+        SET b 3 => OK
+        SET c 1 => OK
+        SET d 1 => OK
+        SET e 2 => OK
         MGET a b none => ["5" "3" nil] ~ nothing
         DEL none a none => 1 ~ delete a
         DEL b b c b => 2 ~ all of (delete b, delete c)
@@ -129,8 +83,8 @@ fn several_keys_depend_on_the_newest() {
     for (line, depends_on) in [
         ("MGET a b", newest),
         ("MGET a none", stable),
-        ("MSETNX c 1 b 1", newest),
-        ("MSETNX a 1 c 1", stable),
+        ("EXISTS c b", newest),
+        ("EXISTS a c", stable),
         ("DEL none nowhere", stable),
     ] {
         let result = world.line(line);
@@ -140,9 +94,7 @@ fn several_keys_depend_on_the_newest() {
             "{line}"
         );
     }
-    for line in ["MSET a 1 c 1", "DEL a b"] {
-        assert_eq!(world.line(line).depends_on, world.node.appended(), "{line}");
-    }
+    assert_eq!(world.line("DEL a b").depends_on, world.node.appended());
 }
 
 #[test]
@@ -152,10 +104,16 @@ fn transactions_are_recovered() {
         &mut world,
         r#"
         @1000
-        MSET a 1 b 2 c 3 d 4 => OK
+        SET a 1 => OK
+        SET b 2 => OK
+        SET c 3 => OK
+        SET d 4 => OK
         PEXPIRE a 5000 => 1
         IDEM i BEGIN f o 5000 => ["acquired"]
-        MSET a 5 e 6 => OK
+        MULTI => OK
+        SET a 5 => QUEUED
+        SET e 6 => QUEUED
+        EXEC => [OK OK]
         DEL b c i => 3
         "#,
     );
@@ -203,9 +161,11 @@ fn readers_wait_for_a_large_transaction() {
     let keys: Vec<Vec<u8>> = (0..1001)
         .map(|index| format!("key{index}").into_bytes())
         .collect();
-    let mut arguments: Vec<&[u8]> = vec![b"MSET"];
-    arguments.extend(keys.iter().flat_map(|key| [key.as_slice(), b"v".as_slice()]));
-    assert_eq!(world.run(&arguments).text(), "OK");
+    world.line("MULTI");
+    for key in &keys {
+        world.run(&[b"SET", key, b"v"]);
+    }
+    world.line("EXEC");
     let end = world.node.appended();
     for (line, depends_on) in [
         ("GET key0", end),
@@ -224,8 +184,7 @@ fn readers_wait_for_a_large_transaction() {
         end,
         "the transaction is stable now"
     );
-    arguments.truncate(1);
-    arguments[0] = b"DEL";
+    let mut arguments: Vec<&[u8]> = vec![b"DEL"];
     arguments.extend(keys.iter().map(Vec::as_slice));
     assert_eq!(world.run(&arguments).text(), "1001");
     arguments.extend(keys.iter().map(Vec::as_slice));

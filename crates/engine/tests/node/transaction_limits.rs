@@ -129,21 +129,23 @@ fn queued_commands_and_watches_are_bounded() {
     assert_eq!(world.session.memory_bytes(), 0);
 }
 
-/// Each APPEND logs the whole value. The abort reveals the value's length, so it waits for that write.
+/// The bound counts an overhead for each key, so a few million short keys exceed it.
 #[test]
 fn a_bound_over_the_record_limit_aborts_before_the_first_command() {
     let mut world = World::new(Durability::Always);
-    let set = world.run(&[b"SET", b"long", &vec![b'v'; 1 << 20]]);
+    world.node.limit_transactions(1 << 30);
     check_in(&mut world, "MULTI => OK\n SET done 1 => QUEUED");
-    for _ in 0..512 {
-        world.line("APPEND long x");
+    let mut delete: Vec<&[u8]> = vec![b"k"; 1_000_000];
+    delete[0] = b"DEL";
+    for _ in 0..8 {
+        assert_eq!(world.run(&delete).text(), "QUEUED");
     }
     let result = world.line("EXEC");
     assert!(
         result.text().starts_with("-EXECABORT") && result.text().contains("bytes of the log"),
         "{result:?}"
     );
-    assert_eq!((result.depends_on, result.written.len()), (set.depends_on, 0));
+    assert!(result.written.is_empty());
     check_in(&mut world, "EXEC => -ERR EXEC without MULTI\n GET done => nil");
 }
 
@@ -161,7 +163,7 @@ fn near_the_reply_limit() -> World {
 #[test]
 fn a_command_over_the_reply_limit_fails_and_is_not_applied() {
     let mut world = near_the_reply_limit();
-    for line in ["GETDEL big", "INCR after", "EXISTS big"] {
+    for line in ["SET big small GET", "INCR after", "EXISTS big"] {
         world.line(line);
     }
     let result = world.line("EXEC");

@@ -28,7 +28,6 @@ pub(super) mod access {
     pub(crate) const METADATA: &[&str] = &["RO"];
     pub(crate) const UPDATE: &[&str] = &["RW", "update"];
     pub(crate) const READ_UPDATE: &[&str] = &["RW", "access", "update"];
-    pub(crate) const READ_DELETE: &[&str] = &["RW", "access", "delete"];
     pub(crate) const INSERT: &[&str] = &["RW", "insert"];
     pub(crate) const OVERWRITE: &[&str] = &["OW", "update"];
     pub(crate) const OVERWRITE_INSERT: &[&str] = &["OW", "insert"];

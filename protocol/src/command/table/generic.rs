@@ -2,7 +2,7 @@
 
 use super::defaults::{BASE, access};
 use crate::command::flags::{Categories, Flags};
-use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
+use crate::command::spec::{CommandId, CommandSpec, KeySpec};
 
 const READ: Categories = Categories::KEYSPACE.with(Categories::READ);
 const WRITE: Categories = Categories::KEYSPACE.with(Categories::WRITE);
@@ -83,89 +83,6 @@ pub(super) const KEYS: CommandSpec = CommandSpec {
     ..BASE
 };
 
-pub(super) const OBJECT: CommandSpec = CommandSpec {
-    id: CommandId::Object,
-    name: "object",
-    arity: -2,
-    categories: Categories::SLOW,
-    summary: "A container for commands that inspect how a value is stored.",
-    since: "2.2.3",
-    family: "generic",
-    complexity: "Depends on the subcommand.",
-    subcommand_at: 1,
-    subcommands: &[
-        OBJECT_ENCODING,
-        OBJECT_FREQ,
-        OBJECT_HELP,
-        OBJECT_IDLETIME,
-        OBJECT_REFCOUNT,
-    ],
-    ..BASE
-};
-
-/// Defaults for the OBJECT subcommands.
-const OBJECT_BASE: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ObjectEncoding,
-    name: "encoding",
-    full_name: "object|encoding",
-    arity: 3,
-    flags: Flags::READONLY,
-    keys: KeySpec {
-        first: 2,
-        last: 2,
-        step: 1,
-        access: access::METADATA,
-    },
-    categories: READ.with(Categories::SLOW),
-    summary: "Returns the encoding that Redis would use: int, embstr, raw, listpack or hashtable.",
-    since: "2.2.3",
-    complexity: "O(1)",
-    syntax: "key",
-    tips: &["nondeterministic_output"],
-};
-
-const OBJECT_ENCODING: SubcommandSpec = OBJECT_BASE;
-
-const OBJECT_FREQ: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ObjectFreq,
-    name: "freq",
-    full_name: "object|freq",
-    summary: "Returns an error: access frequency is not tracked.",
-    since: "4.0.0",
-    ..OBJECT_BASE
-};
-
-const OBJECT_HELP: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ObjectHelp,
-    name: "help",
-    full_name: "object|help",
-    arity: 2,
-    flags: Flags::LOADING.with(Flags::STALE),
-    keys: KeySpec::NONE,
-    categories: Categories::KEYSPACE.with(Categories::SLOW),
-    summary: "Lists the subcommands of OBJECT.",
-    since: "6.2.0",
-    syntax: "",
-    tips: &[],
-    ..OBJECT_BASE
-};
-
-const OBJECT_IDLETIME: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ObjectIdletime,
-    name: "idletime",
-    full_name: "object|idletime",
-    summary: "Returns the seconds since the last access. Requires an LRU policy.",
-    ..OBJECT_BASE
-};
-
-const OBJECT_REFCOUNT: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ObjectRefcount,
-    name: "refcount",
-    full_name: "object|refcount",
-    summary: "Returns 1: no two keys share a value.",
-    ..OBJECT_BASE
-};
-
 pub(super) const EXPIREAT: CommandSpec = CommandSpec {
     id: CommandId::Expireat,
     name: "expireat",
@@ -234,22 +151,6 @@ pub(super) const PTTL: CommandSpec = CommandSpec {
     ..LOOKUP
 };
 
-pub(super) const RANDOMKEY: CommandSpec = CommandSpec {
-    id: CommandId::Randomkey,
-    name: "randomkey",
-    arity: 1,
-    flags: Flags::READONLY,
-    categories: READ.with(Categories::SLOW),
-    summary: "Returns a key of the database, chosen at random.",
-    family: "generic",
-    tips: &[
-        "request_policy:all_shards",
-        "response_policy:special",
-        "nondeterministic_output",
-    ],
-    ..BASE
-};
-
 pub(super) const SCAN: CommandSpec = CommandSpec {
     id: CommandId::Scan,
     name: "scan",
@@ -267,14 +168,6 @@ pub(super) const SCAN: CommandSpec = CommandSpec {
         "response_policy:special",
     ],
     ..BASE
-};
-
-pub(super) const TOUCH: CommandSpec = CommandSpec {
-    id: CommandId::Touch,
-    name: "touch",
-    summary: "Updates the last access time of keys and returns how many exist.",
-    since: "3.2.1",
-    ..EXISTS
 };
 
 pub(super) const TTL: CommandSpec = CommandSpec {

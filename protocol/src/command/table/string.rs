@@ -36,20 +36,6 @@ const STORE_SEVERAL: CommandSpec = CommandSpec {
     ..STORE
 };
 
-pub(super) const APPEND: CommandSpec = CommandSpec {
-    id: CommandId::Append,
-    name: "append",
-    arity: 3,
-    keys: KeySpec::one(access::INSERT),
-    summary: "Appends to a string and returns its new length. Creates a missing key.",
-    since: "2.0.0",
-    complexity: "O(N) in the length of the whole string, which is written to the log.",
-    syntax: "key value",
-    // A small request can write megabytes to the log.
-    joins_group: false,
-    ..CHANGE
-};
-
 pub(super) const DECR: CommandSpec = CommandSpec {
     id: CommandId::Decr,
     name: "decr",
@@ -80,38 +66,6 @@ pub(super) const GET: CommandSpec = CommandSpec {
     syntax: "key",
     joins_group: true,
     ..BASE
-};
-
-pub(super) const GETDEL: CommandSpec = CommandSpec {
-    id: CommandId::Getdel,
-    name: "getdel",
-    arity: 2,
-    flags: Flags::WRITE.with(Flags::FAST),
-    keys: KeySpec::one(access::READ_DELETE),
-    summary: "Returns the string that a key holds and deletes the key.",
-    since: "6.2.0",
-    syntax: "key",
-    ..CHANGE
-};
-
-pub(super) const GETEX: CommandSpec = CommandSpec {
-    id: CommandId::Getex,
-    name: "getex",
-    arity: -2,
-    flags: Flags::WRITE.with(Flags::FAST),
-    summary: "Returns the string of a key and sets or removes its time to live.",
-    since: "6.2.0",
-    syntax: "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
-    ..CHANGE
-};
-
-pub(super) const GETSET: CommandSpec = CommandSpec {
-    id: CommandId::Getset,
-    name: "getset",
-    arity: 3,
-    summary: "Sets a string, removes its time to live, and returns the previous value.",
-    syntax: "key value",
-    ..CHANGE
 };
 
 pub(super) const INCR: CommandSpec = CommandSpec {
@@ -145,25 +99,6 @@ pub(super) const MGET: CommandSpec = CommandSpec {
     syntax: "key [key ...]",
     tips: &["request_policy:multi_shard"],
     ..BASE
-};
-
-pub(super) const MSET: CommandSpec = CommandSpec {
-    id: CommandId::Mset,
-    name: "mset",
-    keys: KeySpec::pairs(access::OVERWRITE),
-    summary: "Sets several strings atomically, replacing values of any type.",
-    since: "1.0.1",
-    tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
-    ..STORE_SEVERAL
-};
-
-pub(super) const MSETNX: CommandSpec = CommandSpec {
-    id: CommandId::Msetnx,
-    name: "msetnx",
-    keys: KeySpec::pairs(access::OVERWRITE_INSERT),
-    summary: "Sets several strings atomically, only if none of the keys exists.",
-    since: "1.0.1",
-    ..STORE_SEVERAL
 };
 
 pub(super) const PSETEX: CommandSpec = CommandSpec {

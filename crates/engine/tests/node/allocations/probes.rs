@@ -116,7 +116,6 @@ fn probes_allocate_nothing() {
         (&[b"GET", b"missing"], b"$-1\r\n"),
         (&[b"GET", b"short"], b"$-1\r\n"),
         (&[b"GET", b"1"], b"$4123\r\nIDM"),
-        (&[b"GETEX", b"string"], b"$5\r\nvalue\r\n"),
         (&[b"SETNX", b"string", b"other"], b":0\r\n"),
         (&[b"INCRBY", b"number", b"0"], b":7\r\n"),
         (&[b"PEXPIRETIME", b"0"], b":101000\r\n"),
