@@ -430,7 +430,7 @@ fn memory_options_and_their_warnings() {
     check_refused(
         None,
         &["--maxmemory-policy", "allkeys-lfu"],
-        &["maxmemory-policy", "noeviction, volatile-ttl, allkeys-lru"],
+        &["maxmemory-policy", "noeviction, volatile-ttl, allkeys-random"],
     );
     check_refused(
         None,

@@ -59,7 +59,7 @@ fn begin(key: &[u8]) -> Vec<Vec<u8>> {
 /// No policy evicts IDEM records by default, so BEGIN fails with OOM.
 #[test]
 fn idem_records_are_not_evicted_at_the_limit() {
-    for policy in quick_or_long(&["allkeys-lru"][..], &["allkeys-lru", "noeviction"]) {
+    for policy in quick_or_long(&["allkeys-random"][..], &["allkeys-random", "noeviction"]) {
         let dir = TestDir::new("memory-idem", 1);
         let server = Idemd::start(&dir.data(), &options(policy));
         let mut client = server.client();
@@ -109,7 +109,7 @@ fn plain_keys_are_evicted_at_the_limit() {
     let dir = TestDir::new("memory-evict", 1);
     let server = Idemd::start(
         &dir.data(),
-        &options("allkeys-lru").option("snapshot-wal-bytes", "32mb"),
+        &options("allkeys-random").option("snapshot-wal-bytes", "32mb"),
     );
     let mut client = server.client();
     let fingerprint = "f".repeat(64);

@@ -19,9 +19,6 @@
 use crate::barrier::Barrier;
 use crate::keyspace::{EntryRef, Keyspace};
 
-/// The access clock ticks every 2^6 = 64 ms. Its 32 bits last eight years.
-pub(crate) const ACCESS_CLOCK_SHIFT: u32 = 6;
-
 /// The bytes that count against the limit.
 pub(crate) fn used_bytes(keyspace: &Keyspace) -> u64 {
     keyspace.memory_bytes().saturating_sub(keyspace.lazy_free_bytes())
@@ -40,10 +37,6 @@ pub enum EvictionPolicy {
     NoEviction,
     /// Evicts the key with the earliest deadline.
     VolatileTtl,
-    /// Evicts the least recently used key.
-    AllkeysLru,
-    /// Evicts the least recently used key that has a deadline.
-    VolatileLru,
     /// Evicts a random key.
     AllkeysRandom,
     /// Evicts a random key that has a deadline.
@@ -52,11 +45,9 @@ pub enum EvictionPolicy {
 
 impl EvictionPolicy {
     /// Every policy by its name.
-    pub const ALL: [(&'static str, EvictionPolicy); 6] = [
+    pub const ALL: [(&'static str, EvictionPolicy); 4] = [
         ("noeviction", EvictionPolicy::NoEviction),
         ("volatile-ttl", EvictionPolicy::VolatileTtl),
-        ("allkeys-lru", EvictionPolicy::AllkeysLru),
-        ("volatile-lru", EvictionPolicy::VolatileLru),
         ("allkeys-random", EvictionPolicy::AllkeysRandom),
         ("volatile-random", EvictionPolicy::VolatileRandom),
     ];
@@ -69,14 +60,7 @@ impl EvictionPolicy {
 
     /// Whether the policy evicts only keys with a deadline.
     pub(crate) const fn is_volatile(self) -> bool {
-        matches!(
-            self,
-            EvictionPolicy::VolatileTtl | EvictionPolicy::VolatileLru | EvictionPolicy::VolatileRandom
-        )
-    }
-
-    const fn is_lru(self) -> bool {
-        matches!(self, EvictionPolicy::AllkeysLru | EvictionPolicy::VolatileLru)
+        matches!(self, EvictionPolicy::VolatileTtl | EvictionPolicy::VolatileRandom)
     }
 }
 
@@ -110,16 +94,11 @@ impl MemoryLimit {
         self.bytes != 0 && used > self.bytes
     }
 
-    /// Whether the policy needs the last access time of keys.
-    pub(crate) const fn wants_access_times(&self) -> bool {
-        self.bytes != 0 && self.policy.is_lru()
-    }
-
-    /// The number of keys to sample per eviction. Random policies need only one.
+    /// The number of keys to sample per eviction. The node evicts the one with the earliest deadline.
     pub(crate) fn candidates(&self) -> usize {
         match self.policy {
-            EvictionPolicy::AllkeysRandom | EvictionPolicy::VolatileRandom => 1,
-            _ => self.samples.max(1),
+            EvictionPolicy::VolatileTtl => self.samples.max(1),
+            _ => 1,
         }
     }
 
@@ -128,15 +107,6 @@ impl MemoryLimit {
         self.policy != EvictionPolicy::NoEviction
             && (self.idem_evictable || !entry.is_idem())
             && (!self.policy.is_volatile() || entry.deadline().is_some())
-    }
-
-    /// The node evicts the candidate with the lowest rank.
-    pub(crate) fn rank(&self, entry: &EntryRef<'_>) -> u64 {
-        match self.policy {
-            EvictionPolicy::VolatileTtl => entry.deadline().get(),
-            EvictionPolicy::AllkeysLru | EvictionPolicy::VolatileLru => u64::from(entry.last_access()),
-            EvictionPolicy::NoEviction | EvictionPolicy::AllkeysRandom | EvictionPolicy::VolatileRandom => 0,
-        }
     }
 }
 
@@ -149,7 +119,6 @@ mod tests {
         for (name, policy) in EvictionPolicy::ALL {
             assert_eq!(policy.name(), name);
             assert_eq!(policy.is_volatile(), name.starts_with("volatile"), "{name}");
-            assert_eq!(policy.is_lru(), name.ends_with("lru"), "{name}");
         }
     }
 

@@ -89,8 +89,8 @@ const TABLE: &[Row] = &[
     ),
     (
         "maxmemory-policy",
-        &[("allkeys-lru", "allkeys-lru"), ("noeviction", "noeviction")],
-        &["", "allkeys-lfu", "lru"],
+        &[("allkeys-random", "allkeys-random"), ("noeviction", "noeviction")],
+        &["", "allkeys-lfu", "allkeys-lru"],
     ),
     (
         "maxmemory-samples",

@@ -177,7 +177,7 @@ fn the_target_evicts_no_key_of_a_move() {
     shards[0].primary().ask(&format!("HSET {key} a 1"));
     gate.hold(|message| announces(message, Change::Given));
     move_until_held(&shards, &gate, "0");
-    target.ask("CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru");
+    target.ask("CONFIG SET maxmemory 1 maxmemory-policy allkeys-random");
     assert!(
         target
             .ask(&format!("SET {} v", key_in("own", "16383")))

@@ -1,6 +1,6 @@
 //! Stores a key, its value and its deadline in one arena cell.
 //!
-//! Layout: `deadline 8 | wheel index 4 | last access 4 | key length 4 | value length 4 | flags 1 | key | value`. For a
+//! Layout: `deadline 8 | wheel index 4 | key length 4 | value length 4 | flags 1 | key | value`. For a
 //! hash, the value length holds the hash's slab index instead.
 //!
 //! A completed IDEM record has 8 more bytes at the end. In memory, they link it into the queue for spilling. After the
@@ -23,11 +23,10 @@ use super::wheel::Location;
 
 const DEADLINE_AT: usize = 0;
 const INDEX_AT: usize = 8;
-const LAST_ACCESS_AT: usize = 12;
-const KEY_BYTES_AT: usize = 16;
-const VALUE_BYTES_AT: usize = 20;
-const FLAGS_AT: usize = 24;
-const HEADER_BYTES: usize = 25;
+const KEY_BYTES_AT: usize = 12;
+const VALUE_BYTES_AT: usize = 16;
+const FLAGS_AT: usize = 20;
+const HEADER_BYTES: usize = 21;
 
 /// Flag: the value is a well-formed stored IDEM record.
 const FLAG_IDEM: u8 = 1;
@@ -94,7 +93,6 @@ impl Entries {
         let cell = self.arena.get_mut(handle);
         put_u64(cell, DEADLINE_AT, deadline);
         put_u32(cell, INDEX_AT, Location::NONE.index);
-        put_u32(cell, LAST_ACCESS_AT, 0);
         put_u32(cell, KEY_BYTES_AT, length(key.len()));
         put_u32(cell, VALUE_BYTES_AT, length(value_bytes));
         cell[FLAGS_AT] = FLAG_ENTRY | flags | (Location::NONE.level << LEVEL_SHIFT);
@@ -190,10 +188,6 @@ impl Entries {
         let cell = self.arena.get_mut(handle);
         put_u32(cell, INDEX_AT, location.index);
         cell[FLAGS_AT] = (cell[FLAGS_AT] & !LEVEL_MASK) | (location.level << LEVEL_SHIFT);
-    }
-
-    pub(super) fn set_last_access(&mut self, handle: Handle, clock: u32) {
-        put_u32(self.arena.get_mut(handle), LAST_ACCESS_AT, clock);
     }
 
     /// Modifies a hash and updates the memory accounting. Returns `None` if the entry is not a hash.
@@ -349,11 +343,6 @@ impl<'a> EntryRef<'a> {
         self.cell[FLAGS_AT] & FLAG_PENDING != 0
     }
 
-    /// The clock of the last [`super::Keyspace::touch`], or 0. The log does not store it.
-    pub fn last_access(&self) -> u32 {
-        read_u32(self.cell, LAST_ACCESS_AT)
-    }
-
     /// Unix ms, 0 = none.
     pub(super) fn deadline_ms(&self) -> u64 {
         read_u64(self.cell, DEADLINE_AT)
@@ -415,11 +404,9 @@ mod tests {
             };
             entries.set_location(handle, location);
             entries.set_deadline(handle, u64::MAX);
-            entries.set_last_access(handle, 0x1234_5678);
             let entry = entries.get(handle);
             assert_eq!(entry.location(), location);
             assert_eq!(entry.deadline_ms(), u64::MAX);
-            assert_eq!(entry.last_access(), 0x1234_5678);
             assert_eq!(entry.key(), key);
             assert!(!entry.is_idem() && !entry.is_hash());
             let ValueRef::String(read) = entry.value() else {

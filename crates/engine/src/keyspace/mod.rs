@@ -23,8 +23,7 @@
 //!
 //! # Deliberately absent
 //!
-//! A clock (callers pass the time), lsns, and eviction. The node builds eviction on [`Keyspace::sample`] and
-//! [`Keyspace::touch`].
+//! A clock (callers pass the time), lsns, and eviction. The node builds eviction on [`Keyspace::sample`].
 
 mod apply;
 mod arena;
@@ -268,14 +267,6 @@ impl Keyspace {
     pub fn held_bytes(&self) -> u64 {
         let databases = self.databases.iter().flatten();
         databases.map(|database| database.held_bytes()).sum::<u64>() + self.lazy_free.bytes()
-    }
-
-    /// Sets the key's [`EntryRef::last_access`]. The value is not persisted, and overwriting the key resets it to 0.
-    pub fn touch(&mut self, db: u8, key: &[u8], clock: u32) {
-        let hash = self.hasher.hash(key);
-        if let Some(Some(database)) = self.databases.get_mut(usize::from(db)) {
-            database.touch(hash, key, clock);
-        }
     }
 
     /// The keyed 64-bit hash of a key, as the tables use it.

@@ -16,14 +16,13 @@
 //! gets OOM. The next command samples other keys. Searches stay short until one succeeds, which keeps OOM replies cheap.
 
 use idem_protocol::UnixMs;
-use idem_protocol::command::{self, CommandId, SubcommandId};
+use idem_protocol::command;
 use idem_protocol::wal::{DeleteReason, Record};
 
 use super::Node;
 use crate::decide::call::Call;
-use crate::eviction::{ACCESS_CLOCK_SHIFT, EvictionPolicy, MemoryLimit, uncounted_bytes, used_bytes};
+use crate::eviction::{EvictionPolicy, MemoryLimit, uncounted_bytes, used_bytes};
 use crate::log::{Log, Reservation};
-use crate::session::Session;
 
 /// Maximum evictions per call. Each takes two to three microseconds.
 const EVICTIONS_MAX: usize = 128;
@@ -158,9 +157,9 @@ impl Node {
                     && !self.keyspace.is_foreign(entry.key())
                 {
                     candidates -= 1;
-                    let rank = limit.rank(&entry);
-                    if best.is_none_or(|(lowest, _)| rank < lowest) {
-                        best = Some((rank, entry.key()));
+                    let deadline_ms = entry.deadline().get();
+                    if best.is_none_or(|(earliest_ms, _)| deadline_ms < earliest_ms) {
+                        best = Some((deadline_ms, entry.key()));
                     }
                 }
                 left > 0 && candidates > 0
@@ -204,24 +203,6 @@ impl Node {
             self.keyspace.len(db)
         }
     }
-
-    /// The LRU clock at `now`. It is never 0, which marks keys without an access since startup.
-    pub(super) fn access_clock(&self, now: UnixMs) -> u32 {
-        let clock = (now.get().saturating_sub(self.opened_at.get()) >> ACCESS_CLOCK_SHIFT) + 1;
-        u32::try_from(clock).unwrap_or(u32::MAX)
-    }
-
-    /// Records an access to the command's keys if the policy needs access times.
-    pub(super) fn touch(&mut self, session: &Session, call: Call<'_>, now: UnixMs) {
-        let no_touch = session.no_touch;
-        if !self.memory_limit.wants_access_times() || reads_only_metadata(call) || no_touch {
-            return;
-        }
-        let clock = self.access_clock(now);
-        for key in command::keys(call.route.spec, call.args) {
-            self.keyspace.touch(call.db, key, clock);
-        }
-    }
 }
 
 fn is_command_key(call: Call<'_>, db: u8, key: &[u8]) -> bool {
@@ -229,18 +210,4 @@ fn is_command_key(call: Call<'_>, db: u8, key: &[u8]) -> bool {
         && command::keys(call.route.spec, call.args)
             .take(PROTECTED_KEYS_MAX)
             .any(|named| named == key)
-}
-
-/// As in Redis, reading a key's metadata does not count as an access.
-fn reads_only_metadata(call: Call<'_>) -> bool {
-    let is_metadata = matches!(
-        call.route.spec.id,
-        CommandId::Exists
-            | CommandId::Ttl
-            | CommandId::Pttl
-            | CommandId::Expiretime
-            | CommandId::Pexpiretime
-            | CommandId::Type
-    );
-    is_metadata || call.subcommand() == Some(SubcommandId::IdemInspect)
 }

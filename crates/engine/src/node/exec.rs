@@ -200,7 +200,7 @@ impl Node {
                 self.keyspace.apply(now, *db, record);
             }
             self.counters.count_lookups(lookups);
-            self.finish(session, call, effects, error, host, now);
+            self.finish(session, call, effects, error, host);
         }
         self.counters.count_command(None);
         self.command_stats.count(exec.route, None);

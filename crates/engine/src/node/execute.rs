@@ -183,7 +183,7 @@ impl Node {
             None => self.commit_read(log, attempt.now, dependency),
         };
         self.counters.count_lookups(lookups);
-        self.finish(session, call, effects, error, host, attempt.now);
+        self.finish(session, call, effects, error, host);
         Ok(depends_on)
     }
 
@@ -235,7 +235,7 @@ impl Node {
         }
     }
 
-    /// Updates counters, access times and the session after a command's record is applied.
+    /// Updates counters and the session after a command's record is applied.
     #[inline(always)]
     pub(super) fn finish(
         &mut self,
@@ -244,7 +244,6 @@ impl Node {
         effects: Effects<'_>,
         error: Option<ErrorCode>,
         host: &mut dyn Host,
-        now: UnixMs,
     ) {
         self.command_stats.count(call.route, error);
         self.counters.count_command(error);
@@ -252,7 +251,6 @@ impl Node {
         if let Some(hold_until_ms) = effects.resolved_hold_ms {
             self.note_resolved(call, hold_until_ms, host);
         }
-        self.touch(session, call, now);
         match effects.session {
             None => {}
             Some(SessionChange::Select(db)) => session.db = db,

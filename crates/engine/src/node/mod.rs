@@ -97,8 +97,6 @@ pub struct Node {
     /// The highest sampled value of [`Node::used_bytes`].
     peak_bytes: u64,
     eviction_search_failed: bool,
-    /// The origin of the LRU clock.
-    opened_at: UnixMs,
     /// The highest lsn and time seen during recovery. Snapshot items and log records overlap, so the last is not the
     /// highest.
     recovered_end: Lsn,
@@ -141,7 +139,6 @@ impl Node {
             memory_limit: MemoryLimit::default(),
             peak_bytes: 0,
             eviction_search_failed: false,
-            opened_at: UnixMs::ZERO,
             recovered_end: Lsn::ZERO,
             recovered_time: UnixMs::ZERO,
             last_clock_record: (Lsn::ZERO, UnixMs::ZERO),
@@ -203,7 +200,6 @@ impl Node {
         self.barrier.reopen(end, log_time.max(self.recovered_time));
         self.keyspace.watch_expiries_since_stop(self.recovered_time);
         self.epoch = epoch;
-        self.opened_at = self.barrier.log_time();
         self.last_clock_record = (end, UnixMs::ZERO);
     }
 

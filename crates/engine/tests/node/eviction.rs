@@ -16,10 +16,8 @@ fn idem_records_are_evicted_only_with_idem_evictable() {
         PERSIST c => 1
     "#;
     for policy in [
-        EvictionPolicy::AllkeysLru,
         EvictionPolicy::AllkeysRandom,
         EvictionPolicy::VolatileTtl,
-        EvictionPolicy::VolatileLru,
         EvictionPolicy::VolatileRandom,
     ] {
         let mut world = full(script, policy);
@@ -41,11 +39,7 @@ fn idem_records_are_evicted_only_with_idem_evictable() {
 
 #[test]
 fn volatile_policies_evict_only_keys_with_a_deadline() {
-    for policy in [
-        EvictionPolicy::VolatileTtl,
-        EvictionPolicy::VolatileLru,
-        EvictionPolicy::VolatileRandom,
-    ] {
+    for policy in [EvictionPolicy::VolatileTtl, EvictionPolicy::VolatileRandom] {
         let mut world = full(
             "SET a value => OK\nSET b value PX 100000 => OK\nHSET h f v => 1",
             policy,
@@ -54,7 +48,7 @@ fn volatile_policies_evict_only_keys_with_a_deadline() {
         let used = world.node.used_bytes();
         limit(&mut world, used - 1, policy);
         check_in(&mut world, &format!("SET d value => {OOM} ~ nothing"));
-        limit(&mut world, used - 1, EvictionPolicy::AllkeysLru);
+        limit(&mut world, used - 1, EvictionPolicy::AllkeysRandom);
         check_in(&mut world, "SET d value => OK");
     }
 }
@@ -62,7 +56,7 @@ fn volatile_policies_evict_only_keys_with_a_deadline() {
 /// The writing command waits for its evictions. A miss on an evicted key waits too.
 #[test]
 fn replies_depend_on_evictions() {
-    let mut world = full("SET a value => OK", EvictionPolicy::AllkeysLru);
+    let mut world = full("SET a value => OK", EvictionPolicy::AllkeysRandom);
     let first = world.log.len();
     let result = world.line("SET b value");
     assert_eq!(result.written, ["delete a", "put b 0 value"]);
@@ -120,43 +114,6 @@ fn evictions_per_attempt_are_bounded() {
     }
     assert!((5..100).contains(&attempts), "{attempts} attempts");
     assert!(world.node.used_bytes() <= bytes + 200);
-}
-
-#[test]
-fn lru_keeps_recently_used_keys() {
-    for policy in [EvictionPolicy::AllkeysLru, EvictionPolicy::VolatileLru] {
-        let mut world = World::new(Durability::Always);
-        world.now = 1000;
-        let keys = 2000;
-        for key in 0..keys {
-            world.now += 1;
-            world.line(&format!("SET key{key} value PX 100000000"));
-        }
-        world.sync();
-        let bytes = world.node.used_bytes();
-        limit(&mut world, bytes, policy);
-        // GET counts as an access, and PTTL does not.
-        for key in 0..keys {
-            world.now += 10;
-            match key % 8 {
-                0 => _ = world.line(&format!("GET key{key}")),
-                1 => _ = world.line(&format!("PTTL key{key}")),
-                _ => {}
-            }
-        }
-        for key in 0..keys / 4 {
-            world.now += 10;
-            world.line(&format!("SET new{key} value PX 100000000"));
-            world.sync();
-        }
-        let mut left = [0; 8];
-        for key in 0..keys {
-            left[key % 8] += usize::from(world.line(&format!("EXISTS key{key}")).text() == "1");
-        }
-        assert!(left[0] >= 240, "{} of 250 keys remain after GET", left[0]);
-        assert!(left[1] <= 200, "{} of 250 keys remain after PTTL", left[1]);
-        assert!(world.node.counters().evicted_keys >= 450);
-    }
 }
 
 /// The order is approximate, because each eviction samples five keys.

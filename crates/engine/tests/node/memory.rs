@@ -114,7 +114,7 @@ fn noeviction_refuses_only_writes() {
 fn complete_may_exceed_the_memory_limit() {
     for policy in [
         EvictionPolicy::NoEviction,
-        EvictionPolicy::AllkeysLru,
+        EvictionPolicy::AllkeysRandom,
         EvictionPolicy::VolatileTtl,
     ] {
         for script in [
@@ -179,7 +179,7 @@ fn precedence_of_oom_and_misconf() {
 
 #[test]
 fn expired_keys_are_removed_before_oom_or_eviction() {
-    for policy in [EvictionPolicy::NoEviction, EvictionPolicy::AllkeysLru] {
+    for policy in [EvictionPolicy::NoEviction, EvictionPolicy::AllkeysRandom] {
         let mut world = World::new(Durability::Always);
         world.now = 1000;
         for key in 0..200 {
@@ -228,7 +228,7 @@ fn a_node_starts_with_more_data_than_the_limit() {
         &mut world,
         &format!("GET key7 => \"value\"\nSET key7 other => {OOM}\nDEL key7 => 1"),
     );
-    limit(&mut world, bytes, EvictionPolicy::AllkeysLru);
+    limit(&mut world, bytes, EvictionPolicy::AllkeysRandom);
     while world.line("SET new value").outcome == Err(Retry::Later) {
         world.sync();
     }
@@ -271,7 +271,7 @@ proptest! {
     /// Under every policy, memory exceeds the limit by at most one command. Refused commands change nothing. Only
     /// eligible keys are evicted. The log replays to the same state.
     #[test]
-    fn limits_hold(steps in steps(), policy in 0..6_usize, idem_evictable in any::<bool>(), kilobytes in 20..140_u64) {
+    fn limits_hold(steps in steps(), policy in 0..EvictionPolicy::ALL.len(), idem_evictable in any::<bool>(), kilobytes in 20..140_u64) {
         let policy = EvictionPolicy::ALL[policy].1;
         let mut world = World::new(Durability::Always);
         world.now = 1000;

@@ -169,7 +169,7 @@ impl Database {
         self.entries.remove(old_handle)
     }
 
-    /// Stores the same value in another form, if the entry exists and `is_unchanged`. Keeps its deadline and access time.
+    /// Stores the same value in another form, if the entry exists and `is_unchanged`. Keeps its deadline.
     pub(super) fn relocate(
         &mut self,
         hash: u64,
@@ -184,9 +184,8 @@ impl Database {
         if !is_unchanged(&old) {
             return false;
         }
-        let (deadline, location, last_access) = (old.deadline_ms(), old.location(), old.last_access());
+        let (deadline, location) = (old.deadline_ms(), old.location());
         let handle = self.entries.add(key, deadline, content);
-        self.entries.set_last_access(handle, last_access);
         if deadline != 0 {
             self.wheel.replace(deadline, location, handle);
             self.entries.set_location(handle, location);
@@ -228,13 +227,6 @@ impl Database {
     ) -> Option<R> {
         let handle = self.locate(hash, key)?;
         self.entries.change_hash(handle, change)
-    }
-
-    /// Sets the entry's last access time.
-    pub(super) fn touch(&mut self, hash: u64, key: &[u8], clock: u32) {
-        if let Some(handle) = self.locate(hash, key) {
-            self.entries.set_last_access(handle, clock);
-        }
     }
 
     fn locate(&self, hash: u64, key: &[u8]) -> Option<Handle> {

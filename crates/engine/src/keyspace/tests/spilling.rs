@@ -40,12 +40,11 @@ fn spill(keyspace: &mut Keyspace, key: &[u8], file: u64, offset: u32) {
         offset,
         value_bytes: value.len().try_into().unwrap(),
     };
-    keyspace.touch(0, key, 77);
     assert!(keyspace.spill(0, key, &value, reference));
     let entry = keyspace.get(0, key).unwrap();
     assert_eq!(
-        (entry.reference(), entry.last_access(), entry.deadline().get()),
-        (Some(reference), 77, 9000)
+        (entry.reference(), entry.deadline().get()),
+        (Some(reference), 9000)
     );
 }
 
