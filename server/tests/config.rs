@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use idem_server::config::{self, Flags, FsyncPolicy, LogFormat, LogLevel, Options, file};
+use idem_server::config::{self, Flags, LogFormat, LogLevel, Options, file};
 
 /// Loads the options from the contents of a file and from flags.
 fn load(file: Option<&str>, flags: &[&str]) -> Result<Options, String> {
@@ -54,10 +54,7 @@ fn flags() {
     });
     check(None, &["--dir", "/a b"], |o| o.dir = PathBuf::from("/a b"));
     check(None, &["--appendfsync", "everysec"], |o| {
-        o.appendfsync = FsyncPolicy::Everysec
-    });
-    check(None, &["--appendfsync", "no"], |o| {
-        o.appendfsync = FsyncPolicy::No
+        o.appendfsync = Durability::Everysec
     });
     check(None, &["--databases", "256"], |o| o.databases = 256);
     check(None, &["--proto-max-bulk-len", "1kb"], |o| {
@@ -132,7 +129,7 @@ fn file_and_flags() {
         |o| {
             o.port = Some(7000);
             o.dir = PathBuf::from("x");
-            o.appendfsync = FsyncPolicy::Everysec;
+            o.appendfsync = Durability::Everysec;
         },
     );
     check(Some("port = 7000\n"), &["--port", "7001"], |o| {

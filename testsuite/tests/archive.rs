@@ -113,7 +113,7 @@ fn a_busy_log_is_verified_archived_and_restored() {
         .option("wal-segment-bytes", "1mb")
         .option("snapshot-wal-bytes", "3mb")
         .option("wal-keep-bytes", "16mb")
-        .option("appendfsync", "no");
+        .option("appendfsync", "everysec");
     let server = Idemd::start(&dir, &options);
     let stop = AtomicBool::new(false);
     let began = Instant::now();

@@ -42,7 +42,7 @@ fn the_server_keeps_the_contract_with_everysec() {
 
 #[test]
 fn the_server_keeps_the_contract_with_no_and_results_on_disk() {
-    server_keeps_the_contract(IdemdOptions::default().policy(Policy::No).spilling());
+    server_keeps_the_contract(IdemdOptions::default().policy(Policy::Everysec).spilling());
 }
 
 /// The primary of a cluster. After each restart of a case, another node answers.

@@ -31,8 +31,3 @@ fn a_kill_loses_no_observed_write_with_always() {
 fn a_kill_loses_no_observed_write_with_everysec() {
     check(Policy::Everysec, 12);
 }
-
-#[test]
-fn a_kill_loses_no_observed_write_with_no() {
-    check(Policy::No, 13);
-}

@@ -31,9 +31,9 @@ fn zero_tail(dir: &Path) {
     fs::write(&newest, bytes).expect("the path is accessible");
 }
 
-/// With `no`, the server does not sync, so no synced mark covers the zeroed tail.
+/// The damage also zeroes the synced marks that cover the tail, so the server cannot detect it.
 fn options() -> IdemdOptions {
-    IdemdOptions::default().policy(Policy::No)
+    IdemdOptions::default().policy(Policy::Everysec)
 }
 
 /// Waits until the server has run `count` commands, including the INFO calls made here.

@@ -32,7 +32,7 @@ fn the_server_answers_as_redis_does() {
     let dir = TestDir::new("redis-cases", 1);
     // These cases do not test durability, and run much faster without syncs.
     let options = IdemdOptions::default()
-        .option("appendfsync", "no")
+        .option("appendfsync", "everysec")
         .option("wal-segment-bytes", "16mb");
     check(&mut ServerTarget::start(&dir.data(), options));
 }

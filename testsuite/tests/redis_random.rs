@@ -231,7 +231,7 @@ fn random_commands_are_counted_as_redis_counts_them() {
         Err(reason) => return skip("random_commands_are_counted_as_redis_counts_them", &reason),
     };
     let options = IdemdOptions::default()
-        .option("appendfsync", "no")
+        .option("appendfsync", "everysec")
         .option("wal-segment-bytes", "1mb");
     let mut server = ServerTarget::start(&dirs[1].data(), options);
     let (mut ours, mut theirs) = (server.connect(), redis.connect());

@@ -173,7 +173,7 @@ fn exactly_one_of_200_concurrent_clients_acquires_a_key() {
 #[test]
 fn complete_and_begin_race_at_the_deadline() {
     let dir = TestDir::new("deadline", 1);
-    let server = Idemd::start(&dir.data(), &IdemdOptions::default().policy(Policy::No));
+    let server = Idemd::start(&dir.data(), &IdemdOptions::default().policy(Policy::Everysec));
     let (mut first, mut second) = (server.client(), server.client());
     let mut taken_over = 0;
     for round in 0..300 {

@@ -169,7 +169,7 @@ fn a_failed_fsync_fails_the_start() {
 
 #[test]
 fn a_failed_sync_at_shutdown_exits_with_1_without_the_clean_mark() {
-    let Some(mut fixture) = Fixture::new("eio-stop", Policy::No) else {
+    let Some(mut fixture) = Fixture::new("eio-stop", Policy::Everysec) else {
         return;
     };
     let server = fixture.start();
@@ -177,7 +177,10 @@ fn a_failed_sync_at_shutdown_exits_with_1_without_the_clean_mark() {
         .ledger
         .steps(&mut server.client(), 10, 3)
         .expect("the writes succeed");
+    let mut client = server.client();
     let strace = fixture.attach(&server, "fdatasync:error=EIO");
+    // This write leaves work for the last sync. If the periodic sync fails first, the exit code is the same.
+    let _ = client.call(&[b"SET", b"unsynced", b"v"]);
     server.sigterm();
     assert_eq!(
         server.wait_exit(Duration::from_secs(10)).code(),

@@ -38,8 +38,8 @@ fn three_keys_change_together_with_always() {
 }
 
 #[test]
-fn three_keys_change_together_with_no() {
-    check_with_kills("transactions-no", Policy::No, 32, &ThreeKeys);
+fn three_keys_change_together_with_everysec() {
+    check_with_kills("transactions-everysec", Policy::Everysec, 32, &ThreeKeys);
 }
 
 #[test]

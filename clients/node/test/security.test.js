@@ -17,7 +17,7 @@ const dir = mkdtempSync(join(tmpdir(), "site-"));
 execFileSync(treePath("testsuite/clients/make-site"), [dir, server.host], { stdio: "pipe" });
 const config = ["--config", join(dir, "idemd.toml")];
 const [username, password, tls] = ["payments", "CHANGE-payments", { ca: readFileSync(join(dir, "ca.crt")) }];
-await server.start([...config, "--tls-port", server.port + 1000, "--appendfsync", "no"]);
+await server.start([...config, "--tls-port", server.port + 1000, "--appendfsync", "everysec"]);
 
 const url = `rediss://${username}:${password}@${server.host}:${server.port + 1000}`;
 const TLS_CLIENTS = {

@@ -56,7 +56,7 @@ export class Server {
   }
 
   /** By default the server does not sync. Its replies still survive SIGKILL, and a busy disk causes no timeouts. */
-  async start(options = ["--appendfsync", "no"]) {
+  async start(options = ["--appendfsync", "everysec"]) {
     const args = ["--dir", this.#dir, "--bind", this.host, "--port", this.port, "--wal-segment-bytes", "1mb", ...options];
     const child = (this.process = spawn(process.env.IDEMD, args, { stdio: ["ignore", "pipe", "pipe"] }));
     children.push(child);
@@ -68,7 +68,7 @@ export class Server {
 
   /** Starts a server that allows a retention of 90 days, and moves every result to disk. */
   startWithStorage() {
-    return this.start(["--appendfsync", "no", "--idem-max-ttl-ms", "7776000000", "--result-memory-bytes", "1"]);
+    return this.start(["--appendfsync", "everysec", "--idem-max-ttl-ms", "7776000000", "--result-memory-bytes", "1"]);
   }
 
   /** Waits until the only result is on disk, and hides its file. Returns a function that restores the file. */

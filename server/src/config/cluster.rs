@@ -3,10 +3,11 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use idem_engine::Durability;
 use idem_transport::{Address, NodeAddress};
 
+use super::Options;
 use super::error::ConfigError;
-use super::{FsyncPolicy, Options};
 
 /// The name of a cluster whose nodes are all on loopback.
 const LOOPBACK_NAME: &str = "idem";
@@ -155,7 +156,7 @@ pub(super) fn check_node_list(options: &Options) -> Result<(), ConfigError> {
 
 /// Every node of a shard has a peer port and never undoes a commit, like a cluster node.
 pub(super) fn check_shard(options: &Options) -> Result<(), ConfigError> {
-    let problem = if options.appendfsync != FsyncPolicy::Always {
+    let problem = if options.appendfsync != Durability::Always {
         "appendfsync must be always on a shard, because other values can undo the move of a slot"
     } else if options.replicaof.is_some() {
         "replicaof is not allowed on a shard; use cluster-nodes for replicas"
@@ -176,7 +177,7 @@ pub(super) fn check_shard(options: &Options) -> Result<(), ConfigError> {
 /// # Errors
 /// The message names the option that a cluster does not allow.
 pub fn check_cluster_node(options: &Options) -> Result<(), ConfigError> {
-    let problem = if options.appendfsync != FsyncPolicy::Always {
+    let problem = if options.appendfsync != Durability::Always {
         "appendfsync must be always on a cluster node, because other values can lose acknowledged writes"
     } else if options.replicaof.is_some() {
         "replicaof is not allowed on a cluster node, because the cluster chooses the primary; remove the option"

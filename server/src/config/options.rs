@@ -9,42 +9,15 @@ use tracing::level_filters::LevelFilter;
 
 use super::table::Options;
 
-/// When the server syncs the log. `docs/reference/durability.md` states the guarantee of each policy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FsyncPolicy {
-    /// Before every reply that reveals a change.
-    Always,
-    /// At least every 500 ms.
-    Everysec,
-    /// The kernel decides.
-    No,
-}
+/// The values of `appendfsync`. `docs/reference/durability.md` states the guarantee of each one.
+pub(super) const DURABILITIES: &[(&str, Durability)] =
+    &[("always", Durability::Always), ("everysec", Durability::Everysec)];
 
-impl FsyncPolicy {
-    pub(super) const ALL: &[(&str, Self)] = &[
-        ("always", Self::Always),
-        ("everysec", Self::Everysec),
-        ("no", Self::No),
-    ];
-}
-
-impl From<FsyncPolicy> for Policy {
-    fn from(policy: FsyncPolicy) -> Policy {
-        match policy {
-            FsyncPolicy::Always => Policy::Always,
-            FsyncPolicy::Everysec => Policy::Everysec,
-            FsyncPolicy::No => Policy::No,
-        }
-    }
-}
-
-impl From<FsyncPolicy> for Durability {
-    fn from(policy: FsyncPolicy) -> Durability {
-        match policy {
-            FsyncPolicy::Always => Durability::Always,
-            FsyncPolicy::Everysec => Durability::Everysec,
-            FsyncPolicy::No => Durability::No,
-        }
+/// The wal thread's policy for an `appendfsync`.
+pub(crate) fn sync_policy(appendfsync: Durability) -> Policy {
+    match appendfsync {
+        Durability::Always => Policy::Always,
+        Durability::Everysec => Policy::Everysec,
     }
 }
 

@@ -14,12 +14,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use idem_engine::EvictionPolicy;
+use idem_engine::{Durability, EvictionPolicy};
 use idem_protocol::idem::TTL_MS_CEILING;
 use idem_transport::{Address, ClientAuth, NodeAddress, TlsFiles};
 
 use super::cluster::{Announced, parse_name, parse_nodes};
-use super::options::{CLIENT_AUTHS, DebugAccess, FsyncPolicy, LogFormat, LogLevel};
+use super::options::{CLIENT_AUTHS, DURABILITIES, DebugAccess, LogFormat, LogLevel};
 pub use super::row::OptionRow;
 use super::row::{IMMUTABLE, MUTABLE, choices, kind, options};
 use super::secret::Secret;
@@ -59,10 +59,9 @@ options! {
     "dir" "DIR", default "./idem-data", IMMUTABLE
         => dir: PathBuf as Path(not_empty);
 
-    /// When to sync the log: always (before every reply), everysec (a power loss can lose the last second), no (the
-    /// kernel decides)
+    /// When to sync the log: always (before every reply) or everysec (a power loss can lose the last second)
     "appendfsync" "POLICY", default "always", MUTABLE
-        => appendfsync: FsyncPolicy as Choice(FsyncPolicy::ALL);
+        => appendfsync: Durability as Choice(DURABILITIES);
 
     /// Create a new data directory as a replica of this primary. An existing directory keeps its role; the REPLICAOF
     /// command changes it

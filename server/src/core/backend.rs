@@ -16,6 +16,7 @@ use super::events::Event;
 use super::log::ServerLog;
 use super::result_store::ResultStore;
 use crate::config::Options;
+use crate::config::sync_policy;
 use crate::os::exit::end_at_once;
 use crate::replication::{Links, PeerPort};
 use crate::results::SpillThread;
@@ -69,7 +70,7 @@ impl Backend {
         let housekeeping = Housekeeping::spawn(storage.clone(), opened.control, params, report, |reason| {
             end_at_once(&reason)
         })?;
-        let (policy, report) = (options.appendfsync.into(), move |event| {
+        let (policy, report) = (sync_policy(options.appendfsync), move |event| {
             for_wal(Event::Wal(event))
         });
         let wal = WalThread::spawn(opened.writer, policy, report, |reason| end_at_once(&reason))?;
@@ -82,7 +83,7 @@ impl Backend {
         }
         let log = ServerLog::open(opened.batch, &storage);
         let backend = Backend {
-            commit: Commit::new(wal, policy),
+            commit: Commit::new(wal),
             housekeeping,
             results: ResultStore::new(spills),
             storage,

@@ -21,7 +21,6 @@ const BUFFER_KEPT_MAX: usize = 9 << 20;
 /// The core's handle to the wal thread.
 pub(super) struct Commit {
     wal: WalThread,
-    policy: Policy,
     /// The number of groups and seals in flight.
     in_flight: usize,
     /// The time at which they were submitted.
@@ -37,11 +36,10 @@ pub(super) struct Commit {
 }
 
 impl Commit {
-    /// Wraps a wal thread that syncs under `policy`.
-    pub(super) fn new(wal: WalThread, policy: Policy) -> Commit {
+    /// Wraps a wal thread.
+    pub(super) fn new(wal: WalThread) -> Commit {
         Commit {
             wal,
-            policy,
             in_flight: 0,
             submitted_at: Instant::now(),
             buffer: Vec::new(),
@@ -106,20 +104,13 @@ impl Commit {
         }
     }
 
-    /// Seals the log 100 ms after the last record, once that record is synced. Under `no`, only shutdown seals the log.
+    /// Seals the log 100 ms after the last record, once that record is synced.
     pub(super) fn seal_if_due(&mut self, log: &mut ServerLog, synced: Lsn, now: Instant) {
         if self.seal_at.is_none_or(|at| now < at) || !self.is_free() || log.has_group() {
             return;
         }
         let batch = &mut log.batch;
-        let covered = match self.policy {
-            Policy::Always | Policy::Pipelined | Policy::Everysec => synced >= batch.appended(),
-            Policy::No => {
-                self.seal_at = None;
-                return;
-            }
-        };
-        if covered {
+        if synced >= batch.appended() {
             self.seal_at = None;
             if let Some(seal) = batch.take_seal() {
                 self.in_flight += 1;
@@ -135,12 +126,9 @@ impl Commit {
     }
 
     /// Changes the sync policy for later groups. The wal thread syncs the earlier groups immediately.
-    pub(super) fn set_policy(&mut self, policy: Policy, now: Instant) {
-        self.policy = policy;
+    pub(super) fn set_policy(&self, policy: Policy) {
         if !self.closing {
             self.wal.send(Job::Policy(policy));
-            // Under `no` nothing was sealed.
-            self.seal_at.get_or_insert(now + SEAL_AFTER);
         }
     }
 

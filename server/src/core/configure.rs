@@ -56,7 +56,7 @@ impl Serving<'_> {
             self.state.clients.waits.wake(Wait::LogSpace);
         }
         if new.appendfsync != old.appendfsync {
-            self.node.set_policy(new.appendfsync.into());
+            self.node.set_policy(new.appendfsync);
             self.update_sync_policy();
             // A weaker policy may release waiting replies.
             self.state

@@ -20,6 +20,7 @@ use super::events::Event;
 use super::serving::{Ending, Serving};
 use super::state::Phase;
 use crate::clients::{ClientLine, DropReason, Wait};
+use crate::config::sync_policy;
 use crate::os::clock::{boot_time, wall_time};
 use crate::os::entropy::random;
 use crate::os::exit::end_at_once;
@@ -195,9 +196,9 @@ impl Serving<'_> {
         let policy = match (self.node.is_replica(), self.state.role.is_cluster_node()) {
             (true, _) => Policy::Always,
             (false, true) => Policy::Pipelined,
-            (false, false) => self.state.config.options().appendfsync.into(),
+            (false, false) => sync_policy(self.state.config.options().appendfsync),
         };
-        self.backend.commit.set_policy(policy, Instant::now());
+        self.backend.commit.set_policy(policy);
     }
 
     fn drop_waiting_clients(&self, released: Progress) {

@@ -319,7 +319,7 @@ impl Serving<'_> {
         }
     }
 
-    /// Whether the log is synced up to `end`. Otherwise requests the sync, which `appendfsync no` would never begin.
+    /// Whether the log is synced up to `end`. Otherwise requests the sync, which `everysec` would delay.
     pub(crate) fn sync_to(&self, end: Lsn) -> bool {
         if self.node.synced() < end && self.node.written() >= end {
             self.backend.commit.sync();

@@ -21,7 +21,7 @@ struct Flags {
     /// Seed for the random choices [default: the current time].
     #[arg(long)]
     seed: Option<u64>,
-    /// Test only this policy: always, everysec or no [default: all three in turn].
+    /// Test only this policy: always or everysec [default: both in turn].
     #[arg(long, value_parser = policy)]
     appendfsync: Option<Policy>,
 }

@@ -16,7 +16,7 @@ pub(crate) const LONG_PAUSE_MS: &str = "600000";
 /// Disables syncs for speed. Tests that need syncs use the default options.
 pub(crate) fn options() -> IdemdOptions {
     IdemdOptions::default()
-        .option("appendfsync", "no")
+        .option("appendfsync", "everysec")
         .option("enable-debug-command", "yes")
 }
 

@@ -97,7 +97,7 @@ fn the_stored_role_address_and_kind_win() {
     assert_eq!(ids(&cluster), before);
     assert!(
         cluster[0]
-            .ask("CONFIG SET appendfsync no")
+            .ask("CONFIG SET appendfsync everysec")
             .contains("must be always")
     );
 }

@@ -28,7 +28,7 @@ fn segments(data: &Path) -> Vec<u64> {
 #[test]
 fn segment_snapshot_and_retention_sizes_apply_at_run_time() {
     let dir = TestDir::new("config-log", 1);
-    let server = Idemd::start(&dir.data(), &small_segments().policy(Policy::No));
+    let server = Idemd::start(&dir.data(), &small_segments().policy(Policy::Everysec));
     let mut client = server.client();
     let value = vec![b'v'; 100 << 10];
     let fill = |client: &mut Client, megabytes: u32| {
@@ -68,7 +68,7 @@ fn segment_snapshot_and_retention_sizes_apply_at_run_time() {
 #[test]
 fn appendfsync_applies_at_run_time() {
     let dir = TestDir::new("config-fsync", 1);
-    let server = Idemd::start(&dir.data(), &small_segments().policy(Policy::No));
+    let server = Idemd::start(&dir.data(), &small_segments().policy(Policy::Everysec));
     let mut client = server.client();
     let writes = |client: &mut Client| {
         let before = client.info("wal_syncs");
@@ -80,12 +80,12 @@ fn appendfsync_applies_at_run_time() {
             client.info("wal_lsn") - client.info("wal_synced_lsn"),
         )
     };
-    let (syncs, unsynced) = writes(&mut client);
-    assert!(
-        syncs == 0 && unsynced > 0,
-        "{syncs} syncs, {unsynced} bytes unsynced"
-    );
     for _ in 0..3 {
+        // On a busy machine, the periodic sync can follow the last write.
+        wait_until("replies do not wait for syncs", || {
+            let (syncs, unsynced) = writes(&mut client);
+            syncs < 20 && unsynced > 0
+        });
         must_set(&mut client, &[("appendfsync", "always")]);
         // A read of an earlier write also waits for the sync of that write.
         assert_eq!(text(&client.ask("GET k")), "v");
@@ -95,21 +95,8 @@ fn appendfsync_applies_at_run_time() {
             syncs >= 20 && unsynced == 0,
             "{syncs} syncs, {unsynced} bytes unsynced"
         );
-        must_set(&mut client, &[("appendfsync", "no")]);
-        client.ask("SET k v");
-        wait_until("the wal thread has written all records", || {
-            client.info("wal_written_lsn") == client.info("wal_lsn")
-        });
-        let (syncs, unsynced) = writes(&mut client);
-        assert!(
-            syncs <= 1 && unsynced > 0,
-            "{syncs} syncs, {unsynced} bytes unsynced"
-        );
+        must_set(&mut client, &[("appendfsync", "everysec")]);
     }
-    must_set(&mut client, &[("appendfsync", "everysec")]);
-    wait_until("the writes made under `no` are synced", || {
-        client.info("wal_lsn") == client.info("wal_synced_lsn")
-    });
     client.ask("SET k v");
     wait_until("the write made under `everysec` is synced", || {
         client.info("wal_lsn") == client.info("wal_synced_lsn")
@@ -123,15 +110,15 @@ fn appendfsync_applies_at_run_time() {
 #[test]
 fn a_switch_to_always_syncs_earlier_writes_before_revealing_them() {
     const DELAY: Duration = Duration::from_millis(300);
-    let Some(fixture) = Fixture::new("config-slow-sync", Policy::No) else {
+    let Some(fixture) = Fixture::new("config-slow-sync", Policy::Everysec) else {
         return;
     };
     let server = fixture.start();
     let (mut client, mut other) = (server.client(), server.client());
     let _strace = fixture.attach_wal_thread(&server, "fdatasync:delay_enter=300000");
+    let begun = Instant::now();
     assert_eq!(text(&client.ask("SET k v")), "OK");
     assert_eq!(text(&other.ask("GET k")), "v");
-    let begun = Instant::now();
     must_set(&mut client, &[("appendfsync", "always")]);
     for reader in [&mut other, &mut client] {
         assert_eq!(text(&reader.ask("GET k")), "v");

@@ -44,8 +44,8 @@ const BAD_NUMBERS: &[&str] = &[
 const TABLE: &[Row] = &[
     (
         "appendfsync",
-        &[("everysec", "everysec"), ("no", "no"), ("always", "always")],
-        &["", "ALWAYS", "yes", "1"],
+        &[("everysec", "everysec"), ("always", "always")],
+        &["no", "", "ALWAYS", "yes", "1"],
     ),
     ("primaryuser", &[("replica", "replica")], &["a b", "a\n"]),
     ("masteruser", &[("replica", "replica")], &["a b"]),

@@ -6,7 +6,7 @@ use idem_testsuite::testdir::TestDir;
 
 /// Disables syncs for speed.
 pub(crate) fn options() -> IdemdOptions {
-    IdemdOptions::default().option("appendfsync", "no")
+    IdemdOptions::default().option("appendfsync", "everysec")
 }
 
 pub(crate) fn start(dir: &TestDir, options: &IdemdOptions) -> Idemd {

@@ -11,10 +11,6 @@ fn with_snapshots(policy: Policy) -> IdemdOptions {
     options().policy(policy).option("snapshot-wal-bytes", "512kb")
 }
 
-fn policies() -> &'static [Policy] {
-    quick_or_long(&[Policy::Always, Policy::Everysec][..], &Policy::ALL)
-}
-
 fn stop_load_and_check(load: Load, primary: &Node, replica: &Node) {
     let acknowledged = load.stop();
     replica.catch_up(primary);
@@ -29,7 +25,7 @@ fn stop_load_and_check(load: Load, primary: &Node, replica: &Node) {
 
 #[test]
 fn a_killed_replica_needs_no_second_copy() {
-    for &policy in policies() {
+    for policy in Policy::ALL {
         let primary = Node::primary(with_snapshots(policy));
         let load = Load::start(&primary);
         let mut replica = Node::replica(primary.address, with_snapshots(policy));
@@ -51,7 +47,7 @@ fn a_killed_replica_needs_no_second_copy() {
 
 #[test]
 fn a_replica_follows_a_killed_primary_across_epochs() {
-    for &policy in policies() {
+    for policy in Policy::ALL {
         let mut primary = Node::primary(with_snapshots(policy));
         let mut replica = Node::replica(primary.address, with_snapshots(Policy::Always));
         let load = Load::start(&primary);

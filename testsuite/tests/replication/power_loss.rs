@@ -55,8 +55,8 @@ fn count_during(primary: &Node, cut: impl FnOnce()) -> i64 {
 
 #[test]
 fn a_replica_keeps_what_it_acknowledged_and_needs_no_second_copy() {
-    // With `no`, only the role makes the replica sync.
-    for &policy in quick_or_long(&[Policy::No][..], &Policy::ALL) {
+    // With `everysec`, only the role makes the replica sync.
+    for &policy in quick_or_long(&[Policy::Everysec][..], &Policy::ALL) {
         let primary = Node::primary(options());
         let proxy = Proxy::to(primary.address);
         let following = options()

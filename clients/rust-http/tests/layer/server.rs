@@ -127,7 +127,7 @@ fn call(address: SocketAddr, arguments: &[&[u8]]) -> Result<(), String> {
 }
 
 fn options() -> IdemdOptions {
-    IdemdOptions::default().policy(Policy::No).small_files()
+    IdemdOptions::default().policy(Policy::Everysec).small_files()
 }
 
 /// The number of pending records on the node.

@@ -166,7 +166,7 @@ impl Server {
 
 /// These tests do not check durability, so the server need not sync.
 pub(crate) fn options() -> IdemdOptions {
-    IdemdOptions::default().policy(Policy::No).small_files()
+    IdemdOptions::default().policy(Policy::Everysec).small_files()
 }
 
 pub(crate) fn start_idemd(test: &str, options: IdemdOptions) -> (Idemd, TestDir) {

@@ -19,8 +19,8 @@
 //!
 //! # Changing the policy
 //!
-//! [`Barrier::set_policy`] can lower the barrier position, but not the stable position. After a change from `no` to
-//! `always`, reads therefore wait until all earlier writes are synced.
+//! [`Barrier::set_policy`] can lower the barrier position, but not the stable position. After a change from `everysec`
+//! to `always`, reads therefore wait until all earlier writes are synced.
 
 mod changes;
 mod times;
@@ -40,8 +40,6 @@ pub enum Durability {
     Always,
     /// A reply waits until the data is written, and no unsynced record is older than a second.
     Everysec,
-    /// A reply waits until the data is written.
-    No,
 }
 
 /// How old the oldest unsynced record may be in `everysec` before replies wait, in milliseconds.
@@ -53,8 +51,6 @@ pub struct Barrier {
     policy: Durability,
     /// The stable position at the last policy change.
     stable_before: Lsn,
-    /// Records up to this lsn were written under `no`, so their age is unknown. `everysec` treats them as overdue.
-    unknown_age_end: Lsn,
     /// The lsn that every member of the cluster has synced, or the maximum if replies wait for no other node.
     replicated: Lsn,
     marks: Watermarks,
@@ -68,7 +64,6 @@ impl Barrier {
         Barrier {
             policy,
             stable_before: end,
-            unknown_age_end: end,
             replicated: Lsn::MAX,
             marks: Watermarks::durable(end),
             changes: RecentChanges::new(end),
@@ -84,9 +79,6 @@ impl Barrier {
     /// Changes the policy. The caller must apply the same policy to the log and request a sync.
     pub fn set_policy(&mut self, policy: Durability) {
         self.stable_before = self.stable();
-        if self.policy == Durability::No {
-            self.unknown_age_end = self.marks.written();
-        }
         self.policy = policy;
         self.changes.advance(self.stable());
     }
@@ -136,11 +128,8 @@ impl Barrier {
 
     fn forget_stable(&mut self) {
         self.changes.advance(self.stable());
-        // `everysec` needs the times of unsynced records. `no` may never sync, so keeping them would leak memory.
-        self.times.forget(self.replicated.min(match self.policy {
-            Durability::Always | Durability::Everysec => self.marks.synced(),
-            Durability::No => self.marks.written(),
-        }));
+        // `everysec` needs the times of unsynced records.
+        self.times.forget(self.replicated.min(self.marks.synced()));
     }
 
     /// The highest lsn that the current or an earlier policy guaranteed. Never decreases.
@@ -152,7 +141,7 @@ impl Barrier {
     fn guaranteed(&self) -> Lsn {
         self.replicated.min(match self.policy {
             Durability::Always => self.marks.synced(),
-            Durability::Everysec | Durability::No => self.marks.written(),
+            Durability::Everysec => self.marks.written(),
         })
     }
 
@@ -169,7 +158,7 @@ impl Barrier {
                 .oldest_above(synced, self.marks.appended())
                 .is_some_and(|oldest| now().get().saturating_sub(oldest.get()) > UNSYNCED_AGE_MS_MAX)
         };
-        if self.policy == Durability::Everysec && (synced < self.unknown_age_end || too_old()) {
+        if self.policy == Durability::Everysec && too_old() {
             synced
         } else {
             self.guaranteed()
@@ -233,14 +222,11 @@ mod tests {
 
     #[test]
     fn position_by_policy() {
-        use Durability::{Always, Everysec, No};
+        use Durability::{Always, Everysec};
         check(Always, 0, 0, 1400, 0, 900);
         check(Always, 300, 0, 1400, 0, 900);
         check(Always, 300, 100, 1400, 100, 1000);
         check(Always, 300, 300, 9999, 300, 1400);
-        check(No, 0, 0, 1400, 0, 900);
-        check(No, 200, 0, 99999, 200, 1000);
-        check(No, 300, 0, 99999, 300, 1400);
         // Everysec: written, until the record of 1000 ms has been unsynced for more than a second.
         check(Everysec, 200, 0, 1400, 200, 1000);
         check(Everysec, 300, 0, 2000, 300, 1400);
@@ -267,19 +253,18 @@ mod tests {
             Sync,
             Policy(Durability),
         }
-        use Durability::{Always, Everysec, No};
-        const STEPS: [Step; 7] = [
+        use Durability::{Always, Everysec};
+        const STEPS: [Step; 6] = [
             Step::Put(1),
             Step::Put(2),
             Step::Write,
             Step::Sync,
             Step::Policy(Always),
             Step::Policy(Everysec),
-            Step::Policy(No),
         ];
         const LENGTH: u32 = 5;
         const KEYS: [u64; 3] = [1, 2, 3];
-        for first in [Always, Everysec, No] {
+        for first in [Always, Everysec] {
             for history in 0..STEPS.len().pow(LENGTH) {
                 let mut barrier = Barrier::new(first, lsn(0), ms(1000));
                 let mut policy = first;
@@ -340,20 +325,6 @@ mod tests {
                 );
             }
         }
-    }
-
-    /// Records written under `no` can have any age.
-    #[test]
-    fn changing_from_no_to_everysec_waits_for_a_sync() {
-        let mut barrier = Barrier::new(Durability::No, lsn(0), ms(0));
-        barrier.append(lsn(100), ms(1000));
-        barrier.progress(lsn(100), lsn(0));
-        assert_eq!(barrier.position(ms(1000)), lsn(100));
-        barrier.set_policy(Durability::Everysec);
-        assert_eq!(barrier.position(ms(1000)), lsn(0));
-        barrier.append(lsn(200), ms(1000));
-        barrier.progress(lsn(200), lsn(100));
-        assert_eq!(barrier.position(ms(1000)), lsn(200));
     }
 
     #[test]

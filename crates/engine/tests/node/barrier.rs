@@ -174,11 +174,6 @@ proptest! {
     fn everysec(steps in steps()) {
         replies_reveal_only_what_they_depend_on(Durability::Everysec, steps)?;
     }
-
-    #[test]
-    fn no(steps in steps()) {
-        replies_reveal_only_what_they_depend_on(Durability::No, steps)?;
-    }
 }
 
 /// Checks for each command whether its reply must wait.

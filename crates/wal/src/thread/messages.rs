@@ -13,8 +13,6 @@ pub enum Policy {
     Pipelined,
     /// At most 500 ms after a write.
     Everysec,
-    /// Only at rotations, seals, shutdown and [`Job::Sync`].
-    No,
 }
 
 /// A request from the core loop. Jobs run in order.

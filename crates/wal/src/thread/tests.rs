@@ -93,7 +93,7 @@ fn run_under_load<S: Storage>(storage: &S, policy: Policy, records: u64) {
 
 #[test]
 fn double_buffering_loses_no_record() {
-    for policy in [Policy::Always, Policy::Everysec, Policy::No] {
+    for policy in [Policy::Always, Policy::Everysec] {
         let disk = SimDisk::new();
         run_under_load(&disk.storage(), policy, 4000);
         let log = parse_log(&disk);

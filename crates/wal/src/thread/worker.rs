@@ -141,7 +141,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
             Job::Sync => self.sync(events),
             Job::Policy(policy) => {
                 self.policy = policy;
-                // Policy `no` does not track the age of unsynced data, so it may already be overdue.
+                // After a change to `always`, replies wait for the earlier writes.
                 if self.writer.synced() < self.writer.written() {
                     self.sync(events)?;
                 }
@@ -178,14 +178,11 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
                 self.report(None, events);
                 Some(self.timed_sync()?)
             }
-            Policy::Everysec | Policy::No => {
+            Policy::Everysec => {
                 self.writer
                     .check_still_linked()
                     .map_err(|fatal| fatal.to_string())?;
-                if self.policy == Policy::Everysec {
-                    let now = (self.clock)();
-                    self.unsynced_since.get_or_insert(now);
-                }
+                self.unsynced_since.get_or_insert((self.clock)());
                 None
             }
         };

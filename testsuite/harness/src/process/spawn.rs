@@ -30,20 +30,17 @@ pub enum Policy {
     Always,
     /// A sync twice a second.
     Everysec,
-    /// No sync by the server.
-    No,
 }
 
 impl Policy {
     /// All policies.
-    pub const ALL: [Policy; 3] = [Policy::Always, Policy::Everysec, Policy::No];
+    pub const ALL: [Policy; 2] = [Policy::Always, Policy::Everysec];
 
     /// The value of the option.
     pub fn word(self) -> &'static str {
         match self {
             Policy::Always => "always",
             Policy::Everysec => "everysec",
-            Policy::No => "no",
         }
     }
 }

@@ -181,7 +181,7 @@ fn everysec_syncs_half_a_second_after_the_first_unsynced_write() {
 /// Tests every pair of policies.
 #[test]
 fn a_policy_change_syncs_earlier_writes_and_applies_to_later_ones() {
-    let all = [Policy::Always, Policy::Everysec, Policy::No];
+    let all = [Policy::Always, Policy::Everysec];
     for (first, second) in all.iter().flat_map(|first| all.map(|second| (*first, second))) {
         let mut fixture = Fixture::new(first);
         fixture.write().unwrap();
@@ -189,7 +189,7 @@ fn a_policy_change_syncs_earlier_writes_and_applies_to_later_ones() {
         fixture.submit(Job::Policy(second)).unwrap();
         let synced = match first {
             Policy::Always | Policy::Pipelined => vec![],
-            Policy::Everysec | Policy::No => vec![format!("sync {RECORD} {RECORD}")],
+            Policy::Everysec => vec![format!("sync {RECORD} {RECORD}")],
         };
         assert_eq!(fixture.events(), synced, "{first:?} {second:?}");
         assert_eq!(fixture.worker.wait(), None, "nothing is unsynced");
@@ -200,17 +200,17 @@ fn a_policy_change_syncs_earlier_writes_and_applies_to_later_ones() {
         fixture.at(10_000).unwrap();
         let expected = match second {
             Policy::Everysec => vec![format!("sync {written} {written}")],
-            Policy::Always | Policy::Pipelined | Policy::No => vec![],
+            Policy::Always | Policy::Pipelined => vec![],
         };
         assert_eq!(fixture.events(), expected, "{first:?} {second:?}");
     }
 }
 
 #[test]
-fn policy_no_syncs_only_on_request_and_around_a_seal() {
-    let mut fixture = Fixture::new(Policy::No);
+fn everysec_also_syncs_on_request_and_around_a_seal() {
+    let mut fixture = Fixture::new(Policy::Everysec);
     fixture.write().unwrap();
-    fixture.at(100_000).unwrap();
+
     assert_eq!(fixture.events(), [format!("group {RECORD} 0")]);
     fixture.submit(Job::Sync).unwrap();
     assert_eq!(fixture.events(), [format!("sync {RECORD} {RECORD}")]);
@@ -287,7 +287,7 @@ fn everysec_keeps_syncing_during_a_stall() {
 
 #[test]
 fn after_a_failed_sync_there_is_no_event() {
-    for policy in [Policy::Always, Policy::Everysec, Policy::No] {
+    for policy in [Policy::Always, Policy::Everysec] {
         let mut fixture = Fixture::new(policy);
         fixture.write().unwrap();
         fixture.events();
@@ -295,7 +295,6 @@ fn after_a_failed_sync_there_is_no_event() {
         let result = match policy {
             Policy::Always | Policy::Pipelined => fixture.write(),
             Policy::Everysec => fixture.at(500),
-            Policy::No => fixture.submit(Job::ShutDown),
         };
         assert!(result.unwrap_err().contains("sync of wal/"), "{policy:?}");
         assert_eq!(fixture.events(), Vec::<String>::new(), "{policy:?}");
@@ -305,7 +304,7 @@ fn after_a_failed_sync_there_is_no_event() {
 
 #[test]
 fn shutdown_writes_the_clean_mark_or_reports_the_error() {
-    let mut fixture = Fixture::new(Policy::No);
+    let mut fixture = Fixture::new(Policy::Everysec);
     fixture.write().unwrap();
     fixture.submit(Job::ShutDown).unwrap();
     assert_eq!(fixture.events()[1..], ["closed true"]);
@@ -315,7 +314,7 @@ fn shutdown_writes_the_clean_mark_or_reports_the_error() {
         Some(fixture.worker.writer().written())
     );
 
-    let mut fixture = Fixture::new(Policy::No);
+    let mut fixture = Fixture::new(Policy::Everysec);
     fixture.write().unwrap();
     fixture.disk.fail_writes(0, io::ErrorKind::StorageFull);
     fixture.submit(Job::ShutDown).unwrap();
