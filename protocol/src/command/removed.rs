@@ -1,5 +1,7 @@
 //! Commands that an earlier version had. A call gets an error with advice, and an ACL rule only causes a warning.
 
+const NO_SLOT_COMMANDS: &str = "Use `idemctl shards` to manage the shards.";
+
 /// The name as ACL rules spell it, and the advice. The row of a container also covers its subcommands.
 const REMOVED: &[(&str, &str)] = &[(
     "script",

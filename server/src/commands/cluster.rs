@@ -5,7 +5,7 @@ use std::fmt::Write;
 use idem_engine::{Node, Request};
 use idem_protocol::NodeId;
 use idem_protocol::command::args::parse_u64;
-use idem_protocol::command::{CommandId, docs};
+use idem_protocol::command::{CommandId, SubcommandId, docs};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::shard::SlotSet;
 use idem_protocol::slot::{SLOT_COUNT, slot};
@@ -26,8 +26,8 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &No
         }
         return Ok(Reply::Ok);
     };
-    Ok(match subcommand.name {
-        "countkeysinslot" => {
+    Ok(match subcommand.id {
+        SubcommandId::ClusterCountkeysinslot => {
             let slot = parse_u64(request.arg(2)).and_then(|slot| u16::try_from(slot).ok());
             let slot = slot.filter(|slot| *slot < SLOT_COUNT).ok_or("ERR Invalid slot")?;
             let owned = node
@@ -36,24 +36,21 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &No
                 .map(|record| record.owned.within(&SlotSet::from_iter([slot])));
             int(node.keyspace().keys_in(&owned.unwrap_or_default()))
         }
-        "help" => shorten(docs::help_reply(request.route.spec)),
-        "info" => Reply::Verbatim("txt", info(&shard.rows()).into()),
-        "keyslot" => int(slot(request.arg(2)).into()),
-        "myid" => text(long_id(shard.hint().node)),
-        "myshardid" => text(shard.hint().shard),
+        SubcommandId::ClusterInfo => Reply::Verbatim("txt", info(&shard.rows()).into()),
+        SubcommandId::ClusterKeyslot => int(slot(request.arg(2)).into()),
+        SubcommandId::ClusterMyid => text(long_id(shard.hint().node)),
+        SubcommandId::ClusterMyshardid => text(shard.hint().shard),
         // A client that got this node's map would stay here, although another node may be the primary.
-        "nodes" | "shards" | "slots" if shard.machine().is_primary() && !shard.hint().is_serving => {
+        SubcommandId::ClusterNodes | SubcommandId::ClusterShards | SubcommandId::ClusterSlots
+            if shard.machine().is_primary() && !shard.hint().is_serving =>
+        {
             return Err("CLUSTERDOWN This primary is cut off from its cluster; ask another node".into());
         }
-        "nodes" => Reply::Verbatim("txt", nodes(&shard.rows(), is_tls).into()),
-        "shards" => Reply::Array(shard.rows().iter().map(shard_entry).collect()),
-        "slots" => slots(&shard.rows(), is_tls),
-        name => {
-            let name = name.to_ascii_uppercase();
-            return Err(
-                format!("ERR CLUSTER {name} is not supported; `idemctl shards` manages the shards").into(),
-            );
-        }
+        SubcommandId::ClusterNodes => Reply::Verbatim("txt", nodes(&shard.rows(), is_tls).into()),
+        SubcommandId::ClusterShards => Reply::Array(shard.rows().iter().map(shard_entry).collect()),
+        SubcommandId::ClusterSlots => slots(&shard.rows(), is_tls),
+        // `ClusterHelp` is the only other subcommand.
+        _ => shorten(docs::help_reply(request.route.spec)),
     })
 }
 

@@ -87,7 +87,7 @@ fn each_node_runs_only_the_commands_of_its_slots() {
     check(
         single,
         "CLUSTER MEET 127.0.0.1 1",
-        "ERR CLUSTER MEET is not supported",
+        "ERR unknown subcommand 'MEET'",
     );
     for bad in [
         "SHARDS MERGE x",
