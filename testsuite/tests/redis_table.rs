@@ -53,10 +53,6 @@ const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
     ("cluster|shards flags", "7.2 answers while it loads"),
     ("cluster|slots flags", "7.2 answers while it loads"),
     ("command|getkeys arity", "7.2 takes a command without arguments"),
-    (
-        "command|getkeysandflags arity",
-        "7.2 takes a command without arguments",
-    ),
     ("config|resetstat tips", "7.2 routes it to all nodes"),
     ("config|rewrite tips", "7.2 routes it to all nodes"),
     (

@@ -2,29 +2,25 @@
 //!
 //! The replies are not cached, because a client asks only once per connection. Lists are in table order.
 
-use super::args;
 use super::errors::{self, Text};
 use super::flags::{Categories, Flags};
+use super::keys;
 use super::route::Route;
-use super::spec::{CommandId, CommandSpec, KeySpec, SubcommandSpec};
+use super::spec::{CommandSpec, KeySpec, SubcommandSpec};
 use super::table::{all, lookup};
-use super::{keys, syntax};
 use crate::resp::Args;
 use crate::resp::encode::Reply;
 
-/// `COMMAND`: the given commands, all of them for `None`.
-pub fn command_reply(specs: Option<&[&'static CommandSpec]>) -> Reply<'static> {
-    Reply::Array(match specs {
-        Some(specs) => specs.iter().map(|spec| entry(spec)).collect(),
-        None => all().iter().map(entry).collect(),
-    })
+/// `COMMAND`: the entries of all commands.
+pub fn command_reply() -> Reply<'static> {
+    Reply::Array(all().iter().map(entry).collect())
 }
 
 /// `COMMAND INFO [name …]`: one entry per name, or null for an unknown name. Without names, lists all commands.
 /// `container|subcommand` selects a subcommand.
 pub fn command_info_reply(names: Args<'_>) -> Reply<'static> {
     if names.is_empty() {
-        return command_reply(None);
+        return command_reply();
     }
     Reply::Array(
         names
@@ -69,107 +65,18 @@ pub fn command_count() -> Reply<'static> {
     Reply::Int(i64::try_from(all().len()).unwrap_or(i64::MAX))
 }
 
-/// `COMMAND LIST [FILTERBY MODULE name | ACLCAT category | PATTERN pattern]`: command and subcommand names.
-///
-/// `options` holds the arguments after `LIST`. An unknown category or any module gives an empty list.
-pub fn command_list(options: Args<'_>) -> Reply<'static> {
-    enum Filter {
-        Everything,
-        Nothing,
-        Category(Categories),
-        Pattern(args::Glob),
-    }
-    let filter = match (options.len(), options.get(0), options.get(1), options.get(2)) {
-        (0, ..) => Filter::Everything,
-        (3, Some(filterby), Some(kind), Some(value)) if args::is(filterby, "filterby") => {
-            if args::is(kind, "module") {
-                Filter::Nothing
-            } else if args::is(kind, "aclcat") {
-                // Redis takes the category without its @.
-                Categories::by_name(value).map_or(Filter::Nothing, Filter::Category)
-            } else if args::is(kind, "pattern") {
-                Filter::Pattern(args::Glob::new(value, true))
-            } else {
-                return Reply::Error(errors::syntax());
-            }
-        }
-        _ => return Reply::Error(errors::syntax()),
-    };
-    let wanted = |name: &str, categories: Categories| match &filter {
-        Filter::Everything => true,
-        Filter::Nothing => false,
-        Filter::Category(category) => categories.contains(*category),
-        Filter::Pattern(pattern) => pattern.matches(name.as_bytes()),
-    };
-    let names = all().iter().flat_map(|spec| {
-        let subs = spec.subcommands.iter().map(|sub| (sub.full_name, sub.categories));
-        std::iter::once((spec.name, spec.categories)).chain(subs)
-    });
-    Reply::Array(
-        names
-            .filter(|(name, categories)| wanted(name, *categories))
-            .map(|(name, _)| Reply::text(name))
-            .collect(),
-    )
-}
-
 /// `COMMAND GETKEYS command [arg …]`. `call` holds the arguments after `GETKEYS`.
 ///
 /// The reply is a flat list of slices to save memory: a call can have half a million keys.
 pub fn command_getkeys(call: Args<'_>) -> Reply<'_> {
     match resolve_for_getkeys(call) {
-        Ok((spec, _)) => Reply::Bulks(keys::keys(spec, call).collect()),
+        Ok(spec) => Reply::Bulks(keys::keys(spec, call).collect()),
         Err(text) => Reply::Error(text),
     }
 }
 
-/// Bounds the memory of `COMMAND GETKEYSANDFLAGS`, which builds a nested reply for each key.
-const KEYS_WITH_FLAGS_MAX: usize = 16_384;
-
-/// `COMMAND GETKEYSANDFLAGS command [arg …]`: like [`command_getkeys`], with the access flags of each key.
-pub fn command_getkeysandflags(call: Args<'_>) -> Reply<'_> {
-    let (spec, sub) = match resolve_for_getkeys(call) {
-        Ok(route) => route,
-        Err(text) => return Reply::Error(text),
-    };
-    let keys = keys::keys(spec, call);
-    if keys.clone().nth(KEYS_WITH_FLAGS_MAX).is_some() {
-        return Reply::Error(format!("ERR more than {KEYS_WITH_FLAGS_MAX} keys, ask for fewer").into());
-    }
-    Reply::Array(
-        keys.map(|key| {
-            Reply::Array(vec![
-                Reply::Bulk(key),
-                Reply::Set(access_of_call(spec, sub, call)),
-            ])
-        })
-        .collect(),
-    )
-}
-
-/// The access flags of a call's keys.
-fn access_of_call<'r>(
-    spec: &'static CommandSpec,
-    sub: Option<&'static SubcommandSpec>,
-    call: Args<'_>,
-) -> Vec<Reply<'r>> {
-    // Only SET has flags that depend on its options.
-    if spec.id == CommandId::Set {
-        let gets = call.tail(3).iter().any(|option| args::is(option, "get"));
-        let first = if gets { &["RW", "access"][..] } else { &["OW"] };
-        return first
-            .iter()
-            .chain(&["update"])
-            .map(|word| Reply::Simple(word))
-            .collect();
-    }
-    access_of(spec.keys_of(sub))
-}
-
 /// Resolves a call with the error texts of `COMMAND GETKEYS`.
-fn resolve_for_getkeys(
-    call: Args<'_>,
-) -> Result<(&'static CommandSpec, Option<&'static SubcommandSpec>), Text> {
+fn resolve_for_getkeys(call: Args<'_>) -> Result<&'static CommandSpec, Text> {
     let spec = lookup(call.name()).ok_or_else(errors::getkeys_unknown)?;
     let sub = match spec.subcommand_word(call) {
         Some(word) => match spec.subcommand(word) {
@@ -186,7 +93,7 @@ fn resolve_for_getkeys(
     if !arity_ok {
         return Err(errors::getkeys_arity());
     }
-    Ok((spec, sub))
+    Ok(spec)
 }
 
 /// `CONTAINER HELP`: a syntax line and a summary line for each subcommand.
@@ -289,7 +196,10 @@ fn key_specifications(keys: &KeySpec) -> Vec<Reply<'static>> {
         ("limit", Reply::Int(0)),
     ]);
     vec![map(vec![
-        ("flags", Reply::Set(access_of(keys))),
+        (
+            "flags",
+            Reply::Set(keys.access.iter().map(|name| Reply::Simple(name)).collect()),
+        ),
         ("begin_search", begin),
         (
             "find_keys",
@@ -298,18 +208,8 @@ fn key_specifications(keys: &KeySpec) -> Vec<Reply<'static>> {
     ])]
 }
 
-fn access_of<'r>(keys: &KeySpec) -> Vec<Reply<'r>> {
-    keys.access.iter().map(|name| Reply::Simple(name)).collect()
-}
-
 fn docs(spec: &CommandSpec) -> Reply<'static> {
-    let mut entries = description(
-        spec.summary,
-        spec.since,
-        spec.family,
-        spec.complexity,
-        spec.syntax,
-    );
+    let mut entries = description(spec.summary, spec.family, spec.syntax);
     if spec.is_container() {
         let subs = spec
             .subcommands
@@ -321,34 +221,20 @@ fn docs(spec: &CommandSpec) -> Reply<'static> {
 }
 
 fn sub_docs(spec: &CommandSpec, sub: &SubcommandSpec) -> Reply<'static> {
-    Reply::Map(description(
-        sub.summary,
-        sub.since,
-        spec.family,
-        sub.complexity,
-        sub.syntax,
-    ))
+    Reply::Map(description(sub.summary, spec.family, sub.syntax))
 }
 
+/// Redis nests the arguments in a tree. One argument with the whole syntax as its name gives redis-cli the same hint.
 fn description(
     summary: &'static str,
-    since: &'static str,
     family: &'static str,
-    complexity: &'static str,
     syntax: &'static str,
 ) -> Vec<(Reply<'static>, Reply<'static>)> {
-    let texts = [
-        ("summary", summary),
-        ("since", since),
-        ("group", family),
-        ("complexity", complexity),
-    ];
-    let mut entries: Vec<_> = texts
-        .into_iter()
-        .map(|(name, text)| (Reply::text(name), Reply::text(text)))
-        .collect();
-    if let Some(arguments) = syntax::arguments_reply(syntax) {
-        entries.push((Reply::text("arguments"), arguments));
+    let field = |name, text| (Reply::text(name), Reply::text(text));
+    let mut entries = vec![field("summary", summary), field("group", family)];
+    if !syntax.is_empty() {
+        let argument = Reply::Map(vec![field("name", syntax), field("type", "string")]);
+        entries.push((Reply::text("arguments"), Reply::Array(vec![argument])));
     }
     entries
 }

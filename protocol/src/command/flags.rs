@@ -69,8 +69,6 @@ bit_set! {
         PUBSUB = 4, "pubsub";
         /// Not allowed in scripts.
         NOSCRIPT = 5, "noscript";
-        /// May wait for other clients.
-        BLOCKING = 6, "blocking";
         /// Allowed while the server loads its data.
         LOADING = 7, "loading";
         /// Allowed on a replica that has lost its primary.
@@ -81,14 +79,10 @@ bit_set! {
         FAST = 9, "fast";
         /// Allowed before login.
         NO_AUTH = 10, "no_auth";
-        /// May be called without any key.
-        NO_MANDATORY_KEYS = 11, "no_mandatory_keys";
         /// Not allowed while a replica replaces its data.
         NO_ASYNC_LOADING = 12, "no_async_loading";
         /// Not allowed in a transaction.
         NO_MULTI = 13, "no_multi";
-        /// Key positions depend on the arguments.
-        MOVABLE_KEYS = 14, "movablekeys";
         /// Allowed while a script runs too long.
         ALLOW_BUSY = 15, "allow_busy";
     }

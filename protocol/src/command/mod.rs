@@ -24,7 +24,6 @@ mod keys;
 mod removed;
 mod route;
 mod spec;
-pub mod syntax;
 mod table;
 
 pub use flags::{Categories, Flags};

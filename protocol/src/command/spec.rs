@@ -160,10 +160,8 @@ pub enum SubcommandId {
     CommandCount,
     CommandDocs,
     CommandGetkeys,
-    CommandGetkeysandflags,
     CommandHelp,
     CommandInfo,
-    CommandList,
     ConfigGet,
     ConfigHelp,
     ConfigResetstat,
@@ -250,13 +248,9 @@ pub struct CommandSpec {
     pub categories: Categories,
     /// A one-line description.
     pub summary: &'static str,
-    /// The Redis version that introduced the command, or the idemd version for its own commands.
-    pub since: &'static str,
     /// The command family, such as `string`. COMMAND DOCS reports it as `group`.
     pub family: &'static str,
-    /// Time in O notation.
-    pub complexity: &'static str,
-    /// The arguments, in the notation of [`syntax`](super::syntax).
+    /// The arguments, for help texts: `[a]` is optional, and `<a | b>` is a choice.
     pub syntax: &'static str,
     /// Redis command tips for clients and proxies.
     pub tips: &'static [&'static str],
@@ -291,10 +285,6 @@ pub struct SubcommandSpec {
     pub categories: Categories,
     /// A one-line description.
     pub summary: &'static str,
-    /// As in [`CommandSpec`].
-    pub since: &'static str,
-    /// Time in O notation.
-    pub complexity: &'static str,
     /// The arguments after the subcommand's name.
     pub syntax: &'static str,
     /// As in [`CommandSpec`].

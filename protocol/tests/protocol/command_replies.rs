@@ -112,7 +112,7 @@ fn info_of_subcommands_and_unknown_names() {
 #[test]
 fn all_commands() {
     for protocol in [Resp2, Resp3] {
-        let whole = read(&docs::command_reply(None), protocol);
+        let whole = read(&docs::command_reply(), protocol);
         let entries = whole.as_items().expect("an array");
         assert_eq!(entries.len(), command::all().len());
         assert!(
@@ -142,34 +142,10 @@ fn described(words: &[&[u8]]) -> String {
 #[test]
 fn docs_describe_arguments() {
     assert_eq!(
-        described(&[b"ttl", b"nothing"]),
-        "{ttl: {summary: Returns the time to live of a key in seconds: -1 without one, -2 without a key., since: 1.0.0, \
-         group: generic, complexity: O(1), \
-         arguments: [{name: key, type: key, display_text: key, key_spec_index: 0}]}}"
+        described(&[b"once", b"nothing"]),
+        "{once: {summary: Returns 1 to the first caller, and 0 to all later callers until the key expires., \
+         group: idempotency, arguments: [{name: key ttl-ms, type: string}]}}"
     );
-    let set = described(&[b"set"]);
-    let parts = [
-        "{name: value, type: string, display_text: value}",
-        "{name: oneof, type: oneof, flags: {optional}, arguments: [{name: nx, type: pure-token, display_text: nx, token: NX}, ",
-        "{name: get, type: pure-token, display_text: get, token: GET, flags: {optional}}",
-        "{name: seconds, type: integer, display_text: seconds, token: EX}",
-        "{name: unix-time-milliseconds, type: unix-time, display_text: unix-time-milliseconds, token: PXAT}",
-        "{name: keepttl, type: pure-token, display_text: keepttl, token: KEEPTTL}]}]}}",
-    ];
-    for part in parts {
-        assert!(set.contains(part), "{part} in {set}");
-    }
-    let hset = described(&[b"hset"]);
-    let block = "{name: block, type: block, flags: {multiple}, arguments: [{name: field, type: string, \
-                 display_text: field}, {name: value, type: string, display_text: value}]}";
-    assert!(hset.contains(block), "{hset}");
-    let info = described(&[b"info"]);
-    let many =
-        "arguments: [{name: section, type: string, display_text: section, flags: {optional, multiple}}]";
-    assert!(info.contains(many), "{info}");
-    let hello = described(&[b"hello"]);
-    let auth = "{name: auth, type: block, token: AUTH, flags: {optional}, arguments: [{name: username, ";
-    assert!(hello.contains(auth), "{hello}");
     assert!(!described(&[b"quit"]).contains("arguments"));
 }
 
@@ -186,58 +162,15 @@ fn docs_list_subcommands_and_actions() {
         subs(b"idem"),
         ["idem|abort", "idem|begin", "idem|complete", "idem|inspect"]
     );
-    assert_eq!(subs(b"command").len(), 7);
+    assert_eq!(subs(b"command").len(), 5);
     let begin = described(&[b"idem|begin"]);
     assert!(begin.starts_with("{idem|begin: {summary: "), "{begin}");
-    assert!(
-        begin.contains("{name: ttl-ms, type: integer, display_text: ttl-ms}, {name: hold-ms, type: integer, display_text: hold-ms, token: HOLD, "),
-        "{begin}"
-    );
+    assert!(begin.contains("ttl-ms [HOLD hold-ms]"), "{begin}");
     let everything = read(&docs::command_docs_reply(names(NOTHING)), Resp2);
     assert_eq!(
         everything.as_items().map(<[Value]>::len),
         Some(command::all().len() * 2)
     );
-}
-
-fn list(words: &[&str]) -> String {
-    let bytes: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-    show(&read(&docs::command_list(names(&bytes)), Resp3))
-}
-
-#[test]
-fn lists_can_be_filtered() {
-    let everything = list(&[]);
-    assert!(
-        everything.starts_with("[idem, idem|abort, idem|begin, "),
-        "{everything}"
-    );
-    let subs: usize = command::all().iter().map(|spec| spec.subcommands.len()).sum();
-    assert_eq!(everything.matches(", ").count() + 1, command::all().len() + subs);
-    assert_eq!(
-        list(&["filterby", "PATTERN", "h*"]),
-        "[hdel, hexists, hget, hgetall, hincrby, hkeys, hlen, hmget, hmset, hscan, hset, hsetnx, hstrlen, hvals, hello]"
-    );
-    assert_eq!(
-        list(&["FILTERBY", "pattern", "CLIENT|SET*"]),
-        "[client|setinfo, client|setname]"
-    );
-    assert_eq!(
-        list(&["FILTERBY", "ACLCAT", "hash"]),
-        "[hdel, hexists, hget, hgetall, hincrby, hkeys, hlen, hmget, hmset, hscan, hset, hsetnx, hstrlen, hvals]"
-    );
-    let read = list(&["FILTERBY", "ACLCAT", "read"]);
-    assert!(read.starts_with("[idem|inspect, idemscan, get, "), "{read}");
-    assert_eq!(list(&["FILTERBY", "ACLCAT", "nothing"]), "[]");
-    assert_eq!(list(&["FILTERBY", "MODULE", "json"]), "[]");
-    for wrong in [
-        &["FILTERBY"][..],
-        &["FILTERBY", "PATTERN"],
-        &["FILTER", "PATTERN", "*"],
-        &["FILTERBY", "X", "*"],
-    ] {
-        assert_eq!(list(wrong), "-ERR syntax error");
-    }
 }
 
 #[test]
@@ -268,41 +201,6 @@ fn getkeys() {
 }
 
 #[test]
-fn getkeysandflags() {
-    let check = |call: &[&str], expected: &str| {
-        let bytes: Vec<&[u8]> = call.iter().map(|word| word.as_bytes()).collect();
-        assert_eq!(
-            show(&read(&docs::command_getkeysandflags(names(&bytes)), Resp3)),
-            expected,
-            "{call:?}"
-        );
-    };
-    check(&["get", "k"], "[[k, {RO, access}]]");
-    check(&["set", "k", "v"], "[[k, {OW, update}]]");
-    check(
-        &["set", "k", "v", "ex", "1", "get"],
-        "[[k, {RW, access, update}]]",
-    );
-    check(&["DEL", "a", "b"], "[[a, {RM, delete}], [b, {RM, delete}]]");
-    check(
-        &["idem", "k", "begin", "f", "o", "1"],
-        "[[k, {RW, access, update}]]",
-    );
-    check(&["ping", "k"], "-ERR The command has no key arguments");
-    check(&["get"], "-ERR Invalid number of arguments specified for command");
-    check(&["nothing", "k"], "-ERR Invalid command specified");
-    // The number of keys is limited.
-    let mut many = vec!["del"; 1 + 16_384];
-    let bytes =
-        |many: &[&'static str]| -> Vec<&'static [u8]> { many.iter().map(|word| word.as_bytes()).collect() };
-    let most = bytes(&many);
-    let keys = read(&docs::command_getkeysandflags(names(&most)), Resp2);
-    assert_eq!(keys.as_items().map(<[Value]>::len), Some(16_384));
-    many.push("del");
-    check(&many, "-ERR more than 16384 keys, ask for fewer");
-}
-
-#[test]
 fn help_lists_every_subcommand() {
     let client = show(&read(&help_reply(command::spec(CommandId::Client)), Resp2));
     assert!(
@@ -315,35 +213,4 @@ fn help_lists_every_subcommand() {
         client.contains("SETINFO <LIB-NAME libname | LIB-VER libver>, "),
         "{client}"
     );
-}
-
-#[test]
-fn validates_the_syntax_notation() {
-    for text in [
-        "[",
-        "]",
-        "<a",
-        "a>",
-        "[a | ]",
-        "[]",
-        "a ...",
-        "[a ... | b]",
-        "a | b",
-        "<A [b]>",
-        "[a> b",
-    ] {
-        assert!(!command::syntax::is_well_formed(text), "{text}");
-    }
-    for text in [
-        "",
-        "a",
-        "A",
-        "[a]",
-        "<A | b | C d>",
-        "a [a ...]",
-        "[a ...]",
-        "a b [a b ...] [C]",
-    ] {
-        assert!(command::syntax::is_well_formed(text), "{text}");
-    }
 }

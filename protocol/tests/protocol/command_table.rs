@@ -133,16 +133,7 @@ fn rows_are_consistent() {
             "{name}"
         );
         assert!(spec.arity != 0 && spec.arity.unsigned_abs() < 10, "{name}");
-        check_texts(
-            name,
-            &[spec.summary, spec.since, spec.family, spec.complexity],
-            spec.summary,
-        );
-        assert!(
-            command::syntax::is_well_formed(spec.syntax),
-            "{name}: {}",
-            spec.syntax
-        );
+        check_texts(name, &[spec.summary, spec.family], spec.summary);
         check_sets(name, spec.flags, spec.categories);
         assert_eq!(spec.is_container(), spec.subcommand_at != 0, "{name}");
         if spec.keys.first != 0 {
@@ -199,17 +190,7 @@ fn rows_are_consistent() {
                 "{}",
                 sub.full_name
             );
-            check_texts(
-                sub.full_name,
-                &[sub.summary, sub.since, sub.complexity],
-                sub.summary,
-            );
-            assert!(
-                command::syntax::is_well_formed(sub.syntax),
-                "{}: {}",
-                sub.full_name,
-                sub.syntax
-            );
+            check_texts(sub.full_name, &[sub.summary], sub.summary);
         }
     }
 }

@@ -11,15 +11,10 @@ pub(super) fn command<'a>(request: Request<'a>) -> CommandResult<'a> {
     let rest = request.args.tail(2);
     let reply = match request.subcommand() {
         Some(SubcommandId::CommandGetkeys) => return Ok(docs::command_getkeys(rest)),
-        Some(SubcommandId::CommandGetkeysandflags) => return Ok(docs::command_getkeysandflags(rest)),
         Some(SubcommandId::CommandCount) => docs::command_count(),
         Some(SubcommandId::CommandDocs) => docs::command_docs_reply(limits::names(rest)?),
         Some(SubcommandId::CommandInfo) => docs::command_info_reply(limits::names(rest)?),
-        Some(SubcommandId::CommandList) => {
-            limits::pattern(rest.get(2).unwrap_or_default())?;
-            docs::command_list(rest)
-        }
-        _ => docs::command_reply(None),
+        _ => docs::command_reply(),
     };
     Ok(shorten(reply))
 }

@@ -12,7 +12,6 @@ pub(super) const ACL: CommandSpec = CommandSpec {
     arity: -2,
     categories: Categories::SLOW,
     summary: "A container for the commands that manage users.",
-    since: "6.0.0",
     family: "server",
     subcommand_at: 1,
     subcommands: &[
@@ -30,8 +29,6 @@ const HELP: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: Categories::SLOW,
     summary: "Lists the subcommands of ACL.",
-    since: "6.0.0",
-    complexity: "O(1)",
     syntax: "",
     tips: &[],
 };
@@ -46,7 +43,6 @@ const ADMIN_BASE: SubcommandSpec = SubcommandSpec {
     categories: Categories::ADMIN
         .with(Categories::SLOW)
         .with(Categories::DANGEROUS),
-    complexity: "O(N) in the number of rules or entries.",
     ..COMMON
 };
 
@@ -77,7 +73,6 @@ const DRYRUN: SubcommandSpec = SubcommandSpec {
     full_name: "acl|dryrun",
     arity: -4,
     summary: "Checks whether a user may run a command, without running it.",
-    since: "7.0.0",
     syntax: "username command [arg [arg ...]]",
     ..ADMIN_BASE
 };

@@ -13,9 +13,7 @@ pub(super) const CLIENT: CommandSpec = CommandSpec {
     arity: -2,
     categories: Categories::SLOW,
     summary: "A container for commands about client connections.",
-    since: "2.4.0",
     family: "connection",
-    complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: &[
         CACHING,
@@ -51,8 +49,6 @@ const COMMON: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: Categories::SLOW.with(Categories::CONNECTION),
     summary: "Lists the subcommands of CLIENT.",
-    since: "5.0.0",
-    complexity: "O(1)",
     syntax: "",
     tips: &[],
 };
@@ -78,7 +74,6 @@ const CACHING: SubcommandSpec = SubcommandSpec {
     full_name: "client|caching",
     arity: 3,
     summary: "Returns an error: client-side caching is not supported.",
-    since: "6.0.0",
     syntax: "<YES | NO>",
     ..COMMON
 };
@@ -98,7 +93,6 @@ const GETNAME: SubcommandSpec = SubcommandSpec {
     name: "getname",
     full_name: "client|getname",
     summary: "Returns the name of the connection.",
-    since: "2.6.9",
     ..COMMON
 };
 
@@ -107,7 +101,6 @@ const GETREDIR: SubcommandSpec = SubcommandSpec {
     name: "getredir",
     full_name: "client|getredir",
     summary: "Returns -1: client-side caching is not supported.",
-    since: "6.0.0",
     ..COMMON
 };
 
@@ -124,7 +117,6 @@ const INFO: SubcommandSpec = SubcommandSpec {
     name: "info",
     full_name: "client|info",
     summary: "Returns the CLIENT LIST entry of this connection.",
-    since: "6.2.0",
     tips: &["nondeterministic_output"],
     ..COMMON
 };
@@ -135,8 +127,6 @@ const KILL: SubcommandSpec = SubcommandSpec {
     full_name: "client|kill",
     arity: -3,
     summary: "Closes the connections that match all filters and drops their unsent replies.",
-    since: "2.4.0",
-    complexity: "O(N) in the number of connections.",
     syntax: "<ip:port | [ID client-id] [TYPE <NORMAL | MASTER | REPLICA | SLAVE | PUBSUB>] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME <YES | NO>] [MAXAGE maxage]>",
     ..ADMIN_BASE
 };
@@ -147,8 +137,6 @@ const LIST: SubcommandSpec = SubcommandSpec {
     full_name: "client|list",
     arity: -2,
     summary: "Lists the connections, one per line.",
-    since: "2.4.0",
-    complexity: "O(N) in the number of connections.",
     syntax: "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]",
     tips: &["nondeterministic_output"],
     ..ADMIN_BASE
@@ -160,7 +148,6 @@ const NO_EVICT: SubcommandSpec = SubcommandSpec {
     full_name: "client|no-evict",
     arity: 3,
     summary: "Makes this connection the last to be closed when client-buffers-total is exceeded.",
-    since: "7.0.0",
     syntax: "<ON | OFF>",
     ..ADMIN_BASE
 };
@@ -171,7 +158,6 @@ const NO_TOUCH: SubcommandSpec = SubcommandSpec {
     full_name: "client|no-touch",
     arity: 3,
     summary: "Stops the connection's commands, except TOUCH, from updating last access times.",
-    since: "7.2.0",
     syntax: "<ON | OFF>",
     ..COMMON
 };
@@ -182,7 +168,6 @@ const PAUSE: SubcommandSpec = SubcommandSpec {
     full_name: "client|pause",
     arity: -3,
     summary: "Pauses all commands, or only writes, for a number of milliseconds.",
-    since: "3.0.0",
     syntax: "timeout [<WRITE | ALL>]",
     ..ADMIN_BASE
 };
@@ -193,7 +178,6 @@ const REPLY: SubcommandSpec = SubcommandSpec {
     full_name: "client|reply",
     arity: 3,
     summary: "Turns the replies of the connection off or on, or off for the next command.",
-    since: "3.2.0",
     syntax: "<ON | OFF | SKIP>",
     ..COMMON
 };
@@ -204,7 +188,6 @@ const SETINFO: SubcommandSpec = SubcommandSpec {
     full_name: "client|setinfo",
     arity: 4,
     summary: "Sets the name or version of the client library.",
-    since: "7.2.0",
     syntax: "<LIB-NAME libname | LIB-VER libver>",
     tips: EVERY_NODE,
     ..COMMON
@@ -216,7 +199,6 @@ const SETNAME: SubcommandSpec = SubcommandSpec {
     full_name: "client|setname",
     arity: 3,
     summary: "Names the connection.",
-    since: "2.6.9",
     syntax: "connection-name",
     tips: EVERY_NODE,
     ..COMMON
@@ -228,7 +210,6 @@ const TRACKING: SubcommandSpec = SubcommandSpec {
     full_name: "client|tracking",
     arity: -3,
     summary: "Accepts only OFF: client-side caching is not supported.",
-    since: "6.0.0",
     syntax: "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
     ..COMMON
 };
@@ -238,7 +219,6 @@ const TRACKINGINFO: SubcommandSpec = SubcommandSpec {
     name: "trackinginfo",
     full_name: "client|trackinginfo",
     summary: "Reports that client-side caching is off.",
-    since: "6.2.0",
     ..COMMON
 };
 
@@ -248,7 +228,6 @@ const UNBLOCK: SubcommandSpec = SubcommandSpec {
     full_name: "client|unblock",
     arity: -3,
     summary: "Returns 0: this server has no blocking commands.",
-    complexity: "O(log N) in the number of connections.",
     syntax: "client-id [<TIMEOUT | ERROR>]",
     ..ADMIN_BASE
 };
@@ -258,7 +237,5 @@ const UNPAUSE: SubcommandSpec = SubcommandSpec {
     name: "unpause",
     full_name: "client|unpause",
     summary: "Resumes the commands that CLIENT PAUSE paused.",
-    since: "6.2.0",
-    complexity: "O(N) in the number of paused commands.",
     ..ADMIN_BASE
 };

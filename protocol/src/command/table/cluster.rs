@@ -33,7 +33,6 @@ const CONNECTION_BASE: CommandSpec = CommandSpec {
     arity: 1,
     flags: LOADING.with(Flags::FAST),
     categories: Categories::FAST.with(Categories::CONNECTION),
-    since: "3.0.0",
     family: "cluster",
     ..BASE
 };
@@ -44,9 +43,7 @@ pub(super) const CLUSTER: CommandSpec = CommandSpec {
     arity: -2,
     categories: Categories::SLOW,
     summary: "A container for the Redis Cluster commands with which clients find the shards.",
-    since: "3.0.0",
     family: "cluster",
-    complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: SUBCOMMANDS,
     ..BASE

@@ -57,7 +57,6 @@ pub(super) const HELLO: CommandSpec = CommandSpec {
         .with(Flags::ALLOW_BUSY),
     categories: FAST,
     summary: "Describes the server and chooses the version of the protocol.",
-    since: "6.0.0",
     family: "connection",
     syntax: "[protover [AUTH username password] [SETNAME clientname]]",
     ..BASE
@@ -102,7 +101,6 @@ pub(super) const RESET: CommandSpec = CommandSpec {
         .with(Flags::ALLOW_BUSY),
     categories: FAST,
     summary: "Resets the connection to RESP2, database 0, no name and the default user.",
-    since: "6.2.0",
     family: "connection",
     ..BASE
 };

@@ -39,7 +39,6 @@ pub(super) const DEL: CommandSpec = CommandSpec {
     categories: WRITE.with(Categories::SLOW),
     summary: "Deletes keys and returns the number deleted.",
     family: "generic",
-    complexity: "O(N) in the number of keys, and of fields in hashes among them.",
     syntax: "key [key ...]",
     tips: SUM_OVER_SHARDS,
     ..BASE
@@ -54,7 +53,6 @@ pub(super) const EXISTS: CommandSpec = CommandSpec {
     categories: READ.with(Categories::FAST),
     summary: "Returns how many of the keys exist; a key named twice counts twice.",
     family: "generic",
-    complexity: "O(N) in the number of keys.",
     syntax: "key [key ...]",
     tips: SUM_OVER_SHARDS,
     ..BASE
@@ -77,7 +75,6 @@ pub(super) const KEYS: CommandSpec = CommandSpec {
     categories: READ.with(Categories::SLOW).with(Categories::DANGEROUS),
     summary: "Returns all keys that match a pattern. Blocks other clients; prefer SCAN.",
     family: "generic",
-    complexity: "O(N) in the number of keys of the database.",
     syntax: "pattern",
     tips: &["request_policy:all_shards", "nondeterministic_output_order"],
     ..BASE
@@ -88,7 +85,6 @@ pub(super) const EXPIREAT: CommandSpec = CommandSpec {
     name: "expireat",
     arity: -3,
     summary: "Sets the Unix time in seconds at which a key expires.",
-    since: "1.2.0",
     syntax: "key unix-time-seconds [NX | XX | GT | LT]",
     ..DEADLINE
 };
@@ -98,7 +94,6 @@ pub(super) const EXPIRETIME: CommandSpec = CommandSpec {
     name: "expiretime",
     keys: KeySpec::one(access::READ),
     summary: "Returns the Unix time in seconds at which a key expires: -1 for never, -2 for a missing key.",
-    since: "7.0.0",
     ..LOOKUP
 };
 
@@ -107,7 +102,6 @@ pub(super) const PERSIST: CommandSpec = CommandSpec {
     name: "persist",
     arity: 2,
     summary: "Removes the time to live of a key.",
-    since: "2.2.0",
     syntax: "key",
     ..DEADLINE
 };
@@ -117,7 +111,6 @@ pub(super) const PEXPIRE: CommandSpec = CommandSpec {
     name: "pexpire",
     arity: -3,
     summary: "Sets the time to live of a key in milliseconds.",
-    since: "2.6.0",
     syntax: "key milliseconds [NX | XX | GT | LT]",
     ..DEADLINE
 };
@@ -127,7 +120,6 @@ pub(super) const PEXPIREAT: CommandSpec = CommandSpec {
     name: "pexpireat",
     arity: -3,
     summary: "Sets the Unix time in milliseconds at which a key expires.",
-    since: "2.6.0",
     syntax: "key unix-time-milliseconds [NX | XX | GT | LT]",
     ..DEADLINE
 };
@@ -137,7 +129,6 @@ pub(super) const PEXPIRETIME: CommandSpec = CommandSpec {
     name: "pexpiretime",
     keys: KeySpec::one(access::READ),
     summary: "Returns the Unix time in milliseconds at which a key expires: -1 for never, -2 for a missing key.",
-    since: "7.0.0",
     ..LOOKUP
 };
 
@@ -146,7 +137,6 @@ pub(super) const PTTL: CommandSpec = CommandSpec {
     name: "pttl",
     keys: KeySpec::one(access::READ),
     summary: "Returns the time to live of a key in milliseconds: -1 without one, -2 without a key.",
-    since: "2.6.0",
     tips: &["nondeterministic_output"],
     ..LOOKUP
 };
@@ -158,9 +148,7 @@ pub(super) const SCAN: CommandSpec = CommandSpec {
     flags: Flags::READONLY,
     categories: READ.with(Categories::SLOW),
     summary: "Iterates over the keys of the database.",
-    since: "2.8.0",
     family: "generic",
-    complexity: "O(1) per call, O(N) in the number of keys for a full iteration.",
     syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type]",
     tips: &[
         "nondeterministic_output",
@@ -193,7 +181,5 @@ pub(super) const UNLINK: CommandSpec = CommandSpec {
     name: "unlink",
     flags: Flags::WRITE.with(Flags::FAST),
     categories: WRITE.with(Categories::FAST),
-    since: "4.0.0",
-    complexity: "O(N) in the number of keys.",
     ..DEL
 };

@@ -11,7 +11,6 @@ const WRITE: Categories = Categories::WRITE.with(Categories::HASH);
 const LOOKUP: CommandSpec = CommandSpec {
     flags: Flags::READONLY.with(Flags::FAST),
     categories: READ.with(Categories::FAST),
-    since: "2.0.0",
     family: "hash",
     joins_group: true,
     ..BASE
@@ -21,7 +20,6 @@ const LOOKUP: CommandSpec = CommandSpec {
 const CHANGE: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
     categories: WRITE.with(Categories::FAST),
-    since: "2.0.0",
     family: "hash",
     joins_group: true,
     ..BASE
@@ -33,9 +31,7 @@ const READ_ALL: CommandSpec = CommandSpec {
     flags: Flags::READONLY,
     keys: KeySpec::one(access::READ),
     categories: READ.with(Categories::SLOW),
-    since: "2.0.0",
     family: "hash",
-    complexity: "O(N) in the size of the hash.",
     syntax: "key",
     tips: &["nondeterministic_output_order"],
     ..BASE
@@ -49,7 +45,6 @@ pub(super) const HDEL: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::FAST),
     keys: KeySpec::one(access::DELETE),
     summary: "Deletes fields of a hash, and the key with the last of them.",
-    complexity: "O(N) in the number of fields named.",
     syntax: "key field [field ...]",
     ..CHANGE
 };
@@ -114,7 +109,6 @@ pub(super) const HMGET: CommandSpec = CommandSpec {
     arity: -3,
     keys: KeySpec::one(access::READ),
     summary: "Returns the values of the fields named, null for each that is missing.",
-    complexity: "O(N) in the number of fields named.",
     syntax: "key field [field ...]",
     ..LOOKUP
 };
@@ -125,7 +119,6 @@ pub(super) const HMSET: CommandSpec = CommandSpec {
     arity: -4,
     keys: KeySpec::one(access::UPDATE),
     summary: "Sets fields of a hash; HSET does the same and returns how many are new.",
-    complexity: "O(N) in the number of fields named.",
     syntax: "key field value [field value ...]",
     ..CHANGE
 };
@@ -135,8 +128,6 @@ pub(super) const HSCAN: CommandSpec = CommandSpec {
     name: "hscan",
     arity: -3,
     summary: "Iterates over the fields and values of a hash.",
-    since: "2.8.0",
-    complexity: "O(1) per call, O(N) in the number of fields for a full iteration.",
     syntax: "key cursor [MATCH pattern] [COUNT count]",
     tips: &["nondeterministic_output"],
     ..READ_ALL
@@ -148,7 +139,6 @@ pub(super) const HSET: CommandSpec = CommandSpec {
     arity: -4,
     keys: KeySpec::one(access::UPDATE),
     summary: "Sets fields of a hash and returns how many are new.",
-    complexity: "O(N) in the number of fields named.",
     syntax: "key field value [field value ...]",
     ..CHANGE
 };
@@ -169,7 +159,6 @@ pub(super) const HSTRLEN: CommandSpec = CommandSpec {
     arity: 3,
     keys: KeySpec::one(access::METADATA),
     summary: "Returns the length of the value of a field, in bytes.",
-    since: "3.2.0",
     syntax: "key field",
     ..LOOKUP
 };

@@ -14,9 +14,7 @@ pub(super) const IDEM: CommandSpec = CommandSpec {
     // Neither @fast nor @slow, so that an ACL rule about speed cannot disable IDEM.
     categories: Categories::WRITE,
     summary: "Runs an operation at most once: begins, completes, aborts or inspects its record.",
-    since: "0.1.0",
     family: "idempotency",
-    complexity: "O(1), apart from copying a stored result.",
     syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] [RETRYABLE] | COMPLETE fingerprint owner result | ABORT fingerprint owner | INSPECT>",
     joins_group: true,
     subcommand_at: 2,
@@ -33,8 +31,6 @@ const BEGIN: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: Categories::WRITE,
     summary: "Acquires the operation, or reports that it is pending, abandoned, completed or in conflict.",
-    since: "0.1.0",
-    complexity: "O(1), apart from copying a stored result.",
     syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [RETRYABLE]",
     tips: &[],
 };
@@ -49,8 +45,6 @@ const COMPLETE: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: Categories::WRITE,
     summary: "Stores the owner's result until the deadline that BEGIN set.",
-    since: "0.1.0",
-    complexity: "O(1), apart from copying the result.",
     syntax: "fingerprint owner result",
     tips: &[],
 };
@@ -65,8 +59,6 @@ const ABORT: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: Categories::WRITE,
     summary: "Removes the owner's pending record, so that another attempt can acquire the operation.",
-    since: "0.1.0",
-    complexity: "O(1)",
     syntax: "fingerprint owner",
     tips: &[],
 };
@@ -81,8 +73,6 @@ const INSPECT: SubcommandSpec = SubcommandSpec {
     // Both `+@read` and `+@write` allow the action.
     categories: Categories::READ.with(Categories::WRITE),
     summary: "Shows the key's record without changing it: state, fingerprint, owner, deadline, size of the result, hold.",
-    since: "0.1.0",
-    complexity: "O(1)",
     syntax: "",
     tips: &["nondeterministic_output"],
 };
@@ -94,9 +84,7 @@ pub(super) const IDEMSCAN: CommandSpec = CommandSpec {
     flags: Flags::READONLY,
     categories: Categories::READ.with(Categories::SLOW),
     summary: "Iterates over the pending operations of the database whose keys the user may read.",
-    since: "0.1.0",
     family: "idempotency",
-    complexity: "O(1) per call, O(N) in the number of keys for a full iteration.",
     syntax: "cursor [MATCH pattern] [COUNT count] [ABANDONED]",
     tips: super::generic::SCAN.tips,
     ..BASE
@@ -111,7 +99,6 @@ pub(super) const LIMIT: CommandSpec = CommandSpec {
     keys: KeySpec::one(&["RW", "access", "update"]),
     categories: Categories::WRITE.with(Categories::FAST),
     summary: "Applies a rate limit with a fixed window, a sliding window or a token bucket.",
-    since: "0.1.0",
     family: "idempotency",
     syntax: "key max window-ms [SLIDING | TOKENS | TOKENS COST cost] [WITHRETRY]",
     joins_group: true,
@@ -127,7 +114,6 @@ pub(super) const ONCE: CommandSpec = CommandSpec {
     keys: KeySpec::one(&["RW", "access", "update"]),
     categories: Categories::WRITE.with(Categories::FAST),
     summary: "Returns 1 to the first caller, and 0 to all later callers until the key expires.",
-    since: "0.1.0",
     family: "idempotency",
     syntax: "key ttl-ms",
     joins_group: true,

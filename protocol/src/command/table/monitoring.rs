@@ -17,9 +17,7 @@ pub(super) const LATENCY: CommandSpec = CommandSpec {
     arity: -2,
     categories: Categories::SLOW,
     summary: "A container for latency monitoring commands.",
-    since: "2.8.13",
     family: "server",
-    complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: &[LATENCY_HELP, LATENCY_HISTORY, LATENCY_LATEST, LATENCY_RESET],
     ..BASE
@@ -34,8 +32,6 @@ const LATENCY_HELP: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: Categories::SLOW,
     summary: "Lists the subcommands of LATENCY.",
-    since: "2.8.13",
-    complexity: "O(1)",
     syntax: "",
     tips: &[],
 };
@@ -46,7 +42,6 @@ const LATENCY_BASE: SubcommandSpec = SubcommandSpec {
     categories: Categories::ADMIN
         .with(Categories::SLOW)
         .with(Categories::DANGEROUS),
-    since: "2.8.13",
     ..LATENCY_HELP
 };
 
@@ -87,9 +82,7 @@ pub(super) const SLOWLOG: CommandSpec = CommandSpec {
     arity: -2,
     categories: Categories::SLOW,
     summary: "A container for slow log commands.",
-    since: "2.2.12",
     family: "server",
-    complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: &[SLOWLOG_GET, SLOWLOG_HELP, SLOWLOG_LEN, SLOWLOG_RESET],
     ..BASE
@@ -104,8 +97,6 @@ const SLOWLOG_HELP: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: Categories::SLOW,
     summary: "Lists the subcommands of SLOWLOG.",
-    since: "6.2.0",
-    complexity: "O(1)",
     syntax: "",
     tips: &[],
 };
@@ -116,7 +107,6 @@ const SLOWLOG_BASE: SubcommandSpec = SubcommandSpec {
     categories: Categories::ADMIN
         .with(Categories::SLOW)
         .with(Categories::DANGEROUS),
-    since: "2.2.12",
     ..SLOWLOG_HELP
 };
 
@@ -126,7 +116,6 @@ const SLOWLOG_GET: SubcommandSpec = SubcommandSpec {
     full_name: "slowlog|get",
     arity: -2,
     summary: "Returns the newest slow commands, ten if no count is given.",
-    complexity: "O(N) in the number of commands returned.",
     syntax: "[count]",
     tips: &["request_policy:all_nodes", "nondeterministic_output"],
     ..SLOWLOG_BASE
@@ -150,7 +139,6 @@ const SLOWLOG_RESET: SubcommandSpec = SubcommandSpec {
     name: "reset",
     full_name: "slowlog|reset",
     summary: "Clears the slow log.",
-    complexity: "O(N) in the number of entries.",
     tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
     ..SLOWLOG_BASE
 };

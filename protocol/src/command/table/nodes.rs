@@ -14,7 +14,6 @@ pub(super) const FAILOVER: CommandSpec = CommandSpec {
     arity: -1,
     flags: BLOCKING_ADMIN,
     summary: "Makes another member the primary of the cluster.",
-    since: "6.2.0",
     syntax: "[TO host port | FORCE]",
     ..ADMIN_BASE
 };
@@ -24,7 +23,6 @@ pub(super) const NODES: CommandSpec = CommandSpec {
     name: "nodes",
     arity: -1,
     summary: "Lists the nodes of the cluster with their states.",
-    complexity: "O(N) in the number of nodes.",
     subcommand_at: 1,
     subcommands: &[NODES_ADD, NODES_HELP, NODES_REMOVE],
     ..ADMIN_BASE
@@ -39,8 +37,6 @@ const NODES_HELP: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: Categories::SLOW,
     summary: "Lists the subcommands of NODES.",
-    since: "1.0.0",
-    complexity: "O(1)",
     syntax: "",
     tips: &[],
 };
@@ -72,7 +68,6 @@ pub(super) const SENTINEL: CommandSpec = CommandSpec {
     arity: -2,
     categories: Categories::SLOW,
     summary: "A container for the Sentinel commands with which clients find the primary of a cluster.",
-    since: "2.8.4",
     family: "server",
     subcommand_at: 1,
     subcommands: &[

@@ -20,9 +20,7 @@ pub(super) const PSUBSCRIBE: CommandSpec = CommandSpec {
     flags: SUBSCRIPTION,
     categories: SLOW,
     summary: "Subscribes the connection to all channels whose names match a pattern.",
-    since: "2.0.0",
     family: "pubsub",
-    complexity: "O(N) in the number of patterns given.",
     syntax: "pattern [pattern ...]",
     ..BASE
 };
@@ -34,9 +32,7 @@ pub(super) const PUBLISH: CommandSpec = CommandSpec {
     flags: COMMON.with(Flags::FAST),
     categories: Categories::PUBSUB.with(Categories::FAST),
     summary: "Sends a message to a channel and returns the number of receivers.",
-    since: "2.0.0",
     family: "pubsub",
-    complexity: "O(N+M) for N receivers and M subscribed patterns.",
     syntax: "channel message",
     ..BASE
 };
@@ -47,9 +43,7 @@ pub(super) const PUBSUB: CommandSpec = CommandSpec {
     arity: -2,
     categories: Categories::SLOW,
     summary: "A container for commands that inspect subscriptions.",
-    since: "2.8.0",
     family: "pubsub",
-    complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: &[PUBSUB_CHANNELS, PUBSUB_HELP, PUBSUB_NUMPAT, PUBSUB_NUMSUB],
     ..BASE
@@ -65,8 +59,6 @@ const PUBSUB_BASE: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: SLOW,
     summary: "Lists the subcommands of PUBSUB.",
-    since: "6.2.0",
-    complexity: "O(1)",
     syntax: "",
     tips: &[],
 };
@@ -77,8 +69,6 @@ const PUBSUB_CHANNELS: SubcommandSpec = SubcommandSpec {
     full_name: "pubsub|channels",
     arity: -2,
     summary: "Returns the channels with at least one subscriber, optionally filtered by a pattern.",
-    since: "2.8.0",
-    complexity: "O(N) in the number of such channels.",
     syntax: "[pattern]",
     ..PUBSUB_BASE
 };
@@ -94,7 +84,6 @@ const PUBSUB_NUMPAT: SubcommandSpec = SubcommandSpec {
     name: "numpat",
     full_name: "pubsub|numpat",
     summary: "Returns how many different patterns are subscribed to.",
-    since: "2.8.0",
     ..PUBSUB_BASE
 };
 
@@ -104,8 +93,6 @@ const PUBSUB_NUMSUB: SubcommandSpec = SubcommandSpec {
     full_name: "pubsub|numsub",
     arity: -2,
     summary: "Returns the number of subscribers of each channel, excluding pattern subscribers.",
-    since: "2.8.0",
-    complexity: "O(N) in the number of channels given.",
     syntax: "[channel [channel ...]]",
     ..PUBSUB_BASE
 };
@@ -117,9 +104,7 @@ pub(super) const PUNSUBSCRIBE: CommandSpec = CommandSpec {
     flags: SUBSCRIPTION,
     categories: SLOW,
     summary: "Unsubscribes the connection from the given patterns, or from all patterns.",
-    since: "2.0.0",
     family: "pubsub",
-    complexity: "O(N) in the number of patterns given or subscribed to.",
     syntax: "[pattern [pattern ...]]",
     ..BASE
 };
@@ -131,9 +116,7 @@ pub(super) const SUBSCRIBE: CommandSpec = CommandSpec {
     flags: SUBSCRIPTION,
     categories: SLOW,
     summary: "Subscribes the connection to channels.",
-    since: "2.0.0",
     family: "pubsub",
-    complexity: "O(N) in the number of channels given.",
     syntax: "channel [channel ...]",
     ..BASE
 };
@@ -145,9 +128,7 @@ pub(super) const UNSUBSCRIBE: CommandSpec = CommandSpec {
     flags: SUBSCRIPTION,
     categories: SLOW,
     summary: "Unsubscribes the connection from the given channels, or from all channels.",
-    since: "2.0.0",
     family: "pubsub",
-    complexity: "O(N) in the number of channels given or subscribed to.",
     syntax: "[channel [channel ...]]",
     ..BASE
 };

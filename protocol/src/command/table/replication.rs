@@ -29,7 +29,6 @@ pub(super) const REPLICAOF: CommandSpec = CommandSpec {
     arity: 3,
     flags: ADMIN_BASE.flags.with(Flags::NO_ASYNC_LOADING),
     summary: "Makes the server a replica of another one. NO ONE promotes it to a primary.",
-    since: "5.0.0",
     syntax: "host port",
     ..ADMIN_BASE
 };
@@ -39,7 +38,6 @@ pub(super) const REPLICAS: CommandSpec = CommandSpec {
     name: "replicas",
     arity: 1,
     summary: "Lists the connected replicas with their positions.",
-    complexity: "O(N) in the number of replicas.",
     ..ADMIN_BASE
 };
 
@@ -47,7 +45,6 @@ pub(super) const SLAVEOF: CommandSpec = CommandSpec {
     id: CommandId::Slaveof,
     name: "slaveof",
     summary: "An older name of REPLICAOF.",
-    since: "1.0.0",
     ..REPLICAOF
 };
 
@@ -57,7 +54,6 @@ pub(super) const WAIT: CommandSpec = CommandSpec {
     arity: 3,
     categories: Categories::SLOW.with(Categories::CONNECTION),
     summary: "Waits until replicas have synced the connection's earlier writes.",
-    since: "3.0.0",
     family: "generic",
     syntax: "numreplicas timeout",
     tips: &["request_policy:all_shards", "response_policy:agg_min"],
@@ -70,7 +66,6 @@ pub(super) const WAITAOF: CommandSpec = CommandSpec {
     arity: 4,
     flags: Flags::NOSCRIPT,
     summary: "Waits until this server and its replicas have synced the connection's earlier writes.",
-    since: "7.2.0",
     syntax: "numlocal numreplicas timeout",
     ..WAIT
 };

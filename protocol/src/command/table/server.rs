@@ -28,19 +28,15 @@ pub(super) const COMMAND: CommandSpec = CommandSpec {
     flags: ANYTIME,
     categories: Categories::SLOW.with(Categories::CONNECTION),
     summary: "Describes all commands for clients and proxies.",
-    since: "2.8.13",
     family: "server",
-    complexity: "O(N) in the number of commands.",
     tips: &["nondeterministic_output_order"],
     subcommand_at: 1,
     subcommands: &[
         COMMAND_COUNT,
         COMMAND_DOCS,
         COMMAND_GETKEYS,
-        COMMAND_GETKEYSANDFLAGS,
         COMMAND_HELP,
         COMMAND_INFO,
-        COMMAND_LIST,
     ],
     ..BASE
 };
@@ -55,8 +51,6 @@ const COMMAND_BASE: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: Categories::SLOW.with(Categories::CONNECTION),
     summary: "Lists the subcommands of COMMAND.",
-    since: "5.0.0",
-    complexity: "O(1)",
     syntax: "",
     tips: &[],
 };
@@ -68,7 +62,6 @@ const COMMAND_COUNT: SubcommandSpec = SubcommandSpec {
     name: "count",
     full_name: "command|count",
     summary: "Returns the number of commands.",
-    since: "2.8.13",
     ..COMMAND_BASE
 };
 
@@ -78,8 +71,6 @@ const COMMAND_DOCS: SubcommandSpec = SubcommandSpec {
     full_name: "command|docs",
     arity: -2,
     summary: "Returns the documentation of the given commands, or of all commands.",
-    since: "7.0.0",
-    complexity: "O(N) in the number of commands.",
     syntax: "[command-name [command-name ...]]",
     tips: &["nondeterministic_output_order"],
     ..COMMAND_BASE
@@ -91,20 +82,6 @@ const COMMAND_GETKEYS: SubcommandSpec = SubcommandSpec {
     full_name: "command|getkeys",
     arity: -3,
     summary: "Extracts the keys from a full command.",
-    since: "2.8.13",
-    complexity: "O(N) in the number of arguments.",
-    syntax: "command [arg [arg ...]]",
-    ..COMMAND_BASE
-};
-
-const COMMAND_GETKEYSANDFLAGS: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::CommandGetkeysandflags,
-    name: "getkeysandflags",
-    full_name: "command|getkeysandflags",
-    arity: -3,
-    summary: "Extracts the keys and their access flags from a full command.",
-    since: "7.0.0",
-    complexity: "O(N) in the number of arguments.",
     syntax: "command [arg [arg ...]]",
     ..COMMAND_BASE
 };
@@ -115,22 +92,7 @@ const COMMAND_INFO: SubcommandSpec = SubcommandSpec {
     full_name: "command|info",
     arity: -2,
     summary: "Returns the metadata of the given commands, or of all commands.",
-    since: "2.8.13",
-    complexity: "O(N) in the number of commands.",
     syntax: "[command-name [command-name ...]]",
-    tips: &["nondeterministic_output_order"],
-    ..COMMAND_BASE
-};
-
-const COMMAND_LIST: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::CommandList,
-    name: "list",
-    full_name: "command|list",
-    arity: -2,
-    summary: "Returns the names of commands and subcommands.",
-    since: "7.0.0",
-    complexity: "O(N) in the number of commands.",
-    syntax: "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
     tips: &["nondeterministic_output_order"],
     ..COMMAND_BASE
 };
@@ -141,9 +103,7 @@ pub(super) const CONFIG: CommandSpec = CommandSpec {
     arity: -2,
     categories: Categories::SLOW,
     summary: "A container for commands about the server's options.",
-    since: "2.0.0",
     family: "server",
-    complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: &[
         CONFIG_GET,
@@ -165,8 +125,6 @@ const CONFIG_BASE: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Returns the options that match a pattern, with their values.",
-    since: "2.0.0",
-    complexity: "O(N) in the number of options and patterns.",
     syntax: "parameter [parameter ...]",
     tips: &[],
 };
@@ -181,8 +139,6 @@ const CONFIG_HELP: SubcommandSpec = SubcommandSpec {
     flags: ANYTIME,
     categories: Categories::SLOW,
     summary: "Lists the subcommands of CONFIG.",
-    since: "5.0.0",
-    complexity: "O(1)",
     syntax: "",
     ..CONFIG_BASE
 };
@@ -193,7 +149,6 @@ const CONFIG_RESETSTAT: SubcommandSpec = SubcommandSpec {
     full_name: "config|resetstat",
     arity: 2,
     summary: "Resets the counters of INFO.",
-    complexity: "O(1)",
     syntax: "",
     tips: EVERY_NODE,
     ..CONFIG_BASE
@@ -205,8 +160,6 @@ const CONFIG_REWRITE: SubcommandSpec = SubcommandSpec {
     full_name: "config|rewrite",
     arity: 2,
     summary: "Writes changed options into the configuration file.",
-    since: "2.8.0",
-    complexity: "O(1)",
     syntax: "",
     tips: EVERY_NODE,
     ..CONFIG_BASE
@@ -218,7 +171,6 @@ const CONFIG_SET: SubcommandSpec = SubcommandSpec {
     full_name: "config|set",
     arity: -4,
     summary: "Changes options of the running server atomically.",
-    complexity: "O(1)",
     syntax: "parameter value [parameter value ...]",
     tips: EVERY_NODE,
     ..CONFIG_BASE
@@ -244,7 +196,6 @@ pub(super) const DEBUG: CommandSpec = CommandSpec {
     categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Blocks the server, for testing clients and monitors. Disabled by default.",
     family: "server",
-    complexity: "Depends on the subcommand.",
     syntax: "<SLEEP seconds | HELP>",
     ..BASE
 };
@@ -257,7 +208,6 @@ const FLUSH: CommandSpec = CommandSpec {
         .with(Categories::SLOW)
         .with(Categories::DANGEROUS),
     family: "server",
-    complexity: "O(N) in the number of keys deleted.",
     syntax: "[ASYNC | SYNC]",
     tips: EVERY_SHARD,
     ..BASE
@@ -313,7 +263,6 @@ pub(super) const ROLE: CommandSpec = CommandSpec {
     flags: ANYTIME.with(Flags::FAST).with(Flags::NOSCRIPT),
     categories: ADMIN_ONLY.with(Categories::FAST),
     summary: "Returns the role in replication, the offset and the replicas.",
-    since: "2.8.12",
     family: "server",
     ..BASE
 };
@@ -329,7 +278,6 @@ pub(super) const SAVE: CommandSpec = CommandSpec {
     categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Writes a snapshot and replies when it is on disk.",
     family: "server",
-    complexity: "O(N) in the number of keys.",
     ..BASE
 };
 
@@ -356,7 +304,6 @@ pub(super) const TIME: CommandSpec = CommandSpec {
     flags: ANYTIME.with(Flags::FAST),
     categories: Categories::FAST,
     summary: "Returns the server's time: Unix seconds, and microseconds of the second.",
-    since: "2.6.0",
     family: "server",
     tips: &["nondeterministic_output"],
     ..BASE

@@ -9,7 +9,6 @@ pub(super) const SHARDS: CommandSpec = CommandSpec {
     name: "shards",
     arity: -2,
     summary: "A container for the commands with which idemctl manages shards.",
-    complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: &[
         SubcommandSpec {
@@ -43,7 +42,6 @@ pub(super) const SHARDS: CommandSpec = CommandSpec {
             name: "state",
             full_name: "shards|state",
             summary: "Returns this node's ownership record, and the progress of its move.",
-            complexity: "O(N) in the number of nodes.",
             flags: Flags::STALE,
             ..HELP
         },
@@ -60,8 +58,6 @@ const HELP: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::NONE,
     categories: Categories::SLOW,
     summary: "Lists the subcommands of SHARDS.",
-    since: "1.0.0",
-    complexity: "O(1)",
     syntax: "",
     tips: &[],
 };

@@ -30,7 +30,6 @@ const STORE: CommandSpec = CommandSpec {
 /// Defaults for commands that store several strings. The key count is unbounded, so they do not join a commit group.
 const STORE_SEVERAL: CommandSpec = CommandSpec {
     arity: -3,
-    complexity: "O(N) in the number of keys.",
     syntax: "key value [key value ...]",
     joins_group: false,
     ..STORE
@@ -95,7 +94,6 @@ pub(super) const MGET: CommandSpec = CommandSpec {
     categories: READ_FAST,
     summary: "Returns the strings that keys hold; null for a key that is missing or holds another type.",
     family: "string",
-    complexity: "O(N) in the number of keys.",
     syntax: "key [key ...]",
     tips: &["request_policy:multi_shard"],
     ..BASE
@@ -106,7 +104,6 @@ pub(super) const PSETEX: CommandSpec = CommandSpec {
     name: "psetex",
     arity: 4,
     summary: "Sets the string that a key holds, and its time to live in milliseconds.",
-    since: "2.6.0",
     syntax: "key milliseconds value",
     ..STORE
 };
@@ -132,7 +129,6 @@ pub(super) const SETEX: CommandSpec = CommandSpec {
     name: "setex",
     arity: 4,
     summary: "Sets the string that a key holds, and its time to live in seconds.",
-    since: "2.0.0",
     syntax: "key seconds value",
     ..STORE
 };
@@ -155,7 +151,6 @@ pub(super) const STRLEN: CommandSpec = CommandSpec {
     keys: KeySpec::one(access::METADATA),
     categories: READ_FAST,
     summary: "Returns the length of the string that a key holds, in bytes.",
-    since: "2.2.0",
     family: "string",
     syntax: "key",
     joins_group: true,

@@ -18,9 +18,7 @@ pub(super) const DISCARD: CommandSpec = CommandSpec {
     flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
     summary: "Discards the queued commands and unwatches all keys.",
-    since: "2.0.0",
     family: "transactions",
-    complexity: "O(N) in the number of queued commands.",
     ..BASE
 };
 
@@ -34,9 +32,7 @@ pub(super) const EXEC: CommandSpec = CommandSpec {
         .with(Flags::SKIP_SLOWLOG),
     categories: Categories::SLOW.with(Categories::TRANSACTION),
     summary: "Executes the queued commands and logs their changes as one atomic record.",
-    since: "1.2.0",
     family: "transactions",
-    complexity: "Depends on the commands that were queued.",
     ..BASE
 };
 
@@ -47,7 +43,6 @@ pub(super) const MULTI: CommandSpec = CommandSpec {
     flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
     summary: "Starts a transaction. Later commands are queued until EXEC.",
-    since: "1.2.0",
     family: "transactions",
     ..BASE
 };
@@ -59,7 +54,6 @@ pub(super) const UNWATCH: CommandSpec = CommandSpec {
     flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
     summary: "Unwatches all keys.",
-    since: "2.2.0",
     family: "transactions",
     ..BASE
 };
@@ -72,9 +66,7 @@ pub(super) const WATCH: CommandSpec = CommandSpec {
     keys: KeySpec::all(&["RO"]),
     categories: FAST,
     summary: "Aborts the next EXEC if one of the keys changes first.",
-    since: "2.2.0",
     family: "transactions",
-    complexity: "O(1) for every key.",
     syntax: "key [key ...]",
     ..BASE
 };
