@@ -98,7 +98,7 @@ impl Server {
             self.writer.write(&mut group)?;
         }
         let synced = self.writer.sync()?;
-        self.node.progress(synced, synced, self.now);
+        self.node.progress(synced, synced);
         Ok(())
     }
 

@@ -182,7 +182,7 @@ impl Server {
             }
             Err(wait) => panic!("the log is never busy, but the command waits for {wait:?}"),
         };
-        node.progress(log.appended(), log.appended(), now);
+        node.progress(log.appended(), log.appended());
         assert!(
             depends_on <= node.barrier(now),
             "a reply depends only on appended records"

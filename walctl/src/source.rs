@@ -290,10 +290,6 @@ impl StorageFile for SourceFile {
         read_only()
     }
 
-    fn sync_all(&self) -> io::Result<()> {
-        read_only()
-    }
-
     fn set_len(&self, _: u64) -> io::Result<()> {
         read_only()
     }

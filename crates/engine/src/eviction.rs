@@ -16,18 +16,7 @@
 //! IDEM records remain, the node rejects writes as with `noeviction`. ONCE markers and LIMIT counters are ordinary
 //! strings and can be evicted.
 
-use crate::barrier::Barrier;
-use crate::keyspace::{EntryRef, Keyspace};
-
-/// The bytes that count against the limit.
-pub(crate) fn used_bytes(keyspace: &Keyspace) -> u64 {
-    keyspace.memory_bytes().saturating_sub(keyspace.lazy_free_bytes())
-}
-
-/// The bytes in use that do not count against the limit.
-pub(crate) fn uncounted_bytes(keyspace: &Keyspace, barrier: &Barrier) -> u64 {
-    keyspace.lazy_free_bytes() + barrier.memory_bytes()
-}
+use crate::keyspace::EntryRef;
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

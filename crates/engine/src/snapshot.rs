@@ -35,7 +35,7 @@ const HASH_ITEM_BYTES_MAX: usize = 8 << 20;
 const PARTITIONS_PER_STEP: usize = 64;
 
 /// The progress of a snapshot.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct SnapshotCursor {
     db: u8,
     /// Everything below this hash in `db` is written.
@@ -60,23 +60,10 @@ struct LargeHash {
     is_counted: bool,
 }
 
-impl Default for SnapshotCursor {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
 impl SnapshotCursor {
     /// Starts a snapshot. The current end of the log is its start lsn.
     pub fn new() -> Self {
-        Self {
-            db: 0,
-            position: 0,
-            has_begun: false,
-            walked: false,
-            large: Vec::new(),
-            counts: Vec::new(),
-        }
+        Self::default()
     }
 
     /// Appends the next items to `out`. `at` and `log_time` must be the log's current end and time.

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-pub use super::glob::{Glob, glob_matches};
+pub use super::glob::Glob;
 pub use crate::resp::number::{parse_i64, parse_u64};
 
 /// Whether `argument` is the keyword `word`, ignoring case.

@@ -86,11 +86,6 @@ impl Glob {
     }
 }
 
-/// Compiles `pattern` and matches it once.
-pub fn glob_matches(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
-    Glob::new(pattern, ignore_case).matches(text)
-}
-
 impl Token {
     /// Whether the token matches a case-folded byte.
     fn accepts(&self, byte: u8) -> bool {

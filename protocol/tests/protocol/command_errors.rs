@@ -1,6 +1,6 @@
 //! Command resolution, error texts and argument parsers.
 
-use idem_protocol::command::args::{glob_matches, is, parse_i64, parse_i64_in, parse_u64};
+use idem_protocol::command::args::{Glob, is, parse_i64, parse_i64_in, parse_u64};
 use idem_protocol::command::{self, Flags, SubcommandId, errors};
 use idem_protocol::resp::{Args, ProtocolError};
 use proptest::prelude::*;
@@ -236,7 +236,7 @@ fn patterns() {
         for (texts, expected) in [(yes, true), (no, false)] {
             for text in texts {
                 assert_eq!(
-                    glob_matches(pattern.as_bytes(), text.as_bytes(), false),
+                    Glob::new(pattern.as_bytes(), false).matches(text.as_bytes()),
                     expected,
                     "{pattern} {text}"
                 );
@@ -258,13 +258,13 @@ fn patterns() {
     check("\\*", &["*"], &["a", "\\*"]);
     check("a\\", &["a\\"], &["a"]);
     check("idem:http:*{*}", &["idem:http:v1:{ab}"], &["idem:http:v1:"]);
-    assert!(glob_matches(b"GeT*", b"gEtex", true) && !glob_matches(b"GeT*", b"gEtex", false));
-    assert!(glob_matches(b"[A-C]", b"b", true) && glob_matches(b"\\A", b"a", true));
+    assert!(Glob::new(b"GeT*", true).matches(b"gEtex") && !Glob::new(b"GeT*", false).matches(b"gEtex"));
+    assert!(Glob::new(b"[A-C]", true).matches(b"b") && Glob::new(b"\\A", true).matches(b"a"));
     // This would time out if the matcher parsed the class again for each byte of the text.
     let class = [b"*[".as_slice(), &b"!".repeat(1 << 20)].concat();
-    assert!(!glob_matches(&class, &b"a".repeat(1 << 20), false));
+    assert!(!Glob::new(&class, false).matches(&b"a".repeat(1 << 20)));
     // This would take exponential time with a recursive matcher.
-    assert!(!glob_matches(&b"*a".repeat(500), &b"a".repeat(499), false));
+    assert!(!Glob::new(&b"*a".repeat(500), false).matches(&b"a".repeat(499)));
     assert!(!glob_matches(
         &[&b"*a".repeat(200)[..], b"b"].concat(),
         &b"a".repeat(20_000),
@@ -297,7 +297,7 @@ proptest! {
 
     #[test]
     fn stars_match_as_defined(pattern in "[ab?*]{0,8}", text in "[ab]{0,10}") {
-        prop_assert_eq!(glob_matches(pattern.as_bytes(), text.as_bytes(), false), plain_glob(pattern.as_bytes(), text.as_bytes()));
+        prop_assert_eq!(Glob::new(pattern.as_bytes(), false).matches(text.as_bytes()), plain_glob(pattern.as_bytes(), text.as_bytes()));
     }
 
     #[test]
@@ -305,7 +305,7 @@ proptest! {
         pattern in prop::collection::vec(prop_oneof![prop::sample::select(b"[]^-\\*?a".as_slice()), any::<u8>()], 0..20),
         text in prop::collection::vec(any::<u8>(), 0..200),
     ) {
-        glob_matches(&pattern, &text, true);
+        Glob::new(&pattern, true).matches(&text);
         let call: &[&[u8]] = &[&text, &pattern, &text];
         if let Err(error) = command::resolve(Args::from(call)) {
             prop_assert!(!error.chars().any(char::is_control));

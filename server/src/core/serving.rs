@@ -131,7 +131,7 @@ impl Serving<'_> {
 
     fn progress(&mut self, written: Lsn, synced: Lsn) {
         let now = self.state.clock.now();
-        self.node.progress(written, synced, now);
+        self.node.progress(written, synced);
         self.state.clients.barrier_moved(self.node.barrier(now));
         // WAITAOF also waits for the local sync.
         self.state.clients.waits.wake(Wait::Replicas);

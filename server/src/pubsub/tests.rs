@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use idem_protocol::command::args::glob_matches;
+use idem_protocol::command::args::Glob;
 use idem_protocol::resp::Protocol;
 use proptest::prelude::*;
 
@@ -47,7 +47,7 @@ impl Model {
             .0
             .iter()
             .filter_map(|(id, pattern, name)| {
-                let by_pattern = *pattern && glob_matches(name.as_bytes(), channel.as_bytes(), false);
+                let by_pattern = *pattern && Glob::new(name.as_bytes(), false).matches(channel.as_bytes());
                 let by_name = !*pattern && *name == channel;
                 (by_pattern || by_name).then_some((by_pattern.then_some(*name), *id))
             })

@@ -1,6 +1,6 @@
 //! Fuzzes the glob matcher of KEYS and SCAN against a reference implementation, and the integer parsers.
 
-use idem_protocol::command::args::{glob_matches, parse_i64, parse_u64};
+use idem_protocol::command::args::{Glob, parse_i64, parse_u64};
 
 use super::bytes::byte;
 
@@ -12,7 +12,7 @@ pub fn glob(mut data: &[u8]) {
     number(data);
     let length = usize::from(byte(&mut data)).min(data.len());
     let (pattern, text) = data.split_at(length);
-    let matches = glob_matches(pattern, text, false);
+    let matches = Glob::new(pattern, false).matches(text);
     assert_eq!(
         matches,
         reference_matches(pattern, text),
@@ -20,9 +20,9 @@ pub fn glob(mut data: &[u8]) {
     );
     // For patterns without classes, ignoring case can only add matches.
     if !pattern.contains(&b'[') {
-        assert!(!matches || glob_matches(pattern, text, true));
+        assert!(!matches || Glob::new(pattern, true).matches(text));
     }
-    glob_matches(pattern, text, true);
+    Glob::new(pattern, true).matches(text);
 }
 
 /// The parsers accept only the canonical spelling of an integer.

@@ -59,20 +59,10 @@ pub(super) fn del<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c
     // A repeated key counts once. Distinct hashes prove that no key repeats. Sorting them is ten times faster than
     // building a set of keys, which matters for half a million keys.
     hashes.sort_unstable();
-    if hashes.is_sorted_by(|one, next| one < next) {
-        let deleted = count(found.len());
-        return Ok(Decision::records(
-            call.db,
-            found,
-            call.scratch,
-            Reply::Int(deleted),
-        ));
+    if !hashes.is_sorted_by(|one, next| one < next) {
+        let names = found.iter().filter_map(|(_, record)| record.key());
+        found = distinct(names).map(|key| (call.db, delete(key))).collect();
     }
-    let names = found.iter().filter_map(|(_, record)| match record {
-        Record::Delete { key, .. } => Some(*key),
-        _ => None,
-    });
-    let found: Vec<_> = distinct(names).map(|key| (call.db, delete(key))).collect();
     let deleted = count(found.len());
     Ok(Decision::records(
         call.db,

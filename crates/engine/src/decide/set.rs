@@ -35,19 +35,9 @@ struct Options<'c> {
     get: bool,
 }
 
-/// The replies without the GET option.
-struct Replies<'k> {
-    stored: Reply<'k>,
-    refused: Reply<'k>,
-}
-
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let options = options(call)?;
-    let replies = Replies {
-        stored: Reply::Ok,
-        refused: Reply::Null,
-    };
-    store(call, view, call.arg(2), options, replies)
+    store(call, view, call.arg(2), options, (Reply::Ok, Reply::Null))
 }
 
 pub(super) fn setnx<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
@@ -55,11 +45,7 @@ pub(super) fn setnx<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<
         condition: Condition::Missing,
         ..Options::default()
     };
-    let replies = Replies {
-        stored: Reply::Int(1),
-        refused: Reply::Int(0),
-    };
-    store(call, view, call.arg(2), options, replies)
+    store(call, view, call.arg(2), options, (Reply::Int(1), Reply::Int(0)))
 }
 
 /// `SETEX` and `PSETEX`: key, time, value.
@@ -72,19 +58,16 @@ pub(super) fn setex<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, unit: Unit)
         }),
         ..Options::default()
     };
-    let replies = Replies {
-        stored: Reply::Ok,
-        refused: Reply::Null,
-    };
-    store(call, view, call.arg(3), options, replies)
+    store(call, view, call.arg(3), options, (Reply::Ok, Reply::Null))
 }
 
+/// The last argument has the replies without the GET option: after a write, and after a failed condition.
 fn store<'c: 'k, 'k>(
     call: Call<'c>,
     view: &mut View<'k>,
     value: &'c [u8],
     options: Options<'c>,
-    replies: Replies<'k>,
+    (stored, refused_reply): (Reply<'k>, Reply<'k>),
 ) -> Decided<'c, 'k> {
     let key = call.arg(1);
     let given = match options.expires {
@@ -110,13 +93,13 @@ fn store<'c: 'k, 'k>(
         Condition::Present => found.is_none(),
     };
     if refused {
-        return Ok(Decision::reply(reply(replies.refused)));
+        return Ok(Decision::reply(reply(refused_reply)));
     }
     let deadline = match (options.expires, given) {
         (Expires::Keep, _) => found.unwrap_or(Deadline::NONE),
         (_, given) => given.unwrap_or(Deadline::NONE),
     };
-    let stored = reply(replies.stored);
+    let stored = reply(stored);
     // A deadline in the past deletes the key.
     if deadline.has_expired(view.now()) {
         return Ok(match found {

@@ -21,7 +21,7 @@ use idem_protocol::wal::{DeleteReason, Record};
 
 use super::Node;
 use crate::decide::call::Call;
-use crate::eviction::{EvictionPolicy, MemoryLimit, uncounted_bytes, used_bytes};
+use crate::eviction::{EvictionPolicy, MemoryLimit};
 use crate::log::{Log, Reservation};
 
 /// Maximum evictions per call. Each takes two to three microseconds.
@@ -59,12 +59,14 @@ impl Node {
 
     /// The bytes that count against the memory limit.
     pub fn used_bytes(&self) -> u64 {
-        used_bytes(&self.keyspace)
+        self.keyspace
+            .memory_bytes()
+            .saturating_sub(self.keyspace.lazy_free_bytes())
     }
 
     /// The bytes in use that do not count against the memory limit.
     pub fn uncounted_bytes(&self) -> u64 {
-        uncounted_bytes(&self.keyspace, &self.barrier)
+        self.keyspace.lazy_free_bytes() + self.barrier.memory_bytes()
     }
 
     /// The highest value of [`Node::used_bytes`] that a tick or INFO has sampled.

@@ -204,7 +204,7 @@ impl Node {
     }
 
     /// Records the wal thread's progress. The positions never decrease, and `synced <= written <= appended`.
-    pub fn progress(&mut self, written: Lsn, synced: Lsn, _now: UnixMs) {
+    pub fn progress(&mut self, written: Lsn, synced: Lsn) {
         self.barrier.progress(written, synced);
     }
 

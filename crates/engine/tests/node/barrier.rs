@@ -116,7 +116,7 @@ fn replies_reveal_only_what_they_depend_on(
                     synced,
                 );
                 let now = world.now();
-                world.node.progress(written, synced, now);
+                world.node.progress(written, synced);
             }
             Step::Run(line) => {
                 let db = world.session.db;

@@ -51,14 +51,14 @@ pub struct LogReader<S: Storage> {
 struct Current<F> {
     first: Lsn,
     name: String,
-    file: Shared<F>,
-    reader: SegmentReader<Shared<F>>,
+    file: Arc<F>,
+    reader: SegmentReader<Arc<F>>,
 }
 
 /// A segment that is open and not read yet.
 struct Next<F> {
     first: Lsn,
-    file: Shared<F>,
+    file: Arc<F>,
 }
 
 /// The result of [`LogReader::next_step`].
@@ -298,7 +298,7 @@ impl<S: Storage> LogReader<S> {
         {
             match self.storage.open(Dir::Wal, &segment_name(first)) {
                 Ok(file) => {
-                    let file = Shared(Arc::new(file));
+                    let file = Arc::new(file);
                     self.next = Some(Next { first, file });
                     self.unopened.pop();
                 }
@@ -317,38 +317,26 @@ impl<S: Storage> LogReader<S> {
     }
 }
 
-/// A reference-counted open file.
-struct Shared<F>(Arc<F>);
-
-impl<F> Clone for Shared<F> {
-    fn clone(&self) -> Self {
-        Shared(Arc::clone(&self.0))
-    }
-}
-
-impl<F: StorageFile> StorageFile for Shared<F> {
+/// Lets a reader and its owner share one open file.
+impl<F: StorageFile> StorageFile for Arc<F> {
     fn len(&self) -> io::Result<u64> {
-        self.0.len()
+        (**self).len()
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        self.0.read_at(offset, buf)
+        (**self).read_at(offset, buf)
     }
 
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<usize> {
-        self.0.write_at(offset, buf)
+        (**self).write_at(offset, buf)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-
-    fn sync_all(&self) -> io::Result<()> {
-        self.0.sync_all()
+        (**self).sync_data()
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {
-        self.0.set_len(bytes)
+        (**self).set_len(bytes)
     }
 }
 

@@ -71,10 +71,6 @@ impl<F: StorageFile> StorageFile for Uncached<F> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    fn sync_all(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
     fn set_len(&self, _: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

@@ -113,11 +113,6 @@ impl<S: Storage> SnapshotWriter<S> {
         })
     }
 
-    /// The number of bytes written so far.
-    pub fn bytes(&self) -> u64 {
-        self.offset
-    }
-
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
         write_all_at(&self.file, self.offset, bytes)?;
         self.crc.update(bytes);

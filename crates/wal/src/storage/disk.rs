@@ -370,10 +370,6 @@ impl StorageFile for DiskFile {
         self.sync_failed.sync(|| self.file.sync_data())
     }
 
-    fn sync_all(&self) -> io::Result<()> {
-        self.sync_failed.sync(|| self.file.sync_all())
-    }
-
     fn set_len(&self, bytes: u64) -> io::Result<()> {
         self.sync_failed.check()?;
         self.file.set_len(bytes)

@@ -121,8 +121,6 @@ pub trait StorageFile: Send + Sync + 'static {
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<usize>;
     /// Makes the contents and the length durable. An error is fatal.
     fn sync_data(&self) -> io::Result<()>;
-    /// Like [`StorageFile::sync_data`], but includes all metadata.
-    fn sync_all(&self) -> io::Result<()>;
     /// Truncates the file, or extends it with a hole. A hole reserves no space.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
 }

@@ -212,7 +212,7 @@ pub(super) fn copied_disk(
         storage.create_dir(*dir)?;
         let file = storage.create(*dir, name)?;
         write_all_at(&file, 0, bytes)?;
-        file.sync_all()?;
+        file.sync_data()?;
         storage.sync_dir(*dir)?;
     }
     if let Some(start) = parts.snapshot {

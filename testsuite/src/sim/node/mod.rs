@@ -298,8 +298,7 @@ impl Process {
             self.log.write()?;
         }
         let writer = &self.log.opened.writer;
-        self.engine
-            .progress(writer.written(), writer.synced(), self.time(env));
+        self.engine.progress(writer.written(), writer.synced());
         Ok(())
     }
 

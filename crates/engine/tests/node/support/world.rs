@@ -156,7 +156,7 @@ impl World {
     pub(crate) fn sync(&mut self) {
         let end = self.log.appended();
         let now = self.now();
-        self.node.progress(end, end, now);
+        self.node.progress(end, end);
     }
 
     fn written(&self, first: usize) -> Vec<String> {

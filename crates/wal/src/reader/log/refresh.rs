@@ -7,7 +7,7 @@ use std::io;
 
 use idem_protocol::wal::{parse_segment_name, segment_name};
 
-use super::{LogReader, Shared};
+use super::LogReader;
 use crate::reader::HeaderPage;
 use crate::storage::{Dir, Storage};
 
@@ -41,7 +41,7 @@ impl<S: Storage> LogReader<S> {
             return Ok(Refresh::Unchanged);
         }
         let file = match self.storage.open(Dir::Wal, &segment_name(current.first)) {
-            Ok(file) => Shared(std::sync::Arc::new(file)),
+            Ok(file) => std::sync::Arc::new(file),
             // The file was removed after the listing. The next poll classifies the removal.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Refresh::Unchanged),
             Err(error) => return Err(error),

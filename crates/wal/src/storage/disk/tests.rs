@@ -12,7 +12,6 @@ fn basic_file_and_directory_operations() {
     zero_fill(&file, 0, 600_000).unwrap();
     write_all_at(&file, 599_998, b"end").unwrap();
     file.sync_data().unwrap();
-    file.sync_all().unwrap();
     assert_eq!(file.len().unwrap(), 600_001);
     storage.rename(Dir::Wal, "b", "a").unwrap();
     storage.sync_dir(Dir::Wal).unwrap();
@@ -47,7 +46,7 @@ fn a_failed_sync_blocks_changes_through_all_handles() {
         "there is no such directory"
     );
     assert!(file.write_at(1, b"y").is_err());
-    assert!(file.sync_data().is_err() && file.sync_all().is_err() && file.set_len(0).is_err());
+    assert!(file.sync_data().is_err() && file.set_len(0).is_err());
     assert!(other.create(Dir::Root, "b").is_err());
     assert!(other.rename(Dir::Root, "a", "b").is_err());
     assert!(other.remove(Dir::Root, "a").is_err());

@@ -29,11 +29,6 @@ impl SimStorage {
         SimStorage { disk, boot }
     }
 
-    /// The underlying disk.
-    pub fn disk(&self) -> &SimDisk {
-        &self.disk
-    }
-
     /// Whether this process has been stopped.
     pub fn is_crashed(&self) -> bool {
         let machine = self.disk.machine();
@@ -267,10 +262,6 @@ impl StorageFile for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.sync()
-    }
-
-    fn sync_all(&self) -> io::Result<()> {
         self.sync()
     }
 
