@@ -15,9 +15,9 @@ pub use fields::{Pair, Pairs, Strings};
 pub use frame::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader, Salt, padded};
 pub use opcode::{DeleteReason, EpochReason, Opcode};
 pub use raw::{RawRecord, RecordError};
-pub use record::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record};
+pub use record::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record, SubRecords};
 pub use segment_header::{
     FORMAT_VERSION, HeaderError, Predecessor, SECOND_COPY_OFFSET, SEGMENT_HEADER_BYTES, SegmentHeader,
     parse_segment_name, parse_snapshot_name, segment_name, snapshot_name,
 };
-pub use sub_records::{SubRecords, SubRecordsBuf};
+pub use sub_records::SubRecordsBuf;

@@ -18,7 +18,7 @@ use crate::cursor::{Cursor, put_epoch, put_string};
 use crate::idem::IdemRecord;
 use crate::shard::Ownership;
 use crate::wal::body_error::BodyError;
-use crate::wal::{DeleteReason, EpochReason, Opcode, Pairs, Strings, SubRecords};
+use crate::wal::{DeleteReason, EpochReason, Opcode, Pairs, Strings};
 use crate::{Deadline, Epoch, Lsn, NodeId, UnixMs};
 
 /// Bytes before the body.
@@ -103,6 +103,20 @@ pub enum Record<'a> {
         deadline: Deadline,
         /// The resulting state. An aborted record removes the key.
         record: IdemRecord<'a>,
+    },
+}
+
+/// A borrowed list of sub-records.
+#[derive(Clone, Copy, Debug)]
+pub enum SubRecords<'a> {
+    /// Pairs of database and record.
+    Slice(&'a [(u8, Record<'a>)]),
+    /// Borrowed from a validated record body.
+    Encoded {
+        /// The number of sub-records.
+        count: u32,
+        /// The bytes after the count.
+        bytes: &'a [u8],
     },
 }
 

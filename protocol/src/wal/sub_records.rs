@@ -1,27 +1,13 @@
-//! The sub-records of a Transaction record.
+//! The codec for the sub-records of a Transaction record.
 
 use crate::cursor::Cursor;
 use crate::wal::Opcode;
 use crate::wal::body_error::BodyError;
 use crate::wal::fields::{CHECKED, count_u32, nonzero_count};
-use crate::wal::record::Record;
+use crate::wal::record::{Record, SubRecords};
 
 /// The header size of a sub-record in a transaction: opcode, database, length.
 const SUB_HEADER_BYTES: u64 = 6;
-
-/// A borrowed list of sub-records.
-#[derive(Clone, Copy, Debug)]
-pub enum SubRecords<'a> {
-    /// Pairs of database and record.
-    Slice(&'a [(u8, Record<'a>)]),
-    /// Borrowed from a validated record body.
-    Encoded {
-        /// The number of sub-records.
-        count: u32,
-        /// The bytes after the count.
-        bytes: &'a [u8],
-    },
-}
 
 impl<'a> SubRecords<'a> {
     /// The number of sub-records.

@@ -10,37 +10,22 @@
 //! takes 9 bytes in the table and 4 bytes in the wheel.
 
 mod completed;
+mod header;
 
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::results::Reference;
 
 use self::completed::{Completed, SUFFIX_BYTES};
+use self::header::{
+    DEADLINE_AT, FLAG_ENTRY, FLAG_HASH, FLAG_IDEM, FLAG_PENDING, FLAG_SPILLED, FLAGS_AT, HEADER_BYTES,
+    INDEX_AT, KEY_BYTES_AT, LEVEL_MASK, LEVEL_SHIFT, VALUE_BYTES_AT, is_completed, is_resident, put_u32,
+    put_u64, read_u32, read_u64,
+};
 use super::arena::{Arena, Defrag, Handle};
 use super::hash_value::HashValue;
 use super::slab::Slab;
 use super::wheel::Location;
-
-const DEADLINE_AT: usize = 0;
-const INDEX_AT: usize = 8;
-const KEY_BYTES_AT: usize = 12;
-const VALUE_BYTES_AT: usize = 16;
-const FLAGS_AT: usize = 20;
-const HEADER_BYTES: usize = 21;
-
-/// Flag: the value is a well-formed stored IDEM record.
-const FLAG_IDEM: u8 = 1;
-/// Flag: the value is a hash.
-const FLAG_HASH: u8 = 2;
-/// Flag: the cell is in use. Defragmentation skips cells without it.
-const FLAG_ENTRY: u8 = 4;
-/// Flag: the IDEM record is pending.
-const FLAG_PENDING: u8 = 8;
-/// The next three bits of the flags hold the wheel level.
-const LEVEL_SHIFT: u32 = 4;
-const LEVEL_MASK: u8 = 0x70;
-/// Flag: the completed IDEM record is in a result file.
-const FLAG_SPILLED: u8 = 0x80;
 
 /// A value to store under a key.
 pub(super) enum Content<'a> {
@@ -249,33 +234,8 @@ fn idem_flags(record: &IdemRecord<'_>) -> u8 {
     }
 }
 
-fn is_completed(flags: u8) -> bool {
-    flags & (FLAG_IDEM | FLAG_PENDING) == FLAG_IDEM
-}
-
-/// Whether the entry is a completed IDEM record in memory.
-fn is_resident(flags: u8) -> bool {
-    flags & (FLAG_IDEM | FLAG_PENDING | FLAG_SPILLED) == FLAG_IDEM
-}
-
 fn length(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("a key or value fits one record, which is at most 512 MiB")
-}
-
-fn read_u64(cell: &[u8], at: usize) -> u64 {
-    u64::from_ne_bytes(*cell[at..].first_chunk().expect("a cell has its whole header"))
-}
-
-fn read_u32(cell: &[u8], at: usize) -> u32 {
-    u32::from_ne_bytes(*cell[at..].first_chunk().expect("a cell has its whole header"))
-}
-
-fn put_u64(cell: &mut [u8], at: usize, value: u64) {
-    cell[at..at + 8].copy_from_slice(&value.to_ne_bytes());
-}
-
-fn put_u32(cell: &mut [u8], at: usize, value: u32) {
-    cell[at..at + 4].copy_from_slice(&value.to_ne_bytes());
 }
 
 /// A borrowed entry. It may have expired: the caller must check [`EntryRef::deadline`].

@@ -22,6 +22,7 @@ use idem_protocol::results::FileId;
 use idem_protocol::wal::{parse_segment_name, segment_name, snapshot_name};
 
 pub use self::repair::Repair;
+pub use self::uncached::Pace;
 use self::uncached::Uncached;
 use crate::reader::{HeaderPage, SegmentReader, SnapshotProblem, Step, snapshot};
 use crate::results;
@@ -75,9 +76,6 @@ pub enum Finding {
     /// The file could not be checked.
     Skipped(DataFile, io::Error),
 }
-
-/// Runs before each read of at most 1 MiB. It can sleep to slow the pass down, or return false to end it.
-pub type Pace = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// Checks the segments and the snapshots, newest first, and then the result files.
 ///

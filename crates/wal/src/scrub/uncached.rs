@@ -1,13 +1,15 @@
 //! Reads a file in whole, aligned pages, as direct I/O requires.
 
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use super::Pace;
 use crate::storage::StorageFile;
 
 const PAGE_BYTES: usize = 4096;
 const READ_BYTES_MAX: usize = 1 << 20;
+
+/// Runs before each read of at most 1 MiB. It can sleep to slow the pass down, or return false to end it.
+pub type Pace = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// A read-only view of a file from [`Storage::open_uncached`](crate::storage::Storage::open_uncached).
 pub(super) struct Uncached<F> {

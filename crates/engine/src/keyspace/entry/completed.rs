@@ -6,7 +6,7 @@
 use hashbrown::HashTable;
 use idem_protocol::results::{FileId, Reference};
 
-use super::{FLAG_SPILLED, FLAGS_AT, HEADER_BYTES, KEY_BYTES_AT, VALUE_BYTES_AT, put_u32, read_u32};
+use super::header::{FLAG_SPILLED, FLAGS_AT, HEADER_BYTES, KEY_BYTES_AT, VALUE_BYTES_AT, put_u32, read_u32};
 use crate::keyspace::arena::{Arena, Handle};
 use crate::keyspace::slab::Slab;
 
@@ -171,7 +171,9 @@ impl Completed {
         assert_eq!((previous, bytes), (self.newest, self.resident_bytes));
         let cells = || handles.iter().map(|handle| arena.get(*handle));
         assert_eq!(
-            cells().filter(|cell| super::is_resident(cell[FLAGS_AT])).count(),
+            cells()
+                .filter(|cell| super::header::is_resident(cell[FLAGS_AT]))
+                .count(),
             count
         );
         let mut files = std::collections::BTreeMap::new();

@@ -35,18 +35,23 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::Dir;
 
 mod bytes;
 mod loss;
+mod machine;
 mod platter;
 mod process;
+mod random;
 
 pub use loss::Unsynced;
+pub use machine::is_crash;
+use machine::{Faults, Machine, lock};
 use platter::Platter;
 pub use process::{SimFile, SimStorage};
+pub use random::SplitMix;
 
 /// The default page size.
 pub const PAGE_BYTES: usize = 4096;
@@ -58,55 +63,6 @@ pub struct SimDisk(Arc<Mutex<Machine>>);
 /// A disk's whole state at one moment. Cheap to clone: files are shared until they are changed.
 #[derive(Clone, Debug)]
 pub struct Image(Platter);
-
-/// The disk state and the injected faults.
-#[derive(Debug)]
-struct Machine {
-    platter: Platter,
-    faults: Faults,
-    /// The current boot. Handles from earlier boots return a crash error.
-    boot: u64,
-    crashed: bool,
-    /// The number of mutating operations since the disk was created or restored.
-    operations: u64,
-    trace: Option<Vec<String>>,
-}
-
-#[derive(Clone, Debug, Default)]
-struct Faults {
-    /// The operations that still succeed before the crash.
-    crash_after: Option<u64>,
-    /// Counts down to the sync that fails.
-    fail_sync_in: Option<u64>,
-    /// The writes that still succeed, and the error of all later ones.
-    fail_writes: Option<(u64, io::ErrorKind)>,
-    short_writes: Option<usize>,
-    /// The error of every rename.
-    fail_renames: Option<io::ErrorKind>,
-    unreadable: Vec<(Dir, Option<String>)>,
-    space: Option<u64>,
-    no_directory_sync: bool,
-    seed: u64,
-}
-
-/// The error after a crash; see [`is_crash`].
-#[derive(Debug, thiserror::Error)]
-#[error("the simulated machine has stopped")]
-struct Crashed;
-
-/// Whether the error is a simulated crash.
-pub fn is_crash(error: &io::Error) -> bool {
-    error.get_ref().is_some_and(|inner| inner.is::<Crashed>())
-}
-
-fn crash() -> io::Error {
-    io::Error::other(Crashed)
-}
-
-/// EIO, as the kernel reports it for a failing device.
-fn broken() -> io::Error {
-    rustix::io::Errno::IO.into()
-}
 
 impl Default for SimDisk {
     fn default() -> Self {
@@ -139,7 +95,7 @@ impl SimDisk {
 
     /// The storage for the process of the current boot.
     pub fn storage(&self) -> SimStorage {
-        SimStorage::new(self.clone(), self.machine().boot)
+        SimStorage::new(Arc::clone(&self.0), self.machine().boot)
     }
 
     /// The whole state, unsynced pages and names included.
@@ -288,73 +244,7 @@ impl SimDisk {
     }
 
     fn machine(&self) -> MutexGuard<'_, Machine> {
-        // A panicking test thread must not hide its message behind a poisoned lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Machine {
-    fn next_boot(&mut self) {
-        self.boot += 1;
-        self.crashed = false;
-        self.faults.crash_after = None;
-        self.faults.fail_sync_in = None;
-        self.platter.forget_unreachable();
-    }
-
-    /// Counts one mutating operation, or crashes before it.
-    fn tick(&mut self) -> io::Result<()> {
-        if let Some(left) = &mut self.faults.crash_after {
-            if *left == 0 {
-                self.crashed = true;
-                return Err(crash());
-            }
-            *left -= 1;
-        }
-        self.operations += 1;
-        Ok(())
-    }
-
-    fn note(&mut self, describe: impl FnOnce() -> String) {
-        if let Some(trace) = &mut self.trace {
-            trace.push(describe());
-        }
-    }
-
-    /// Counts a sync and returns true if it must fail.
-    fn sync_fails(&mut self) -> bool {
-        match &mut self.faults.fail_sync_in {
-            Some(1) => {
-                self.faults.fail_sync_in = None;
-                true
-            }
-            Some(left) => {
-                *left -= 1;
-                false
-            }
-            None => false,
-        }
-    }
-}
-
-/// A small, portable random number generator (SplitMix64, Steele et al. 2014).
-#[derive(Clone, Debug)]
-pub struct SplitMix(pub u64);
-
-impl SplitMix {
-    /// The next 64 bits.
-    pub fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
-    }
-
-    /// A number below `bound`; 0 when the bound is 0.
-    pub fn below(&mut self, bound: usize) -> usize {
-        let bound = super::durable::widen(bound).max(1);
-        usize::try_from(self.next_u64() % bound).expect("the remainder is below a usize")
+        lock(&self.0)
     }
 }
 

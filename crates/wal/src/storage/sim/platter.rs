@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::super::Dir;
-use super::SplitMix;
+use super::random::SplitMix;
 
 pub(super) type FileId = u64;
 

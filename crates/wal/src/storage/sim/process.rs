@@ -1,17 +1,17 @@
 //! The storage traits for the simulated disk. This layer injects the faults.
 
 use std::io;
-use std::sync::MutexGuard;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::super::durable::widen;
 use super::super::{Dir, Storage, StorageFile};
+use super::machine::{Machine, broken, crash, lock};
 use super::platter::FileId;
-use super::{Machine, SimDisk, broken, crash};
 
 /// The disk as the process of one boot sees it.
 #[derive(Clone, Debug)]
 pub struct SimStorage {
-    disk: SimDisk,
+    machine: Arc<Mutex<Machine>>,
     boot: u64,
 }
 
@@ -25,19 +25,19 @@ pub struct SimFile {
 }
 
 impl SimStorage {
-    pub(super) fn new(disk: SimDisk, boot: u64) -> SimStorage {
-        SimStorage { disk, boot }
+    pub(super) fn new(machine: Arc<Mutex<Machine>>, boot: u64) -> SimStorage {
+        SimStorage { machine, boot }
     }
 
     /// Whether this process has been stopped.
     pub fn is_crashed(&self) -> bool {
-        let machine = self.disk.machine();
+        let machine = lock(&self.machine);
         machine.crashed || machine.boot != self.boot
     }
 
     /// Locks the machine, or fails if this process has crashed.
     fn alive(&self) -> io::Result<MutexGuard<'_, Machine>> {
-        let machine = self.disk.machine();
+        let machine = lock(&self.machine);
         if machine.crashed || machine.boot != self.boot {
             return Err(crash());
         }
