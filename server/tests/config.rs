@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use idem_engine::Durability;
 use idem_server::config::{self, Flags, LogFormat, LogLevel, Options, file};
 
 /// Loads the options from the contents of a file and from flags.

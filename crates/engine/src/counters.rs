@@ -44,30 +44,49 @@ pub(crate) struct Lookups {
     pub(crate) misses: u32,
 }
 
-/// The error codes in INFO order. Unknown codes count as `ERR`, so clients cannot grow the set.
-pub const ERROR_CODES: [&str; 17] = [
-    "CLUSTERDOWN",
-    "CROSSSLOT",
-    "ERR",
-    "EXECABORT",
-    "IOERR",
-    "LOADING",
-    "MISCONF",
-    "MOVED",
-    "NOAUTH",
-    "NOPERM",
-    "NOPROTO",
-    "NOREPLICAS",
-    "NOTBUSY",
-    "OOM",
-    "READONLY",
-    "WRONGPASS",
-    "WRONGTYPE",
-];
-
-/// One of [`ERROR_CODES`].
+/// The first word of an error reply, in INFO order. Unknown words count as `ERR`, so clients cannot grow the set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ErrorCode(usize);
+#[expect(missing_docs, reason = "each variant is the word of its name")]
+pub enum ErrorCode {
+    ClusterDown,
+    CrossSlot,
+    Err,
+    ExecAbort,
+    IoErr,
+    Loading,
+    Misconf,
+    Moved,
+    NoAuth,
+    NoPerm,
+    NoProto,
+    NoReplicas,
+    NotBusy,
+    Oom,
+    ReadOnly,
+    WrongPass,
+    WrongType,
+}
+
+/// Each code with its word.
+pub const ERROR_CODES: [(ErrorCode, &str); 17] = [
+    (ErrorCode::ClusterDown, "CLUSTERDOWN"),
+    (ErrorCode::CrossSlot, "CROSSSLOT"),
+    (ErrorCode::Err, "ERR"),
+    (ErrorCode::ExecAbort, "EXECABORT"),
+    (ErrorCode::IoErr, "IOERR"),
+    (ErrorCode::Loading, "LOADING"),
+    (ErrorCode::Misconf, "MISCONF"),
+    (ErrorCode::Moved, "MOVED"),
+    (ErrorCode::NoAuth, "NOAUTH"),
+    (ErrorCode::NoPerm, "NOPERM"),
+    (ErrorCode::NoProto, "NOPROTO"),
+    (ErrorCode::NoReplicas, "NOREPLICAS"),
+    (ErrorCode::NotBusy, "NOTBUSY"),
+    (ErrorCode::Oom, "OOM"),
+    (ErrorCode::ReadOnly, "READONLY"),
+    (ErrorCode::WrongPass, "WRONGPASS"),
+    (ErrorCode::WrongType, "WRONGTYPE"),
+];
 
 impl ErrorCode {
     /// The code of `reply` if it is an error.
@@ -80,14 +99,14 @@ impl ErrorCode {
 
     /// Whether the server had no room to run the command.
     pub(crate) fn is_refusal(self) -> bool {
-        matches!(ERROR_CODES[self.0], "MISCONF" | "OOM")
+        matches!(self, ErrorCode::Misconf | ErrorCode::Oom)
     }
 
     /// Extracts the code from an error message.
     pub fn of(text: &str) -> ErrorCode {
         let word = text.split(' ').next().unwrap_or(text);
-        let index = ERROR_CODES.iter().position(|code| *code == word);
-        index.map_or_else(|| ErrorCode::of("ERR"), ErrorCode)
+        let found = ERROR_CODES.iter().find(|(_, known)| *known == word);
+        found.map_or(ErrorCode::Err, |(code, _)| *code)
     }
 }
 
@@ -98,14 +117,14 @@ pub struct ErrorCounts([u64; ERROR_CODES.len()]);
 impl ErrorCounts {
     /// Increments the count for `code`.
     pub fn count(&mut self, code: ErrorCode) {
-        self.0[code.0] += 1;
+        self.0[code as usize] += 1;
     }
 
     /// The codes with a nonzero count.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
         ERROR_CODES
+            .map(|(code, word)| (word, self.0[code as usize]))
             .into_iter()
-            .zip(self.0)
             .filter(|(_, count)| *count > 0)
     }
 
@@ -187,7 +206,7 @@ mod tests {
             (" OOM", "ERR"),
             ("", "ERR"),
         ] {
-            assert_eq!(ERROR_CODES[ErrorCode::of(text).0], code, "{text:?}");
+            assert_eq!(ERROR_CODES[ErrorCode::of(text) as usize].1, code, "{text:?}");
             counts.count(ErrorCode::of(text));
         }
         let expected = [("ERR", 5), ("MISCONF", 1), ("OOM", 1), ("WRONGTYPE", 1)];

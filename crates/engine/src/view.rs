@@ -11,6 +11,7 @@ use idem_protocol::{Deadline, Lsn, UnixMs};
 use crate::barrier::Barrier;
 use crate::counters::Lookups;
 use crate::keyspace::{EntryRef, HashValue, Keyspace, PendingPart, ValueRef};
+use crate::results::Stop;
 use crate::session::Session;
 use crate::transaction::watch::{Watch, WatchedKey};
 
@@ -140,12 +141,12 @@ impl<'k> View<'k> {
     }
 
     /// The key's string, or WRONGTYPE.
-    pub(crate) fn string(&mut self, db: u8, key: &[u8]) -> Result<Option<&'k [u8]>, Text> {
+    pub(crate) fn string(&mut self, db: u8, key: &[u8]) -> Result<Option<&'k [u8]>, Stop> {
         match self.live(db, key).map(|entry| entry.value()) {
             None => Ok(None),
             Some(ValueRef::String(bytes)) => Ok(Some(bytes)),
             Some(ValueRef::Spilled(reference)) => self.loaded(reference).map(Some),
-            Some(ValueRef::Hash(_)) => Err(errors::wrong_type()),
+            Some(ValueRef::Hash(_)) => Err(errors::wrong_type().into()),
         }
     }
 
@@ -161,7 +162,7 @@ impl<'k> View<'k> {
 
     /// The bytes of a spilled record. See [`Loads::get`](crate::results::Loads::get) for the errors.
     #[cold]
-    pub(crate) fn loaded(&self, reference: Reference) -> Result<&'k [u8], Text> {
+    pub(crate) fn loaded(&self, reference: Reference) -> Result<&'k [u8], Stop> {
         self.state.session.loads.get(reference)
     }
 
@@ -176,7 +177,7 @@ impl<'k> View<'k> {
 
     /// The key's IDEM record and deadline. A malformed record is WRONGTYPE, even if its deadline is missing too.
     #[inline(always)]
-    pub(crate) fn idem(&mut self, db: u8, key: &[u8]) -> Result<Option<(IdemRecord<'k>, Deadline)>, Text> {
+    pub(crate) fn idem(&mut self, db: u8, key: &[u8]) -> Result<Option<(IdemRecord<'k>, Deadline)>, Stop> {
         self.live(db, key).map(|entry| self.idem_of(entry)).transpose()
     }
 
@@ -185,19 +186,19 @@ impl<'k> View<'k> {
         &mut self,
         db: u8,
         key: &[u8],
-    ) -> Result<Option<(IdemRecord<'k>, Deadline)>, Text> {
+    ) -> Result<Option<(IdemRecord<'k>, Deadline)>, Stop> {
         match self.live(db, key) {
-            Some(entry) if entry.reference().is_some() => idem_deadline(entry).map(|_| None),
+            Some(entry) if entry.reference().is_some() => Ok(idem_deadline(entry).map(|_| None)?),
             entry => entry.map(|entry| self.idem_of(entry)).transpose(),
         }
     }
 
     #[inline(always)]
-    fn idem_of(&self, entry: EntryRef<'k>) -> Result<(IdemRecord<'k>, Deadline), Text> {
+    fn idem_of(&self, entry: EntryRef<'k>) -> Result<(IdemRecord<'k>, Deadline), Stop> {
         let bytes = match entry.value() {
             ValueRef::String(bytes) => bytes,
             ValueRef::Spilled(reference) => self.loaded(reference)?,
-            ValueRef::Hash(_) => return Err(errors::wrong_type()),
+            ValueRef::Hash(_) => return Err(errors::wrong_type().into()),
         };
         let record = IdemRecord::decode_stored(bytes).map_err(|_| errors::wrong_type())?;
         Ok((record, idem_deadline(entry)?))

@@ -183,7 +183,11 @@ impl KeyTimeline<'_> {
                 let mut line = Line::new(raw, part, self.args.values);
                 (line.event, line.db, line.key) = (Some(event), Some(db), Some(key));
                 out.print(&line)?;
-                self.completed.extend((event == "completed").then_some(db));
+                if let Record::IdempotencyPut { record, .. } = part.record
+                    && record.state == IdemState::Completed
+                {
+                    self.completed.insert(db);
+                }
             }
         }
         self.keyspace.apply(raw.time, part.db, &part.record);

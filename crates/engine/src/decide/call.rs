@@ -9,9 +9,10 @@ use idem_protocol::resp::Args;
 
 use crate::decision::{Decision, Scratch};
 use crate::request::Request;
+use crate::results::Stop;
 
-/// A decision, or an error reply without effects.
-pub(crate) type Decided<'c, 'k> = Result<Decision<'c, 'k>, Text>;
+/// A decision, an error reply without effects, or the need for a load.
+pub(crate) type Decided<'c, 'k> = Result<Decision<'c, 'k>, Stop>;
 
 /// A request bound to a database. It has no clock: commands must use the view's time, which stops while the log is stalled.
 #[derive(Clone, Copy, Debug)]

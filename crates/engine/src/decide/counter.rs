@@ -40,8 +40,8 @@ fn add<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, increment: i64) -> Decid
         Some((ValueRef::String(bytes), deadline)) => {
             (parse_i64(bytes).ok_or_else(errors::not_an_integer)?, deadline)
         }
-        Some((ValueRef::Spilled(_), _)) => return Err(errors::not_an_integer()),
-        Some((ValueRef::Hash(_), _)) => return Err(errors::wrong_type()),
+        Some((ValueRef::Spilled(_), _)) => return Err(errors::not_an_integer().into()),
+        Some((ValueRef::Hash(_), _)) => return Err(errors::wrong_type().into()),
         None => (0, Deadline::NONE),
     };
     let after = before

@@ -23,7 +23,7 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
         Some(SubcommandId::IdemAbort) => abort(call, view),
         Some(SubcommandId::IdemInspect) => inspect(call, view),
         // The command table has no other IDEM action.
-        _ => Err(errors::syntax()),
+        _ => Err(errors::syntax().into()),
     }
 }
 

@@ -30,6 +30,7 @@ use self::call::Call;
 use self::time::{Base, Unit};
 use crate::decision::Decision;
 use crate::request::Request;
+use crate::results::{NotLoaded, Stop};
 use crate::view::View;
 
 /// Decides one command without changing anything. Returns `None` for a command of the [`Host`](crate::Host).
@@ -38,7 +39,7 @@ pub(crate) fn decide<'c: 'k, 'k>(
     call: Call<'c>,
     view: &mut View<'k>,
     may_read: &dyn Fn(&[u8]) -> bool,
-) -> Option<Decision<'c, 'k>> {
+) -> Option<Result<Decision<'c, 'k>, NotLoaded>> {
     if is_read(call) {
         view.count_lookups();
     }
@@ -97,7 +98,11 @@ pub(crate) fn decide<'c: 'k, 'k>(
         CommandId::Unwatch => transaction::unwatch(),
         _ => return None,
     };
-    Some(decided.unwrap_or_else(Decision::error))
+    Some(match decided {
+        Ok(decision) => Ok(decision),
+        Err(Stop::Error(text)) => Ok(Decision::error(text)),
+        Err(Stop::NotLoaded) => Err(NotLoaded),
+    })
 }
 
 /// Whether the command may need the bytes of the strings under its keys. The node loads spilled ones first.

@@ -1,7 +1,5 @@
 //! `MULTI`, `DISCARD`, `WATCH` and `UNWATCH`. `node/exec.rs` implements `EXEC`.
 
-use idem_protocol::command::errors::Text;
-
 use super::call::{Call, Decided};
 use crate::decision::Decision;
 use crate::session::SessionChange;
@@ -34,15 +32,11 @@ pub(super) fn watch<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 
     }
     let keys = call.args.tail(1);
     if view.session().watched.len().saturating_add(keys.len()) > WATCHED_MAX {
-        return Err(too_many());
+        return Err(format!("ERR a connection can watch {WATCHED_MAX} keys at most").into());
     }
     Ok(Decision::session(SessionChange::Watch(
         keys.iter().map(|key| view.watch(call.db, key)).collect(),
     )))
-}
-
-fn too_many() -> Text {
-    format!("ERR a connection can watch {WATCHED_MAX} keys at most").into()
 }
 
 pub(super) fn unwatch<'c, 'k>() -> Decided<'c, 'k> {

@@ -25,7 +25,6 @@ use crate::decide::decide;
 use crate::decision::{Decision, Scratch};
 use crate::log::Log;
 use crate::request::Request;
-use crate::results::needs_load;
 use crate::session::Session;
 use crate::transaction::Transaction;
 use crate::transaction::reply_budget::{REPLIES_TOO_LARGE, ReplyBudget};
@@ -183,7 +182,7 @@ impl Node {
             let scratch = Scratch::default();
             let call = Call::new(request, session.db, &scratch);
             let mut view = self.view(session, now);
-            let Some(mut decision) = decide(call, &mut view, &|key| host.may_read(key)) else {
+            let Some(decided) = decide(call, &mut view, &|key| host.may_read(key)) else {
                 let lsn = self.run_on_host(session, request, host, Some(&mut budget), out);
                 dependency.lsn = dependency.lsn.max(lsn);
                 continue;
@@ -191,9 +190,10 @@ impl Node {
             let lookups = view.lookups();
             dependency.merge(view.dependency());
             // A record is not loaded only if it exceeds the limit for loads.
-            if needs_load(&decision.reply) || !budget.admits(&decision.reply, out) {
-                decision = Decision::error(REPLIES_TOO_LARGE);
-            }
+            let decision = decided
+                .ok()
+                .filter(|decision| budget.admits(&decision.reply, out))
+                .unwrap_or_else(|| Decision::error(REPLIES_TOO_LARGE));
             let (effects, error) = decision.encode(session.protocol, out);
             if let Some((db, record)) = &effects.record {
                 records.push(*db, record);

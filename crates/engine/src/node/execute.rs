@@ -31,7 +31,6 @@ use crate::decision::{Decision, Effects, Scratch};
 use crate::group;
 use crate::log::Log;
 use crate::request::Request;
-use crate::results::needs_load;
 use crate::session::{Session, SessionChange};
 use crate::transaction::bypasses_queue;
 use crate::transaction::reply_budget::{REPLIES_TOO_LARGE, ReplyBudget};
@@ -119,8 +118,8 @@ impl Node {
         if args.name().eq_ignore_ascii_case(b"exec") {
             self.discard_transaction(session);
             if !matches!(
-                error.split(' ').next(),
-                Some("MOVED" | "CROSSSLOT" | "CLUSTERDOWN")
+                ErrorCode::of(&error),
+                ErrorCode::Moved | ErrorCode::CrossSlot | ErrorCode::ClusterDown
             ) {
                 error = aborted(error.strip_prefix("ERR ").unwrap_or(&error));
             }
@@ -144,15 +143,14 @@ impl Node {
         let scratch = Scratch::default();
         let call = Call::new(request, session.db, &scratch);
         let mut view = self.view(session, attempt.now);
-        let Some(mut decision) = decide(call, &mut view, &|key| host.may_read(key)) else {
+        let Some(decided) = decide(call, &mut view, &|key| host.may_read(key)) else {
             return Ok(self.run_on_host(session, request, host, None, out));
         };
-        if needs_load(&decision.reply) {
-            drop(decision);
+        let Some(mut decision) = decided.ok() else {
             let is_missing = self.plan_loads(session, Some(request), attempt.now);
             assert!(is_missing, "`reads_strings` lacks {}", request.route.full_name());
             return Err(Shortage::NotLoaded);
-        }
+        };
         let (dependency, lookups) = (view.dependency(), view.lookups());
         let mut bytes = decision
             .effects

@@ -60,9 +60,9 @@ pub(super) fn log_bound(transaction: &Transaction, view: &mut View<'_>) -> LogBo
 fn dry_run(call: Call<'_>, view: &mut View<'_>, db: &mut u8) -> bool {
     // The copy has a lifetime short enough for a reply that borrows from `call`.
     let mut inner = view.clone();
-    let effects = decide(call, &mut inner, &|_| false)
-        .map(|decision| decision.effects)
-        .unwrap_or_default();
+    let decision = decide(call, &mut inner, &|_| false).and_then(Result::ok);
+    // The loads of a transaction precede its bound. A command whose record exceeds their limit fails without a write.
+    let effects = decision.map(|decision| decision.effects).unwrap_or_default();
     view.add_dependency(inner.dependency());
     if let Some(SessionChange::Select(selected)) = effects.session {
         *db = selected;

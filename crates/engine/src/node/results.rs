@@ -121,7 +121,7 @@ impl Node {
             &mut self.view(session, now),
             &|_| false,
         )?;
-        match decision.effects.session? {
+        match decision.ok()?.effects.session? {
             SessionChange::Select(db) => Some(db),
             _ => None,
         }

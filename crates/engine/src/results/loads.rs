@@ -3,11 +3,7 @@
 use std::collections::BTreeMap;
 
 use idem_protocol::command::errors::Text;
-use idem_protocol::resp::encode::Reply;
 use idem_protocol::results::Reference;
-
-/// A command's error for a record that is not loaded. The node never sends it.
-const NOT_LOADED: &str = "LOAD first";
 
 const UNREADABLE: &str =
     "IOERR The stored result cannot be read; the key stays. The server's log names the file.";
@@ -15,10 +11,23 @@ const UNREADABLE: &str =
 /// The bookkeeping of one load, for the memory accounting.
 const OVERHEAD_BYTES: usize = 96;
 
-/// Whether a command has decided on this reply only because a record is not loaded.
-#[inline]
-pub(crate) fn needs_load(reply: &Reply<'_>) -> bool {
-    matches!(reply, Reply::Error(text) if text == NOT_LOADED)
+/// The command needs a spilled record that its session has not loaded.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NotLoaded;
+
+/// The reason why a command has stopped before it reached a decision.
+#[derive(Debug)]
+pub(crate) enum Stop {
+    /// The client gets this error.
+    Error(Text),
+    /// The node decides the command again after the load.
+    NotLoaded,
+}
+
+impl<T: Into<Text>> From<T> for Stop {
+    fn from(error: T) -> Stop {
+        Stop::Error(error.into())
+    }
 }
 
 /// A request to read one spilled record.
@@ -75,12 +84,12 @@ impl Loads {
     /// The record at `reference`.
     ///
     /// # Errors
-    /// `IOERR` after a failed read. Without a read, an error that [`needs_load`] recognizes.
-    pub(crate) fn get(&self, reference: Reference) -> Result<&[u8], Text> {
+    /// `IOERR` after a failed read, and [`Stop::NotLoaded`] without a read.
+    pub(crate) fn get(&self, reference: Reference) -> Result<&[u8], Stop> {
         match self.0.as_ref().and_then(|planned| planned.read.get(&reference)) {
             Some(Some(value)) => Ok(value),
             Some(None) => Err(UNREADABLE.into()),
-            None => Err(NOT_LOADED.into()),
+            None => Err(Stop::NotLoaded),
         }
     }
 

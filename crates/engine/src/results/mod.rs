@@ -17,6 +17,6 @@ mod spiller;
 mod stragglers;
 
 pub use self::files::Files;
-pub(crate) use self::loads::needs_load;
 pub use self::loads::{Load, Loads, Location};
+pub(crate) use self::loads::{NotLoaded, Stop};
 pub use self::spiller::Spiller;

@@ -27,14 +27,6 @@ const STORE: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// Defaults for commands that store several strings. The key count is unbounded, so they do not join a commit group.
-const STORE_SEVERAL: CommandSpec = CommandSpec {
-    arity: -3,
-    syntax: "key value [key value ...]",
-    joins_group: false,
-    ..STORE
-};
-
 pub(super) const DECR: CommandSpec = CommandSpec {
     id: CommandId::Decr,
     name: "decr",

@@ -123,7 +123,7 @@ pub(super) fn commandstats(page: &mut Page, _: &State, node: &Node) {
 pub(super) fn errorstats(page: &mut Page, _: &State, node: &Node) {
     let errors = Metric::counter("idem_error_replies_total", "Error replies.").by("code");
     // Each series starts at zero, because `increase` misses the first value of a new series.
-    for code in ERROR_CODES {
+    for (_, code) in ERROR_CODES {
         page.value(0.0).series(errors, code);
     }
     let show = |count| format!("count={count}");
