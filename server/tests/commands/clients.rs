@@ -3,7 +3,7 @@
 use idem_protocol::{Lsn, UnixMs};
 use idem_server::core::ServerAction;
 
-use crate::commands::support::{World, check_in, check_lines};
+use crate::commands::support::{World, check_lines};
 
 #[test]
 fn write_pause_blocks_only_writes() {

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use crate::support::{World, seeded};
 
 /// Commands that need the bytes of a completed record under `a`.
-const READERS: [&str; 15] = [
+const READERS: [&str; 10] = [
     "IDEM a BEGIN f o 5000",
     "IDEM a BEGIN other o 5000",
     "IDEM a BEGIN f o 5000 HOLD 10",
@@ -23,7 +23,7 @@ const READERS: [&str; 15] = [
 ];
 
 /// Commands that must read nothing.
-const OTHERS: [&str; 50] = [
+const OTHERS: [&str; 46] = [
     "IDEM a ABORT f o",
     "EXISTS a",
     "TYPE a",

@@ -82,7 +82,7 @@ fn probes_allocate_nothing() {
     out.clear();
 
     // Each is a whole command: lookup, decision, reply, counters.
-    let probes: [(&[&[u8]], &[u8]); 20] = [
+    let probes: [(&[&[u8]], &[u8]); 19] = [
         (held, b"*3\r\n$9\r\nabandoned\r\n$1\r\no\r\n$4\r\n1005\r\n"),
         (
             &[b"IDEM", b"0", b"BEGIN", b"fingerprint", b"other", b"5"],
