@@ -3,10 +3,42 @@
 const NO_SLOT_COMMANDS: &str = "Use `idemctl shards` to manage the shards.";
 
 /// The name as ACL rules spell it, and the advice. The row of a container also covers its subcommands.
-const REMOVED: &[(&str, &str)] = &[(
-    "script",
-    "This server runs no scripts; use IDEM, ONCE, LIMIT or MULTI.",
-)];
+const REMOVED: &[(&str, &str)] = &[
+    ("append", "Use GET and SET in a transaction with WATCH."),
+    ("getdel", "Use GET and DEL in MULTI."),
+    ("getex", "Use GET and PEXPIRE in MULTI."),
+    ("getset", "Use SET with the option GET."),
+    ("mset", "Use SET in MULTI."),
+    ("msetnx", "Use EXISTS and SET in a transaction with WATCH."),
+    ("object", "Use TYPE, STRLEN or HLEN."),
+    ("randomkey", "Use SCAN."),
+    ("touch", "The server keeps no access times; use EXISTS."),
+    ("command|getkeysandflags", "Use COMMAND GETKEYS."),
+    ("command|list", "Use COMMAND or ACL CAT."),
+    ("cluster|addslots", NO_SLOT_COMMANDS),
+    ("cluster|addslotsrange", NO_SLOT_COMMANDS),
+    ("cluster|bumpepoch", NO_SLOT_COMMANDS),
+    ("cluster|count-failure-reports", NO_SLOT_COMMANDS),
+    ("cluster|delslots", NO_SLOT_COMMANDS),
+    ("cluster|delslotsrange", NO_SLOT_COMMANDS),
+    ("cluster|failover", NO_SLOT_COMMANDS),
+    ("cluster|flushslots", NO_SLOT_COMMANDS),
+    ("cluster|forget", NO_SLOT_COMMANDS),
+    ("cluster|getkeysinslot", NO_SLOT_COMMANDS),
+    ("cluster|links", NO_SLOT_COMMANDS),
+    ("cluster|meet", NO_SLOT_COMMANDS),
+    ("cluster|replicas", NO_SLOT_COMMANDS),
+    ("cluster|replicate", NO_SLOT_COMMANDS),
+    ("cluster|reset", NO_SLOT_COMMANDS),
+    ("cluster|saveconfig", NO_SLOT_COMMANDS),
+    ("cluster|set-config-epoch", NO_SLOT_COMMANDS),
+    ("cluster|setslot", NO_SLOT_COMMANDS),
+    ("cluster|slaves", NO_SLOT_COMMANDS),
+    (
+        "script",
+        "This server runs no scripts; use IDEM, ONCE, LIMIT or MULTI.",
+    ),
+];
 
 /// The advice for a removed `command` or `container|subcommand`, ignoring case.
 pub fn removed(full_name: &[u8]) -> Option<&'static str> {
