@@ -265,11 +265,8 @@ fn patterns() {
     assert!(!Glob::new(&class, false).matches(&b"a".repeat(1 << 20)));
     // This would take exponential time with a recursive matcher.
     assert!(!Glob::new(&b"*a".repeat(500), false).matches(&b"a".repeat(499)));
-    assert!(!glob_matches(
-        &[&b"*a".repeat(200)[..], b"b"].concat(),
-        &b"a".repeat(20_000),
-        false
-    ));
+    let pattern = [&b"*a".repeat(200)[..], b"b"].concat();
+    assert!(!Glob::new(&pattern, false).matches(&b"a".repeat(20_000)));
 }
 
 /// A slow recursive reference implementation.

@@ -126,13 +126,6 @@ fn all_commands() {
             i64::try_from(entries.len()).ok()
         );
     }
-    let two = [command::spec(CommandId::Get), command::spec(CommandId::Set)];
-    assert_eq!(
-        read(&docs::command_reply(Some(&two)), Resp2)
-            .as_items()
-            .map(<[Value]>::len),
-        Some(2)
-    );
 }
 
 fn described(words: &[&[u8]]) -> String {

@@ -115,7 +115,6 @@ fn replies_reveal_only_what_they_depend_on(
                     written.max(world.node.synced()),
                     synced,
                 );
-                let now = world.now();
                 world.node.progress(written, synced);
             }
             Step::Run(line) => {

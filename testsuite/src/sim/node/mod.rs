@@ -188,7 +188,7 @@ impl Process {
         self.step_shard(env)?;
         self.run_requests(env);
         if has_disk && self.disk_at.take_if(|at| *at <= env.now).is_some() {
-            self.finish_disk_work(env)?;
+            self.finish_disk_work()?;
         }
         if has_disk && env.rng.chance(30) {
             self.step_store(env)?;
@@ -291,7 +291,7 @@ impl Process {
     }
 
     /// A write and its sync are separate events, so a primary sends records that it can still lose.
-    fn finish_disk_work(&mut self, env: &Env<'_>) -> DiskResult {
+    fn finish_disk_work(&mut self) -> DiskResult {
         if self.log.opened.writer.is_dirty() {
             self.log.opened.writer.sync()?;
         } else {

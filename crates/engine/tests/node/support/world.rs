@@ -155,7 +155,6 @@ impl World {
     /// Makes all appended records durable.
     pub(crate) fn sync(&mut self) {
         let end = self.log.appended();
-        let now = self.now();
         self.node.progress(end, end);
     }
 
