@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use idem_cluster::role::{ClusterState, LinkState};
 
-use crate::core::figures::{replica_lag, role};
+use crate::core::figures::{ShownRole, replica_lag, role};
 use crate::core::{Core, Phase};
 
 /// A log write that takes longer than this indicates a frozen disk.
@@ -33,10 +33,10 @@ pub(super) fn readiness(core: &Core) -> Readiness {
         check_cluster(cluster.state(), cluster.refuses_outdated_reads())?;
     }
     let role = role(&core.state, &core.node);
-    if role == "replica" {
+    if role == ShownRole::Replica {
         check_replica(core)?;
     }
-    Ok(role)
+    Ok(role.name())
 }
 
 fn check_cluster(state: ClusterState, is_outdated: bool) -> Result<(), &'static str> {

@@ -11,14 +11,28 @@ use crate::core::State;
 use crate::os::clock::boot_time;
 use crate::stats::{Metric, Page};
 
+/// The names of the variants of [`ShownRole`], in their order.
 pub(crate) const ROLES: [&str; 3] = ["primary", "replica", "witness"];
 
-/// One of [`ROLES`].
-pub(crate) fn role(state: &State, node: &Node) -> &'static str {
+/// The role that metrics and health checks report.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum ShownRole {
+    Primary,
+    Replica,
+    Witness,
+}
+
+impl ShownRole {
+    pub(crate) fn name(self) -> &'static str {
+        ROLES[self as usize]
+    }
+}
+
+pub(crate) fn role(state: &State, node: &Node) -> ShownRole {
     match state.role.cluster() {
-        Some(cluster) if cluster.is_witness() => "witness",
-        _ if node.is_replica() => "replica",
-        _ => "primary",
+        Some(cluster) if cluster.is_witness() => ShownRole::Witness,
+        _ if node.is_replica() => ShownRole::Replica,
+        _ => ShownRole::Primary,
     }
 }
 
@@ -82,9 +96,9 @@ fn own_role(page: &mut Page, state: &State, node: &Node) {
     let roles = Metric::gauge("idem_role", "1 for the role of this node.").by("role");
     let role = role(state, node);
     for name in ROLES {
-        page.value(name == role).series(roles, name);
+        page.value(name == role.name()).series(roles, name);
     }
-    if role == "replica" {
+    if role == ShownRole::Replica {
         let link = state.role.upstream().map(Upstream::state);
         page.value(link == Some(LinkState::Up)).gauge(
             "idem_replica_link_up",
