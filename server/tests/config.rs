@@ -173,7 +173,7 @@ fn refused_flags() {
     check_refused(
         None,
         &["--appendfsync", "ALWAYS"],
-        &["--appendfsync", "always, everysec, no"],
+        &["--appendfsync", "always, everysec"],
     );
     check_refused(None, &["--databases", "0"], &["--databases", "1 to 256"]);
     check_refused(None, &["--databases", "257"], &["--databases", "1 to 256"]);

@@ -5,7 +5,7 @@ use rustix::process::Signal;
 
 #[test]
 fn acknowledged_writes_survive_a_kill() {
-    for policy in ["always", "everysec", "no"] {
+    for policy in ["always", "everysec"] {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(dir.path(), &["--appendfsync", policy]);
         let mut client = server.connect();

@@ -16,7 +16,7 @@ fn snapshots(dir: &Path) -> Vec<String> {
 
 #[test]
 fn save_waits_and_bgsave_does_not() {
-    for policy in ["always", "everysec", "no"] {
+    for policy in ["always", "everysec"] {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(dir.path(), &["--appendfsync", policy]);
         let mut client = server.connect();

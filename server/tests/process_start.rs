@@ -204,12 +204,7 @@ fn help_version_and_generated_files() {
     );
     assert!(help.stdout.contains("--generate"), "{}", help.stdout);
     let completions = run(&["--generate", "completions-bash"]).stdout;
-    for words in [
-        "--appendfsync",
-        "always everysec no",
-        "volatile-random",
-        "text json",
-    ] {
+    for words in ["--appendfsync", "always everysec", "volatile-random", "text json"] {
         assert!(completions.contains(words), "{words}");
     }
     assert!(run(&["--generate", "man"]).stdout.contains("appendfsync"));

@@ -60,7 +60,11 @@ fn each_node_runs_only_the_commands_of_its_slots() {
 
     let zero = key_in("k", "0");
     check(primary, &format!("MGET {low} {zero}"), "CROSSSLOT");
-    check(primary, &format!("DEL {{{low}}}a {{{low}}}b"), ":0");
+    check(
+        primary,
+        &format!("MULTI; SET {{{low}}}a 1; SET {{{low}}}b 2; EXEC"),
+        "OK; QUEUED; QUEUED; [OK OK]",
+    );
     assert!(
         primary
             .ask(&format!("MULTI; DEL {low}; DEL {zero}; EXEC"))

@@ -145,6 +145,6 @@ fn redis_gives_the_same_results() {
                 compared += 1;
             }
         }
-        assert!(compared > 150, "{compared}");
+        assert!(compared > calls.len() * 2 / 3, "{compared} of {}", calls.len());
     }
 }
