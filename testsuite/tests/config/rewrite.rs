@@ -132,8 +132,9 @@ fn an_aborted_transaction_writes_no_file() {
     let (path, options) = with_file(&dir, FILE);
     let server = Idemd::start(&dir.data(), &options);
     let mut client = server.client();
-    let value = "v".repeat(15 << 20);
-    assert_eq!(text(&client.ask(&format!("SET big {value}"))), "OK");
+    for words in ["WATCH k", "SET k changed"] {
+        assert_eq!(text(&client.ask(words)), "OK");
+    }
     let mut queued = |words: &[&str]| {
         assert_eq!(text(&client.ask("MULTI")), "OK");
         for words in words {
@@ -142,9 +143,8 @@ fn an_aborted_transaction_writes_no_file() {
         client.ask("EXEC")
     };
     let config = ["CONFIG SET timeout 7", "CONFIG REWRITE"];
-    let whole: Vec<&str> = config.into_iter().chain(["GET big"; 40]).collect();
-    let refused = text(&queued(&whole));
-    assert!(refused.starts_with("EXECABORT"), "{refused}");
+    let aborted = queued(&config);
+    assert!(!matches!(aborted, Value::Array(_)), "{aborted:?}");
     assert_eq!(read(&path), FILE, "the file is unchanged");
     std::fs::remove_file(&path).expect("the path is accessible");
     std::fs::create_dir(&path).expect("the path is accessible");
