@@ -68,7 +68,7 @@ options! {
     "replicaof" "HOST:PORT", default "", IMMUTABLE
         => replicaof: Option<Address> as Or("", Text(address));
 
-    /// Sentinel promotes the replica with the lowest priority, and never one with 0
+    /// A replica's slave_priority in INFO, for the operator's scripts; 0 means that it should not be promoted
     "replica-priority" "NUMBER", default "100", MUTABLE
         => replica_priority: u32 as Number(0, i32::MAX.cast_unsigned());
 

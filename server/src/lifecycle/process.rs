@@ -105,7 +105,7 @@ impl Process {
         systemd::loading();
         let options = state.config.options();
         let mut node = Node::new(node_config(options));
-        // Sentinel would reconfigure a loading replica whose INFO called it a primary.
+        // A client would choose a loading replica whose INFO called it a primary.
         let control = stored.unwrap_or_else(|| first_control(options));
         if control.role != control::Role::Primary || !options.cluster_nodes.is_empty() {
             node.demote();

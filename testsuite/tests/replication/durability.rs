@@ -186,7 +186,7 @@ fn a_failover_loses_no_write_that_was_acknowledged_with_client_durability() {
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| ledger.steps(&mut client, 100, usize::MAX));
         wait_until("the writer has begun", || new.number("idem_records") > 50);
-        // The old primary still accepts writes, as in a manual Sentinel failover.
+        // The old primary still accepts writes until it gets REPLICAOF.
         new.promote();
         let mut late = durable_client(&old, "1");
         send(&mut late, "SET late 1");

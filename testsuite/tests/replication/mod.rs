@@ -19,7 +19,6 @@ mod promotion;
 mod refusals;
 mod retention;
 mod sabotage;
-mod sentinel;
 mod stream;
 
 pub(crate) use self::fixture::Proxy;

@@ -23,7 +23,7 @@ fn an_empty_or_foreign_primary_wipes_nothing() {
         replica.kill_and_start();
         replica.wait_for_link_error("cluster");
         assert_eq!(replica.ask("GET k; DBSIZE"), "v; :1");
-        // Sentinel would consider a listed replica for promotion.
+        // An operator would consider a listed replica for promotion.
         assert_eq!(primary.try_info("slave0"), None);
         assert_eq!(replica.number("slave_priority"), 0);
         assert_eq!(primary.number("sync_full"), 0);

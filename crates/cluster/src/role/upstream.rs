@@ -78,7 +78,7 @@ impl Upstream {
         &self.error
     }
 
-    /// Whether the primary cannot continue the local log. Sentinel must not promote such a node.
+    /// Whether the primary cannot continue the local log. An operator should not promote such a node.
     pub fn has_diverged(&self) -> bool {
         self.has_diverged
     }

@@ -107,7 +107,7 @@ fn own_role(page: &mut Page, state: &State, node: &Node) {
     }
 }
 
-/// Only INFO shows these fields. Sentinel 7.0 crashes on `role:slave` without `master_host`.
+/// Only INFO shows these fields. Clients expect `master_host` with `role:slave`.
 fn replica(page: &mut Page, state: &State, offset: u64) {
     let role = &state.role;
     let (primary, upstream) = (shown_primary(role), role.upstream());

@@ -160,11 +160,6 @@ fn the_documented_rules_allow_each_job_and_protect_the_records() {
             "INFO; NODES; CONFIG GET *; LATENCY LATEST",
             "NODES REMOVE x",
         ),
-        (
-            "sentinel",
-            "MULTI; SLAVEOF NO ONE; CONFIG REWRITE; CLIENT KILL TYPE normal; EXEC; SUBSCRIBE __sentinel__:hello",
-            "GET payments:1",
-        ),
         ("replica", "IDEMREPL 1", "INFO"),
     ] {
         let mut client = log_in(&node, user);

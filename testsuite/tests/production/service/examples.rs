@@ -9,14 +9,11 @@ use idem_testsuite::certificates::{Authority, Identity};
 use idem_testsuite::nodes::{reserve_port, text};
 use idem_testsuite::process::kill::Process;
 use idem_testsuite::process::{Client, binaries};
-use idem_testsuite::require::{is_installed, skip};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
 use socket2::Socket;
 
 const BEGIN: &str = "IDEM payments:1 BEGIN request worker 600000";
-/// The index of Sentinel's address. The nodes have 0 to 2.
-const SENTINEL: usize = 3;
 
 fn read(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).expect(path)
@@ -24,7 +21,7 @@ fn read(path: &str) -> String {
 
 struct Site {
     processes: Vec<Process>,
-    ports: [(Socket, SocketAddr); 4],
+    ports: [(Socket, SocketAddr); 3],
     peer_ports: [(Socket, SocketAddr); 3],
     identity: Identity,
     dir: TestDir,
@@ -39,7 +36,7 @@ impl Site {
         fs::write(dir.path().join("cluster.secret"), [b'7'; 64]).expect("the directory is writable");
         Site {
             processes: Vec::new(),
-            ports: [(); 4].map(|()| reserve_port()),
+            ports: [(); 3].map(|()| reserve_port()),
             peer_ports: [(); 3].map(|()| reserve_port()),
             identity: Authority::new(dir.path(), "ca").issue("node"),
             dir,
@@ -49,20 +46,17 @@ impl Site {
     /// Writes the copy of `example` for the process `index`.
     fn configure(&self, example: &str, index: usize) -> PathBuf {
         let mut config = read(&format!("packaging/examples/{example}"));
-        if index > 0 {
-            config = config.replace("# replicaof", "replicaof");
-        }
         for (host, (_, peer)) in (1..).zip(&self.peer_ports).filter(|_| example == "cluster.toml") {
             let entry = format!("10.0.0.{host}:6380");
             config = config.replace(&entry, &format!("{entry}@{}", peer.port()));
         }
         for (host, (_, address)) in (1..).zip(&self.ports) {
-            for separator in [':', ' '] {
-                let local = format!("127.0.0.1{separator}{}", address.port());
-                config = config.replace(&format!("10.0.0.{host}{separator}6380"), &local);
-            }
+            config = config.replace(
+                &format!("10.0.0.{host}:6380"),
+                &format!("127.0.0.1:{}", address.port()),
+            );
         }
-        for port in [6379, 6380, 26379] {
+        for port in [6379, 6380] {
             config = config.replace(
                 &format!(" {port}\n"),
                 &format!(" {}\n", self.ports[index].1.port()),
@@ -72,8 +66,7 @@ impl Site {
             .replace("10.0.0.1", "127.0.0.1")
             .replace("= 9379", "= 0")
             .replace("/var/lib/idemd", &format!("data-{index}"))
-            .replace("/etc/idemd", ".")
-            .replace("/etc/redis", ".");
+            .replace("/etc/idemd", ".");
         let path = self.dir.path().join(format!("{index}-{example}"));
         fs::write(&path, config).expect("the directory is writable");
         path
@@ -137,21 +130,4 @@ fn the_cluster_forms() {
     for index in 0..3 {
         site.wait_for(index, "INFO replication", "cluster_state:ok");
     }
-}
-
-#[test]
-fn sentinel_finds_the_replicas() {
-    let mut site = Site::with_nodes("sentinel-node.toml", 3);
-    site.wait_for(0, BEGIN, "acquired");
-    for index in 1..3 {
-        site.wait_for(index, "INFO replication", "master_link_status:up");
-        site.wait_for(index, "IDEM payments:1 INSPECT", "pending");
-    }
-    if !is_installed("redis-server") {
-        return skip("sentinel_finds_the_replicas", "redis-server is missing");
-    }
-    let config = site.configure("sentinel.conf", SENTINEL);
-    site.spawn(Command::new("redis-server").arg(config).arg("--sentinel"));
-    site.wait_for(SENTINEL, "SENTINEL MASTER idem", "num-slaves 2");
-    site.wait_for(SENTINEL, "SENTINEL FAILOVER idem", "NOPERM");
 }
