@@ -53,7 +53,7 @@ saved_configuration() {
         \$own ca.crt /etc/idemd/; \$own node.crt /etc/idemd/server.crt; \$own node.key /etc/idemd/server.key
         sed -i -E 's/^# ([a-z-]+ = )/\1/' /etc/idemd/idemd.toml
         systemctl restart idemd
-        redis-cli -e CONFIG SET timeout 777; redis-cli -e CONFIG REWRITE
+        echo 'timeout = 777' >>/etc/idemd/idemd.toml
         redis-cli -e ACL SETUSER saved; redis-cli -e ACL SAVE
         redis-cli -e SAVE
         systemctl restart idemd"
@@ -123,7 +123,7 @@ upgrade_and_purge() {
     unit_has "MainPID=$pid"
     prints DOWNGRADED on 1 "$(block upgrade)"
     prints 777 on 1 redis-cli CONFIG GET timeout
-    on 1 'redis-cli -e CONFIG SET timeout 0; redis-cli -e CONFIG REWRITE'
+    on 1 'redis-cli -e CONFIG SET timeout 0; sed -i "/^timeout = /d" /etc/idemd/idemd.toml'
     on 1 'dpkg --purge idemd; test ! -e /etc/idemd/idemd.toml; test -e /var/backups/idemd/payments/current/control; ! redis-cli PING'
     prints inactive on 1 systemctl is-active idemd-backup@payments
     on 1 "$(block install; block single)"

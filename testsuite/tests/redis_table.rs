@@ -54,7 +54,6 @@ const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
     ("cluster|slots flags", "7.2 answers while it loads"),
     ("command|getkeys arity", "7.2 takes a command without arguments"),
     ("config|resetstat tips", "7.2 routes it to all nodes"),
-    ("config|rewrite tips", "7.2 routes it to all nodes"),
     (
         "failover flags",
         "idemd replies when it is done, so MULTI rejects it",

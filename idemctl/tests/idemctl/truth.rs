@@ -256,18 +256,10 @@ fn monitoring_sees_differences_and_the_guide_rotates_a_password_for_good() {
 }
 
 #[test]
-fn config_set_suggests_a_name_and_rewrite_saves_no_file_that_stops_the_start() {
-    let mut node = Node::new("configured", options());
-    let file = node.dir.path().join("idemd.toml");
-    fs::write(&file, "").unwrap();
-    node.options = node.options.clone().option("config", file);
-    node.start();
+fn config_set_suggests_a_name() {
+    let node = Node::primary(options());
     assert!(
         node.ask("CONFIG SET max-memory 1gb")
             .ends_with("did you mean maxmemory?")
-    );
-    assert!(
-        node.ask("CONFIG SET maxmemory 3; CONFIG REWRITE")
-            .contains("the next start would fail")
     );
 }

@@ -38,6 +38,10 @@ const REMOVED: &[(&str, &str)] = &[
         "script",
         "This server runs no scripts; use IDEM, ONCE, LIMIT or MULTI.",
     ),
+    (
+        "config|rewrite",
+        "Edit the configuration file, which is the only lasting configuration.",
+    ),
 ];
 
 /// The advice for a removed `command` or `container|subcommand`, ignoring case.

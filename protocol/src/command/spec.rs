@@ -165,7 +165,6 @@ pub enum SubcommandId {
     ConfigGet,
     ConfigHelp,
     ConfigResetstat,
-    ConfigRewrite,
     ConfigSet,
     LatencyHelp,
     LatencyHistory,

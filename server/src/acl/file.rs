@@ -1,14 +1,18 @@
 //! The users file, in Redis's format: one line `user NAME RULE…` per user. A line that begins with `#` is a comment.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
 use idem_options::file::{FILE_BYTES_MAX, read};
+use rustix::fs::{Access, access};
+use tempfile::NamedTempFile;
 
 use super::user::User;
 use super::users::{Users, check_protected_mode};
 use crate::config::Options;
-use crate::config::rewrite::replace_file;
 
 /// Reads all users, and warns about unprotected ones and outdated rules. The error names the file and its first invalid line.
 pub(crate) fn load(path: &Path, options: &Options) -> Result<Users, String> {
@@ -86,4 +90,41 @@ pub(crate) fn save(path: &Path, users: &Users) -> Result<(), String> {
     path.canonicalize()
         .and_then(|target| replace_file(&target, &text))
         .map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Replaces the file at the canonical `path`. A crash leaves the old file or the new one.
+fn replace_file(path: &Path, text: &str) -> io::Result<()> {
+    // A rename needs no write permission on the file, but the operator may have made it read-only on purpose.
+    access(path, Access::WRITE_OK)?;
+    let old = path.metadata()?;
+    let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    let mut new = NamedTempFile::with_prefix_in(".idemd-users.tmp", directory)?;
+    // Only root may change the owner. Otherwise the new file belongs to the server's user.
+    let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
+    new.as_file().set_permissions(old.permissions())?;
+    new.write_all(text.as_bytes())?;
+    new.as_file().sync_all()?;
+    new.persist(path)?;
+    File::open(directory)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
+    use super::{Users, save};
+
+    #[test]
+    fn save_keeps_the_link_and_the_mode_and_leaves_no_temporary_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, link) = (dir.path().join("users.acl"), dir.path().join("link"));
+        fs::write(&file, "").unwrap();
+        fs::set_permissions(&file, Permissions::from_mode(0o640)).unwrap();
+        symlink(&file, &link).unwrap();
+        save(&link, &Users::default()).unwrap();
+        assert!(fs::read_to_string(&file).unwrap().starts_with("user default on"));
+        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o640);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+    }
 }

@@ -1,4 +1,4 @@
-//! `ACL`. LOAD and SAVE block all clients while they use the disk, as CONFIG REWRITE does.
+//! `ACL`. LOAD and SAVE block all clients while they use the disk.
 
 use std::path::PathBuf;
 

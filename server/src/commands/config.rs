@@ -1,7 +1,4 @@
-//! `CONFIG GET`, `SET`, `REWRITE` and `RESETSTAT`.
-//!
-//! SET stores the new values immediately, so GET and REWRITE in the same transaction see them. The values take effect after
-//! the commit. REWRITE blocks all clients until the file is synced, because its reply promises that.
+//! `CONFIG GET`, `SET` and `RESETSTAT`. SET lasts until the process exits.
 
 use idem_engine::{Request, limits};
 use idem_protocol::command::SubcommandId;
@@ -17,15 +14,11 @@ use crate::clients::clients_possible;
 use crate::config::Configuration;
 use crate::core::ServerAction;
 
-/// Each rewrite blocks all clients for two syncs.
-const REWRITES_PER_EXEC_MAX: usize = 16;
-
 pub(super) fn execute<'a>(request: Request<'a>, context: &'a mut Context<'_>) -> CommandResult<'a> {
     let args = limits::names(request.args.tail(2))?;
     match request.subcommand() {
         Some(SubcommandId::ConfigGet) => return Ok(get(args, &context.state.config)),
         Some(SubcommandId::ConfigSet) => set(args, context)?,
-        Some(SubcommandId::ConfigRewrite) => rewrite(context)?,
         Some(SubcommandId::ConfigResetstat) => context.defer(ServerAction::ResetStats),
         _ => return Err(errors::syntax()),
     }
@@ -60,18 +53,6 @@ fn set(args: Args<'_>, context: &mut Context<'_>) -> Result<(), Text> {
         context.defer(ServerAction::Configure(changes));
     }
     Ok(())
-}
-
-fn rewrite(context: &mut Context<'_>) -> Result<(), Text> {
-    if let Some(usage) = &mut context.state.exec_usage {
-        usage.config_rewrites += 1;
-        if usage.config_rewrites > REWRITES_PER_EXEC_MAX {
-            return Err(
-                format!("ERR more than {REWRITES_PER_EXEC_MAX} CONFIG REWRITEs in one transaction").into(),
-            );
-        }
-    }
-    context.state.config.rewrite()
 }
 
 /// Lists each matching option once. As in Redis, a name without wildcards is echoed as typed, because clients look the

@@ -1,4 +1,4 @@
-//! The options of a running server, for `CONFIG GET`, `SET` and `REWRITE`.
+//! The options of a running server, for `CONFIG GET` and `SET`.
 //!
 //! `CONFIG SET` validates a copy of the options with the same checks as startup, so a rejected command changes nothing.
 //! Components either read an option on each use ([`SharedOptions`]) or receive the new value from
@@ -16,10 +16,9 @@ use super::Options;
 use super::changes::Changes;
 use super::cluster::check_cluster_node;
 use super::error::ConfigError;
-use super::rewrite::rewrite;
 use super::settings::{fixed_option, settings};
 use super::table::{OptionRow, option, suggestion};
-use super::validate::{check, check_start};
+use super::validate::check;
 
 /// No valid option value is longer.
 const VALUE_BYTES_MAX: usize = 4096;
@@ -60,8 +59,6 @@ pub struct Configuration {
     shown: Vec<(&'static str, String)>,
     /// The file of `--config`.
     file: Option<PathBuf>,
-    /// The options set since startup.
-    changed: BTreeSet<&'static str>,
     is_cluster_node: bool,
     tls: Option<Tls>,
     dialer: Dialer,
@@ -77,7 +74,6 @@ impl Configuration {
             shared: SharedOptions::new(Rc::clone(&options)),
             options,
             file,
-            changed: BTreeSet::new(),
             is_cluster_node: false,
             tls: None,
         }
@@ -207,27 +203,11 @@ impl Configuration {
         for (name, value) in changes.iter() {
             let row = option(name).expect("the name was validated");
             (row.set)(&mut options, value).expect("the value was validated");
-            self.changed.insert(name);
         }
         self.dialer.set_login(options.link_login());
         self.shown = settings(&options);
         self.options = Rc::new(options);
         self.shared.replace(Rc::clone(&self.options));
-    }
-
-    /// Writes the options that were set since startup to the configuration file.
-    ///
-    /// # Errors
-    /// The error reply if there is no file or it cannot be replaced.
-    pub fn rewrite(&self) -> Result<(), Text> {
-        let Some(path) = &self.file else {
-            return Err("ERR The server is running without a config file".into());
-        };
-        check_start(&self.options)
-            .map_err(|reason| format!("ERR Rewriting config file: the next start would fail: {reason}"))?;
-        let rows: Vec<&OptionRow> = self.changed.iter().copied().filter_map(option).collect();
-        rewrite(path, &rows, &self.options)
-            .map_err(|reason| format!("ERR Rewriting config file: {reason}").into())
     }
 }
 

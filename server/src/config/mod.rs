@@ -11,7 +11,6 @@ mod error;
 pub mod file;
 pub mod live;
 pub mod options;
-pub mod rewrite;
 mod row;
 mod secret;
 pub mod settings;

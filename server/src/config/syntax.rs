@@ -16,7 +16,7 @@ use super::size::{format_size, parse_size};
 pub enum Kind {
     /// A string: a path, an address or one of a few choices.
     Text,
-    /// A password. Only CONFIG REWRITE writes it out.
+    /// A password, which is never shown.
     Secret,
     /// An integer.
     Number,

@@ -94,7 +94,6 @@ pub(crate) struct ExecUsage {
     /// Message bytes, counted once per receiver.
     pub(crate) message_bytes: usize,
     pub(crate) matching_steps: usize,
-    pub(crate) config_rewrites: usize,
     pub(crate) users_file_uses: usize,
     pub(crate) role_changes: usize,
 }

@@ -25,7 +25,7 @@ pub struct Sabotage {
 /// Start parameters that are not options.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// The configuration file, which CONFIG REWRITE writes.
+    /// The configuration file, which INFO names.
     pub config_file: Option<PathBuf>,
     /// The handle that CONFIG SET log-level uses.
     pub levels: Levels,

@@ -33,10 +33,6 @@ fn only_a_valid_command_creates_an_action() {
         ("CONFIG SET timeout 1 save", "-ERR syntax error"),
         ("CONFIG SET nosuch 1", "-ERR Unknown option"),
         ("CONFIG SET timeout 1 maxmemory x", "-ERR CONFIG SET failed"),
-        (
-            "CONFIG REWRITE",
-            "-ERR The server is running without a config file",
-        ),
     ] {
         let result = world.line(line);
         assert!(
@@ -85,14 +81,4 @@ fn an_aborted_transaction_changes_no_option() {
         "{result:?}"
     );
     check_in(&mut world, r#"CONFIG GET timeout => ["timeout" "0"]"#);
-}
-
-#[test]
-fn rewrites_per_transaction_are_limited() {
-    let mut world = World::new();
-    world.line("MULTI");
-    for _ in 0..18 {
-        world.line("CONFIG REWRITE");
-    }
-    assert_eq!(world.line("EXEC").text().matches("more than 16").count(), 2);
 }

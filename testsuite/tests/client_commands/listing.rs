@@ -178,34 +178,6 @@ fn client_kill_closes_only_matching_connections() {
     });
 }
 
-/// Sentinel sends this transaction to a node that it demotes. Its own connection stays open.
-#[test]
-fn client_kill_in_a_transaction_closes_all_other_connections() {
-    let dir = TestDir::new("client-kill-multi", 1);
-    let server = Idemd::start(&dir.data(), &options());
-    let (mut sentinel, mut normal, mut subscriber) = (server.client(), server.client(), server.client());
-    subscriber.ask("SUBSCRIBE news");
-    let queued = Value::Simple("QUEUED".into());
-    assert_eq!(sentinel.ask("MULTI"), ok());
-    for line in [
-        "CONFIG REWRITE",
-        "CLIENT KILL TYPE normal",
-        "CLIENT KILL TYPE pubsub",
-    ] {
-        assert_eq!(sentinel.ask(line), queued, "{line}");
-    }
-    let Value::Array(replies) = sentinel.ask("EXEC") else {
-        panic!("EXEC answers an array");
-    };
-    assert!(
-        matches!(replies[0], Value::Error(_)),
-        "there is no file to rewrite"
-    );
-    assert_eq!(replies[1..], [Value::Int(1), Value::Int(1)]);
-    assert!(is_closed(&mut normal) && is_closed(&mut subscriber));
-    assert_eq!(sentinel.ask("PING"), Value::Simple("PONG".into()));
-}
-
 /// The reply is still waiting for the sync when the client is killed.
 #[test]
 fn a_killed_client_does_not_receive_its_pending_reply() {

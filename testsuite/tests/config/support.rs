@@ -1,7 +1,7 @@
 //! Helpers for CONFIG GET, CONFIG SET and configuration files.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::{Client, IdemdOptions};
@@ -50,17 +50,3 @@ pub(crate) fn with_file(dir: &TestDir, contents: &str) -> (PathBuf, IdemdOptions
     let options = IdemdOptions::default().option("config", &path);
     (path, options)
 }
-
-pub(crate) fn read(path: &Path) -> String {
-    std::fs::read_to_string(path).expect("the file exists")
-}
-
-pub(crate) const FILE: &str = "\
-# idemd of the orders\n\
-\n\
-timeout    =  60   # a minute\n\
-maxmemory = \"1gb\"\n\
-# the log\n\
-snapshot-wal-bytes = '512kb' # small\n\
-'maxclients' = 50\n\
-# the end";

@@ -5,7 +5,7 @@ use idem_server::config::table::{OPTIONS, option};
 use idem_testsuite::process::Idemd;
 use idem_testsuite::testdir::TestDir;
 
-use super::support::{get, must_set, read, set, small_segments, text, with_file};
+use super::support::{get, must_set, set, small_segments, text, with_file};
 
 /// A run-time option: its name, valid values with the text that CONFIG GET then returns, and invalid values.
 type Row = (
@@ -218,7 +218,7 @@ fn config_set_accepts_the_same_values_as_a_start() {
 #[test]
 fn an_invalid_config_set_changes_nothing() {
     let dir = TestDir::new("config-nonsense", 1);
-    let (path, options) = with_file(&dir, "# mine\ntimeout = 60\n");
+    let (_, options) = with_file(&dir, "# mine\ntimeout = 60\n");
     let server = Idemd::start(&dir.data(), &options);
     let mut client = server.client();
     let before = get(&mut client, "*");
@@ -303,9 +303,6 @@ fn an_invalid_config_set_changes_nothing() {
         "ERR wrong number of arguments for 'config|set' command"
     );
     assert_eq!(get(&mut client, "*"), before);
-    // Nothing was changed, so there is nothing to write.
-    assert_eq!(text(&client.ask("CONFIG REWRITE")), "OK");
-    assert_eq!(read(&path), "# mine\ntimeout = 60\n");
     server.stop();
 }
 

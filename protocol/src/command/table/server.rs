@@ -105,13 +105,7 @@ pub(super) const CONFIG: CommandSpec = CommandSpec {
     summary: "A container for commands about the server's options.",
     family: "server",
     subcommand_at: 1,
-    subcommands: &[
-        CONFIG_GET,
-        CONFIG_HELP,
-        CONFIG_RESETSTAT,
-        CONFIG_REWRITE,
-        CONFIG_SET,
-    ],
+    subcommands: &[CONFIG_GET, CONFIG_HELP, CONFIG_RESETSTAT, CONFIG_SET],
     ..BASE
 };
 
@@ -149,17 +143,6 @@ const CONFIG_RESETSTAT: SubcommandSpec = SubcommandSpec {
     full_name: "config|resetstat",
     arity: 2,
     summary: "Resets the counters of INFO.",
-    syntax: "",
-    tips: EVERY_NODE,
-    ..CONFIG_BASE
-};
-
-const CONFIG_REWRITE: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ConfigRewrite,
-    name: "rewrite",
-    full_name: "config|rewrite",
-    arity: 2,
-    summary: "Writes changed options into the configuration file.",
     syntax: "",
     tips: EVERY_NODE,
     ..CONFIG_BASE
