@@ -109,9 +109,6 @@ fn flags() {
     check(Some("slowlog-log-slower-than = -1"), &[], |o| {
         o.slowlog_usec = None
     });
-    check(Some("latency-monitor-threshold = 100"), &[], |o| {
-        o.latency_monitor_ms = 100
-    });
     check(None, &["--strict-recovery"], |o| o.strict_recovery = true);
     check(None, &["--strict-recovery", "no"], |_| {});
     check(None, &["--strict-recovery", "--port", "1"], |o| {

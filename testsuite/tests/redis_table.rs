@@ -58,7 +58,6 @@ const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
         "failover flags",
         "idemd replies when it is done, so MULTI rejects it",
     ),
-    ("latency|reset tips", "7.2 sums the replies"),
     ("scan tips", "7.2 says how answers are merged"),
     ("wait flags", "7.2 allows it in scripts"),
     ("waitaof entry", "added in 7.2"),

@@ -42,6 +42,7 @@ const REMOVED: &[(&str, &str)] = &[
         "config|rewrite",
         "Edit the configuration file, which is the only lasting configuration.",
     ),
+    ("latency", "Use SLOWLOG for commands, and INFO wal for syncs."),
 ];
 
 /// The advice for a removed `command` or `container|subcommand`, ignoring case.

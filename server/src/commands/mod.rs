@@ -21,7 +21,6 @@ mod context;
 mod debug;
 mod info;
 mod introspect;
-mod latency;
 mod nodes;
 mod pubsub;
 mod replication;
@@ -176,7 +175,6 @@ fn dispatch<'a>(
         CommandId::Idemrepl => replication::idemrepl(request, context),
         CommandId::Info => info::execute(request, context, node),
         CommandId::Lastsave => Ok(int(context.state.snapshots.last_saved_seconds())),
-        CommandId::Latency => latency::execute(request, context.state.monitoring.latency_mut()),
         CommandId::Nodes => nodes::execute(request, context),
         CommandId::Ping => connection::ping(request, session),
         CommandId::Psubscribe => pubsub::subscribe(request, context, Topic::Pattern),
@@ -194,7 +192,7 @@ fn dispatch<'a>(
         CommandId::Sentinel => sentinel::execute(request, context, node),
         CommandId::Shards => shards::execute(request, context, node),
         CommandId::Shutdown => shutdown::execute(request, context),
-        CommandId::Slowlog => slowlog::execute(request, context.state.monitoring.slowlog_mut()),
+        CommandId::Slowlog => slowlog::execute(request, &mut context.state.slowlog),
         CommandId::Subscribe => pubsub::subscribe(request, context, Topic::Channel),
         CommandId::Time => Ok(introspect::time(request.now)),
         CommandId::Unsubscribe => pubsub::unsubscribe(request, context, Topic::Channel),

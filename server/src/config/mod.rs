@@ -27,7 +27,7 @@ pub use cluster::{Announced, check_cluster_node};
 pub use error::ConfigError;
 pub use live::{Configuration, SharedOptions};
 pub(crate) use options::sync_policy;
-pub use options::{DebugAccess, LogFormat, LogLevel, Thresholds};
+pub use options::{DebugAccess, LogFormat, LogLevel};
 pub use secret::Secret;
 pub use settings::settings;
 pub use table::Options;

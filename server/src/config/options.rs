@@ -102,23 +102,6 @@ pub(super) const CLIENT_AUTHS: &[(&str, ClientAuth)] = &[
     ("optional", ClientAuth::Optional),
 ];
 
-/// The monitoring options.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Thresholds {
-    /// `slowlog-log-slower-than` in microseconds. `None` logs no command, and 0 logs all.
-    pub slowlog_usec: Option<u64>,
-    /// `slowlog-max-len`.
-    pub slowlog_entries: usize,
-    /// `latency-monitor-threshold` in milliseconds. 0 disables latency monitoring.
-    pub latency_ms: u64,
-}
-
-impl Default for Thresholds {
-    fn default() -> Self {
-        Options::default().thresholds()
-    }
-}
-
 impl Options {
     /// Whether clients can connect over TCP. A replica needs that, because its address identifies it.
     pub fn has_tcp_port(&self) -> bool {
@@ -159,15 +142,6 @@ impl Options {
         Login {
             user: self.primaryuser.clone(),
             password: self.primaryauth.expose().to_owned(),
-        }
-    }
-
-    /// The settings of the slow log and the latency monitor.
-    pub fn thresholds(&self) -> Thresholds {
-        Thresholds {
-            slowlog_usec: self.slowlog_usec,
-            slowlog_entries: self.slowlog_max_len,
-            latency_ms: self.latency_monitor_ms,
         }
     }
 

@@ -35,7 +35,7 @@ const MB: u64 = 1 << 20;
 /// A bound for sums of buffer sizes, so that they never overflow.
 const BUFFER_BYTES_MAX: u64 = 1 << 40;
 
-/// Redis stores the monitoring thresholds as signed integers.
+/// Redis stores the slow log's threshold as a signed integer.
 const THRESHOLD_MAX: u64 = i64::MAX as u64;
 
 /// A timeout must span at least two heartbeats.
@@ -266,10 +266,6 @@ options! {
     "slowlog-max-len" "COUNT", default "128", MUTABLE
         => slowlog_max_len: usize as Number(0, 100_000);
 
-    /// Record commands and syncs that take at least this long in LATENCY; 0 disables it
-    "latency-monitor-threshold" "MILLISECONDS", default "0", MUTABLE
-        => latency_monitor_ms: u64 as Number(0, THRESHOLD_MAX);
-
     /// Refuse to start, instead of truncating, when the log ends in invalid data that may have been synced
     /// (UNPROVEN_TAIL)
     "strict-recovery" "YES|NO", default "no", IMMUTABLE
@@ -302,9 +298,18 @@ pub fn option(name: &str) -> Option<&'static OptionRow> {
     OPTIONS.iter().find(|row| row.name == name)
 }
 
+/// The advice for an option of an earlier version, as the end of an error message.
+pub(super) fn removed_option(name: &str) -> Option<&'static str> {
+    (name == "latency-monitor-threshold")
+        .then_some("; it was removed with LATENCY, use slowlog-log-slower-than")
+}
+
 /// The option that the unknown `name` probably means, as the end of an error message.
 pub(super) fn suggestion(name: &str) -> Option<String> {
     let name = name.to_ascii_lowercase().replace('_', "-");
+    if let Some(advice) = removed_option(&name) {
+        return Some(advice.to_owned());
+    }
     let likeness = |row: &OptionRow| {
         // A name without its prefix or its unit is as likely as a typing error.
         let is_part = name.len() >= 6 && row.name.contains(&name);

@@ -189,15 +189,19 @@ impl Connection {
 
     /// Records the last command if it was slow. Returns the [`boot_time`] if the stopwatch has read it.
     fn time_command(&self, core: &mut Core, stopwatch: &mut Stopwatch) -> Option<Duration> {
-        let monitoring = &mut core.state.monitoring;
-        let lap = stopwatch.lap(Duration::from_micros(monitoring.threshold_usec()?));
-        if let Some(took) = lap.took {
-            monitoring.record_command(
-                self.decoder.args(self.input.bytes()),
+        let (options, args) = (core.state.config.options(), self.decoder.args(self.input.bytes()));
+        let lap = stopwatch.lap(Duration::from_micros(options.slowlog_usec?));
+        // As in Redis, an unknown command gets no entry. Any of its words can be a password.
+        if let Some(took) = lap.took
+            && command::resolve(args).is_ok()
+        {
+            core.state.slowlog.push(
+                args,
                 u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
-                core.state.clock.now(),
+                core.state.clock.now().get() / 1000,
                 self.client.address.to_string(),
                 self.client.state.borrow().name.as_bytes(),
+                options.slowlog_max_len,
             );
         }
         lap.ended

@@ -13,7 +13,7 @@
 //! | `wal-segment-bytes` | for new spare segments; existing spares are still used |
 //! | `wal-keep-bytes` | immediately; old segments are deleted |
 //! | `snapshot-wal-bytes`, `result-memory-bytes` | with the next core event |
-//! | `log-level`, `slowlog-*`, `latency-monitor-threshold` | immediately |
+//! | `log-level`, `slowlog-*` | immediately |
 //!
 //! Nothing here can fail, because [`Configuration::check`](crate::config::Configuration::check) has validated the
 //! values.
@@ -85,9 +85,7 @@ impl Serving<'_> {
         if new.link_login() != old.link_login() {
             self.drive(RoleEvent::LoginChanged);
         }
-        if new.thresholds() != old.thresholds() {
-            self.state.monitoring.set_thresholds(new.thresholds());
-        }
+        self.state.slowlog.limit(new.slowlog_max_len);
         self.state.levels.set(new.log_level.into());
         if client_limits(&new) != client_limits(&old) {
             self.state.clients.wake_all();

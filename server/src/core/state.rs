@@ -17,7 +17,8 @@ use crate::pubsub::{PubSub, Publication};
 use crate::replication::ControlStore;
 use crate::scrub::Scrubber;
 use crate::snapshot::Snapshots;
-use crate::stats::{Identity, Monitoring, Stats};
+use crate::stats::slowlog::SlowLog;
+use crate::stats::{Identity, Stats};
 
 /// The part of its life that a run is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,8 +71,8 @@ pub struct State {
     pub pause: Pause,
     /// `SHUTDOWN`.
     pub shutdown: ShutdownState,
-    /// The slow log and the latency history.
-    pub monitoring: Monitoring,
+    /// `SLOWLOG`.
+    pub slowlog: SlowLog,
     /// Statistics for INFO and `/metrics`.
     pub stats: Stats,
     /// The snapshot schedule.
@@ -102,8 +103,6 @@ impl State {
     /// A primary without clients, replicas or snapshots.
     pub fn new(phase: Phase, config: Configuration, acl: Acl, identity: Identity) -> State {
         let options = config.options();
-        let mut monitoring = Monitoring::default();
-        monitoring.set_thresholds(options.thresholds());
         State {
             phase,
             levels: Levels::default(),
@@ -117,7 +116,7 @@ impl State {
             control: ControlStore::default(),
             pause: Pause::default(),
             shutdown: ShutdownState::default(),
-            monitoring,
+            slowlog: SlowLog::default(),
             stats: Stats::new(identity),
             snapshots: Snapshots::new(None),
             backed_up_at: None,

@@ -2,8 +2,6 @@
 
 mod figures;
 mod histograms;
-pub mod latency;
-mod monitoring;
 mod page;
 mod result_reads;
 pub mod slowlog;
@@ -21,7 +19,6 @@ use idem_protocol::ClusterId;
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
 pub(crate) use self::histograms::Histograms;
-pub use self::monitoring::Monitoring;
 pub(crate) use self::page::{Metric, Page};
 use self::result_reads::ResultReads;
 

@@ -1,4 +1,4 @@
-//! CLIENT LIST, KILL, PAUSE and REPLY over real connections, plus SLOWLOG, LATENCY and the layout of INFO.
+//! CLIENT LIST, KILL, PAUSE and REPLY over real connections, plus SLOWLOG and the layout of INFO.
 
 mod listing;
 mod monitoring;

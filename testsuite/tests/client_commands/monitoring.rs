@@ -1,4 +1,4 @@
-//! SLOWLOG, LATENCY, and the order of the fields of INFO.
+//! SLOWLOG, and the order of the fields of INFO.
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::contract::{RedisTarget, Target};
@@ -12,7 +12,7 @@ use super::support::{client_info, ok, options, text};
 #[test]
 fn slow_commands_are_recorded() {
     let dir = TestDir::new("client-slowlog", 1);
-    let server = Idemd::start(&dir.data(), &options().option("latency-monitor-threshold", "20"));
+    let server = Idemd::start(&dir.data(), &options());
     let (mut client, mut operator) = (server.client(), server.client());
     client.ask("CLIENT SETNAME sleeper");
     let address = client_info(&mut client)["addr"].clone();
@@ -55,15 +55,7 @@ fn slow_commands_are_recorded() {
         assert_eq!(entry[4], Value::Bulk(address.clone().into_bytes()));
         assert_eq!(entry[5], Value::Bulk(b"sleeper".to_vec()));
     }
-    let latest = operator.ask("LATENCY LATEST");
-    let events = latest.as_items().unwrap();
-    let command = events
-        .iter()
-        .filter_map(Value::as_items)
-        .find(|event| event[0] == Value::Bulk(b"command".to_vec()));
-    assert!(command.unwrap()[3].as_int().unwrap() >= 50, "{latest:?}");
     assert_eq!(operator.ask("SLOWLOG RESET"), ok());
-    assert!(operator.ask("LATENCY RESET").as_int().unwrap() >= 1);
     // A threshold of -1 records no command, and 0 records every command.
     assert_eq!(operator.ask("CONFIG SET slowlog-log-slower-than -1"), ok());
     operator.ask("SLOWLOG RESET");
@@ -80,29 +72,23 @@ fn slow_commands_are_recorded() {
 }
 
 #[test]
-fn slow_syncs_are_recorded() {
+fn a_slow_sync_is_not_a_slow_command() {
     if !Strace::available() {
-        return skip("slow_syncs_are_recorded", "strace is missing or not permitted");
+        return skip(
+            "a_slow_sync_is_not_a_slow_command",
+            "strace is missing or not permitted",
+        );
     }
     let dir = TestDir::new("client-slow-sync", 1);
-    // A busy machine can delay any command by tens of milliseconds, so both thresholds are a second.
-    let options = IdemdOptions::default()
-        .option("latency-monitor-threshold", "1000")
-        .option("slowlog-log-slower-than", "1000000");
+    // A busy machine can delay any command by tens of milliseconds, so the threshold is a second.
+    let options = IdemdOptions::default().option("slowlog-log-slower-than", "1000000");
     let server = Idemd::start(&dir.data(), &options);
     let mut client = server.client();
     let slow = ["fdatasync:delay_enter=1100000"];
     let strace = Strace::attach_thread(server.pid(), "wal", &dir.path().join("trace"), &slow);
     assert_eq!(client.ask("SET k v"), ok());
     drop(strace);
-    let history = client.ask("LATENCY HISTORY wal-sync");
-    let samples = history.as_items().unwrap();
-    assert!(
-        samples[0].as_items().unwrap()[1].as_int().unwrap() >= 1100,
-        "{history:?}"
-    );
     // Time spent waiting for the sync does not count as command time.
-    assert_eq!(client.ask("LATENCY HISTORY command"), Value::Array(vec![]));
     assert_eq!(client.ask("SLOWLOG LEN"), Value::Int(0));
 }
 

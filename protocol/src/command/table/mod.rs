@@ -96,7 +96,6 @@ static TABLE: [CommandSpec; COUNT] = [
     server::FLUSHDB,
     server::INFO,
     server::LASTSAVE,
-    monitoring::LATENCY,
     server::ROLE,
     server::SAVE,
     server::SHUTDOWN,

@@ -1,80 +1,10 @@
-//! `LATENCY` and `SLOWLOG`.
+//! `SLOWLOG`.
 
 use super::defaults::BASE;
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 
 const ANYTIME: Flags = Flags::LOADING.with(Flags::STALE);
-const SPECIAL: &[&str] = &[
-    "nondeterministic_output",
-    "request_policy:all_nodes",
-    "response_policy:special",
-];
-
-pub(super) const LATENCY: CommandSpec = CommandSpec {
-    id: CommandId::Latency,
-    name: "latency",
-    arity: -2,
-    categories: Categories::SLOW,
-    summary: "A container for latency monitoring commands.",
-    family: "server",
-    subcommand_at: 1,
-    subcommands: &[LATENCY_HELP, LATENCY_HISTORY, LATENCY_LATEST, LATENCY_RESET],
-    ..BASE
-};
-
-const LATENCY_HELP: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::LatencyHelp,
-    name: "help",
-    full_name: "latency|help",
-    arity: 2,
-    flags: ANYTIME,
-    keys: KeySpec::NONE,
-    categories: Categories::SLOW,
-    summary: "Lists the subcommands of LATENCY.",
-    syntax: "",
-    tips: &[],
-};
-
-/// Defaults for the other LATENCY subcommands.
-const LATENCY_BASE: SubcommandSpec = SubcommandSpec {
-    flags: ANYTIME.with(Flags::ADMIN).with(Flags::NOSCRIPT),
-    categories: Categories::ADMIN
-        .with(Categories::SLOW)
-        .with(Categories::DANGEROUS),
-    ..LATENCY_HELP
-};
-
-const LATENCY_HISTORY: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::LatencyHistory,
-    name: "history",
-    full_name: "latency|history",
-    arity: 3,
-    summary: "Returns the timestamp and duration of each latency spike of an event.",
-    syntax: "event",
-    tips: SPECIAL,
-    ..LATENCY_BASE
-};
-
-const LATENCY_LATEST: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::LatencyLatest,
-    name: "latest",
-    full_name: "latency|latest",
-    summary: "Returns the latest and the largest latency spike of each event.",
-    tips: SPECIAL,
-    ..LATENCY_BASE
-};
-
-const LATENCY_RESET: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::LatencyReset,
-    name: "reset",
-    full_name: "latency|reset",
-    arity: -2,
-    summary: "Clears the latency history of the given events, or of all events.",
-    syntax: "[event [event ...]]",
-    tips: &["request_policy:all_nodes", "response_policy:agg_sum"],
-    ..LATENCY_BASE
-};
 
 pub(super) const SLOWLOG: CommandSpec = CommandSpec {
     id: CommandId::Slowlog,

@@ -157,7 +157,7 @@ fn the_documented_rules_allow_each_job_and_protect_the_records() {
         ),
         (
             "monitoring",
-            "INFO; NODES; CONFIG GET *; LATENCY LATEST",
+            "INFO; NODES; CONFIG GET *; SLOWLOG LEN",
             "NODES REMOVE x",
         ),
         ("replica", "IDEMREPL 1", "INFO"),
