@@ -159,7 +159,7 @@ pub(crate) fn describe(error: &RedisError) -> String {
             "the reply is incomplete or not RESP; check the port and --tls".into()
         }
         (Some(code), Some(detail)) => escaped(format!("{code} {detail}")),
-        _ if error.is_timeout() => "no reply in time; check the network, the process and CLIENT PAUSE".into(),
+        _ if error.is_timeout() => "no reply in time; check the network and the process".into(),
         _ if error.is_connection_refusal() => format!("{error}; start the server, or check the address"),
         _ if error.is_io_error() => escaped(format!("{error}; check the address and the server's log")),
         _ => escaped(error.to_string()),

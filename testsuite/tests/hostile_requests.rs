@@ -387,7 +387,6 @@ fn variadic_commands() -> Vec<(&'static str, Vec<&'static str>, &'static str)> {
         ("keys of a call", vec!["COMMAND", "GETKEYS", "DEL"], "a"),
         ("keys of a call", vec!["COMMAND", "GETKEYSANDFLAGS", "DEL"], "a"),
         ("options", vec!["CLIENT", "KILL"], "ID"),
-        ("options", vec!["CLIENT", "TRACKING", "ON"], "BCAST"),
         ("names", vec!["HELLO", "3"], "SETNAME"),
         ("patterns", vec!["SCAN", "0"], "MATCH"),
         ("patterns", vec!["HSCAN", "h", "0"], "MATCH"),

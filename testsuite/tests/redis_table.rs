@@ -46,7 +46,6 @@ const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
     ("acl|save tips", "7.2 routes it to all nodes"),
     ("acl|setuser tips", "7.2 routes it to all nodes"),
     ("client|durability entry", "only idemd has it"),
-    ("client|no-touch entry", "added in 7.2"),
     ("client|setinfo entry", "added in 7.2"),
     ("client|setname tips", "7.2 routes it to all nodes"),
     ("cluster|myshardid entry", "added in 7.2"),

@@ -43,9 +43,6 @@ fn each_setting_that_stops_begin_is_critical() {
         open.ask(resume);
         check(&idemctl(&node, "status ADDR --wait"), 0, "healthy");
     }
-    open.ask("CLIENT PAUSE 600000 ALL");
-    check(&idemctl(&node, "status ADDR --timeout 1ms"), 1, "CLIENT PAUSE");
-    open.ask("CLIENT UNPAUSE");
     assert_eq!(node.ask("DBSIZE"), ":0", "status writes nothing");
     assert!(
         node.ask("IDEM k BEGIN f o 2592000000")

@@ -2,6 +2,8 @@
 
 const NO_SLOT_COMMANDS: &str = "Use `idemctl shards` to manage the shards.";
 
+const NO_CACHING: &str = "Turn off client-side caching in the client library.";
+
 /// The name as ACL rules spell it, and the advice. The row of a container also covers its subcommands.
 const REMOVED: &[(&str, &str)] = &[
     ("append", "Use GET and SET in a transaction with WATCH."),
@@ -43,6 +45,17 @@ const REMOVED: &[(&str, &str)] = &[
         "Edit the configuration file, which is the only lasting configuration.",
     ),
     ("latency", "Use SLOWLOG for commands, and INFO wal for syncs."),
+    ("client|caching", NO_CACHING),
+    ("client|getredir", NO_CACHING),
+    ("client|no-evict", "Raise client-buffers-total instead."),
+    (
+        "client|no-touch",
+        "The server keeps no access times; omit this command.",
+    ),
+    ("client|reply", "Send a pipeline and read its replies."),
+    ("client|tracking", NO_CACHING),
+    ("client|trackinginfo", NO_CACHING),
+    ("client|unblock", "Use CLIENT KILL."),
 ];
 
 /// The advice for a removed `command` or `container|subcommand`, ignoring case.

@@ -158,8 +158,6 @@ pub struct Client {
     /// Unprocessed and unsent bytes, as of the last time slice.
     query_bytes: Cell<usize>,
     unsent_bytes: Cell<usize>,
-    /// `CLIENT NO-EVICT`: the client is dropped last when `client-buffers-total` is exceeded.
-    pub(super) no_evict: Cell<bool>,
     /// Input arrived since the last timeout check.
     has_new_input: Cell<bool>,
     /// The last timeout check that saw new input.
@@ -202,7 +200,6 @@ impl Client {
             output_bytes: Cell::new(0),
             query_bytes: Cell::new(0),
             unsent_bytes: Cell::new(0),
-            no_evict: Cell::new(false),
             has_new_input: Cell::new(false),
             last_input: Cell::new(now),
             partial_since: Cell::new(None),
@@ -286,11 +283,6 @@ impl Client {
     /// Sets `CLIENT DURABILITY`.
     pub fn set_durability(&self, quorum: Option<Quorum>) {
         self.durability.set(quorum);
-    }
-
-    /// `CLIENT NO-EVICT`.
-    pub fn is_no_evict(&self) -> bool {
-        self.no_evict.get()
     }
 
     /// Whether the socket refuses released replies.

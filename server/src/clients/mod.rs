@@ -37,9 +37,9 @@ use self::login::PendingLogins;
 use self::messages::WakeList;
 pub use self::messages::{Drained, PubSubQueue};
 pub use self::output_buffer::OutputBuffer;
-pub use self::pause::{Pause, PauseScope};
+pub use self::pause::Pause;
 pub use self::permits::{Bounds, Permits, Socket};
-pub use self::settings::{ClientState, Quorum, ReplyMode};
+pub use self::settings::{ClientState, Quorum};
 pub use self::waits::{Wait, WaitLists};
 use crate::acl::User;
 use crate::pubsub::Publication;
@@ -50,8 +50,8 @@ pub struct Clients {
     next_id: u64,
     buffers_total: usize,
     buffers_limit: usize,
-    /// `(evictable, bytes, id)` of clients that have buffers and are not yet evicted. The last entry is evicted first.
-    by_size: BTreeSet<(bool, usize, u64)>,
+    /// `(bytes, id)` of clients that have buffers and are not yet evicted. The last entry is evicted first.
+    by_size: BTreeSet<(usize, u64)>,
     /// Sum of `by_size`.
     retained_bytes: usize,
     /// The clients that sleep until an event.
@@ -161,28 +161,15 @@ impl Clients {
         if client.evicted.get() {
             return;
         }
-        let evictable = !client.no_evict.get();
         if before > 0 {
-            self.by_size.remove(&(evictable, before, client.id));
+            self.by_size.remove(&(before, client.id));
         }
         if after > 0 {
-            self.by_size.insert((evictable, after, client.id));
+            self.by_size.insert((after, client.id));
         }
         self.retained_bytes = self.retained_bytes - before + after;
         if after > before {
             self.drop_largest();
-        }
-    }
-
-    /// Sets `CLIENT NO-EVICT`. Such clients are evicted last, but `client-buffers-total` still applies to them.
-    pub fn set_no_evict(&mut self, client: &Client, no_evict: bool) {
-        if client.no_evict.get() == no_evict {
-            return;
-        }
-        client.no_evict.set(no_evict);
-        let bytes = client.buffers_bytes();
-        if self.by_size.remove(&(no_evict, bytes, client.id)) {
-            self.by_size.insert((!no_evict, bytes, client.id));
         }
     }
 
@@ -286,7 +273,7 @@ impl Clients {
     /// Evicts the largest clients until the rest are within the limit.
     fn drop_largest(&mut self) {
         while self.retained_bytes > self.buffers_limit {
-            let (_, bytes, id) = self
+            let (bytes, id) = self
                 .by_size
                 .pop_last()
                 .expect("a positive total has at least one client");

@@ -63,7 +63,6 @@ impl OutputBuffer {
     pub fn mark(&mut self, lsn: Lsn) {
         let end = self.position();
         assert!(self.marked <= end, "replies already marked were removed");
-        // A suppressed reply (CLIENT REPLY OFF) counts too, because a later reply may imply its result.
         self.highest = self.highest.max(lsn);
         if self.marked == end {
             return;

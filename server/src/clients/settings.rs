@@ -16,10 +16,6 @@ pub struct ClientState {
     pub library_version: String,
     /// The full name of the last command. `None` before the first command and after an unknown one.
     pub last_command: Option<&'static str>,
-    /// `CLIENT REPLY`.
-    pub reply_mode: ReplyMode,
-    /// The last command's reply is not sent. SAVE needs this, because it replies later.
-    pub reply_suppressed: bool,
     /// `READONLY`: the replica of a shard answers reads instead of redirecting them.
     pub reads_from_replica: bool,
     /// The replies that sent the client to another node.
@@ -36,17 +32,6 @@ impl ClientState {
             ..ClientState::default()
         }
     }
-
-    /// Records a finished command, sets `reply_suppressed` for it and advances the reply mode.
-    pub fn finish_command(&mut self, name: Option<&'static str>) {
-        self.last_command = name;
-        self.reply_suppressed = self.reply_mode != ReplyMode::On;
-        self.reply_mode = match self.reply_mode {
-            ReplyMode::SkipTwo => ReplyMode::SkipOne,
-            ReplyMode::SkipOne | ReplyMode::On => ReplyMode::On,
-            ReplyMode::Off => ReplyMode::Off,
-        };
-    }
 }
 
 /// The number of replicas that a reply waits for.
@@ -56,18 +41,4 @@ pub struct Quorum {
     pub replicas: usize,
     /// `None` waits without limit.
     pub timeout: Option<Duration>,
-}
-
-/// The `CLIENT REPLY` mode. Messages and subscription confirmations are sent in every mode.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ReplyMode {
-    /// Send all replies.
-    #[default]
-    On,
-    /// Send no replies.
-    Off,
-    /// Skip the reply to `CLIENT REPLY SKIP` itself and the next one.
-    SkipTwo,
-    /// Skip the next reply.
-    SkipOne,
 }

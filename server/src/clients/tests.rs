@@ -10,7 +10,7 @@ use idem_protocol::lsn::Lsn;
 use proptest::collection::vec;
 use proptest::{prop_assert_eq, proptest};
 
-use super::{Client, Clients, DropReason, Rc, Wait};
+use super::{Clients, DropReason, Wait};
 use crate::clients::{PARTIAL_AFTER, PubSubQueue, STUCK_AFTER};
 use crate::pubsub::{PubSub, Topic};
 
@@ -59,27 +59,6 @@ fn a_lower_limit_applies_immediately() {
     clients.set_buffers_limit(2000);
     clients.set_buffers(&first, 1500, 0);
     assert_eq!(first.dropped(), None);
-}
-
-#[test]
-fn no_evict_clients_are_evicted_last() {
-    let mut clients = Clients::new(1000);
-    let [protected, other, last] = [(); 3].map(|()| clients.add(address(), Instant::now()));
-    clients.set_buffers(&protected, 700, 0);
-    clients.set_no_evict(&protected, true);
-    clients.set_no_evict(&last, true);
-    clients.set_buffers(&other, 200, 0);
-    clients.set_buffers(&last, 200, 0);
-    let reasons = || [&protected, &other, &last].map(|client| client.dropped());
-    assert_eq!(reasons(), [None, Some(DropReason::BuffersTotal), None]);
-    clients.remove(&other);
-    clients.set_buffers(&last, 301, 0);
-    assert_eq!(protected.dropped(), Some(DropReason::BuffersTotal));
-    clients.set_no_evict(&last, false);
-    clients.set_no_evict(&protected, false);
-    clients.remove(&protected);
-    clients.remove(&last);
-    assert_eq!((clients.retained_bytes, clients.by_size.len()), (0, 0));
 }
 
 /// Records the order in which clients are woken.

@@ -31,8 +31,7 @@ pub(super) fn refusal(
         }
         return Ok(Some(LOADING.into()));
     }
-    // A paused login would run into its timeout.
-    if state.pause.blocks(request.route, session, request.now) && !context.client.login.is_pending() {
+    if state.pause.blocks(request.route, session, request.now) {
         return Err(Wait::Pause);
     }
     if let Some(sharding) = &state.sharding

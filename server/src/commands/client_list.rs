@@ -208,8 +208,6 @@ fn flags(client: &Client, session: &Session) -> String {
         (session.queued().is_some(), 'x'),
         (client.is_blocked(), 'b'),
         (client.address == UNIX_ADDRESS, 'U'),
-        (client.is_no_evict(), 'e'),
-        (session.no_touch, 'T'),
     ];
     let set: String = letters
         .into_iter()

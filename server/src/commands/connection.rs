@@ -12,7 +12,6 @@ use super::client::parse_name;
 use super::context::Context;
 use super::reply::{CommandResult, int};
 use crate::acl::DEFAULT_USER;
-use crate::clients::ReplyMode;
 use crate::core::ServerAction;
 use crate::core::figures::{REDIS_VERSION, SERVER_NAME};
 
@@ -69,11 +68,9 @@ pub(super) fn quit<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
 pub(super) fn reset<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     let mut state = context.client.state.borrow_mut();
     state.name.clear();
-    state.reply_mode = ReplyMode::On;
     state.reads_from_replica = false;
     context.state.pubsub.remove_client(&mut state.subscriber);
     context.client.set_durability(None);
-    context.state.clients.set_no_evict(context.client, false);
     context
         .state
         .clients

@@ -36,7 +36,7 @@ mod wait;
 
 use idem_engine::keyspace::KeyExcerpt;
 use idem_engine::{Host, Log, Node, Request, Retry, Session};
-use idem_protocol::command::{self, CommandId, CommandSpec, Route, SubcommandId, docs, errors};
+use idem_protocol::command::{self, CommandId, Route, SubcommandId, docs, errors};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs};
@@ -51,8 +51,8 @@ use crate::clients::{DropReason, Wait};
 use crate::core::{ExecUsage, ServerAction};
 use crate::pubsub::Topic;
 
-/// Runs one command and appends its reply to `out`. Returns the lsn that the reply depends on, even if `CLIENT REPLY`
-/// suppresses the reply. The caller must then perform the actions in the state.
+/// Runs one command and appends its reply to `out`. Returns the lsn that the reply depends on.
+/// The caller must then perform the actions in the state.
 ///
 /// # Errors
 /// The command has not run, and has produced no reply and no action. The caller must execute it again after this wait.
@@ -94,7 +94,7 @@ pub fn execute<L: Log>(
         }
     };
     let mut state = context.client.state.borrow_mut();
-    state.finish_command(name);
+    state.last_command = name;
     if uses_data && state.redirects.note(&out[start..], now) {
         context
             .state
@@ -103,14 +103,7 @@ pub fn execute<L: Log>(
         context.state.actions.push(ServerAction::Close);
     }
     session.subscribed = !state.subscriber.is_empty();
-    if state.reply_suppressed && !is_subscription_confirmation(args, &out[start..]) {
-        out.truncate(start);
-    }
     Ok(depends_on)
-}
-
-fn is_subscription_confirmation(args: Args<'_>, reply: &[u8]) -> bool {
-    !reply.starts_with(b"-") && command::lookup(args.name()).is_some_and(CommandSpec::has_many_replies)
 }
 
 impl Host for Context<'_> {

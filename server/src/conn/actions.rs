@@ -37,7 +37,6 @@ impl Connection {
                 ServerAction::CloseLinks(user) => core.serving().close_revoked_links(Some(&user)),
                 ServerAction::ResetStats => core.serving().reset_statistics(),
                 ServerAction::StartPauseTimer => core.start_pause_timer(),
-                ServerAction::ResumeClients => core.state.clients.waits.wake(Wait::Pause),
                 ServerAction::Save => {
                     core.state.snapshots.request(Some(self.client.id));
                     result = Err(self.block(core, Wait::Background, false));

@@ -280,8 +280,6 @@ impl Connection {
                 .waits
                 .remove(wait, &self.client);
         }
-        if !self.client.state.borrow().reply_suppressed {
-            socket::append(&mut self.output, self.client.session.borrow().protocol, reply);
-        }
+        socket::append(&mut self.output, self.client.session.borrow().protocol, reply);
     }
 }

@@ -29,8 +29,6 @@ pub enum ServerAction {
     ResetStats,
     /// Schedule the end of the current pause.
     StartPauseTimer,
-    /// Wake the clients that a pause has blocked.
-    ResumeClients,
     /// Start a snapshot, and reply when it is done.
     Save,
     /// Start a snapshot, or schedule one after the running one.

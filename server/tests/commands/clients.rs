@@ -1,6 +1,5 @@
-//! `CLIENT`: pauses, reply modes, listing and killing.
+//! `CLIENT`: pauses, listing and killing.
 
-use idem_protocol::{Lsn, UnixMs};
 use idem_server::core::ServerAction;
 
 use crate::commands::support::{World, check_lines};
@@ -16,7 +15,6 @@ fn write_pause_blocks_only_writes() {
             ("CLIENT PAUSE 100 WRITE", "OK"),
             ("SET k w", "(paused)"),
             ("IDEM i BEGIN f o 1000", "(paused)"),
-            ("PUBLISH c m", "(paused)"),
             // Arity errors are reported immediately.
             ("SET k", "-ERR wrong number of arguments"),
             ("GET k", "\"v\""),
@@ -67,92 +65,12 @@ fn write_pause_blocks_only_transactions_that_write() {
 }
 
 #[test]
-fn full_pause_blocks_all_but_pause_commands() {
-    let mut world = World::new();
-    check_lines(
-        &mut world,
-        &[
-            ("CLIENT PAUSE 100", "OK"),
-            ("PING", "(paused)"),
-            ("GET k", "(paused)"),
-            ("QUIT", "(paused)"),
-            ("CLIENT ID", "(paused)"),
-            ("CLIENT PAUSE 5 WRITE", "OK"),
-            ("GET k", "(paused)"),
-            ("CLIENT UNPAUSE", "OK"),
-            ("GET k", "nil"),
-            ("CLIENT PAUSE 100 ALL", "OK"),
-        ],
-    );
-    assert_eq!(world.state.pause.until(), Some(UnixMs::new(101)));
-    world.now = 101;
-    check_lines(&mut world, &[("PING", "PONG"), ("CLIENT UNPAUSE", "OK")]);
-    assert_eq!(world.state.pause.until(), None);
-}
-
-#[test]
-fn client_reply_suppresses_replies() {
-    let mut world = World::new().resp3();
-    check_lines(
-        &mut world,
-        &[
-            ("CLIENT REPLY SKIP", "(none)"),
-            ("PING", "(none)"),
-            ("PING", "PONG"),
-            ("CLIENT REPLY SKIP", "(none)"),
-            ("CLIENT REPLY SKIP", "(none)"),
-            ("NOSUCH", "(none)"),
-            ("GET", "-ERR wrong number"),
-            ("CLIENT REPLY SKIP", "(none)"),
-            ("CLIENT REPLY ON", "OK"),
-            ("PING", "PONG"),
-            ("CLIENT REPLY OFF", "(none)"),
-            ("SET k v", "(none)"),
-            ("NOSUCH", "(none)"),
-            ("CLIENT REPLY SKIP", "(none)"),
-            ("CLIENT REPLY maybe", "(none)"),
-            ("GET k", "(none)"),
-            // Subscription confirmations are still sent, but errors are not.
-            ("SUBSCRIBE c", "[\"subscribe\" \"c\" 1]"),
-            ("SUBSCRIBE", "(none)"),
-            ("UNSUBSCRIBE c", "[\"unsubscribe\" \"c\" 0]"),
-            ("MULTI", "(none)"),
-            ("GET k", "(none)"),
-            ("EXEC", "(none)"),
-            ("CLIENT REPLY ON", "OK"),
-            ("GET k", "\"v\""),
-            ("CLIENT REPLY OFF", "(none)"),
-            ("RESET", "RESET"),
-            ("PING", "PONG"),
-            ("CLIENT REPLY OFF", "(none)"),
-        ],
-    );
-    // SAVE replies later, so the connection needs to know whether to suppress that reply.
-    assert_eq!(world.line("SAVE").actions, [ServerAction::Save]);
-    assert!(world.client.state.borrow().reply_suppressed);
-    world.line("CLIENT REPLY ON");
-    world.line("SAVE");
-    assert!(!world.client.state.borrow().reply_suppressed);
-}
-
-/// A later message may reveal the same write.
-#[test]
-fn a_suppressed_reply_keeps_its_dependency() {
-    let mut world = World::new();
-    world.line("CLIENT REPLY OFF");
-    let result = world.line("SET k v");
-    assert_eq!((result.reply, result.depends_on), (None, world.node.appended()));
-    assert!(result.depends_on > Lsn::ZERO);
-}
-
-#[test]
 fn client_list_has_the_fields_of_redis() {
     let mut world = World::new();
     let first = world.switch_client();
     for line in [
         "CLIENT SETNAME worker",
         "SELECT 2",
-        "CLIENT NO-EVICT ON",
         "CLIENT SETINFO LIB-VER 1.0",
         "CONFIG GET save",
     ] {
@@ -176,7 +94,7 @@ fn client_list_has_the_fields_of_redis() {
     assert_eq!(
         text(&mut world, "CLIENT LIST ID 2 7 2"),
         format!(
-            "id=2 {fixed} name=worker age=60 idle=0 flags=e db=2 sub=0 psub=0 ssub=0 multi=-1 {memory} cmd=config|get \
+            "id=2 {fixed} name=worker age=60 idle=0 flags=N db=2 sub=0 psub=0 ssub=0 multi=-1 {memory} cmd=config|get \
              user=default redir=-1 resp=2 lib-name= lib-ver=1.0\n"
         )
         .repeat(2)

@@ -1,7 +1,6 @@
-//! CLIENT LIST, KILL, PAUSE and REPLY over real connections, plus SLOWLOG and the layout of INFO.
+//! CLIENT LIST, KILL and PAUSE over real connections, plus SLOWLOG and the layout of INFO.
 
 mod listing;
 mod monitoring;
 mod pauses;
-mod replies;
 mod support;

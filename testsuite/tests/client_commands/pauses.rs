@@ -45,18 +45,11 @@ fn paused_commands_resume_in_arrival_order() {
         client.receive().unwrap();
     }
     assert_eq!(operator.ask("GET log"), Value::Bulk(b"20".to_vec()));
-    // PAUSE ALL blocks every command except CLIENT UNPAUSE. The pause also ends at its timeout.
-    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS}")), ok());
-    send(&mut clients[0], "PING");
-    send(&mut clients[1], "CLIENT LIST");
-    assert!(is_silent(&mut clients[0]) && is_silent(&mut clients[1]));
-    assert_eq!(clients[2].ask("CLIENT UNPAUSE"), ok());
-    assert_eq!(clients[0].receive().unwrap(), Value::Simple("PONG".into()));
-    clients[1].receive().unwrap();
+    // A pause also ends at its timeout.
     for ms in [0, 1, 30, 300] {
         let begun = Instant::now();
-        assert_eq!(operator.ask(&format!("CLIENT PAUSE {ms} ALL")), ok());
-        assert_eq!(clients[3].ask("PING"), Value::Simple("PONG".into()));
+        assert_eq!(operator.ask(&format!("CLIENT PAUSE {ms} WRITE")), ok());
+        assert_eq!(clients[3].ask("SET k v"), ok());
         assert!(begun.elapsed() >= Duration::from_millis(ms), "{ms}");
     }
 }
@@ -116,7 +109,7 @@ fn a_shutdown_ends_a_pause() {
     let (mut operator, mut client) = (server.client(), server.client());
     // A shutdown would drop a connection that the server has not accepted yet.
     client.ask("PING");
-    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS}")), ok());
+    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS} WRITE")), ok());
     send(&mut client, "SET k v");
     assert!(is_silent(&mut client));
     let begun = Instant::now();

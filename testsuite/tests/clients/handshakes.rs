@@ -209,8 +209,6 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
                 V7_2,
             ),
             ("CLIENT SETINFO lib-name \"\"", "+OK", V7_2),
-            ("CLIENT NO-EVICT on", "+OK", Always),
-            ("CLIENT NO-TOUCH on", "+OK", V7_2),
             ("CLIENT INFO", "$", Always),
             ("PING", "+PONG", Always),
         ],

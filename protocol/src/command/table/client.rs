@@ -16,25 +16,7 @@ pub(super) const CLIENT: CommandSpec = CommandSpec {
     family: "connection",
     subcommand_at: 1,
     subcommands: &[
-        CACHING,
-        DURABILITY,
-        GETNAME,
-        GETREDIR,
-        HELP,
-        ID,
-        INFO,
-        KILL,
-        LIST,
-        NO_EVICT,
-        NO_TOUCH,
-        PAUSE,
-        REPLY,
-        SETINFO,
-        SETNAME,
-        TRACKING,
-        TRACKINGINFO,
-        UNBLOCK,
-        UNPAUSE,
+        DURABILITY, GETNAME, HELP, ID, INFO, KILL, LIST, PAUSE, SETINFO, SETNAME, UNPAUSE,
     ],
     ..BASE
 };
@@ -68,16 +50,6 @@ const HELP: SubcommandSpec = SubcommandSpec {
     ..COMMON
 };
 
-const CACHING: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ClientCaching,
-    name: "caching",
-    full_name: "client|caching",
-    arity: 3,
-    summary: "Returns an error: client-side caching is not supported.",
-    syntax: "<YES | NO>",
-    ..COMMON
-};
-
 const DURABILITY: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ClientDurability,
     name: "durability",
@@ -93,14 +65,6 @@ const GETNAME: SubcommandSpec = SubcommandSpec {
     name: "getname",
     full_name: "client|getname",
     summary: "Returns the name of the connection.",
-    ..COMMON
-};
-
-const GETREDIR: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ClientGetredir,
-    name: "getredir",
-    full_name: "client|getredir",
-    summary: "Returns -1: client-side caching is not supported.",
     ..COMMON
 };
 
@@ -142,44 +106,14 @@ const LIST: SubcommandSpec = SubcommandSpec {
     ..ADMIN_BASE
 };
 
-const NO_EVICT: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ClientNoEvict,
-    name: "no-evict",
-    full_name: "client|no-evict",
-    arity: 3,
-    summary: "Makes this connection the last to be closed when client-buffers-total is exceeded.",
-    syntax: "<ON | OFF>",
-    ..ADMIN_BASE
-};
-
-const NO_TOUCH: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ClientNoTouch,
-    name: "no-touch",
-    full_name: "client|no-touch",
-    arity: 3,
-    summary: "Stops the connection's commands, except TOUCH, from updating last access times.",
-    syntax: "<ON | OFF>",
-    ..COMMON
-};
-
 const PAUSE: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ClientPause,
     name: "pause",
     full_name: "client|pause",
     arity: -3,
-    summary: "Pauses all commands, or only writes, for a number of milliseconds.",
-    syntax: "timeout [<WRITE | ALL>]",
+    summary: "Pauses writes for a number of milliseconds.",
+    syntax: "timeout WRITE",
     ..ADMIN_BASE
-};
-
-const REPLY: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ClientReply,
-    name: "reply",
-    full_name: "client|reply",
-    arity: 3,
-    summary: "Turns the replies of the connection off or on, or off for the next command.",
-    syntax: "<ON | OFF | SKIP>",
-    ..COMMON
 };
 
 const SETINFO: SubcommandSpec = SubcommandSpec {
@@ -202,34 +136,6 @@ const SETNAME: SubcommandSpec = SubcommandSpec {
     syntax: "connection-name",
     tips: EVERY_NODE,
     ..COMMON
-};
-
-const TRACKING: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ClientTracking,
-    name: "tracking",
-    full_name: "client|tracking",
-    arity: -3,
-    summary: "Accepts only OFF: client-side caching is not supported.",
-    syntax: "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
-    ..COMMON
-};
-
-const TRACKINGINFO: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ClientTrackinginfo,
-    name: "trackinginfo",
-    full_name: "client|trackinginfo",
-    summary: "Reports that client-side caching is off.",
-    ..COMMON
-};
-
-const UNBLOCK: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ClientUnblock,
-    name: "unblock",
-    full_name: "client|unblock",
-    arity: -3,
-    summary: "Returns 0: this server has no blocking commands.",
-    syntax: "client-id [<TIMEOUT | ERROR>]",
-    ..ADMIN_BASE
 };
 
 const UNPAUSE: SubcommandSpec = SubcommandSpec {

@@ -4,7 +4,6 @@ use idem_engine::Node;
 use idem_engine::counters::ERROR_CODES;
 
 use crate::acl::Reason;
-use crate::clients::PauseScope;
 use crate::core::State;
 use crate::os::procfs;
 use crate::stats::{Metric, Page, approximate};
@@ -59,12 +58,8 @@ pub(super) fn clients(page: &mut Page, state: &State, _: &Node) {
         "Clients that wait for space, a pause or replicas.",
     );
     page.field("pubsub_clients", state.pubsub.client_count());
-    let (actions, left_ms) = match state.pause.running(state.clock.now()) {
-        None => ("none", 0),
-        Some((PauseScope::Writes, left_ms)) => ("write", left_ms),
-        Some((PauseScope::All, left_ms)) => ("all", left_ms),
-    };
-    page.field("paused_actions", actions);
+    let left_ms = state.pause.left_ms(state.clock.now());
+    page.field("paused_actions", if left_ms > 0 { "write" } else { "none" });
     page.field("paused_timeout_milliseconds", left_ms);
 }
 

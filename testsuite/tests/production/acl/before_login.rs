@@ -15,7 +15,10 @@ use super::support::{USERS, ask, assert_closed, check, every_call, log_in, start
 #[test]
 fn a_paused_replica_reveals_nothing() {
     let (node, (_socket, primary)) = (start(USERS), reserve_port());
-    let commands = format!("REPLICAOF 127.0.0.1 {}; CLIENT PAUSE 600000", primary.port());
+    let commands = format!(
+        "REPLICAOF 127.0.0.1 {}; CLIENT PAUSE 600000 WRITE",
+        primary.port()
+    );
     check(&mut log_in(&node, "admin"), &commands, "OK; OK");
     let mut client = node.client();
     for (_, call) in every_call("1") {
