@@ -13,7 +13,6 @@ mod process_hostile;
 mod process_recovery;
 mod process_snapshots;
 mod process_start;
-mod pubsub_memory;
 mod results_on_disk;
 mod simulated;
 mod support;

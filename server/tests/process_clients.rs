@@ -425,13 +425,23 @@ fn shutdown_in_the_middle_of_a_pipeline_answers_every_executed_command() {
 fn a_late_command_during_shutdown_does_not_drop_the_replies_in_the_kernel() {
     let (_dir, mut server) = server(&[]);
     let (mut client, mut idle) = (server.connect(), server.connect());
-    idle.check("SUBSCRIBE c", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
-    client.send(&[increments(5), "PUBLISH c m\r\n".into()].concat());
-    idle.expect(b"*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n");
+    idle.check("PING", "+PONG\r\n");
+    client.send(&[increments(5), "CLIENT SETNAME done\r\n".into()].concat());
+    // The name shows that the whole pipeline has run.
+    let (begun, mut list) = (Instant::now(), String::new());
+    while !list.contains("name=done") {
+        assert!(
+            begun.elapsed() < Duration::from_secs(60),
+            "the pipeline did not run"
+        );
+        let mut observer = server.connect();
+        observer.send(b"CLIENT LIST\r\nQUIT\r\n");
+        list.clear();
+        observer.0.read_to_string(&mut list).unwrap();
+    }
     server.signal(Signal::TERM);
     assert_eq!(answered_increments(idle), 0);
     client.send(b"PING\r\n");
-    // The reply to PUBLISH is an integer too.
-    assert_eq!(answered_increments(client), 6);
+    assert_eq!(answered_increments(client), 5);
     server.wait().check(0, &["the log is clean"]);
 }

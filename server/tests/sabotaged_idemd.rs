@@ -14,7 +14,6 @@ fn main() -> ExitCode {
     match word.as_str() {
         "" => {}
         "reply-before-sync" => sabotage.node = idem_engine::Sabotage::ReplyBeforeSync,
-        "message-before-sync" => sabotage.node = idem_engine::Sabotage::MessageBeforeSync,
         "follower-ignores-epoch" => sabotage.follower_ignores_epoch = true,
         "member-removed-early" => sabotage.cluster = Some(Fault::RemoveEarly),
         "member-added-late" => sabotage.cluster = Some(Fault::AddLate),

@@ -61,21 +61,6 @@ export async function until(what, done) {
   }
 }
 
-/** A queue of Pub/Sub messages. `take` waits for the next one. */
-export class MessageQueue {
-  #items = [];
-
-  push = (...item) => void this.#items.push(item);
-
-  async take() {
-    return until("a message arrives", () => this.#items.shift());
-  }
-
-  get left() {
-    return this.#items.length;
-  }
-}
-
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
 /** Asks the test to kill and restart the server. */

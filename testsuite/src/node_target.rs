@@ -4,7 +4,7 @@
 //! recovers a new node from the bytes and checks that its state is unchanged.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -24,7 +24,6 @@ use idem_server::commands::{self, Context};
 use idem_server::config::{Configuration, Options};
 use idem_server::core::{Phase, ServerAction, State};
 use idem_server::os::clock::{Clock, boot_time};
-use idem_server::pubsub::Publication;
 use idem_server::stats::Identity;
 
 /// The initial clock value.
@@ -42,8 +41,6 @@ struct Server {
     snapshot: Option<Snapshot>,
     now: UnixMs,
     epoch: Epoch,
-    /// Encoded, unread Pub/Sub messages by client id.
-    messages: BTreeMap<u64, Vec<u8>>,
 }
 
 #[derive(Debug)]
@@ -86,7 +83,6 @@ impl NodeTarget {
             snapshot: None,
             now: UnixMs::new(START_MS),
             epoch: Epoch::default(),
-            messages: BTreeMap::new(),
         };
         server.open();
         NodeTarget(Rc::new(RefCell::new(server)))
@@ -154,16 +150,6 @@ impl Server {
         self.snapshot = Some(Snapshot { start, items });
     }
 
-    /// Messages need no barrier, because the log is always synced.
-    fn deliver(&mut self, publication: &Publication) {
-        for (pattern, receivers) in self.state.pubsub.receivers(publication) {
-            for client in receivers.iter().filter_map(|id| self.state.clients.get(*id)) {
-                let frame = publication.encode(pattern, client.session.borrow().protocol);
-                self.messages.entry(client.id).or_default().extend(frame);
-            }
-        }
-    }
-
     fn execute(&mut self, client: &Client, args: &[&[u8]]) -> Vec<u8> {
         let mut out = Vec::new();
         let (node, log, now) = (&mut self.node, &mut self.log, self.now);
@@ -189,7 +175,6 @@ impl Server {
         );
         for action in std::mem::take(&mut self.state.actions) {
             match action {
-                ServerAction::Publish(publication) => self.deliver(&publication),
                 ServerAction::Configure(_) => {
                     self.node.limit_memory(self.state.config.options().memory_limit())
                 }
@@ -223,11 +208,6 @@ pub struct NodeConnection {
 }
 
 impl NodeConnection {
-    fn take_messages(&mut self) -> Result<(), String> {
-        let bytes = self.server.borrow_mut().messages.remove(&self.client.id);
-        self.take(&bytes.unwrap_or_default())
-    }
-
     /// Decodes `bytes`, which must contain only complete values.
     fn take(&mut self, bytes: &[u8]) -> Result<(), String> {
         self.decoder.push(bytes);
@@ -248,18 +228,12 @@ impl Drop for NodeConnection {
         server
             .node
             .discard_transaction(&mut self.client.session.borrow_mut());
-        server
-            .state
-            .pubsub
-            .remove_client(&mut self.client.state.borrow_mut().subscriber);
         server.state.clients.remove(&self.client);
-        server.messages.remove(&self.client.id);
     }
 }
 
 impl Connection for NodeConnection {
     fn send(&mut self, args: &[&[u8]]) -> Result<(), String> {
-        self.take_messages()?;
         let bytes = self.server.borrow_mut().execute(&self.client, args);
         let before = self.replies.len();
         self.take(&bytes)?;
@@ -273,7 +247,6 @@ impl Connection for NodeConnection {
     }
 
     fn receive(&mut self) -> Result<Value, String> {
-        self.take_messages()?;
         self.replies
             .pop_front()
             .ok_or_else(|| "no reply is pending".to_owned())

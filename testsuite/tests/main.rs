@@ -23,7 +23,6 @@ mod memory_limit;
 mod oracle;
 mod power_loss;
 mod production;
-mod pubsub;
 mod redis_cases;
 mod redis_random;
 mod redis_table;

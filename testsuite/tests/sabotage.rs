@@ -1,4 +1,4 @@
-//! Proves that the harness can fail. Each of four deliberate bugs must fail a check that the normal build passes.
+//! Proves that the harness can fail. Each of three deliberate bugs must fail a check that the normal build passes.
 //!
 //! `IDEM_SABOTAGE` selects the bug of `sabotaged-idemd`. That program must also pass
 //! without the variable, which shows that the bug causes the failure.
@@ -67,53 +67,6 @@ fn a_reply_before_its_sync_is_caught() {
         server.sigkill();
         let calls = trace::read(&strace.finish());
         violations.extend(reply_after_sync::check(&calls));
-        violations
-    });
-}
-
-/// A message may refer to its publisher's earlier writes in the same pipeline or transaction, so it must wait for their
-/// sync. A message without earlier writes must not wait.
-#[test]
-fn a_message_before_its_sync_is_caught() {
-    const DELAY: Duration = Duration::from_millis(300);
-    const PIPELINES: [(&str, usize); 2] = [
-        ("SET k v\r\nPUBLISH news k\r\n", 2),
-        ("MULTI\r\nSET k w\r\nPUBLISH news k\r\nEXEC\r\n", 4),
-    ];
-    check_caught("message-before-sync", |options| {
-        let dir = TestDir::new("message-before-sync", 1);
-        let server = Idemd::start(&dir.data(), options);
-        let (mut publisher, mut subscriber) = (server.client(), server.client());
-        subscriber.ask("SUBSCRIBE news");
-        let log = dir.path().join("strace.log");
-        let strace = Strace::attach(server.pid(), &log, &["fdatasync:delay_enter=300000"]);
-        let mut violations = Vec::new();
-        for (pipeline, replies) in PIPELINES {
-            let begin = Instant::now();
-            publisher.send_raw(pipeline.as_bytes()).expect("the server reads");
-            subscriber.receive().expect("the message comes");
-            if begin.elapsed() < DELAY {
-                violations.push(format!(
-                    "a message after {:?}, before any sync can have returned",
-                    begin.elapsed()
-                ));
-            }
-            // Drain the replies, so that this sync does not overlap the next measurement.
-            for _ in 0..replies {
-                publisher.receive().expect("every command is answered");
-            }
-        }
-        let is_slow = |_| {
-            let begin = Instant::now();
-            publisher.ask("PUBLISH news nothing");
-            subscriber.receive().expect("the message comes");
-            begin.elapsed() >= DELAY
-        };
-        if (0..10).all(is_slow) {
-            violations.push("a message without earlier writes waits as long as a sync".to_owned());
-        }
-        server.sigkill();
-        strace.finish();
         violations
     });
 }

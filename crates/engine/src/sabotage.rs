@@ -13,8 +13,6 @@ pub enum Sabotage {
     /// An IDEM transition logs its value now and its deadline with the next command or tick. A crash between the two
     /// leaves a record that never expires.
     DeadlineInSecondRecord,
-    /// Pub/Sub messages are sent before the publisher's writes are on disk.
-    MessageBeforeSync,
 }
 
 /// Deadlines that were not written with their values.

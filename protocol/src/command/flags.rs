@@ -65,7 +65,7 @@ bit_set! {
         DENYOOM = 2, "denyoom";
         /// For operators.
         ADMIN = 3, "admin";
-        /// Publishes or subscribes.
+        /// Subscribes or unsubscribes.
         PUBSUB = 4, "pubsub";
         /// Not allowed in scripts.
         NOSCRIPT = 5, "noscript";

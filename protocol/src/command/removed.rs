@@ -56,6 +56,11 @@ const REMOVED: &[(&str, &str)] = &[
     ("client|tracking", NO_CACHING),
     ("client|trackinginfo", NO_CACHING),
     ("client|unblock", "Use CLIENT KILL."),
+    (
+        "publish",
+        "Only the server publishes, to announce a new primary. Use a message broker.",
+    ),
+    ("pubsub", "Use CLIENT LIST TYPE pubsub."),
 ];
 
 /// The advice for a removed `command` or `container|subcommand`, ignoring case.

@@ -66,8 +66,6 @@ pub enum CommandId {
     Readonly,
     Readwrite,
     Psubscribe,
-    Publish,
-    Pubsub,
     Punsubscribe,
     Subscribe,
     Unsubscribe,
@@ -131,10 +129,6 @@ pub enum SubcommandId {
     ClusterNodes,
     ClusterShards,
     ClusterSlots,
-    PubsubChannels,
-    PubsubHelp,
-    PubsubNumpat,
-    PubsubNumsub,
     AclCat,
     AclDeluser,
     AclDryrun,
@@ -283,8 +277,7 @@ impl CommandSpec {
         arity_ok(self.arity, count)
     }
 
-    /// Whether the command sends one reply per channel or pattern. MULTI rejects such commands, because they would
-    /// corrupt EXEC's reply array.
+    /// Whether the command sends one reply per channel or pattern.
     pub fn has_many_replies(&self) -> bool {
         matches!(
             self.id,

@@ -159,17 +159,16 @@ impl User {
         if !self.commands.contains(route) && !needs_no_rule() {
             return deny(Reason::Command, Some(route.full_name().as_bytes()));
         }
-        let (is_pattern, count) = match route.spec.id {
-            CommandId::Publish => (false, 1),
-            CommandId::Subscribe => (false, args.len()),
-            CommandId::Psubscribe => (true, args.len()),
+        let is_pattern = match route.spec.id {
+            CommandId::Subscribe => false,
+            CommandId::Psubscribe => true,
             _ if self.keys.is_full => return Ok(()),
             _ => {
                 let (needed, mut keys) = (Access::needed(route, args), command::keys(route.spec, args));
                 return deny(Reason::Key, keys.find(|key| !self.keys.allows(key, needed)));
             }
         };
-        let mut names = args.tail(1).iter().take(count);
+        let mut names = args.tail(1).iter();
         deny(
             Reason::Channel,
             names.find(|name| !self.may_use(is_pattern, name)),

@@ -12,7 +12,6 @@ use idem_engine::Session;
 use idem_replica::Progress;
 
 use super::login::Login;
-use super::messages::PubSubQueue;
 use super::settings::{ClientState, Quorum};
 use super::waits::{Slots, Wait};
 
@@ -28,8 +27,6 @@ pub const PARTIAL_AFTER: Duration = Duration::from_secs(60);
 /// The reason why the server closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropReason {
-    /// A subscriber's messages and unsent replies exceed `client-output-buffer-limit`.
-    OutputLimit,
     /// The client read nothing for [`FULL_AFTER`] while its replies exceeded `client-output-buffer-limit`.
     OutputFull,
     /// `client-buffers-total` was exceeded, and this client used the most memory.
@@ -65,7 +62,6 @@ pub enum DropReason {
 impl fmt::Display for DropReason {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
-            DropReason::OutputLimit => "unsent messages exceed client-output-buffer-limit",
             DropReason::OutputFull => {
                 "unsent replies exceed client-output-buffer-limit, and the client read nothing for 10 seconds; \
                  shorten its pipeline or raise the limit"
@@ -138,10 +134,6 @@ pub struct Client {
     /// The client's user.
     pub login: Login,
     durability: Cell<Option<Quorum>>,
-    /// Pub/Sub messages for this client.
-    pub messages: PubSubQueue,
-    /// The client is on the subscriber wake list.
-    pub(super) wake_scheduled: Cell<bool>,
     waker: RefCell<Option<Waker>>,
     woken: Cell<bool>,
     dropped: Cell<Option<DropReason>>,
@@ -183,11 +175,9 @@ impl Client {
             descriptor,
             accepted: now,
             session: RefCell::default(),
-            state: RefCell::new(ClientState::new(id)),
-            messages: PubSubQueue::default(),
+            state: RefCell::default(),
             login: Login::default(),
             durability: Cell::new(None),
-            wake_scheduled: Cell::new(false),
             waker: RefCell::new(None),
             woken: Cell::new(false),
             dropped: Cell::new(None),

@@ -9,7 +9,6 @@ mod client;
 mod descriptors;
 mod log;
 mod login;
-mod messages;
 mod output_buffer;
 mod pause;
 mod permits;
@@ -22,7 +21,6 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use idem_protocol::lsn::Lsn;
-use idem_protocol::resp::Protocol;
 
 pub use self::client::{
     BackgroundResult, Client, DropReason, Endpoint, FULL_AFTER, PARTIAL_AFTER, STUCK_AFTER, UNIX_ADDRESS,
@@ -34,15 +32,13 @@ pub(crate) use self::descriptors::{
 pub use self::log::{ClientLine, ClientLog};
 pub use self::login::Login;
 use self::login::PendingLogins;
-use self::messages::WakeList;
-pub use self::messages::{Drained, PubSubQueue};
 pub use self::output_buffer::OutputBuffer;
 pub use self::pause::Pause;
 pub use self::permits::{Bounds, Permits, Socket};
 pub use self::settings::{ClientState, Quorum};
 pub use self::waits::{Wait, WaitLists};
 use crate::acl::User;
-use crate::pubsub::Publication;
+use crate::pubsub::Channel;
 
 /// All connections.
 pub struct Clients {
@@ -58,8 +54,6 @@ pub struct Clients {
     pub waits: WaitLists,
     /// The clients that waited for the barrier before it last released one.
     barrier_waiters_before: usize,
-    /// Subscribers with new messages. `Client::wake_scheduled` prevents duplicates.
-    wake_list: WakeList,
     /// The last ticket issued.
     tickets: u64,
     pending_logins: PendingLogins,
@@ -77,7 +71,6 @@ impl Clients {
             retained_bytes: 0,
             waits: WaitLists::default(),
             barrier_waiters_before: 0,
-            wake_list: WakeList::default(),
             tickets: 0,
             pending_logins: PendingLogins::default(),
         }
@@ -182,86 +175,17 @@ impl Clients {
             .filter(|client| client.dropped().is_none())
     }
 
-    /// Queues a message for a subscriber and schedules its wake-up. Returns the bytes charged. A subscriber whose queue
-    /// exceeds `bytes_max` is disconnected.
-    fn deliver(&mut self, client: &Client, frame: &Rc<[u8]>, lsn: Lsn, bytes_max: usize) -> usize {
-        if client.dropped().is_some() {
-            return 0;
+    /// Sends an announcement to its subscribers. It reveals no data, so it does not wait for the barrier.
+    pub(crate) fn publish(&self, channel: Channel, message: &str) {
+        for client in self.active(None).filter(|client| client.is_subscribed()) {
+            let protocol = client.session.borrow().protocol;
+            client
+                .state
+                .borrow_mut()
+                .subscriber
+                .deliver(channel, message, protocol);
+            client.wake();
         }
-        let cost = PubSubQueue::cost(frame.len());
-        client.messages.push(frame, lsn);
-        if client.messages.bytes() > bytes_max {
-            client.messages.clear();
-            client.disconnect(DropReason::OutputLimit);
-            return cost;
-        }
-        self.set_buffers(client, client.input_bytes.get(), client.output_bytes.get() + cost);
-        if !client.wake_scheduled.replace(true) {
-            self.wake_list.push(client.id);
-        }
-        cost
-    }
-
-    /// Queues a message for the client ids of each pattern. Returns the newly scheduled subscribers and the queued bytes.
-    pub fn publish<'p>(
-        &mut self,
-        publication: &Publication,
-        receivers: impl Iterator<Item = (Option<&'p [u8]>, &'p [u64])>,
-        lsn: Lsn,
-        bytes_max: usize,
-    ) -> (usize, usize) {
-        let (mut subscribers, mut message_bytes) = (0, 0);
-        for (pattern, ids) in receivers {
-            // Encode the message at most once per protocol.
-            let (mut resp2, mut resp3) = (None, None);
-            for id in ids {
-                let Some(client) = self.get(*id).map(Rc::clone) else {
-                    continue;
-                };
-                let protocol = client.session.borrow().protocol;
-                let frame = match protocol {
-                    Protocol::Resp2 => &mut resp2,
-                    Protocol::Resp3 => &mut resp3,
-                };
-                let frame = frame.get_or_insert_with(|| Rc::from(publication.encode(pattern, protocol)));
-                subscribers += usize::from(!client.wake_scheduled.get());
-                message_bytes += self.deliver(&client, frame, lsn, bytes_max);
-            }
-        }
-        (subscribers, message_bytes)
-    }
-
-    /// Makes a publisher wait for the wake-ups that are scheduled now. Later messages do not delay it.
-    pub fn wait_for_subscribers(&mut self, publisher: &Rc<Client>) {
-        if self.wake_list.woken() < self.wake_list.end() {
-            self.waits.add(Wait::Subscribers, publisher, self.wake_list.end());
-        }
-    }
-
-    /// Wakes one batch of subscribers, and then the publishers that waited for them. Returns true if more remain.
-    pub fn wake_subscribers(&mut self) -> bool {
-        let has_more = self.wake_list.wake_batch(|id| {
-            if let Some(client) = self.all.get(&id) {
-                client.wake_scheduled.set(false);
-                client.wake();
-            }
-        });
-        self.waits.wake_up_to(Wait::Subscribers, self.wake_list.woken());
-        has_more
-    }
-
-    /// The message bytes that a publisher may queue for this many subscribers before it yields.
-    ///
-    /// The budget amortizes each subscriber's system call. It is also a small fraction of the free buffer memory.
-    /// Otherwise, consecutive publishers could reach the limit before any subscriber has had a chance to read.
-    pub fn publish_budget(&self, subscribers: usize) -> usize {
-        const BYTES_MIN: usize = 256 << 10;
-        const BYTES_PER_SUBSCRIBER: usize = 16 << 10;
-        let free = self.buffers_limit.saturating_sub(self.buffers_total);
-        subscribers
-            .saturating_mul(BYTES_PER_SUBSCRIBER)
-            .max(BYTES_MIN)
-            .min(free / 64)
     }
 
     /// Changes `client-buffers-total`, in bytes, and evicts clients if necessary.
@@ -281,7 +205,6 @@ impl Clients {
             let largest = self.all.get(&id).expect("a removed client is not in by_size");
             // A client that is already marked keeps its first reason.
             largest.evicted.set(true);
-            largest.messages.clear();
             largest.disconnect(DropReason::BuffersTotal);
         }
     }
@@ -289,19 +212,13 @@ impl Clients {
     /// Registers the client to be woken when the barrier reaches `lsn`.
     #[inline]
     pub fn wait_for_barrier(&mut self, client: &Rc<Client>, lsn: Lsn) {
-        let wait = if client.is_subscribed() {
-            Wait::SubscriberBarrier
-        } else {
-            Wait::Barrier
-        };
-        self.waits.add(wait, client, lsn.get());
+        self.waits.add(Wait::Barrier, client, lsn.get());
     }
 
     /// Wakes the clients whose oldest reply the barrier has released.
     pub fn barrier_moved(&mut self, barrier: Lsn) {
         let before = self.waits.count(Wait::Barrier);
         self.waits.wake_up_to(Wait::Barrier, barrier.get());
-        self.waits.wake_up_to(Wait::SubscriberBarrier, barrier.get());
         if self.waits.count(Wait::Barrier) < before {
             self.barrier_waiters_before = before;
         }

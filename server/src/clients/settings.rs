@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::redirects::Redirects;
 use crate::pubsub::Subscriber;
 
-/// A client's name, settings and subscription counts.
+/// A client's name, settings and subscriptions.
 #[derive(Debug, Default)]
 pub struct ClientState {
     /// `CLIENT SETNAME`; empty if unset.
@@ -20,18 +20,8 @@ pub struct ClientState {
     pub reads_from_replica: bool,
     /// The replies that sent the client to another node.
     pub(crate) redirects: Redirects,
-    /// The client's handle to the Pub/Sub registry.
+    /// The client's subscriptions.
     pub subscriber: Subscriber,
-}
-
-impl ClientState {
-    /// The state of a new connection.
-    pub fn new(id: u64) -> Self {
-        ClientState {
-            subscriber: Subscriber::new(id),
-            ..ClientState::default()
-        }
-    }
 }
 
 /// The number of replicas that a reply waits for.

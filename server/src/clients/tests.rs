@@ -11,8 +11,7 @@ use proptest::collection::vec;
 use proptest::{prop_assert_eq, proptest};
 
 use super::{Clients, DropReason, Wait};
-use crate::clients::{PARTIAL_AFTER, PubSubQueue, STUCK_AFTER};
-use crate::pubsub::{PubSub, Topic};
+use crate::clients::{PARTIAL_AFTER, STUCK_AFTER};
 
 fn address() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 9))
@@ -209,39 +208,6 @@ fn an_already_disconnected_client_keeps_its_reason_and_frees_memory() {
     assert_eq!((clients.buffers_bytes(), second.dropped()), (2800, None));
 }
 
-/// Each subscriber is charged for the full message, against its own limit and the total limit.
-#[test]
-fn messages_are_counted_and_limited() {
-    let frame: Rc<[u8]> = Rc::from(vec![0; 100]);
-    let cost = PubSubQueue::cost(frame.len());
-    let mut clients = Clients::new(5 * cost);
-    let [first, second] = [(); 2].map(|()| clients.add(address(), Instant::now()));
-    clients.set_buffers(&first, 1, 2);
-    assert_eq!(clients.deliver(&first, &frame, Lsn::ZERO, 2 * cost), cost);
-    assert_eq!(
-        (first.buffers_bytes(), clients.buffers_bytes()),
-        (3 + cost, 3 + cost)
-    );
-    clients.deliver(&first, &frame, Lsn::ZERO, 2 * cost);
-    assert_eq!((first.dropped(), first.messages.bytes()), (None, 2 * cost));
-    // This message exceeds the client's own limit.
-    clients.deliver(&first, &frame, Lsn::ZERO, 2 * cost);
-    assert_eq!(first.dropped(), Some(DropReason::OutputLimit));
-    assert!(first.messages.is_empty());
-    assert_eq!(clients.deliver(&first, &frame, Lsn::ZERO, 2 * cost), 0);
-    // The first client counts toward the total until it is removed.
-    for _ in 0..3 {
-        assert_eq!(second.dropped(), None);
-        clients.deliver(&second, &frame, Lsn::ZERO, 100 * cost);
-    }
-    assert_eq!(second.dropped(), Some(DropReason::BuffersTotal));
-    assert!(second.messages.is_empty());
-    clients.remove(&first);
-    clients.remove(&second);
-    assert_eq!(clients.buffers_bytes(), 0);
-    assert_eq!(Rc::strong_count(&frame), 1, "no queue still holds the message");
-}
-
 #[test]
 fn timeouts_fire_only_after_their_limit() {
     let mut clients = Clients::new(1000);
@@ -270,7 +236,7 @@ fn timeouts_fire_only_after_their_limit() {
 }
 
 fn waiting_for_barrier(clients: &Clients) -> usize {
-    clients.waits.count(Wait::Barrier) + clients.waits.count(Wait::SubscriberBarrier)
+    clients.waits.count(Wait::Barrier)
 }
 
 #[test]
@@ -289,71 +255,11 @@ fn barrier_wakes_only_released_clients() {
     assert_eq!(waiting_for_barrier(&clients), 1);
     clients.barrier_moved(Lsn::new(21));
     assert_eq!(waiting_for_barrier(&clients), 0);
-    // A waiting subscriber does not count toward half of the clients.
-    clients.wait_for_barrier(&first, Lsn::new(30));
-    clients.wait_for_barrier(&second, Lsn::new(30));
+    for client in [&first, &second] {
+        clients.wait_for_barrier(client, Lsn::new(30));
+    }
     clients.barrier_moved(Lsn::new(30));
-    let subscriber = clients.add(address(), Instant::now());
-    let mut pubsub = PubSub::default();
-    pubsub.subscribe(
-        &mut subscriber.state.borrow_mut().subscriber,
-        Topic::Channel,
-        b"a",
-    );
-    clients.wait_for_barrier(&subscriber, Lsn::new(40));
-    assert_eq!(waiting_for_barrier(&clients), 1);
     assert!(!clients.half_waits_for_barrier());
     clients.wait_for_barrier(&first, Lsn::new(40));
     assert!(clients.half_waits_for_barrier());
-    clients.remove(&subscriber);
-    assert_eq!(waiting_for_barrier(&clients), 1);
-}
-
-#[test]
-fn subscribers_are_woken_once_in_order_and_in_batches() {
-    let mut clients = Clients::new(1 << 20);
-    let all: Vec<_> = (0..40).map(|_| clients.add(address(), Instant::now())).collect();
-    let frame: Rc<[u8]> = Rc::from(*b"x");
-    let publisher = clients.add(address(), Instant::now());
-    let is_waiting = || publisher.waits_for(Wait::Subscribers);
-    clients.wait_for_subscribers(&publisher);
-    assert!(!is_waiting() && !clients.wake_subscribers());
-    for _ in 0..3 {
-        for client in &all {
-            clients.deliver(client, &frame, Lsn::ZERO, 1 << 20);
-        }
-    }
-    clients.wait_for_subscribers(&publisher);
-    assert!(clients.wake_subscribers(), "there are more");
-    assert!(is_waiting());
-    let wake_scheduled = |clients: &[Rc<Client>]| {
-        clients
-            .iter()
-            .filter(|client| client.wake_scheduled.get())
-            .count()
-    };
-    assert_eq!((wake_scheduled(&all), wake_scheduled(&all[32..])), (8, 8));
-    // Woken subscribers with a new message go to the end of the list. The publisher does not wait for them.
-    for client in &all[..32] {
-        clients.deliver(client, &frame, Lsn::ZERO, 1 << 20);
-    }
-    assert!(is_waiting() && clients.wake_subscribers());
-    assert!(!is_waiting() && wake_scheduled(&all[32..]) == 0);
-    clients.wake_subscribers();
-    assert_eq!(wake_scheduled(&all), 0);
-}
-
-#[test]
-fn consecutive_publish_budgets_stay_within_the_total_limit() {
-    const LIMIT: usize = 1 << 30;
-    let mut clients = Clients::new(LIMIT);
-    let client = clients.add(address(), Instant::now());
-    assert_eq!(clients.publish_budget(0), 256 << 10);
-    assert_eq!(clients.publish_budget(100), 100 * (16 << 10));
-    for _ in 0..10_000 {
-        let held = clients.buffers_bytes();
-        clients.set_buffers(&client, 0, held + clients.publish_budget(usize::MAX));
-    }
-    assert_eq!(client.dropped(), None);
-    assert!(clients.buffers_bytes() > LIMIT / 10 * 9);
 }

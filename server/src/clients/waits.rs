@@ -13,8 +13,6 @@ use super::client::Client;
 pub enum Wait {
     /// The oldest reply waits until the barrier reaches its lsn.
     Barrier,
-    /// The same for a subscriber. It sends no follow-up command, so the gathering of a group must not count it.
-    SubscriberBarrier,
     /// The next command waits for log space, for a spill, or for the open group to be submitted.
     LogSpace,
     /// The next command waits for results from the disk.
@@ -23,8 +21,6 @@ pub enum Wait {
     Pause,
     /// A reply or a WAIT waits for acks from replicas.
     Replicas,
-    /// A publisher's next batch of commands waits until its subscribers are woken.
-    Subscribers,
     /// SAVE, FAILOVER, NODES or SHARDS waits for its result. This variant stays last, because it gives the number of lists.
     Background,
 }
@@ -53,7 +49,7 @@ impl Slots {
 }
 
 struct Waiter {
-    /// The lsn for the barrier, a place in the wake list for a publisher, and otherwise the order of arrival.
+    /// The lsn for the barrier, and otherwise the order of arrival.
     position: u64,
     client: Rc<Client>,
 }

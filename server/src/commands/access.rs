@@ -130,12 +130,11 @@ pub(super) fn users_changed(context: &mut Context<'_>, change: String) {
 
 /// Sets a client's user. Closes the connection if the user was deleted or may not hold the client's subscriptions.
 fn assign(client: &Client, user: Option<Rc<User>>, context: &mut Context<'_>) {
-    let pubsub = &context.state.pubsub;
     let may_stay = user.as_ref().is_some_and(|user| {
         [Topic::Channel, Topic::Pattern].into_iter().all(|topic| {
-            pubsub
-                .names_of(client.id, topic)
-                .all(|name| user.may_use(topic == Topic::Pattern, name))
+            let state = client.state.borrow();
+            let mut names = state.subscriber.names(topic);
+            names.all(|name| user.may_use(topic == Topic::Pattern, name))
         })
     });
     context.state.clients.set_user(client, user);

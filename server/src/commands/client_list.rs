@@ -17,6 +17,7 @@ use super::reply::CommandResult;
 use crate::acl::Users;
 use crate::clients::{Client, DropReason, UNIX_ADDRESS};
 use crate::core::ServerAction;
+use crate::pubsub::Topic;
 
 /// The `TYPE` filter. No client is a replication link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -247,8 +248,8 @@ fn write_line(text: &mut String, client: &Client, session: &Session, running: Op
     put("idle", &client.idle_seconds());
     put("flags", &flags(client, session));
     put("db", &session.db);
-    put("sub", &state.subscriber.channels());
-    put("psub", &state.subscriber.patterns());
+    put("sub", &state.subscriber.names(Topic::Channel).count());
+    put("psub", &state.subscriber.names(Topic::Pattern).count());
     put("ssub", &0);
     put("multi", &queued);
     put("qbuf", &query_bytes);

@@ -14,6 +14,7 @@ use super::reply::{CommandResult, int};
 use crate::acl::DEFAULT_USER;
 use crate::core::ServerAction;
 use crate::core::figures::{REDIS_VERSION, SERVER_NAME};
+use crate::pubsub::Subscriber;
 
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you sure \
                            your configuration is correct?";
@@ -69,7 +70,7 @@ pub(super) fn reset<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     let mut state = context.client.state.borrow_mut();
     state.name.clear();
     state.reads_from_replica = false;
-    context.state.pubsub.remove_client(&mut state.subscriber);
+    state.subscriber = Subscriber::default();
     context.client.set_durability(None);
     context
         .state

@@ -4,30 +4,21 @@ use idem_cluster::role::Event as RoleEvent;
 
 use super::Connection;
 use super::stopped::Stopped;
-use super::time_slice::CommandBatch;
 use crate::clients::Wait;
 use crate::core::{Core, ServerAction, ShutdownOptions};
-use crate::pubsub::Publication;
 
 impl Connection {
     /// Performs all pending actions. Returns an error if the connection must not run its next command now.
-    pub(super) fn perform_actions(
-        &mut self,
-        core: &mut Core,
-        batch: &mut CommandBatch,
-    ) -> Result<(), Stopped> {
+    pub(super) fn perform_actions(&mut self, core: &mut Core) -> Result<(), Stopped> {
         let mut result = Ok(());
         for action in std::mem::take(&mut core.state.actions) {
-            // Most actions make work due in the core. Messages are too frequent for that.
-            if !matches!(action, ServerAction::Publish(_)) {
-                self.shared.wake_core();
-            }
+            // Most actions make work due in the core.
+            self.shared.wake_core();
             match action {
                 ServerAction::Close => {
                     self.lingers = true;
                     result = Err(Stopped::Closing);
                 }
-                ServerAction::Publish(publication) => self.publish(core, &publication, batch),
                 ServerAction::Configure(changes) => core.serving().configure(&changes),
                 ServerAction::LoginFailed => core.state.client_log.login_failed(self.client.address),
                 ServerAction::UsersChanged(change) => {
@@ -94,24 +85,5 @@ impl Connection {
         core.state.shutdown.begin_after_save(self.client.id, options);
         core.state.snapshots.request(Some(self.client.id));
         self.block(core, Wait::Background, false)
-    }
-
-    /// Queues a message for all its receivers.
-    ///
-    /// The message may announce the publisher's earlier writes, which a crash could still undo. It therefore waits for the
-    /// highest lsn that any of the publisher's replies depends on.
-    fn publish(&mut self, core: &mut Core, publication: &Publication, batch: &mut CommandBatch) {
-        let lsn = self.output.highest();
-        #[cfg(feature = "sabotage")]
-        let lsn = if core.node.messages_skip_barrier() {
-            idem_protocol::Lsn::ZERO
-        } else {
-            lsn
-        };
-        let (subscribers, message_bytes) = core.state.publish(publication, lsn);
-        batch.subscribers += subscribers;
-        batch.message_bytes += message_bytes;
-        core.state.clients.wait_for_subscribers(&self.client);
-        self.shared.note_published();
     }
 }

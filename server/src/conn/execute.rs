@@ -11,11 +11,10 @@ use idem_protocol::resp::decode::Step;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs, command};
 
-use super::limits::MESSAGES_UNSENT_BYTES_MAX;
 use super::stopped::Stopped;
 use super::time_slice::CommandBatch;
 use super::{Connection, socket};
-use crate::clients::{Drained, DropReason, Wait};
+use crate::clients::{DropReason, Wait};
 use crate::commands::{self, Context};
 use crate::core::{Core, loads};
 use crate::os::clock::boot_time;
@@ -44,10 +43,7 @@ impl Connection {
         if self.stopped == Stopped::Closing {
             return Err(Stopped::Closing);
         }
-        self.drain_messages()?;
-        if self.client.waits_for(Wait::Subscribers) {
-            return Err(Stopped::Blocked);
-        }
+        self.take_messages();
         match self.blocked {
             Some(Wait::Replicas) => self.finish_wait_command()?,
             Some(Wait::Background) => self.finish_background()?,
@@ -73,8 +69,7 @@ impl Connection {
             core.state.clients.waits.remove(wait, &self.client);
         }
         loop {
-            // The previous command may have published to this client, or changed its limits.
-            self.drain_messages()?;
+            // The previous command may have changed the limits.
             self.limits
                 .refresh(&self.shared.options, &self.client.login, self.input_needed <= 1);
             if !self.has_room() {
@@ -83,7 +78,6 @@ impl Connection {
             if self
                 .slice
                 .is_over(&batch, self.output.unsent_bytes() - unsent_before)
-                || batch.message_bytes > core.state.clients.publish_budget(batch.subscribers)
             {
                 return Err(Stopped::Yield);
             }
@@ -92,7 +86,7 @@ impl Connection {
             let next = if core.state.actions.is_empty() {
                 Ok(())
             } else {
-                self.perform_actions(core, &mut batch)
+                self.perform_actions(core)
             };
             let measured = self.time_command(core, &mut stopwatch);
             self.slice.note_command(&mut batch, measured);
@@ -214,18 +208,11 @@ impl Connection {
         self.client.note_partial(false);
     }
 
-    fn drain_messages(&mut self) -> Result<(), Stopped> {
-        if self.client.messages.is_empty() {
-            return Ok(());
-        }
-        match self
-            .client
-            .messages
-            .drain(&mut self.output, MESSAGES_UNSENT_BYTES_MAX)
-        {
-            Drained::All => Ok(()),
-            Drained::Full => Err(Stopped::Backpressure),
-            Drained::Yield => Err(Stopped::Yield),
+    fn take_messages(&mut self) {
+        let messages = self.client.state.borrow_mut().subscriber.take_messages();
+        if !messages.is_empty() {
+            self.output.buffer().extend(messages);
+            self.output.mark(Lsn::ZERO);
         }
     }
 

@@ -8,9 +8,6 @@ use idem_protocol::resp::decode::Limits;
 use crate::clients::Login;
 use crate::config::{Options, SharedOptions};
 
-/// Above this many unsent bytes, messages stay in the Pub/Sub queue, where subscribers share their memory.
-pub(super) const MESSAGES_UNSENT_BYTES_MAX: usize = 256 << 10;
-
 /// Redis's limits before login. The longest HELLO has seven arguments.
 pub(super) const BEFORE_LOGIN: Limits = Limits {
     bulk_bytes: 16 << 10,

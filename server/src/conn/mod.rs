@@ -40,7 +40,7 @@ use tokio::io::AsyncReadExt;
 use tokio::time::timeout_at;
 
 use self::backpressure::Backpressure;
-use self::limits::{ClientLimits, MESSAGES_UNSENT_BYTES_MAX};
+use self::limits::ClientLimits;
 pub(crate) use self::listener::{Listener, accept};
 use self::query_buffer::QueryBuffer;
 use self::replica_waits::ReplicaWaits;
@@ -124,7 +124,7 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         Ok(None) => tracing::debug!(id, %address, "client closed"),
         Ok(Some(reason)) => {
             let mut core = connection.shared.core.borrow_mut();
-            if matches!(reason, DropReason::OutputLimit | DropReason::OutputFull) {
+            if reason == DropReason::OutputFull {
                 core.state.stats.count_output_limit();
             }
             core.state.client_log.dropped(&connection.client, reason);
@@ -135,9 +135,6 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         let mut core = connection.shared.core.borrow_mut();
         core.node
             .discard_transaction(&mut connection.client.session.borrow_mut());
-        core.state
-            .pubsub
-            .remove_client(&mut connection.client.state.borrow_mut().subscriber);
         core.state.clients.remove(&connection.client);
     }
     if connection.becomes_link
@@ -253,14 +250,10 @@ impl Connection {
         self.shared.core.borrow().state.clients.are_over_limit()
     }
 
-    /// Whether the output buffer has room for the next message or reply.
+    /// Whether the output buffer has room for the next reply.
     fn has_room(&self) -> bool {
         let (unsent, query) = (self.output.unsent_bytes(), self.input.bytes().len());
-        if self.client.messages.is_empty() {
-            self.backpressure.has_room(unsent, query, &self.limits)
-        } else {
-            unsent <= MESSAGES_UNSENT_BYTES_MAX
-        }
+        self.backpressure.has_room(unsent, query, &self.limits)
     }
 
     /// Yields to the other ready tasks and starts a new time slice.
@@ -317,15 +310,10 @@ impl Connection {
         let kept = self.client.session.borrow().memory_bytes()
             + self.client.state.borrow().subscriber.memory_bytes()
             + self.socket.stream.buffered_bytes();
-        let waiting = self.client.messages.bytes();
         self.client
-            .note_sizes(self.input.bytes().len(), self.output.unsent_bytes() + waiting);
+            .note_sizes(self.input.bytes().len(), self.output.unsent_bytes());
         let input_bytes = self.input.memory_bytes() + self.decoder.held_bytes() + kept;
-        self.record_buffers(input_bytes, self.output.memory_bytes() + waiting);
-        // Backpressure cannot limit messages, because publishers never wait.
-        if waiting > 0 && self.output.unsent_bytes() + waiting > self.limits.output_bytes {
-            return Some(DropReason::OutputLimit);
-        }
+        self.record_buffers(input_bytes, self.output.memory_bytes());
         self.backpressure
             .has_timed_out()
             .then_some(DropReason::OutputFull)

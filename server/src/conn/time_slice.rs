@@ -16,10 +16,6 @@ const REPLY_BYTES_MAX: usize = 128 << 10;
 /// Maximum duration of a batch, checked every few commands. One SCAN step can cost as much as ten thousand GETs.
 const TIME_MAX: Duration = Duration::from_millis(1);
 const TIME_EVERY: usize = 4;
-/// Extra batch time per woken subscriber. Each wake-up costs a system call, so it should carry several messages.
-const WAKE_COST: Duration = Duration::from_micros(2);
-/// Maximum extra batch time.
-const EXTRA_TIME_MAX: Duration = Duration::from_millis(1);
 
 /// A connection's work since it last yielded.
 #[derive(Debug, Default)]
@@ -34,10 +30,6 @@ pub(super) struct CommandBatch {
     /// The [`boot_time`] at the start of the batch.
     began: Duration,
     executed: usize,
-    /// The subscribers that this batch has scheduled for a wake-up.
-    pub(super) subscribers: usize,
-    /// The message bytes that this batch has queued, counted once per receiver.
-    pub(super) message_bytes: usize,
     /// The [`boot_time`] after the last command, if it was measured.
     measured: Option<Duration>,
 }
@@ -72,7 +64,7 @@ impl TimeSlice {
         let now = || batch.measured.unwrap_or_else(boot_time);
         self.commands >= COMMANDS_MAX
             || reply_bytes > REPLY_BYTES_MAX
-            || (checks_time && now().saturating_sub(batch.began) > TIME_MAX + batch.extra_time())
+            || (checks_time && now().saturating_sub(batch.began) > TIME_MAX)
     }
 }
 
@@ -82,14 +74,8 @@ impl CommandBatch {
         CommandBatch {
             began: boot,
             executed: 0,
-            subscribers: 0,
-            message_bytes: 0,
             measured: None,
         }
-    }
-
-    fn extra_time(&self) -> Duration {
-        (WAKE_COST * u32::try_from(self.subscribers).unwrap_or(u32::MAX)).min(EXTRA_TIME_MAX)
     }
 
     /// Whether the next command is the first of the batch.
@@ -121,15 +107,6 @@ mod tests {
         slice.note_command(&mut measured, Some(batch.began + TIME_MAX));
         assert!(!slice.is_over(&measured, 0));
         slice.note_command(&mut measured, Some(batch.began + TIME_MAX * 2));
-        assert!(slice.is_over(&measured, 0));
-        // Subscribers extend the batch, up to a limit.
-        measured.subscribers = 100;
-        slice.note_command(&mut measured, Some(batch.began + TIME_MAX + WAKE_COST * 100));
-        assert!(!slice.is_over(&measured, 0));
-        measured.subscribers = 1_000_000;
-        slice.note_command(&mut measured, Some(batch.began + TIME_MAX + EXTRA_TIME_MAX));
-        assert!(!slice.is_over(&measured, 0));
-        slice.note_command(&mut measured, Some(batch.began + TIME_MAX * 2 + EXTRA_TIME_MAX));
         assert!(slice.is_over(&measured, 0));
         slice.note_read(READ_BYTES_MAX - 1);
         assert!(!slice.has_read_enough());

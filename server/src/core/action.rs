@@ -8,15 +8,12 @@ use idem_replica::Address;
 use super::shutdown::ShutdownOptions;
 use crate::clients::Quorum;
 use crate::config::Changes;
-use crate::pubsub::Publication;
 
 /// Work that the connection performs before any other command runs. An action cannot fail: its command has validated it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerAction {
     /// Close this connection after its replies are sent.
     Close,
-    /// Deliver a message to its subscribers.
-    Publish(Publication),
     /// Put changed options into effect.
     Configure(Changes),
     /// Log a failed login.

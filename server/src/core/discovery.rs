@@ -1,12 +1,11 @@
 //! Moves Sentinel clients to the current primary, by Sentinel's events and by closing connections.
 
 use idem_cluster::role::{Announcement, Stranding};
-use idem_protocol::Lsn;
 use idem_replica::Address;
 
 use super::state::State;
 use crate::clients::{Client, Clients, DropReason};
-use crate::pubsub::Publication;
+use crate::pubsub::Channel;
 
 /// The `lib-name` of StackExchange.Redis.
 const STACKEXCHANGE_REDIS: &str = "SE.Redis";
@@ -14,36 +13,20 @@ const STACKEXCHANGE_REDIS: &str = "SE.Redis";
 /// Publishes Sentinel's events.
 ///
 /// node-redis does not receive `+switch-master`, because its pattern lacks the plus. It needs the other events.
-pub(super) fn announce(state: &mut State, announcement: &Announcement) {
+pub(super) fn announce(state: &State, announcement: &Announcement) {
+    let (clients, name) = (&state.clients, state.config.options().cluster_name());
     let spaced = |address: &Address| format!("{} {}", address.host, address.port);
+    let master = |primary| format!("master {name} {}", spaced(primary));
     match announcement {
-        Announcement::Down(primary) => publish(state, "+sdown", |name| {
-            format!("master {name} {}", spaced(primary))
-        }),
-        Announcement::Up(primary) => publish(state, "-sdown", |name| {
-            format!("master {name} {}", spaced(primary))
-        }),
+        Announcement::Down(primary) => clients.publish(Channel::Down, &master(primary)),
+        Announcement::Up(primary) => clients.publish(Channel::Up, &master(primary)),
         Announcement::Switched { old, new } => {
             let (from, to) = (spaced(old), spaced(new));
-            publish(state, "+switch-master", |name| format!("{name} {from} {to}"));
-            publish(state, "+slave", |name| {
-                format!("slave {old} {from} @ {name} {to}")
-            });
-            // With RESP2, StackExchange.Redis then reads the roles of all nodes again.
-            publish(state, "__Booksleeve_MasterChanged", |_| "*".to_owned());
+            clients.publish(Channel::Switched, &format!("{name} {from} {to}"));
+            clients.publish(Channel::Replica, &format!("slave {old} {from} @ {name} {to}"));
+            clients.publish(Channel::StackExchange, "*");
         }
     }
-}
-
-fn publish(state: &mut State, channel: &str, message: impl Fn(&str) -> String) {
-    let options = state.config.options();
-    let event = Publication::event(channel, &message(options.cluster_name()));
-    let receivers = state.pubsub.event_receivers(channel.as_bytes());
-    let receivers = receivers.iter().map(|(pattern, ids)| (*pattern, ids.as_slice()));
-    state
-        .clients
-        .publish(&event, receivers, Lsn::ZERO, options.client_output_buffer_limit);
-    while state.clients.wake_subscribers() {}
 }
 
 /// Closes the connections that would otherwise stay on a node that no longer serves as the primary.

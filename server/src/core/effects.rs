@@ -202,10 +202,8 @@ impl Serving<'_> {
     }
 
     fn drop_waiting_clients(&self, released: Progress) {
-        let is_unconfirmed = released.lsn < self.node.appended();
         for client in self.state.clients.active(None) {
-            // A queued Pub/Sub message may announce an unconfirmed write.
-            if !released.covers(client.depends_on()) || (is_unconfirmed && !client.messages.is_empty()) {
+            if !released.covers(client.depends_on()) {
                 client.disconnect(DropReason::NotCommitted);
             }
         }

@@ -101,7 +101,6 @@ impl Serving<'_> {
             } => {
                 if let Some(usec) = sync_usec {
                     state.stats.count_sync(usec);
-                    state.monitoring.record_sync(usec, state.clock.now());
                 }
                 if let Some(buffer) = buffer {
                     state.stats.count_group(u64::from(records));

@@ -25,15 +25,14 @@ pub(crate) struct Shared {
     /// Every task that holds this handle.
     pub(crate) tasks: Tasks,
     pub(super) work: Notify,
-    published: Notify,
     stop: Notify,
     is_stopping: Cell<bool>,
 }
 
 impl Shared {
-    /// Wraps `core`, and starts the task that wakes subscribers.
-    pub(crate) fn start(core: Core) -> Rc<Shared> {
-        let shared = Rc::new(Shared {
+    /// Wraps `core`.
+    pub(crate) fn new(core: Core) -> Rc<Shared> {
+        Rc::new(Shared {
             options: core.state.config.shared(),
             permits: Rc::clone(&core.state.permits),
             traffic: core.state.stats.traffic(),
@@ -41,32 +40,14 @@ impl Shared {
             tick_length: tick_length(),
             tasks: Tasks::default(),
             work: Notify::new(),
-            published: Notify::new(),
             stop: Notify::new(),
             is_stopping: Cell::new(false),
-        });
-        shared.tasks.spawn(Rc::clone(&shared).wake_subscribers());
-        shared
+        })
     }
 
     /// Makes the core loop check for due work, such as an open group.
     pub(crate) fn wake_core(&self) {
         self.work.notify_one();
-    }
-
-    /// Schedules the wake-up of the subscribers that have new messages.
-    pub(crate) fn note_published(&self) {
-        self.published.notify_one();
-    }
-
-    /// Wakes subscribers in batches. Other clients run between two batches.
-    async fn wake_subscribers(self: Rc<Shared>) {
-        loop {
-            self.published.notified().await;
-            while self.core.borrow_mut().state.clients.wake_subscribers() {
-                tokio::task::yield_now().await;
-            }
-        }
     }
 
     /// Begins to end the run. The listener stops. Connections answer the commands that have arrived, then close.

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use idem_cluster::role::{Overview, RoleMachine};
-use idem_protocol::{DeploymentId, Lsn, UnixMs};
+use idem_protocol::{DeploymentId, UnixMs};
 
 use super::action::ServerAction;
 use super::shards::Sharding;
@@ -13,7 +13,6 @@ use crate::clients::{ClientLog, Clients, Pause, Permits, client_bounds};
 use crate::config::Configuration;
 use crate::os::clock::{Clock, boot_time, wall_time};
 use crate::os::logging::Levels;
-use crate::pubsub::{PubSub, Publication};
 use crate::replication::ControlStore;
 use crate::scrub::Scrubber;
 use crate::snapshot::Snapshots;
@@ -59,8 +58,6 @@ pub struct State {
     pub permits: Rc<Permits>,
     /// Rate limits for log lines that clients cause.
     pub client_log: ClientLog,
-    /// All subscriptions.
-    pub pubsub: PubSub,
     /// The role and the links.
     pub role: RoleMachine,
     /// The slots and the other shards, with `cluster-enabled` and an open log.
@@ -92,9 +89,6 @@ pub struct State {
 /// The expensive work of one transaction. It is limited, because EXEC cannot yield to other clients.
 #[derive(Debug, Default)]
 pub(crate) struct ExecUsage {
-    /// Message bytes, counted once per receiver.
-    pub(crate) message_bytes: usize,
-    pub(crate) matching_steps: usize,
     pub(crate) users_file_uses: usize,
     pub(crate) role_changes: usize,
 }
@@ -110,7 +104,6 @@ impl State {
             clients: Clients::new(options.client_buffers_total),
             permits: Rc::new(Permits::new(client_bounds(options))),
             client_log: ClientLog::default(),
-            pubsub: PubSub::default(),
             role: RoleMachine::default(),
             sharding: None,
             control: ControlStore::default(),
@@ -156,13 +149,5 @@ impl State {
             Some(topology) => (topology.register.epoch > 0).then_some(topology.cluster),
             None => Some(self.stats.identity().cluster),
         }
-    }
-
-    /// Queues a message that waits for `lsn`. Returns the number of newly scheduled subscribers and the queued bytes.
-    /// The caller must wake the subscribers.
-    pub(crate) fn publish(&mut self, publication: &Publication, lsn: Lsn) -> (usize, usize) {
-        let limit = self.config.options().client_output_buffer_limit;
-        self.clients
-            .publish(publication, self.pubsub.receivers(publication), lsn, limit)
     }
 }

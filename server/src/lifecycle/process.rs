@@ -113,7 +113,7 @@ impl Process {
         state.clock = Clock::resume(wall_time(), control.clock_offset_ms, UnixMs::ZERO, boot_time());
         // `open` reports an invalid stored address.
         state.role = RoleMachine::new(&control, None, boot_time()).unwrap_or_default();
-        let shared = Shared::start(Core::new(state, node));
+        let shared = Shared::new(Core::new(state, node));
         shared
             .tasks
             .spawn(conn::accept(Rc::clone(&shared), Rc::clone(&self.listeners)));

@@ -1,6 +1,7 @@
-//! CLIENT LIST, KILL and PAUSE over real connections, plus SLOWLOG and the layout of INFO.
+//! CLIENT LIST, KILL and PAUSE over real connections, plus subscriptions, SLOWLOG and the layout of INFO.
 
 mod listing;
 mod monitoring;
 mod pauses;
+mod subscriptions;
 mod support;

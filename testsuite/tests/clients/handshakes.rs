@@ -277,12 +277,7 @@ fn idle_connections_stay_open() {
     for _ in 0..1_000 {
         assert_eq!(busy.ask("INCR n").as_error(), None);
     }
-    assert_eq!(busy.ask("PUBLISH idle x"), Value::Int(100));
     for (index, client) in idle.iter_mut().enumerate() {
-        if index % 3 == 0 {
-            let message = client.receive().unwrap();
-            assert_eq!(message.as_items().map(<[Value]>::len), Some(3), "{message:?}");
-        }
         assert_eq!(client.ask("PING").as_error(), None, "connection {index}");
     }
 }

@@ -200,9 +200,6 @@ fn subscribed(address: SocketAddr) {
         };
         assert_eq!(next(), "\"psubscribe\",\"n[ae]ws\",1");
         assert_eq!(next(), "\"psubscribe\",\"other\",2");
-        let mut client = Client::connect(address).unwrap();
-        client.call(&[b"PUBLISH", b"news", b"a b"]).unwrap();
-        assert_eq!(next(), "\"pmessage\",\"n[ae]ws\",\"news\",\"a b\"");
     }
 }
 

@@ -167,46 +167,26 @@ fn watch(endpoint: &Endpoint) {
 }
 
 fn subscribed_mode(endpoint: &Endpoint) {
-    let (mut con, mut listening) = (endpoint.connect(), endpoint.connect());
+    let mut listening = endpoint.connect();
     let mut listener = listening.as_pubsub();
     listener.subscribe(&["news", "more"]).unwrap();
     listener.psubscribe("n[ae]*").unwrap();
-    assert_eq!(con.publish::<_, _, i64>("news", b"\0\xff").unwrap(), 2);
-    let message = listener.get_message().unwrap();
-    assert_eq!(
-        (message.get_channel_name(), message.get_payload_bytes()),
-        ("news", &b"\0\xff"[..])
-    );
-    let message = listener.get_message().unwrap();
-    assert!(message.from_pattern());
     assert_eq!(listener.ping::<Vec<String>>().unwrap(), ["pong", ""]);
-    let sent: (i64, i64) = pipe()
-        .atomic()
-        .publish("more", "1")
-        .publish("none", "2")
-        .query(&mut con)
-        .unwrap();
-    assert_eq!(sent, (1, 0));
-    assert_eq!(listener.get_message().unwrap().get_payload::<i64>().unwrap(), 1);
     listener.punsubscribe("n[ae]*").unwrap();
     listener.unsubscribe("news").unwrap();
-    assert_eq!(con.publish::<_, _, i64>("news", "x").unwrap(), 0);
     drop(listener);
     // Dropping the listener unsubscribes, so the connection accepts all commands again.
     assert_eq!(listening.get::<_, Option<String>>("none").unwrap(), None);
-    assert_eq!(con.publish::<_, _, i64>("more", "x").unwrap(), 0);
 }
 
 fn pushes(endpoint: &Endpoint) {
-    let (mut con, mut listener) = (endpoint.connect(), endpoint.connect());
+    let mut listener = endpoint.connect();
     let (sender, arrivals) = std::sync::mpsc::channel::<PushInfo>();
     listener.set_push_sender(sender);
     listener.subscribe_resp3("news").unwrap();
     listener.psubscribe_resp3("n[ae]*").unwrap();
     // In RESP3, a subscribed connection accepts every command. The library collects pushes while it reads replies.
     listener.set::<_, _, ()>("a", "1").unwrap();
-    assert_eq!(con.publish::<_, _, i64>("news", b"\0\xff").unwrap(), 2);
-    // The message was sent before this reply, so the library has read it afterwards.
     assert_eq!(listener.get::<_, String>("a").unwrap(), "1");
     listener.unsubscribe_resp3("news").unwrap();
     listener.punsubscribe_resp3("n[ae]*").unwrap();
@@ -216,11 +196,6 @@ fn pushes(endpoint: &Endpoint) {
     let expected = vec![
         (PushKind::Subscribe, vec![bulk(b"news"), Value::Int(1)]),
         (PushKind::PSubscribe, vec![bulk(b"n[ae]*"), Value::Int(2)]),
-        (PushKind::Message, vec![bulk(b"news"), bulk(b"\0\xff")]),
-        (
-            PushKind::PMessage,
-            vec![bulk(b"n[ae]*"), bulk(b"news"), bulk(b"\0\xff")],
-        ),
         (PushKind::Unsubscribe, vec![bulk(b"news"), Value::Int(1)]),
         (PushKind::PUnsubscribe, vec![bulk(b"n[ae]*"), Value::Int(0)]),
     ];

@@ -117,10 +117,7 @@ fn a_replica_rejects_writes_even_if_they_would_change_nothing() {
         replies.starts_with("OK; -READONLY ") && replies.contains("; -EXECABORT"),
         "{replies}"
     );
-    assert_eq!(
-        replica.ask("MULTI; GET k; EXEC; PUBLISH news 1; SAVE"),
-        "OK; QUEUED; [v]; :0; OK"
-    );
+    assert_eq!(replica.ask("MULTI; GET k; EXEC; SAVE"), "OK; QUEUED; [v]; OK");
     assert!(replica.ask("IDEM op INSPECT").contains("state pending"));
     stop_and_compare(&primary, &replica);
 }

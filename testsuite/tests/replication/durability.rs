@@ -118,7 +118,6 @@ fn client_durability_holds_every_reply_that_reveals_an_unreplicated_write() {
         "ROLE",
         "CONFIG GET port",
         "CLIENT ID",
-        "PUBLISH news 1",
         "MULTI",
         "SET d 1",
     ] {

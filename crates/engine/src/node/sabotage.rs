@@ -15,11 +15,6 @@ impl Node {
         self.sabotage = sabotage;
     }
 
-    /// Whether Pub/Sub messages bypass the barrier.
-    pub fn messages_skip_barrier(&self) -> bool {
-        self.sabotage == Sabotage::MessageBeforeSync
-    }
-
     /// Commits an IDEM transition without its deadline. Returns `None` if the bug does not apply to this record.
     pub(super) fn commit_without_deadline<L: Log>(
         &mut self,

@@ -81,8 +81,6 @@ static TABLE: [CommandSpec; COUNT] = [
     cluster::READONLY,
     cluster::READWRITE,
     pubsub::PSUBSCRIBE,
-    pubsub::PUBLISH,
-    pubsub::PUBSUB,
     pubsub::PUNSUBSCRIBE,
     pubsub::SUBSCRIBE,
     pubsub::UNSUBSCRIBE,

@@ -57,7 +57,8 @@ pub(super) fn clients(page: &mut Page, state: &State, _: &Node) {
         "idem_clients_blocked",
         "Clients that wait for space, a pause or replicas.",
     );
-    page.field("pubsub_clients", state.pubsub.client_count());
+    let subscribers = clients.active(None).filter(|client| client.is_subscribed());
+    page.field("pubsub_clients", subscribers.count());
     let left_ms = state.pause.left_ms(state.clock.now());
     page.field("paused_actions", if left_ms > 0 { "write" } else { "none" });
     page.field("paused_timeout_milliseconds", left_ms);
@@ -72,8 +73,6 @@ pub(super) fn stats(page: &mut Page, state: &State, node: &Node) {
         .counter("idem_evicted_keys_total", "Keys evicted at maxmemory.");
     page.field("keyspace_hits", counters.keyspace_hits);
     page.field("keyspace_misses", counters.keyspace_misses);
-    page.field("pubsub_channels", state.pubsub.channel_count());
-    page.field("pubsub_patterns", state.pubsub.pattern_count());
     page.field("total_error_replies", counters.errors.total());
     state.stats.write_drops(page);
     let denials = Metric::counter("idem_acl_denials_total", "Failed logins and denied commands.");

@@ -80,7 +80,7 @@ pub enum Step {
         /// The source text of the pattern.
         text: String,
     },
-    /// `<< pattern` or `name<< pattern`: a Pub/Sub message, or a further reply to a command that has several.
+    /// `<< pattern` or `name<< pattern`: a further reply to a command that has several.
     Message {
         /// The connection's name.
         connection: String,

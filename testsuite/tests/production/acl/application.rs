@@ -148,7 +148,7 @@ fn the_documented_rules_allow_each_job_and_protect_the_records() {
         (
             "payments",
             "IDEM payments:1 BEGIN f o 9000; INFO; ROLE; SENTINEL MASTERS; PSUBSCRIBE [-+]sdown",
-            "PUBLISH +switch-master x",
+            "SUBSCRIBE news",
         ),
         (
             "operator",

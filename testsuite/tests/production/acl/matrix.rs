@@ -33,7 +33,7 @@ const PATTERNS: [(char, &str); 6] = [
 ];
 
 /// A call, the command rules that allow it, and the patterns that allow it.
-const CALLS: [(&str, &str, &str); 21] = [
+const CALLS: &[(&str, &str, &str)] = &[
     ("GET p:1", "arsn", "*PR2"),
     ("GET P:1", "arsn", "*"),
     ("MGET p:1 q:1", "arsn", "*2"),
@@ -48,8 +48,6 @@ const CALLS: [(&str, &str, &str); 21] = [
     ("HSET p:h f v", "awk", "*PW2"),
     ("KEYS none", "ark", "-*PRW2"),
     ("CONFIG GET port", "a", "-*PRW2"),
-    ("PUBLISH p:1 q:1", "akn", "*P"),
-    ("PUBLISH q:1 p:1", "akn", "*"),
     ("IDEM p:i BEGIN f o 9000", "awbi", "*P"),
     ("IDEM p:i COMPLETE f o r", "awi", "*P"),
     ("IDEM p:i abort f o", "aw", "*P"),

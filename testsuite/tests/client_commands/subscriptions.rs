@@ -1,15 +1,15 @@
-//! Compares Pub/Sub replies byte for byte with a real `redis-server`.
+//! Subscribers over real connections. The cluster's tests cover the messages.
 
 use std::net::SocketAddr;
 
 use idem_testsuite::contract::RedisTarget;
+use idem_testsuite::process::Idemd;
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::TIMEOUT;
 
-use super::support::{options, start};
+use super::support::{is_closed, options};
 
-/// Omits publishing to the client's own channel, because Redis 7.0 sends that message before the reply.
 #[test]
 fn replies_match_redis_byte_for_byte() {
     const LINES: &[&str] = &[
@@ -26,16 +26,12 @@ fn replies_match_redis_byte_for_byte() {
         "UNSUBSCRIBE",
         "UNSUBSCRIBE",
         "PUNSUBSCRIBE q*",
-        "PUBSUB NUMPAT",
         "SELECT 1",
         "ECHO x",
         "CLIENT ID x",
-        "PUBLISH unused x",
         "SUBSCRIBE",
         "RESET",
         "PING",
-        "PUBSUB CHANNELS x*",
-        "PUBSUB NUMSUB",
         "PUNSUBSCRIBE",
         "SUBSCRIBE last",
         "QUIT",
@@ -45,7 +41,7 @@ fn replies_match_redis_byte_for_byte() {
         Ok(redis) => redis,
         Err(reason) => return skip("replies_match_redis_byte_for_byte", &reason),
     };
-    let server = start(&dir, &options());
+    let server = Idemd::start(&dir.data(), &options());
     for protocol in ["2", "3"] {
         let (ours, theirs) = (
             conversation(server.address(), protocol, LINES),
@@ -57,6 +53,19 @@ fn replies_match_redis_byte_for_byte() {
             "RESP{protocol}"
         );
     }
+}
+
+#[test]
+fn a_subscriber_is_not_idle() {
+    let dir = TestDir::new("pubsub-idle", 1);
+    let server = Idemd::start(&dir.data(), &options().option("timeout", "1"));
+    let mut subscriber = server.client();
+    subscriber.ask("SUBSCRIBE +switch-master");
+    // This client is younger, so the subscriber would reach the timeout first.
+    let mut idle = server.client();
+    idle.ask("PING");
+    assert!(is_closed(&mut idle));
+    assert_eq!(subscriber.ask("PING").as_error(), None);
 }
 
 /// Sends `lines` and returns all bytes received until the server closes, except the reply to HELLO.
