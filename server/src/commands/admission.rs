@@ -10,8 +10,7 @@ use super::context::Context;
 use super::{pubsub, routing};
 use crate::clients::Wait;
 
-pub(super) const LOADING: &str =
-    "LOADING The server is loading its data; the command was not executed. Retry later.";
+const LOADING: &str = "LOADING The server is loading its data; the command was not executed. Retry later.";
 
 /// The error reply, if the command must not run. Permissions come first, because the other errors reveal the node's state.
 #[inline]

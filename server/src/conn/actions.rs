@@ -5,7 +5,7 @@ use idem_cluster::role::Event as RoleEvent;
 use super::Connection;
 use super::stopped::Stopped;
 use crate::clients::Wait;
-use crate::core::{Core, ServerAction, ShutdownOptions};
+use crate::core::{Core, ServerAction};
 
 impl Connection {
     /// Performs all pending actions. Returns an error if the connection must not run its next command now.
@@ -48,7 +48,12 @@ impl Connection {
                     sharding.shard.request(self.client.id, request);
                 }
                 ServerAction::BackgroundSave => core.state.snapshots.request(None),
-                ServerAction::Shutdown(options) => result = Err(self.request_shutdown(core, options)),
+                ServerAction::Shutdown { now } => {
+                    tracing::info!(id = self.client.id, address = %self.client.address, "a client sent SHUTDOWN");
+                    self.has_sent_shutdown = true;
+                    core.state.shutdown.begin(now);
+                    result = Err(Stopped::Closing);
+                }
                 ServerAction::SetPrimary(primary) => {
                     core.serving().drive(RoleEvent::ReplicaOf(primary));
                     // The next command must find the new role.
@@ -73,17 +78,5 @@ impl Connection {
             }
         }
         result
-    }
-
-    fn request_shutdown(&mut self, core: &mut Core, options: ShutdownOptions) -> Stopped {
-        tracing::info!(id = self.client.id, address = %self.client.address, "a client sent SHUTDOWN");
-        self.has_sent_shutdown = true;
-        if !options.save {
-            core.state.shutdown.begin(options.now);
-            return Stopped::Closing;
-        }
-        core.state.shutdown.begin_after_save(self.client.id, options);
-        core.state.snapshots.request(Some(self.client.id));
-        self.block(core, Wait::Background, false)
     }
 }

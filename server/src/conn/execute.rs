@@ -238,16 +238,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Replies to SAVE, SHUTDOWN SAVE, FAILOVER or NODES once the work is done.
+    /// Replies to SAVE, FAILOVER, NODES or SHARDS once the work is done.
     fn finish_background(&mut self) -> Result<(), Stopped> {
-        let mut result = self.client.take_background_result().ok_or(Stopped::Blocked)?;
-        if self.has_sent_shutdown {
-            if self.shared.core.borrow().state.shutdown.has_begun() {
-                return Err(Stopped::Closing);
-            }
-            self.has_sent_shutdown = false;
-            result = Err("ERR Errors trying to SHUTDOWN. Check logs.".to_owned());
-        }
+        let result = self.client.take_background_result().ok_or(Stopped::Blocked)?;
         let reply = match result {
             Ok(()) => Reply::Ok,
             Err(error) => Reply::error(error),

@@ -77,7 +77,7 @@ struct Connection {
     becomes_link: bool,
     /// The wait of the current command.
     blocked: Option<Wait>,
-    /// The socket stays open until the process exits, if this client's SHUTDOWN succeeds.
+    /// The socket stays open until the process exits.
     has_sent_shutdown: bool,
     /// The client has closed its sending side.
     eof: bool,
@@ -154,7 +154,7 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         return;
     }
     connection.shared.wake_core();
-    if connection.has_sent_shutdown && connection.shared.core.borrow().state.shutdown.has_begun() {
+    if connection.has_sent_shutdown {
         // As with Redis, `redis-cli SHUTDOWN` returns when the process exits. A script can then use the directory.
         return std::mem::forget(connection.socket);
     }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use idem_cluster::role::Change;
 use idem_replica::Address;
 
-use super::shutdown::ShutdownOptions;
 use crate::clients::Quorum;
 use crate::config::Changes;
 
@@ -31,7 +30,10 @@ pub enum ServerAction {
     /// Start a snapshot, or schedule one after the running one.
     BackgroundSave,
     /// Stop the server.
-    Shutdown(ShutdownOptions),
+    Shutdown {
+        /// `SHUTDOWN NOW`.
+        now: bool,
+    },
     /// Follow this primary, or become one.
     SetPrimary(Option<Address>),
     /// Change the primary or the voters of the cluster, and reply with the outcome.

@@ -47,14 +47,13 @@ pub(super) async fn run(shared: Rc<Shared>) {
             });
     }
     for client in state.snapshots.finish(result.as_ref().ok().copied(), records) {
-        state.shutdown.saved(client, result.is_ok());
         let reply = result
             .clone()
             .map(drop)
             .map_err(|reason| format!("the snapshot failed: {reason}"));
         state.clients.finish_background(client, reply);
     }
-    // The core loop may have to start a scheduled snapshot, or the shutdown.
+    // The core loop may have to start a scheduled snapshot.
     shared.wake_core();
 }
 

@@ -128,7 +128,7 @@ fn check_loading(node: &Node, fields: &[&str], finish: impl FnOnce()) {
     }
     assert_eq!(ask(client, "AUTH app secret; SELECT 5"), "OK; OK");
     assert!(ask(client, "HELLO 2").contains("proto :2"));
-    for command in ["PING", "GET k", "IDEM op BEGIN f o 1000", "SHUTDOWN SAVE"] {
+    for command in ["PING", "GET k", "IDEM op BEGIN f o 1000", "SAVE"] {
         assert_eq!(ask(client, command), "-LOADING", "{command}");
     }
     let info = ask(client, "INFO everything");

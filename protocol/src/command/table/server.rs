@@ -276,7 +276,7 @@ pub(super) const SHUTDOWN: CommandSpec = CommandSpec {
     categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Syncs the log and stops the server.",
     family: "server",
-    syntax: "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
+    syntax: "[NOSAVE] [NOW] [FORCE]",
     ..BASE
 };
 
