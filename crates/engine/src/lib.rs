@@ -1,6 +1,6 @@
 //! The data commands: the keyspace, what each command changes, and when its reply may be sent.
 //!
-//! Start with [`Node::execute`]. Commands about connections or the server process belong to the [`Host`].
+//! Start with [`Node::execute`]. Commands about connections or the server process belong to the server.
 //!
 //! # Vocabulary
 //!

@@ -2,7 +2,7 @@
 
 use idem_protocol::UnixMs;
 use idem_protocol::command::errors::Text;
-use idem_protocol::command::{self, Flags, Route, SubcommandId};
+use idem_protocol::command::{self, CommandId, Flags, Route, SubcommandId};
 use idem_protocol::resp::Args;
 
 /// A command whose name, subcommand and arity match the command table.
@@ -34,6 +34,18 @@ impl<'a> Request<'a> {
     /// Whether the command may change data.
     pub fn may_write(&self) -> bool {
         self.route.flags().contains(Flags::WRITE)
+    }
+
+    /// Whether [`Node::execute`](crate::Node::execute) implements the command. The server implements all other commands,
+    /// and a transaction cannot contain those.
+    #[inline]
+    pub fn is_for_engine(&self) -> bool {
+        use CommandId::{Discard, Echo, Exec, Multi, Ping, Select, Unwatch, Watch};
+        self.route.flags().intersects(Flags::WRITE.with(Flags::READONLY))
+            || matches!(
+                self.route.spec.id,
+                Discard | Echo | Exec | Multi | Ping | Select | Unwatch | Watch
+            )
     }
 
     /// Whether a write by this command is subject to `maxmemory`.

@@ -13,9 +13,7 @@ pub struct Session {
     pub db: u8,
     /// The encoding of replies.
     pub protocol: Protocol,
-    /// `CLIENT NO-TOUCH`: commands do not update access times.
-    pub no_touch: bool,
-    /// The connection has Pub/Sub subscriptions. The host maintains this for [`eligible`](crate::group::eligible).
+    /// The connection has Pub/Sub subscriptions. The server maintains this for PING and [`eligible`](crate::group::eligible).
     pub subscribed: bool,
     pub(crate) transaction: Option<Box<Transaction>>,
     pub(crate) watched: Watched,

@@ -98,13 +98,8 @@ pub(super) fn log_in(
             reason: Reason::Auth,
             object: request.args.name(),
         };
-        let moment = if context.state.exec_usage.is_some() {
-            Moment::Exec
-        } else {
-            Moment::Arrival
-        };
-        record(denial, name, request, context, session, moment);
-        context.defer(ServerAction::LoginFailed);
+        record(denial, name, request, context, session, Moment::Arrival);
+        context.state.client_log.login_failed(context.client.address);
         return Err("WRONGPASS invalid username-password pair or user is disabled.".into());
     };
     assign(context.client, Some(user), context);

@@ -15,9 +15,6 @@ use super::reply::{CommandResult, int, text, unknown_arguments};
 use crate::acl::{self, DEFAULT_USER, DenialLog, User, Users};
 use crate::os::entropy::random;
 
-/// Each LOAD or SAVE blocks all clients.
-const FILE_USES_PER_EXEC_MAX: usize = 16;
-
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
     let users = &context.state.acl.users;
     match request.subcommand().ok_or_else(errors::syntax)? {
@@ -99,16 +96,7 @@ fn save<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     Ok(Reply::Ok)
 }
 
-fn users_file(context: &mut Context<'_>) -> Result<PathBuf, Text> {
-    if let Some(usage) = &mut context.state.exec_usage {
-        usage.users_file_uses += 1;
-        if usage.users_file_uses > FILE_USES_PER_EXEC_MAX {
-            return Err(format!(
-                "ERR more than {FILE_USES_PER_EXEC_MAX} ACL LOADs or SAVEs in one transaction"
-            )
-            .into());
-        }
-    }
+fn users_file(context: &Context<'_>) -> Result<PathBuf, Text> {
     let path = context.state.config.options().users_file.clone();
     path.ok_or("ERR This instance is not configured to use an ACL file. Start it with --users-file".into())
 }

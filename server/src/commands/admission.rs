@@ -23,6 +23,13 @@ pub(super) fn refusal(
     if let Err(error) = access::check(request, context, session, Moment::Arrival) {
         return Ok(Some(error));
     }
+    // QUIT and RESET end the transaction.
+    if session.queued().is_some()
+        && !request.is_for_engine()
+        && !matches!(request.route.spec.id, CommandId::Quit | CommandId::Reset)
+    {
+        return Ok(Some(not_in_transaction(request)));
+    }
     let state = &context.state;
     if state.phase.is_loading() && !runs_while_loading(request) {
         if request.route.spec.id == CommandId::Watch {
@@ -51,6 +58,12 @@ pub(super) fn refusal(
         }
     }
     Ok(pubsub::check_allowed(request.route, session).err())
+}
+
+#[cold]
+fn not_in_transaction(request: Request<'_>) -> Text {
+    let name = request.route.full_name();
+    format!("ERR Command not allowed inside a transaction; send '{name}' before MULTI or after EXEC").into()
 }
 
 /// The commands with which libraries set up a connection, and those that report or stop the load. None of them uses the

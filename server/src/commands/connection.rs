@@ -1,4 +1,4 @@
-//! `AUTH`, `DEPLOYMENT`, `HELLO`, `PING`, `QUIT` and `RESET`.
+//! `AUTH`, `DEPLOYMENT`, `HELLO`, `QUIT` and `RESET`.
 
 use idem_engine::request::excerpt;
 use idem_engine::{Request, Session};
@@ -47,25 +47,12 @@ pub(super) fn auth<'a>(
     Ok(Reply::Ok)
 }
 
-pub(super) fn ping<'a>(request: Request<'a>, session: &Session) -> CommandResult<'a> {
-    match request.args.len() {
-        // A RESP2 subscriber expects only arrays.
-        1 | 2 if session.subscribed && session.protocol == Protocol::Resp2 => Ok(Reply::Array(vec![
-            Reply::text("pong"),
-            Reply::Bulk(request.arg(1)),
-        ])),
-        1 => Ok(Reply::Pong),
-        2 => Ok(Reply::Bulk(request.arg(1))),
-        _ => Err(errors::wrong_arguments(request.route.full_name())),
-    }
-}
-
 pub(super) fn quit<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     context.defer(ServerAction::Close);
     Ok(Reply::Ok)
 }
 
-/// Resets the client's state, except for its library name and version. The node has already reset the session.
+/// Resets the client's state, except for its library name and version. The caller has already reset the session.
 pub(super) fn reset<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     let mut state = context.client.state.borrow_mut();
     state.name.clear();

@@ -31,7 +31,7 @@ impl Context<'_> {
             .ok_or("ERR This instance has cluster support disabled")
     }
 
-    /// Schedules `action` for after the commit.
+    /// Schedules `action` for after the command.
     pub(super) fn defer(&mut self, action: ServerAction) {
         self.state.actions.push(action);
     }

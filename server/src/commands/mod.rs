@@ -1,12 +1,12 @@
 //! The entry point for every command, and the commands about connections and the server itself.
 //!
 //! ```text
-//! execute ─▶ resolve ─▶ allowed? paused? ─▶ Node::execute ─┬─ data command ───▶ the engine decides and commits
-//!                                                          └─ server command ─▶ `dispatch`, through the Host trait
+//! execute ─▶ resolve ─▶ allowed? paused? ─┬─ data command ───▶ Node::execute decides and commits
+//!                                         └─ server command ─▶ `dispatch`
 //! ```
 //!
-//! A server command changes its own state immediately, so later commands of a transaction see the change. Effects on the
-//! rest of the server are [`ServerAction`]s, which the connection performs after the commit.
+//! A server command changes the [`State`](crate::core::State) directly. Effects on sockets, threads and the data are
+//! [`ServerAction`]s, which the connection performs before the next command. A transaction cannot contain a server command.
 
 mod access;
 mod acl;
@@ -48,7 +48,7 @@ use self::reply::{CommandResult, int, shorten};
 use self::timing::Sample;
 pub(crate) use self::wait::check_wait;
 use crate::clients::{DropReason, Wait};
-use crate::core::{ExecUsage, ServerAction};
+use crate::core::ServerAction;
 use crate::pubsub::Topic;
 
 /// Runs one command and appends its reply to `out`. Returns the lsn that the reply depends on.
@@ -73,15 +73,16 @@ pub fn execute<L: Log>(
             if let Some(error) = refusal(request, context, session, node)? {
                 node.reject(session, args, error, out);
             } else {
-                context.state.exec_usage =
-                    (request.route.spec.id == CommandId::Exec).then(ExecUsage::default);
                 let sample = Sample::begin(node.command_stats_mut().row(request.route));
-                depends_on =
+                depends_on = if request.is_for_engine() {
                     node.execute(session, request, log, context, out)
                         .map_err(|retry| match retry {
                             Retry::Later => Wait::LogSpace,
                             Retry::LoadFirst => Wait::Load,
-                        })?;
+                        })?
+                } else {
+                    run_server_command(request, context, session, node, out)
+                };
                 if let Some(sample) = sample {
                     sample.end(node.command_stats_mut().row(request.route));
                 }
@@ -122,22 +123,31 @@ impl Host for Context<'_> {
         let outcome = if is_abort { "aborted" } else { "completed" };
         self.state.log_resolved(self.client, outcome, &key);
     }
+}
 
-    fn execute<'a>(
-        &'a mut self,
-        request: Request<'a>,
-        session: &mut Session,
-        node: &Node,
-    ) -> (Reply<'a>, Lsn) {
-        // Only the slow log reveals keys and values. It can list a write that is not on disk yet.
-        let depends_on = match request.subcommand() {
-            Some(SubcommandId::SlowlogGet) => node.appended(),
-            _ => Lsn::ZERO,
-        };
-        (
-            dispatch(request, self, session, node).unwrap_or_else(Reply::Error),
-            depends_on,
-        )
+/// Returns the lsn that the reply depends on.
+fn run_server_command(
+    request: Request<'_>,
+    context: &mut Context<'_>,
+    session: &mut Session,
+    node: &mut Node,
+    out: &mut Vec<u8>,
+) -> Lsn {
+    match request.route.spec.id {
+        // The reported peak must never be below a reported `used_memory`.
+        CommandId::Info => node.note_peak(),
+        CommandId::Reset => {
+            node.discard_transaction(session);
+            *session = Session::default();
+        }
+        _ => {}
+    }
+    let reply = dispatch(request, context, session, node).unwrap_or_else(Reply::Error);
+    node.finish_server_command(session, request.route, &reply, out);
+    // Only the slow log reveals keys and values. It can list a write that is not on disk yet.
+    match request.subcommand() {
+        Some(SubcommandId::SlowlogGet) => node.appended(),
+        _ => Lsn::ZERO,
     }
 }
 
@@ -162,14 +172,12 @@ fn dispatch<'a>(
         CommandId::Config => config::execute(request, context),
         CommandId::Debug => debug::execute(request, context),
         CommandId::Deployment => connection::deployment(context),
-        CommandId::Echo => Ok(Reply::Bulk(request.arg(1))),
         CommandId::Failover => nodes::failover(request, context),
         CommandId::Hello => connection::hello(request, context, session, node.is_replica()),
         CommandId::Idemrepl => replication::idemrepl(request, context),
         CommandId::Info => info::execute(request, context, node),
         CommandId::Lastsave => Ok(int(context.state.snapshots.last_saved_seconds())),
         CommandId::Nodes => nodes::execute(request, context),
-        CommandId::Ping => connection::ping(request, session),
         CommandId::Psubscribe => pubsub::subscribe(request, context.client, Topic::Pattern),
         CommandId::Punsubscribe => pubsub::unsubscribe(request, context.client, Topic::Pattern),
         CommandId::Quit => connection::quit(context),

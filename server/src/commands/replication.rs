@@ -8,19 +8,16 @@ use idem_replica::Address;
 
 use super::context::Context;
 use super::reply::{CommandResult, int, text};
-use super::wait::{check_wait, parse_wait};
+use super::wait::parse_wait;
 use crate::core::figures::{replication_offset, shown_primary};
 use crate::core::{ServerAction, State};
 use crate::os::clock::boot_time;
 use crate::replication::is_own_address;
 
-/// Each role change syncs the control file while all clients wait.
-const ROLE_CHANGES_PER_EXEC_MAX: usize = 16;
-
 const MANAGED_BY_CLUSTER: &str = "ERR REPLICAOF and SLAVEOF are not allowed on a cluster node. The cluster elects its own \
     primary, and a real Sentinel must not manage a cluster. FAILOVER moves the primary.";
 
-/// Stores the role before the reply. The node changes its role after the command or its transaction.
+/// Stores the role before the reply.
 pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
     if context.cluster().is_ok() {
         return Err(MANAGED_BY_CLUSTER.into());
@@ -45,14 +42,6 @@ pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> 
         }
         Some(address)
     };
-    if let Some(usage) = &mut context.state.exec_usage {
-        usage.role_changes += 1;
-        if usage.role_changes > ROLE_CHANGES_PER_EXEC_MAX {
-            return Err(
-                format!("ERR more than {ROLE_CHANGES_PER_EXEC_MAX} role changes in one transaction").into(),
-            );
-        }
-    }
     let State { role, control, .. } = &*context.state;
     if primary.is_none() && role.is_replica_disk_full() {
         return Err(
@@ -124,17 +113,13 @@ pub(super) fn replicas<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
     Reply::Array(context.state.role.replicas().map(entry).collect())
 }
 
-/// Outside a transaction, this encodes no reply. The connection replies when the wait ends.
+/// Encodes no reply. The connection replies when the wait ends.
 pub(super) fn wait<'a>(request: Request<'a>, context: &mut Context<'_>, node: &Node) -> CommandResult<'a> {
     if node.is_replica() {
         let name = request.route.spec.name.to_ascii_uppercase();
         return Err(format!("ERR {name} cannot be used with replica instances.").into());
     }
     let wait = parse_wait(request)?;
-    if context.state.exec_usage.is_some() {
-        // A transaction cannot wait. As in Redis, the counts cover only the writes before it.
-        return Ok(check_wait(wait, node.appended(), node, &context.state.role).1);
-    }
     context.defer(ServerAction::WaitForReplicas(wait));
     Ok(Reply::Frames(Vec::new()))
 }

@@ -20,7 +20,6 @@ impl Connection {
                     result = Err(Stopped::Closing);
                 }
                 ServerAction::Configure(changes) => core.serving().configure(&changes),
-                ServerAction::LoginFailed => core.state.client_log.login_failed(self.client.address),
                 ServerAction::UsersChanged(change) => {
                     core.state.client_log.users_changed(&self.client, &change);
                     core.serving().close_revoked_links(None);

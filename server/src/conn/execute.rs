@@ -133,9 +133,7 @@ impl Connection {
             self.client.disconnect(DropReason::Http);
             return Err(Stopped::Closing);
         }
-        // A transaction can change the setting. Its reply then needs the stricter one.
-        let (position, durability) = (self.output.position(), self.client.durability());
-        let appended = core.node.appended();
+        let (position, appended) = (self.output.position(), core.node.appended());
         let mut context = Context {
             client: &self.client,
             state: &mut core.state,
@@ -157,8 +155,7 @@ impl Connection {
         {
             self.shared.wake_core();
         }
-        let quorums = durability.into_iter().chain(self.client.durability());
-        if let Some(quorum) = quorums.max_by_key(|quorum| quorum.replicas)
+        if let Some(quorum) = self.client.durability()
             && depends_on > Lsn::ZERO
             && !core.node.is_replica()
         {

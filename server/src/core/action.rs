@@ -1,4 +1,4 @@
-//! The effects of server commands that wait until the command or its transaction has committed.
+//! The effects of server commands that need more than the state: the socket, the threads or the data.
 
 use std::time::Duration;
 
@@ -15,8 +15,6 @@ pub enum ServerAction {
     Close,
     /// Put changed options into effect.
     Configure(Changes),
-    /// Log a failed login.
-    LoginFailed,
     /// Log this change of users, and close the links that have lost their permission.
     UsersChanged(String),
     /// Close the links of this user.

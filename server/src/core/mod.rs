@@ -57,7 +57,6 @@ pub(crate) use self::serving::Ending;
 use self::serving::Serving;
 pub(crate) use self::shared::Shared;
 pub use self::shutdown::ShutdownState;
-pub(crate) use self::state::ExecUsage;
 pub use self::state::{Phase, State};
 use self::timers::Timers;
 use crate::clients::Wait;

@@ -82,15 +82,6 @@ pub struct State {
     pub clock: Clock,
     /// The last command's actions, in order. The caller of the command must take and perform them.
     pub actions: Vec<ServerAction>,
-    /// The work of the running EXEC, or `None` for any other command.
-    pub(crate) exec_usage: Option<ExecUsage>,
-}
-
-/// The expensive work of one transaction. It is limited, because EXEC cannot yield to other clients.
-#[derive(Debug, Default)]
-pub(crate) struct ExecUsage {
-    pub(crate) users_file_uses: usize,
-    pub(crate) role_changes: usize,
 }
 
 impl State {
@@ -116,7 +107,6 @@ impl State {
             scrubber: Scrubber::new(std::time::Instant::now()),
             clock: Clock::start(wall_time(), UnixMs::ZERO, boot_time()),
             actions: Vec::new(),
-            exec_usage: None,
             config,
         }
     }

@@ -1,4 +1,4 @@
-//! `CONFIG`, alone and inside transactions.
+//! `CONFIG`.
 
 use idem_engine::Counters;
 use idem_server::config::Changes;
@@ -50,35 +50,4 @@ fn only_a_valid_command_creates_an_action() {
     assert!(world.node.counters().commands > 0);
     world.node.reset_counters();
     assert_eq!(*world.node.counters(), Counters::default());
-}
-
-/// The second SET is invalid only in combination with the first.
-#[test]
-fn a_transaction_sees_its_own_changes() {
-    let mut world = World::new();
-    world.line("MULTI");
-    world.line("CONFIG SET proto-max-bulk-len 30mb");
-    world.line("CONFIG SET client-query-buffer-limit 20mb");
-    world.line("CONFIG GET proto-max-bulk-len");
-    let result = world.line("EXEC");
-    let text = result.text();
-    assert!(text.starts_with("[OK -ERR CONFIG SET failed"), "{text}");
-    assert!(text.ends_with(r#"["proto-max-bulk-len" "31457280"]]"#), "{text}");
-    assert_eq!(result.actions, [configure(&[("proto-max-bulk-len", "31457280")])]);
-}
-
-#[test]
-fn an_aborted_transaction_changes_no_option() {
-    let mut world = World::new();
-    check_in(
-        &mut world,
-        "MULTI => OK\nCONFIG SET timeout 5 => QUEUED\nSET k v => QUEUED",
-    );
-    world.log.is_full = true;
-    let result = world.line("EXEC");
-    assert!(
-        result.text().starts_with("-EXECABORT") && result.actions.is_empty(),
-        "{result:?}"
-    );
-    check_in(&mut world, r#"CONFIG GET timeout => ["timeout" "0"]"#);
 }

@@ -333,16 +333,42 @@ fn every_command_in_the_table_is_implemented() {
 }
 
 #[test]
+fn a_server_command_aborts_a_transaction() {
+    let mut world = World::new();
+    for line in [
+        "CLIENT SETNAME me",
+        "CONFIG SET timeout 5",
+        "REPLICAOF NO ONE",
+        "WAIT 0 0",
+        "AUTH a b",
+        "TIME",
+    ] {
+        check_in(&mut world, "MULTI => OK\n SET k v => QUEUED");
+        let refused = world.line(line);
+        assert!(
+            refused
+                .text()
+                .starts_with("-ERR Command not allowed inside a transaction; send"),
+            "{line}"
+        );
+        assert_eq!(refused.actions, [], "{line}");
+        check_in(
+            &mut world,
+            "EXEC => -EXECABORT\n GET k => nil\n CLIENT GETNAME => nil",
+        );
+    }
+}
+
+#[test]
 fn connection_commands_run_inside_a_transaction() {
     check(
         r#"
         MULTI => OK
-        CLIENT SETNAME me => QUEUED
+        PING => QUEUED
         SELECT 3 => QUEUED
         SET k v => QUEUED
-        CLIENT GETNAME => QUEUED
-        EXEC => [OK OK OK "me"]
-        CLIENT GETNAME => "me"
+        ECHO me => QUEUED
+        EXEC => [PONG OK OK "me"]
         MULTI => OK
         RESET => RESET
         EXEC => -ERR EXEC without MULTI

@@ -32,12 +32,6 @@ fn wait_and_waitaof_count_the_replicas_that_have_the_write() {
     send(&mut client, "SET k 2; WAIT 1 0; WAIT 2 50; WAITAOF 1 2 50");
     assert_eq!(receive(&mut client, 4), "OK; :1; :1; [:1 :1]");
     assert!(begun.elapsed() >= Duration::from_millis(98));
-    send(&mut client, "MULTI; WAIT 2 0; WAITAOF 0 2 0; EXEC");
-    assert_eq!(
-        receive(&mut client, 4),
-        "OK; QUEUED; QUEUED; [:1 [:1 :1]]",
-        "a transaction never blocks"
-    );
 
     send(&mut client, "WAIT 2 0; SET after 1");
     assert_waits(&mut client);

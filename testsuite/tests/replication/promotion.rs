@@ -113,29 +113,16 @@ fn a_second_replica_continues_from_the_promoted_one() {
 }
 
 #[test]
-fn roles_change_inside_transactions() {
-    let (old, new) = pair();
-    assert_eq!(old.ask("SET k 1; WAIT 1 0"), "OK; :1");
-    let sentinel = |target: &str| {
-        format!(
-            "MULTI; SLAVEOF {target}; CONFIG REWRITE; CLIENT KILL TYPE normal; CLIENT KILL TYPE pubsub; EXEC"
-        )
-    };
-    let target = format!("127.0.0.1 {}", new.address.port());
-    for (node, target) in [(&new, "NO ONE"), (&old, &target)] {
-        let replies = node.ask(&sentinel(target));
-        assert!(
-            replies.starts_with("OK; QUEUED; QUEUED; QUEUED; QUEUED; [OK "),
-            "{replies}"
-        );
+fn the_transaction_of_a_real_sentinel_changes_no_role() {
+    let (primary, replica) = pair();
+    for (node, target) in [(&replica, "NO ONE"), (&primary, "127.0.0.1 1")] {
+        let replies = node.ask(&format!(
+            "MULTI; SLAVEOF {target}; CONFIG REWRITE; CLIENT KILL TYPE normal; EXEC"
+        ));
+        assert!(replies.contains("; -EXECABORT"), "{replies}");
     }
-    old.catch_up(&new);
-    // Whichever writes around a change of role succeed, the replica must end with the same state.
-    new.ask("MULTI; INCR k; REPLICAOF 127.0.0.1 1; INCR k; EXEC");
-    new.promote();
-    new.ask("MULTI; INCR k; REPLICAOF 127.0.0.1 1; REPLICAOF NO ONE; INCR k; EXEC");
-    assert_eq!(new.ask("SET after 1"), "OK");
-    stop_and_compare(&new, &old);
+    assert_eq!(primary.ask("SET k 1; WAIT 1 0"), "OK; :1");
+    stop_and_compare(&primary, &replica);
 }
 
 #[test]

@@ -7,6 +7,7 @@
 //! Commands validate their arguments before they read keys, so that argument errors do not wait for the log.
 
 pub(crate) mod call;
+mod connection;
 mod counter;
 mod database;
 mod expire;
@@ -24,7 +25,7 @@ mod string;
 mod time;
 mod transaction;
 
-use idem_protocol::command::{CommandId, Flags, SubcommandId};
+use idem_protocol::command::{CommandId, Flags, SubcommandId, errors};
 
 use self::call::Call;
 use self::time::{Base, Unit};
@@ -33,13 +34,13 @@ use crate::request::Request;
 use crate::results::{NotLoaded, Stop};
 use crate::view::View;
 
-/// Decides one command without changing anything. Returns `None` for a command of the [`Host`](crate::Host).
+/// Decides one command without changing anything.
 /// `may_read` is the client's permission for a key that the command does not name.
 pub(crate) fn decide<'c: 'k, 'k>(
     call: Call<'c>,
     view: &mut View<'k>,
     may_read: &dyn Fn(&[u8]) -> bool,
-) -> Option<Result<Decision<'c, 'k>, NotLoaded>> {
+) -> Result<Decision<'c, 'k>, NotLoaded> {
     if is_read(call) {
         view.count_lookups();
     }
@@ -96,13 +97,15 @@ pub(crate) fn decide<'c: 'k, 'k>(
         CommandId::Discard => transaction::discard(view),
         CommandId::Watch => transaction::watch(call, view),
         CommandId::Unwatch => transaction::unwatch(),
-        _ => return None,
+        CommandId::Ping => connection::ping(call, view),
+        CommandId::Echo => connection::echo(call),
+        _ => Err(errors::unknown_command(call.args).into()),
     };
-    Some(match decided {
+    match decided {
         Ok(decision) => Ok(decision),
         Err(Stop::Error(text)) => Ok(Decision::error(text)),
         Err(Stop::NotLoaded) => Err(NotLoaded),
-    })
+    }
 }
 
 /// Whether the command may need the bytes of the strings under its keys. The node loads spilled ones first.

@@ -80,7 +80,7 @@ impl Node {
     }
 
     /// Samples the peak memory use. Only ticks and INFO call this, because it is too slow for every command.
-    pub(super) fn note_peak(&mut self) {
+    pub fn note_peak(&mut self) {
         self.peak_bytes = self.peak_bytes.max(self.used_bytes());
     }
 

@@ -61,9 +61,7 @@ impl Node {
     ) {
         let (flags, bytes_max) = (request.route.flags(), self.transaction_bytes_max);
         let transaction = session.transaction.as_mut().expect("the session is in MULTI");
-        let error = if flags.contains(Flags::NO_MULTI) || request.route.spec.has_many_replies() {
-            "ERR Command not allowed inside a transaction".into()
-        } else if request.needs_memory() && self.is_full() && !self.evicts() {
+        let error = if request.needs_memory() && self.is_full() && !self.evicts() {
             NO_MEMORY.into()
         } else if flags.contains(Flags::WRITE) && !can_write {
             NO_SPACE.into()
@@ -182,11 +180,7 @@ impl Node {
             let scratch = Scratch::default();
             let call = Call::new(request, session.db, &scratch);
             let mut view = self.view(session, now);
-            let Some(decided) = decide(call, &mut view, &|key| host.may_read(key)) else {
-                let lsn = self.run_on_host(session, request, host, Some(&mut budget), out);
-                dependency.lsn = dependency.lsn.max(lsn);
-                continue;
-            };
+            let decided = decide(call, &mut view, &|key| host.may_read(key));
             let lookups = view.lookups();
             dependency.merge(view.dependency());
             // A record is not loaded only if it exceeds the limit for loads.

@@ -11,8 +11,8 @@
 //!
 //! Nothing can fail after the reservation.
 
-use idem_protocol::command::CommandId;
 use idem_protocol::command::errors::Text;
+use idem_protocol::command::{CommandId, Route};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::{Reply, encode};
 use idem_protocol::wal::{RECORD_BYTES_MAX, Record};
@@ -33,7 +33,6 @@ use crate::log::Log;
 use crate::request::Request;
 use crate::session::{Session, SessionChange};
 use crate::transaction::bypasses_queue;
-use crate::transaction::reply_budget::{REPLIES_TOO_LARGE, ReplyBudget};
 use crate::view::{Dependency, State, View};
 
 /// The command has not run and has no reply yet.
@@ -143,10 +142,7 @@ impl Node {
         let scratch = Scratch::default();
         let call = Call::new(request, session.db, &scratch);
         let mut view = self.view(session, attempt.now);
-        let Some(decided) = decide(call, &mut view, &|key| host.may_read(key)) else {
-            return Ok(self.run_on_host(session, request, host, None, out));
-        };
-        let Some(mut decision) = decided.ok() else {
+        let Some(mut decision) = decide(call, &mut view, &|key| host.may_read(key)).ok() else {
             let is_missing = self.plan_loads(session, Some(request), attempt.now);
             assert!(is_missing, "`reads_strings` lacks {}", request.route.full_name());
             return Err(Shortage::NotLoaded);
@@ -185,32 +181,16 @@ impl Node {
         Ok(depends_on)
     }
 
-    /// Runs a command that is not about data. Returns the lsn that its reply depends on.
-    pub(super) fn run_on_host(
+    /// Appends and counts the reply of a command that the server has run itself.
+    pub fn finish_server_command(
         &mut self,
-        session: &mut Session,
-        request: Request<'_>,
-        host: &mut dyn Host,
-        budget: Option<&mut ReplyBudget>,
+        session: &Session,
+        route: Route,
+        reply: &Reply<'_>,
         out: &mut Vec<u8>,
-    ) -> Lsn {
-        match request.route.spec.id {
-            // The reported peak must never be below a reported `used_memory`.
-            CommandId::Info => self.note_peak(),
-            CommandId::Reset => {
-                self.discard_transaction(session);
-                *session = Session::default();
-            }
-            _ => {}
-        }
-        let (mut reply, depends_on) = host.execute(request, session, self);
-        if budget.is_some_and(|budget| !budget.admits(&reply, out)) {
-            reply = Reply::error(REPLIES_TOO_LARGE);
-        }
-        self.command_stats
-            .count(request.route, ErrorCode::of_reply(&reply));
-        self.reply(session, &reply, out);
-        depends_on
+    ) {
+        self.command_stats.count(route, ErrorCode::of_reply(reply));
+        self.reply(session, reply, out);
     }
 
     pub(super) fn view<'k>(&'k self, session: &'k Session, now: UnixMs) -> View<'k> {

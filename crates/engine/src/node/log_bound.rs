@@ -60,7 +60,7 @@ pub(super) fn log_bound(transaction: &Transaction, view: &mut View<'_>) -> LogBo
 fn dry_run(call: Call<'_>, view: &mut View<'_>, db: &mut u8) -> bool {
     // The copy has a lifetime short enough for a reply that borrows from `call`.
     let mut inner = view.clone();
-    let decision = decide(call, &mut inner, &|_| false).and_then(Result::ok);
+    let decision = decide(call, &mut inner, &|_| false).ok();
     // The loads of a transaction precede its bound. A command whose record exceeds their limit fails without a write.
     let effects = decision.map(|decision| decision.effects).unwrap_or_default();
     view.add_dependency(inner.dependency());

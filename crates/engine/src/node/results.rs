@@ -120,7 +120,7 @@ impl Node {
             Call::new(request, session.db, &scratch),
             &mut self.view(session, now),
             &|_| false,
-        )?;
+        );
         match decision.ok()?.effects.session? {
             SessionChange::Select(db) => Some(db),
             _ => None,

@@ -66,11 +66,6 @@ impl Transaction {
 pub(crate) fn bypasses_queue(route: &Route) -> bool {
     matches!(
         route.spec.id,
-        CommandId::Exec
-            | CommandId::Discard
-            | CommandId::Multi
-            | CommandId::Watch
-            | CommandId::Quit
-            | CommandId::Reset
+        CommandId::Exec | CommandId::Discard | CommandId::Multi | CommandId::Watch
     )
 }

@@ -8,8 +8,7 @@ use idem_protocol::resp::encode::Reply;
 /// Maximum reply bytes per transaction, unless one value may be larger.
 const REPLY_BYTES_MAX: usize = 48 << 20;
 
-/// A command starts only with this much room left. Short replies therefore always fit, which SELECT and the
-/// [`Host`](crate::Host) rely on.
+/// A command starts only with this much room left. Short replies therefore always fit, which SELECT relies on.
 const ROOM_MIN: usize = 1024;
 
 /// After this many oversized replies, all remaining commands fail. Building a reply costs time even if it is discarded.

@@ -49,8 +49,8 @@ fn every_failed_login_gets_a_reply_and_changes_nothing() {
     }
     check(
         &mut client,
-        "HELLO 2 AUTH admin CHANGE-admin; MULTI; AUTH app x; EXEC; ACL WHOAMI",
-        "[server; OK; QUEUED; [-WRONGPASS; admin",
+        "HELLO 2 AUTH admin CHANGE-admin; AUTH app x; ACL WHOAMI",
+        "[server; -WRONGPASS; admin",
     );
     assert_eq!(client.info("acl_access_denied_auth"), 5);
     assert!(ask(&mut client, "INFO errorstats").contains("NOAUTH:count=8\r\nerrorstat_WRONGPASS:count=5"));

@@ -31,18 +31,14 @@ fn changes_reach_open_connections() {
     }
     check(&mut admin, grant, "OK");
     let mut user = log_in(&node, "u");
-    check(
-        &mut user,
-        "MULTI; ACL DELUSER u; FLUSHALL; EXEC",
-        "OK; QUEUED; QUEUED; [:1 -NOAUTH",
-    );
+    check(&mut user, "ACL DELUSER u", ":1");
     assert_closed(&mut user);
 
     // A revoked SELECT must not redirect the write.
-    ask(
-        &mut admin,
-        "MULTI; ACL SETUSER admin -select -del; SELECT 1; SET k v; DEL k; EXEC",
-    );
+    let mut queued = log_in(&node, "admin");
+    ask(&mut queued, "MULTI; SELECT 1; SET k v; DEL k");
+    check(&mut admin, "ACL SETUSER admin -select -del", "OK");
+    ask(&mut queued, "EXEC");
     assert!(ask(&mut admin, "INFO keyspace").contains("db1:keys=1"));
 }
 

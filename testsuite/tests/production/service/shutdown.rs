@@ -29,8 +29,15 @@ fn earlier_commands_are_kept_and_later_ones_do_not_run() {
 #[test]
 fn invalid_calls_do_not_stop_the_server() {
     let node = Node::primary(options());
-    for (arguments, error) in [("SAVE", "send SAVE first"), ("ABORT NOW", "cannot be aborted"), ("LATER", "syntax error")] {
-        assert!(node.ask(&format!("SHUTDOWN {arguments}")).contains(error), "{arguments}");
+    for (arguments, error) in [
+        ("SAVE", "send SAVE first"),
+        ("ABORT NOW", "cannot be aborted"),
+        ("LATER", "syntax error"),
+    ] {
+        assert!(
+            node.ask(&format!("SHUTDOWN {arguments}")).contains(error),
+            "{arguments}"
+        );
     }
     assert!(node.ask("MULTI; SHUTDOWN; EXEC").contains("EXECABORT"));
     assert_eq!(node.ask("PING"), "PONG");
