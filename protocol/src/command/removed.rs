@@ -61,6 +61,7 @@ const REMOVED: &[(&str, &str)] = &[
         "Only the server publishes, to announce a new primary. Use a message broker.",
     ),
     ("pubsub", "Use CLIENT LIST TYPE pubsub."),
+    ("acl|genpass", "Use `openssl rand -hex 32`."),
 ];
 
 /// The advice for a removed `command` or `container|subcommand`, ignoring case.

@@ -132,7 +132,6 @@ pub enum SubcommandId {
     AclCat,
     AclDeluser,
     AclDryrun,
-    AclGenpass,
     AclGetuser,
     AclHelp,
     AclList,

@@ -13,18 +13,16 @@ use super::access::users_changed;
 use super::context::Context;
 use super::reply::{CommandResult, int, text, unknown_arguments};
 use crate::acl::{self, DEFAULT_USER, DenialLog, User, Users};
-use crate::os::entropy::random;
 
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
     let users = &context.state.acl.users;
     match request.subcommand().ok_or_else(errors::syntax)? {
-        SubcommandId::AclCat | SubcommandId::AclGenpass | SubcommandId::AclLog if request.args.len() > 3 => {
+        SubcommandId::AclCat | SubcommandId::AclLog if request.args.len() > 3 => {
             Err(unknown_arguments(request))
         }
         SubcommandId::AclCat => categories(request.args.get(2)),
         SubcommandId::AclDeluser => delete_users(request, context),
         SubcommandId::AclDryrun => dry_run(request, users),
-        SubcommandId::AclGenpass => generate_password(request.args.get(2)),
         SubcommandId::AclGetuser => Ok(users
             .get(request.arg(2))
             .map_or(Reply::Null, |user| describe(user))),
@@ -146,22 +144,6 @@ fn dry_run<'a>(request: Request<'_>, users: &Users) -> CommandResult<'a> {
         Ok(()) => Reply::Ok,
         Err(denial) => text(denial.describe(user.name())),
     })
-}
-
-fn generate_password<'a>(bits: Option<&[u8]>) -> CommandResult<'a> {
-    const BITS_MAX: usize = 4096;
-    let bits = bits
-        .map_or(Some(256), parse_i64)
-        .ok_or_else(errors::not_an_integer)?;
-    let Ok(bits @ 1..=BITS_MAX) = usize::try_from(bits) else {
-        return Err(format!(
-            "ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to \
-             {BITS_MAX}"
-        )
-        .into());
-    };
-    let digits = acl::hex(&random::<{ BITS_MAX / 8 }>()[..bits.div_ceil(8)]);
-    Ok(text(&digits[..bits.div_ceil(4)]))
 }
 
 fn log<'a>(request: Request<'_>, denials: &mut DenialLog) -> CommandResult<'a> {

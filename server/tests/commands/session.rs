@@ -299,22 +299,6 @@ fn debug_requires_enable_debug_command() {
     }
 }
 
-#[test]
-fn generated_passwords_differ_and_have_four_bits_per_digit() {
-    let mut world = World::new();
-    for (bits, digits) in [("", 64), ("1", 1), ("9", 3), ("4096", 1024)] {
-        assert_eq!(
-            world
-                .line(&format!("ACL GENPASS {bits}"))
-                .text()
-                .trim_matches('"')
-                .len(),
-            digits
-        );
-    }
-    assert_ne!(world.line("ACL GENPASS").text(), world.line("ACL GENPASS").text());
-}
-
 /// The engine and the server each pass on the commands that they do not know, so the compiler cannot check this.
 #[test]
 fn every_command_in_the_table_is_implemented() {

@@ -15,7 +15,7 @@ pub(super) const ACL: CommandSpec = CommandSpec {
     family: "server",
     subcommand_at: 1,
     subcommands: &[
-        CAT, DELUSER, DRYRUN, GENPASS, GETUSER, HELP, LIST, LOAD, LOG, SAVE, SETUSER, USERS, WHOAMI,
+        CAT, DELUSER, DRYRUN, GETUSER, HELP, LIST, LOAD, LOG, SAVE, SETUSER, USERS, WHOAMI,
     ],
     ..BASE
 };
@@ -75,16 +75,6 @@ const DRYRUN: SubcommandSpec = SubcommandSpec {
     summary: "Checks whether a user may run a command, without running it.",
     syntax: "username command [arg [arg ...]]",
     ..ADMIN_BASE
-};
-
-const GENPASS: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::AclGenpass,
-    name: "genpass",
-    full_name: "acl|genpass",
-    arity: -2,
-    summary: "Returns a random password.",
-    syntax: "[bits]",
-    ..COMMON
 };
 
 const GETUSER: SubcommandSpec = SubcommandSpec {
