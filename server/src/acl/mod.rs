@@ -22,8 +22,8 @@ pub(crate) use self::command_set::routes;
 pub use self::denials::{Denial, DenialLog, Reason};
 pub(crate) use self::file::{load, parse, save};
 pub(crate) use self::passwords::hex;
-pub use self::user::User;
-pub use self::users::{DEFAULT_USER, Users};
+pub use self::user::{DEFAULT_USER, User};
+pub use self::users::Users;
 use crate::config::Options;
 
 /// The state of access control. It outlives a restart inside the process.

@@ -9,7 +9,9 @@ use super::command_set::{CommandSet, routes};
 use super::denials::{Denial, Reason};
 use super::passwords::{Digest, Passwords};
 use super::patterns::{Access, Patterns, SYNTAX_ERROR, word};
-use super::users::DEFAULT_USER;
+
+/// The user of a connection that has not named one.
+pub const DEFAULT_USER: &str = "default";
 
 const NAME_BYTES_MAX: usize = 256;
 

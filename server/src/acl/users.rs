@@ -4,11 +4,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::passwords::Digest;
-use super::user::User;
+use super::user::{DEFAULT_USER, User};
 use crate::config::Options;
-
-/// The user of a connection that has not named one.
-pub const DEFAULT_USER: &str = "default";
 
 const USERS_MAX: usize = 4096;
 

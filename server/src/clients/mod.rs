@@ -14,6 +14,7 @@ mod pause;
 mod permits;
 mod redirects;
 mod settings;
+mod wait_lists;
 mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +37,8 @@ pub use self::output_buffer::OutputBuffer;
 pub use self::pause::Pause;
 pub use self::permits::{Bounds, Permits, Socket};
 pub use self::settings::{ClientState, Quorum};
-pub use self::waits::{Wait, WaitLists};
+pub use self::wait_lists::WaitLists;
+pub use self::waits::Wait;
 use crate::acl::User;
 use crate::pubsub::Channel;
 

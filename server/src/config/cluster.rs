@@ -1,6 +1,5 @@
 //! The addresses and the name of a cluster node, and the checks of its options.
 
-use std::fmt;
 use std::net::IpAddr;
 
 use idem_engine::Durability;
@@ -8,44 +7,10 @@ use idem_transport::{Address, NodeAddress};
 
 use super::Options;
 use super::error::ConfigError;
+use super::values::Announced;
 
 /// The name of a cluster whose nodes are all on loopback.
 const LOOPBACK_NAME: &str = "idem";
-const NAME_BYTES_MAX: usize = 128;
-
-/// The value of `announce`. Without a peer port, the node's entry in `cluster-nodes` has it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Announced(Address, Option<u16>);
-
-impl Announced {
-    pub(super) fn parse(text: &str) -> Result<Announced, String> {
-        let (client, peer_port) =
-            NodeAddress::split(text.trim()).map_err(|error| format!("`{text}`: {error}"))?;
-        Ok(Announced(client, peer_port))
-    }
-}
-
-impl fmt::Display for Announced {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(out)?;
-        self.1.map_or(Ok(()), |port| write!(out, "@{port}"))
-    }
-}
-
-pub(super) fn parse_nodes(text: &str) -> Result<Vec<NodeAddress>, String> {
-    let parse = |text: &str| text.trim().parse().map_err(|error| format!("`{text}`: {error}"));
-    text.split_terminator(',').map(parse).collect()
-}
-
-/// Spaces separate the fields of a Sentinel event.
-pub(super) fn parse_name(text: &str) -> Result<String, String> {
-    if text.len() > NAME_BYTES_MAX || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(format!(
-            "expected 1 to {NAME_BYTES_MAX} ASCII characters without spaces"
-        ));
-    }
-    Ok(text.to_owned())
-}
 
 /// Whether only this machine reaches `address`. The check resolves no names.
 pub(crate) fn is_loopback(address: &Address) -> bool {

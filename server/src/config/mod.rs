@@ -10,7 +10,7 @@ mod cluster;
 mod error;
 pub mod file;
 pub mod live;
-pub mod options;
+mod options;
 mod row;
 mod secret;
 pub mod settings;
@@ -19,19 +19,20 @@ mod syntax;
 pub mod table;
 mod validate;
 mod validate_tls;
+mod values;
 
 pub use changes::Changes;
 pub use cli::Flags;
+pub use cluster::check_cluster_node;
 pub(crate) use cluster::is_loopback;
-pub use cluster::{Announced, check_cluster_node};
 pub use error::ConfigError;
 pub use live::{Configuration, SharedOptions};
-pub(crate) use options::sync_policy;
-pub use options::{DebugAccess, LogFormat, LogLevel};
 pub use secret::Secret;
 pub use settings::settings;
 pub use table::Options;
 pub use validate::{check, warnings};
+pub(crate) use values::sync_policy;
+pub use values::{Announced, DebugAccess, LogFormat, LogLevel};
 
 /// Builds the options from the flags and the `--config` file.
 ///

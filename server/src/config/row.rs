@@ -1,6 +1,5 @@
 //! The row type of the [option table](super::table), and the macro that builds the table.
 
-use super::Options;
 use super::secret::REDACTED;
 use super::syntax::{Kind, Syntax};
 
@@ -9,8 +8,8 @@ pub(super) const MUTABLE: bool = true;
 /// Only a restart changes the option.
 pub(super) const IMMUTABLE: bool = false;
 
-/// The definition of one option.
-pub struct OptionRow {
+/// The definition of one field of the options `O`.
+pub struct Row<O> {
     /// Name on the command line (after `--`), in the file and for CONFIG.
     pub name: &'static str,
     /// The placeholder for the value in the help.
@@ -26,12 +25,12 @@ pub struct OptionRow {
     /// The values that the option accepts; empty if it is not enumerated.
     pub choices: fn() -> Vec<&'static str>,
     /// Parses and sets the value. The error message omits the option's name.
-    pub set: fn(&mut Options, &str) -> Result<(), String>,
+    pub set: fn(&mut O, &str) -> Result<(), String>,
     /// Formats the value so that `set` accepts it. Sizes are in bytes, as in Redis.
-    pub get: fn(&Options) -> String,
+    pub get: fn(&O) -> String,
 }
 
-impl OptionRow {
+impl<O> Row<O> {
     /// A value of this option as CONFIG GET and the server's log show it.
     pub fn shown<'v>(&self, value: &'v str) -> &'v str {
         if self.kind == Kind::Secret && !value.is_empty() {
@@ -76,9 +75,9 @@ macro_rules! options {
             value: $value,
             default: $default,
             help: concat!($($help),+).trim_ascii_start(),
-            kind: kind(&$syntax, |options| &options.$field$(.$part)?),
+            kind: kind(&$syntax, |options: &Options| &options.$field$(.$part)?),
             at_run_time: $at_run_time,
-            choices: || choices(&$syntax, |options| &options.$field$(.$part)?),
+            choices: || choices(&$syntax, |options: &Options| &options.$field$(.$part)?),
             set: |options, text| $syntax.parse(text).map(|value| options.$field$(.$part)? = value),
             get: |options| $syntax.format(&options.$field$(.$part)?),
         }),*];
@@ -88,10 +87,10 @@ pub(super) use options;
 
 // The unused argument of these two functions gives the compiler the field's type.
 
-pub(super) const fn kind<T, S: Syntax<T>>(_: &S, _field: fn(&Options) -> &T) -> Kind {
+pub(super) const fn kind<O, T, S: Syntax<T>>(_: &S, _field: fn(&O) -> &T) -> Kind {
     S::KIND
 }
 
-pub(super) fn choices<T>(syntax: &impl Syntax<T>, _field: fn(&Options) -> &T) -> Vec<&'static str> {
+pub(super) fn choices<O, T>(syntax: &impl Syntax<T>, _field: fn(&O) -> &T) -> Vec<&'static str> {
     syntax.choices()
 }

@@ -18,15 +18,15 @@ use idem_engine::{Durability, EvictionPolicy};
 use idem_protocol::idem::TTL_MS_CEILING;
 use idem_transport::{Address, ClientAuth, NodeAddress, TlsFiles};
 
-use super::cluster::{Announced, parse_name, parse_nodes};
-use super::options::{CLIENT_AUTHS, DURABILITIES, DebugAccess, LogFormat, LogLevel};
-pub use super::row::OptionRow;
-use super::row::{IMMUTABLE, MUTABLE, choices, kind, options};
+use super::row::{IMMUTABLE, MUTABLE, Row, choices, kind, options};
 use super::secret::Secret;
 pub use super::syntax::Kind;
 use super::syntax::{
     Choice, List, NormalClass, Number, Or, Password, Path, Permissions, Seconds, Size, Switch, Syntax, Text,
     address, host, ip_address, not_empty, printable, user_name,
+};
+use super::values::{
+    Announced, CLIENT_AUTHS, DURABILITIES, DebugAccess, LogFormat, LogLevel, parse_name, parse_nodes,
 };
 
 const KB: u64 = 1 << 10;
@@ -40,6 +40,9 @@ const THRESHOLD_MAX: u64 = i64::MAX as u64;
 
 /// A timeout must span at least two heartbeats.
 const CLUSTER_TIMEOUT_MS: Number<u64> = Number(200, 600_000);
+
+/// The definition of one option.
+pub type OptionRow = Row<Options>;
 
 options! {
     shared {

@@ -19,7 +19,7 @@ use idem_protocol::ClusterId;
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
 pub(crate) use self::histograms::Histograms;
-pub(crate) use self::page::{Metric, Page};
+pub(crate) use self::page::{Metric, Page, approximate};
 use self::result_reads::ResultReads;
 
 /// Samples kept for the rates. At one per tick they cover about 1.6 seconds, as in Redis.
@@ -312,12 +312,6 @@ pub fn run_id(random: &[u8; 20]) -> String {
         write!(text, "{byte:02x}").expect("writing to a String cannot fail");
         text
     })
-}
-
-/// For averages and rates: exact up to 2^53, close enough beyond.
-#[allow(clippy::cast_precision_loss)]
-pub(crate) fn approximate(number: u64) -> f64 {
-    number as f64
 }
 
 #[cfg(test)]

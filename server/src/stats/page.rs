@@ -11,7 +11,11 @@ use std::time::Duration;
 
 use idem_http_server::Kind;
 
-use super::approximate;
+/// For averages and rates: exact up to 2^53, close enough beyond.
+#[allow(clippy::cast_precision_loss)]
+pub(crate) fn approximate(number: u64) -> f64 {
+    number as f64
+}
 
 /// A value of a metric. Durations are in seconds, and true is 1.
 pub(crate) trait Number {

@@ -1,0 +1,138 @@
+//! The types of option values.
+
+use std::fmt;
+use std::net::IpAddr;
+
+use idem_engine::Durability;
+use idem_transport::{Address, ClientAuth, NodeAddress};
+use idem_wal::thread::Policy;
+use tracing::level_filters::LevelFilter;
+
+/// The values of `appendfsync`. `docs/reference/durability.md` states the guarantee of each one.
+pub(super) const DURABILITIES: &[(&str, Durability)] =
+    &[("always", Durability::Always), ("everysec", Durability::Everysec)];
+
+/// The wal thread's policy for an `appendfsync`.
+pub(crate) fn sync_policy(appendfsync: Durability) -> Policy {
+    match appendfsync {
+        Durability::Always => Policy::Always,
+        Durability::Everysec => Policy::Everysec,
+    }
+}
+
+/// Which clients may use DEBUG.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DebugAccess {
+    /// No client.
+    No,
+    /// Clients on a loopback address.
+    Local,
+    /// All clients.
+    Yes,
+}
+
+impl DebugAccess {
+    pub(super) const ALL: &[(&str, Self)] = &[("no", Self::No), ("local", Self::Local), ("yes", Self::Yes)];
+
+    /// Whether a client at `address` may use DEBUG.
+    pub fn allows(self, address: IpAddr) -> bool {
+        match self {
+            DebugAccess::No => false,
+            // A local client can have an IPv4-mapped IPv6 address.
+            DebugAccess::Local => address.to_canonical().is_loopback(),
+            DebugAccess::Yes => true,
+        }
+    }
+}
+
+impl From<LogLevel> for LevelFilter {
+    fn from(level: LogLevel) -> LevelFilter {
+        match level {
+            LogLevel::Error => LevelFilter::ERROR,
+            LogLevel::Warn => LevelFilter::WARN,
+            LogLevel::Info => LevelFilter::INFO,
+            LogLevel::Debug => LevelFilter::DEBUG,
+            LogLevel::Trace => LevelFilter::TRACE,
+        }
+    }
+}
+
+/// The lowest severity that is logged to stderr.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogLevel {
+    /// Failures that need an operator.
+    Error,
+    /// Also conditions that may lead to failures.
+    Warn,
+    /// Also starts, stops, snapshots, dropped clients.
+    Info,
+    /// Also each connection.
+    Debug,
+    /// Everything.
+    Trace,
+}
+
+impl LogLevel {
+    pub(super) const ALL: &[(&str, Self)] = &[
+        ("error", Self::Error),
+        ("warn", Self::Warn),
+        ("info", Self::Info),
+        ("debug", Self::Debug),
+        ("trace", Self::Trace),
+    ];
+}
+
+/// The format of log lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogFormat {
+    /// Human-readable text.
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+impl LogFormat {
+    pub(super) const ALL: &[(&str, Self)] = &[("text", Self::Text), ("json", Self::Json)];
+}
+
+pub(super) const CLIENT_AUTHS: &[(&str, ClientAuth)] = &[
+    ("yes", ClientAuth::Required),
+    ("no", ClientAuth::Off),
+    ("optional", ClientAuth::Optional),
+];
+
+const NAME_BYTES_MAX: usize = 128;
+
+/// The value of `announce`. Without a peer port, the node's entry in `cluster-nodes` has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Announced(pub(super) Address, pub(super) Option<u16>);
+
+impl Announced {
+    pub(super) fn parse(text: &str) -> Result<Announced, String> {
+        let (client, peer_port) =
+            NodeAddress::split(text.trim()).map_err(|error| format!("`{text}`: {error}"))?;
+        Ok(Announced(client, peer_port))
+    }
+}
+
+impl fmt::Display for Announced {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(out)?;
+        self.1.map_or(Ok(()), |port| write!(out, "@{port}"))
+    }
+}
+
+pub(super) fn parse_nodes(text: &str) -> Result<Vec<NodeAddress>, String> {
+    let parse = |text: &str| text.trim().parse().map_err(|error| format!("`{text}`: {error}"));
+    text.split_terminator(',').map(parse).collect()
+}
+
+/// Spaces separate the fields of a Sentinel event.
+pub(super) fn parse_name(text: &str) -> Result<String, String> {
+    if text.len() > NAME_BYTES_MAX || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(format!(
+            "expected 1 to {NAME_BYTES_MAX} ASCII characters without spaces"
+        ));
+    }
+    Ok(text.to_owned())
+}
