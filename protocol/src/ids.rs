@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
 /// Identifies a data directory: 16 random bytes that never change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub [u8; 16]);
@@ -35,43 +37,46 @@ pub struct HistoryEntry {
     pub first_lsn: crate::Lsn,
 }
 
-fn hex(bytes: &[u8; 16], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+/// An id is written as 32 hexadecimal digits, also in the JSON of the Raft file.
+macro_rules! hexadecimal {
+    ($id:ident) => {
+        impl fmt::Display for $id {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                write!(f, "{:032x}", u128::from_be_bytes(self.0))
+            }
+        }
+
+        impl FromStr for $id {
+            type Err = &'static str;
+
+            fn from_str(text: &str) -> Result<$id, Self::Err> {
+                parse_hex(text).map($id)
+            }
+        }
+
+        impl Serialize for $id {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.collect_str(self)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $id {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<$id, D::Error> {
+                let text = String::deserialize(deserializer)?;
+                text.parse().map_err(de::Error::custom)
+            }
+        }
+    };
 }
 
-impl fmt::Display for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex(&self.0, f)
-    }
-}
-
-impl fmt::Display for ClusterId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex(&self.0, f)
-    }
-}
+hexadecimal!(NodeId);
+hexadecimal!(ClusterId);
 
 fn parse_hex(text: &str) -> Result<[u8; 16], &'static str> {
     let id = u128::from_str_radix(text, 16)
         .ok()
         .filter(|_| text.len() == 32 && !text.starts_with('+'));
     id.map(u128::to_be_bytes).ok_or("an id has 32 hexadecimal digits")
-}
-
-impl FromStr for NodeId {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<NodeId, Self::Err> {
-        parse_hex(text).map(NodeId)
-    }
-}
-
-impl FromStr for ClusterId {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<ClusterId, Self::Err> {
-        parse_hex(text).map(ClusterId)
-    }
 }
 
 impl fmt::Display for Epoch {

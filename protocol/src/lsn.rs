@@ -2,11 +2,13 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 /// A log sequence number: the number of record bytes before this position.
 ///
 /// Frame and segment headers do not count, so an lsn identifies the same byte on every node and in every tool. The
 /// control file reserves 2^64 − 1 for "none".
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lsn(u64);
 
 impl Lsn {

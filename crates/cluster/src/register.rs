@@ -1,17 +1,23 @@
 //! The values that the nodes of a cluster share. `docs/internals/failover.md` has the rules.
+//!
+//! The serialized form of these types is part of the Raft file and of the messages between voters. A renamed or
+//! reordered field changes those formats.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use idem_protocol::{ClusterId, Lsn, NodeId};
-use idem_transport::Address;
+use idem_transport::{Address, NodeAddress};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 /// Names the primary and the nodes that count for replies. Raft keeps it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Register {
     /// Increases by one with each change. 0 means that the cluster has not formed.
+    #[serde(deserialize_with = "counter")]
     pub version: u64,
     /// The epoch number of the primary. 0 means that the first primary has not asked for an epoch yet.
+    #[serde(deserialize_with = "counter")]
     pub epoch: u64,
     /// The only node that may append in this epoch.
     pub primary: NodeId,
@@ -84,6 +90,11 @@ impl Register {
     }
 }
 
+/// Accepts only numbers below 2^63, so that incrementing a peer's number cannot overflow.
+pub fn counter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    u64::try_from(i64::deserialize(deserializer)?).map_err(de::Error::custom)
+}
+
 /// A node that votes in Raft.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
@@ -95,6 +106,15 @@ pub struct Voter {
     pub peer_port: u16,
     /// The node holds no data and is never a member.
     pub is_witness: bool,
+}
+
+/// A change that Raft performs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VoterChange {
+    /// Make the empty node at this address a voter.
+    Add(NodeAddress),
+    /// Remove this voter.
+    Remove(NodeId),
 }
 
 /// The minimum for `voters`: 1 if a witness replaces the third data node, otherwise 2.
@@ -110,7 +130,7 @@ pub fn minimum_members(voters: &[Voter]) -> usize {
 }
 
 /// A reason why a node should not be the primary, the most severe one first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Problem {
     /// The log is too damaged for a start, so the node waits for a copy.
     Unreadable,
@@ -146,7 +166,7 @@ impl Problem {
 }
 
 /// A node's report about itself. Every node sends it to all other nodes every 100 ms, outside Raft.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     /// The newest register version that the node has acted on.
     pub version: u64,
@@ -159,6 +179,7 @@ pub struct NodeStatus {
     /// It cannot allocate a spare, so it is using up its remaining log space.
     pub lacks_space: bool,
     /// On a shard: the end of the log up to which its disk has room for an import.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import_limit: Option<Lsn>,
     /// It has met a history without its committed records. This only informs the operator.
     pub has_conflict: bool,

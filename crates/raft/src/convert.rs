@@ -3,16 +3,18 @@
 //! openraft is built without its `serde` feature. Its types therefore cannot enter the file or a message, and an upgrade
 //! cannot change their bytes.
 
+use idem_cluster::register::Register;
+use idem_protocol::NodeId;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::{EntryPayload, Snapshot, SnapshotMeta};
 
-use crate::log::{Entry, LeaderId, LogId, Membership, Payload, StoredMembership, Vote};
+use crate::log::{Endpoint, Entry, LeaderId, LogId, Membership, Payload, StoredMembership, Vote};
 use crate::message::{AppendReply, AppendRequest, VoteReply, VoteRequest};
 use crate::runtime::Runtime;
-use crate::state::{Endpoint, Id, State, StoredRegister};
+use crate::state::State;
 
 openraft::declare_raft_types!(
-    pub(crate) Types: D = StoredRegister, R = (), NodeId = Id, Node = Endpoint, SnapshotData = State, AsyncRuntime = Runtime
+    pub(crate) Types: D = Register, R = (), NodeId = NodeId, Node = Endpoint, SnapshotData = State, AsyncRuntime = Runtime
 );
 
 pub(crate) type Raft = openraft::Raft<Types>;
@@ -46,12 +48,12 @@ fn each<A: Into<B>, B>(values: Vec<A>) -> Vec<B> {
     values.into_iter().map(one).collect()
 }
 
-convert_fields!(LeaderId, openraft::LeaderId<Id>, { term: one, node_id: one });
-convert_fields!(Vote, openraft::Vote<Id>, { leader_id: one, committed: one });
-convert_fields!(LogId, openraft::LogId<Id>, { leader_id: one, index: one });
+convert_fields!(LeaderId, openraft::LeaderId<NodeId>, { term: one, node_id: one });
+convert_fields!(Vote, openraft::Vote<NodeId>, { leader_id: one, committed: one });
+convert_fields!(LogId, openraft::LogId<NodeId>, { leader_id: one, index: one });
 convert_fields!(Entry, openraft::Entry<Types>, { log_id: one, payload: one });
-convert_fields!(VoteRequest, openraft::raft::VoteRequest<Id>, { vote: one, last_log_id: optional });
-convert_fields!(VoteReply, openraft::raft::VoteResponse<Id>, { vote: one, vote_granted: one, last_log_id: optional });
+convert_fields!(VoteRequest, openraft::raft::VoteRequest<NodeId>, { vote: one, last_log_id: optional });
+convert_fields!(VoteReply, openraft::raft::VoteResponse<NodeId>, { vote: one, vote_granted: one, last_log_id: optional });
 convert_fields!(AppendRequest, AppendEntriesRequest<Types>, {
     vote: one,
     prev_log_id: optional,
@@ -82,13 +84,13 @@ impl From<EntryPayload<Types>> for Payload {
     }
 }
 
-impl From<Membership> for openraft::Membership<Id, Endpoint> {
+impl From<Membership> for openraft::Membership<NodeId, Endpoint> {
     fn from(membership: Membership) -> Self {
         Self::new(membership.configs, membership.nodes)
     }
 }
 
-impl From<StoredMembership> for openraft::StoredMembership<Id, Endpoint> {
+impl From<StoredMembership> for openraft::StoredMembership<NodeId, Endpoint> {
     fn from(stored: StoredMembership) -> Self {
         Self::new(optional(stored.log_id), stored.membership.into())
     }
@@ -107,7 +109,7 @@ impl From<State> for Snapshot<Types> {
     }
 }
 
-impl From<AppendReply> for AppendEntriesResponse<Id> {
+impl From<AppendReply> for AppendEntriesResponse<NodeId> {
     fn from(reply: AppendReply) -> Self {
         match reply {
             AppendReply::Success => Self::Success,
@@ -117,7 +119,7 @@ impl From<AppendReply> for AppendEntriesResponse<Id> {
     }
 }
 
-pub(crate) fn append_reply(response: AppendEntriesResponse<Id>) -> Option<AppendReply> {
+pub(crate) fn append_reply(response: AppendEntriesResponse<NodeId>) -> Option<AppendReply> {
     match response {
         AppendEntriesResponse::Success => Some(AppendReply::Success),
         AppendEntriesResponse::Conflict => Some(AppendReply::Conflict),

@@ -5,8 +5,9 @@
 
 use std::time::{Duration, Instant};
 
+use idem_protocol::NodeId;
+
 use crate::message::RaftStatus;
-use crate::state::Id;
 
 /// Longer than the leader lease, during which a voter rejects all candidates.
 const DELAY: Duration = Duration::from_millis(150);
@@ -30,9 +31,9 @@ impl ElectionTimer {
     /// Returns true once for each election that the node `id` should start.
     pub(crate) fn is_due(
         &mut self,
-        id: Id,
+        id: NodeId,
         own: RaftStatus,
-        peers: &[(Id, RaftStatus)],
+        peers: &[(NodeId, RaftStatus)],
         now: Instant,
     ) -> bool {
         let all = || peers.iter().map(|(_, peer)| peer).chain([&own]);

@@ -10,8 +10,10 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use crate::image::Image;
-use crate::{Error, FILE_NAME, TEMPORARY_NAME};
+use crate::{Error, FILE_NAME};
 
+/// The name of the file while it is being created.
+const TEMPORARY_NAME: &str = "raft.tmp";
 const MAGIC: &[u8; 8] = b"IDEMRAFT";
 const FORMAT_VERSION: u32 = 1;
 const HEADER_BYTES: usize = 16;

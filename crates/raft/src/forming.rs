@@ -9,11 +9,10 @@ use std::collections::BTreeMap;
 use idem_cluster::register::Register;
 use idem_protocol::NodeId;
 
-use crate::VOTERS_MAX;
-use crate::log::{LogId, Membership, StoredMembership};
+use crate::log::{Endpoint, LogId, Membership, StoredMembership};
 use crate::message::{Forming, Phase};
 use crate::peers::Contacts;
-use crate::state::{Endpoint, Id, Incarnation, State, voter};
+use crate::state::{Incarnation, State, VOTERS_MAX, voter};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
@@ -26,7 +25,7 @@ pub(crate) enum Decision {
 /// A node without a cluster.
 #[derive(Clone, Copy)]
 pub(crate) struct Applicant<'a> {
-    pub id: Id,
+    pub id: NodeId,
     pub endpoint: &'a Endpoint,
     pub forming: &'a Forming,
 }
@@ -37,15 +36,13 @@ pub(crate) fn decide(own: Applicant<'_>, contacts: &Contacts) -> Decision {
     for address in list {
         match contacts.get(address) {
             _ if *address == own.endpoint.address => present.push(own),
-            None => missing.push(address.clone()),
+            None => missing.push(address.to_string()),
             Some(Err(reason)) => missing.push(format!("{address} ({reason})")),
             Some(Ok(peer)) => match &peer.phase {
                 Phase::Formed(state, _) => return meet(own, state),
                 Phase::Forming(forming) if forming.list != *list => {
-                    missing.push(format!(
-                        "{address} (its cluster-nodes are different: {:?})",
-                        forming.list.join(",")
-                    ));
+                    let theirs = Vec::from_iter(forming.list.iter().map(ToString::to_string)).join(",");
+                    missing.push(format!("{address} (its cluster-nodes are different: {theirs:?})"));
                 }
                 Phase::Forming(forming) => present.push(Applicant {
                     id: peer.id,
@@ -55,10 +52,10 @@ pub(crate) fn decide(own: Applicant<'_>, contacts: &Contacts) -> Decision {
             },
         }
     }
-    let with_data: Vec<&str> = present
+    let with_data: Vec<String> = present
         .iter()
         .filter(|node| node.forming.has_data)
-        .map(|node| &*node.endpoint.address)
+        .map(|node| node.endpoint.address.to_string())
         .collect();
     if with_data.len() > 1 {
         let reason = format!(
@@ -101,7 +98,7 @@ pub(crate) fn decide(own: Applicant<'_>, contacts: &Contacts) -> Decision {
 
 /// The first state of a cluster of these nodes, which are in the order of the list.
 fn plan(present: &[Applicant<'_>]) -> Result<State, String> {
-    let nodes: BTreeMap<Id, Endpoint> = present
+    let nodes: BTreeMap<NodeId, Endpoint> = present
         .iter()
         .map(|node| (node.id, node.endpoint.clone()))
         .collect();
@@ -131,7 +128,7 @@ fn plan(present: &[Applicant<'_>]) -> Result<State, String> {
             founders_crc: crc32fast::hash(&ids),
         },
         applied: LogId::default(),
-        register: (&Register::first(NodeId(founder.id.0), &voters)).into(),
+        register: Register::first(founder.id, &voters),
         nodes: StoredMembership {
             log_id: Some(LogId::default()),
             membership: Membership::of_voters(nodes),

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
-use idem_cluster::register::{NodeStatus, Register};
-use idem_protocol::{ClusterId, NodeId};
+use idem_cluster::register::{NodeStatus, Register, VoterChange};
 use idem_transport::Stream;
 use tokio::task::LocalSet;
 
@@ -15,18 +14,17 @@ use crate::file::{self, RaftFile};
 use crate::image::Image;
 use crate::inbound::LINKS_MAX;
 use crate::mailbox::Mailbox;
-use crate::message::{Change, Status};
+use crate::message::urgent_part;
 use crate::node::Node;
-use crate::state::Id;
 use crate::store::{Store, WriteImage};
 use crate::{Config, Done, Error, Event, FILE_NAME, Identity};
 
 /// Verifies the Raft file in `dir` without changing it. Returns `None` if it does not exist.
 pub fn read_identity(dir: &Path) -> Result<Option<Identity>, Error> {
     Ok(file::read(dir)?.map(|(image, _)| Identity {
-        node: NodeId(image.node.0),
-        cluster: image.raft.map(|raft| ClusterId(raft.known.incarnation.cluster.0)),
-        address: image.endpoint.node_address(),
+        node: image.node,
+        cluster: image.raft.map(|raft| raft.known.incarnation.cluster),
+        address: image.endpoint.address,
         is_witness: image.endpoint.is_witness,
     }))
 }
@@ -101,23 +99,14 @@ impl Consensus {
     /// Sets this node's status. The thread stops sending a status that was not set again within 300 ms.
     pub fn publish(&self, status: NodeStatus) {
         let old = self.0.mailbox.status().replace((status, Instant::now()));
-        if old.is_none_or(|(old, _)| Status::from(old).urgent_part() != Status::from(status).urgent_part()) {
+        if old.is_none_or(|(old, _)| urgent_part(old) != urgent_part(status)) {
             self.0.mailbox.wake.notify_one();
         }
     }
 
-    /// Makes the empty node at `address` a voter. `done` runs within 10 s.
-    pub fn add_voter(&self, address: String, done: Done) {
-        self.0
-            .mailbox
-            .post(|orders| orders.changes.push((Change::Add(address), done)));
-    }
-
-    /// Removes a voter. `done` runs within 10 s.
-    pub fn remove_voter(&self, node: NodeId, done: Done) {
-        self.0
-            .mailbox
-            .post(|orders| orders.changes.push((Change::Remove(Id(node.0)), done)));
+    /// Adds or removes a voter. `done` runs within 10 s.
+    pub fn change_voters(&self, change: VoterChange, done: Done) {
+        self.0.mailbox.post(|orders| orders.changes.push((change, done)));
     }
 }
 

@@ -1,17 +1,19 @@
 //! The contents of the Raft file.
 
+use idem_protocol::NodeId;
+use idem_transport::NodeAddress;
 use serde::{Deserialize, Serialize};
 
 use crate::Config;
-use crate::log::{Entry, LeaderId, LogId};
-use crate::state::{Endpoint, Id, State};
+use crate::log::{Endpoint, Entry, LeaderId, LogId};
+use crate::state::State;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Image {
-    pub node: Id,
+    pub node: NodeId,
     pub endpoint: Endpoint,
     /// `cluster-nodes`. It matters only until the node belongs to a cluster.
-    pub list: Vec<String>,
+    pub list: Vec<NodeAddress>,
     /// The first state of the cluster that this node has agreed to form.
     pub plan: Option<State>,
     /// Present once the node belongs to a cluster.
@@ -37,12 +39,12 @@ impl Image {
     /// Combines the configuration with the stored image.
     pub(crate) fn at_start(config: &Config, stored: Option<Image>) -> Image {
         let mut image = Image {
-            node: Id(config.node.0),
+            node: config.node,
             endpoint: Endpoint {
-                address: config.address.to_string(),
+                address: config.address.clone(),
                 is_witness: config.is_witness,
             },
-            list: config.nodes.iter().map(ToString::to_string).collect(),
+            list: config.nodes.clone(),
             plan: None,
             raft: None,
         };

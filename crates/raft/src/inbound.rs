@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::rc::Rc;
 use std::time::Duration;
 
+use idem_protocol::NodeId;
 use idem_protocol::repl::{self, Message};
 use idem_transport::Stream;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -15,7 +16,6 @@ use crate::link::{Link, check_version, frame, hello};
 use crate::message::{Call, Gossip, Notice};
 use crate::peers::Pending;
 use crate::runtime::Task;
-use crate::state::Id;
 
 pub(crate) const LINKS_MAX: usize = 32;
 /// A link is not read while it has this many unanswered requests.
@@ -24,7 +24,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct Inbound {
     /// The oldest link is first.
-    links: Vec<(Id, Task)>,
+    links: Vec<(NodeId, Task)>,
     /// The newest gossip as a frame. A slow link skips older gossip.
     gossip: watch::Sender<Rc<[u8]>>,
     requests: mpsc::Sender<Pending>,
@@ -67,7 +67,7 @@ impl Inbound {
         );
         // The connecting node reports a failure and reconnects.
         self.links
-            .push((Id(peer.node.0), Task::spawn(async { drop(served.await) })));
+            .push((peer.node, Task::spawn(async { drop(served.await) })));
     }
 
     pub(crate) fn close_all(&mut self) {

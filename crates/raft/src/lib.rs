@@ -50,10 +50,6 @@ pub use handle::{Consensus, read_identity};
 
 /// The name of the Raft file in the data directory.
 pub const FILE_NAME: &str = "raft";
-/// The name of the Raft file while it is being created.
-pub const TEMPORARY_NAME: &str = "raft.tmp";
-/// The largest number of voters.
-pub const VOTERS_MAX: usize = 7;
 
 /// The reason why the Raft file or thread is unusable.
 #[derive(Debug, thiserror::Error)]

@@ -3,8 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
+use idem_protocol::Lsn;
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
-use idem_protocol::{ClusterId, Lsn, NodeId};
 use idem_transport::{AsyncStream, Stream};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,14 +19,11 @@ const FORMAT_VERSION: u32 = 1;
 const FRAME_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) fn hello(image: &Image) -> Vec<u8> {
-    let cluster = image
-        .raft
-        .as_ref()
-        .map(|raft| ClusterId(raft.known.incarnation.cluster.0));
+    let cluster = image.raft.as_ref().map(|raft| raft.known.incarnation.cluster);
     encode(&Message::Hello(Hello {
-        node: NodeId(image.node.0),
+        node: image.node,
         cluster: cluster.unwrap_or_default(),
-        address: image.endpoint.address.clone(),
+        address: image.endpoint.address.to_string(),
         kind: LinkKind::Voter,
         format: FORMAT_VERSION,
         history: Vec::new(),

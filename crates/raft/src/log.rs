@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize};
-
-use crate::state::{Endpoint, Id, StoredRegister};
+use idem_cluster::register::{Register, counter};
+use idem_protocol::NodeId;
+use idem_transport::{Address, NodeAddress};
+use serde::{Deserialize, Serialize};
 
 /// A term and its candidate. Several candidates can share a term, so the order also compares the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct LeaderId {
     #[serde(deserialize_with = "counter")]
     pub term: u64,
-    pub node_id: Id,
+    pub node_id: NodeId,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -41,20 +41,41 @@ pub(crate) enum Payload {
     /// The first entry of a leader.
     Blank,
     /// A proposed register.
-    Normal(StoredRegister),
+    Normal(Register),
     Membership(Membership),
+}
+
+/// The address and the kind of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Endpoint {
+    pub address: NodeAddress,
+    pub is_witness: bool,
+}
+
+/// openraft requires a default for a voter without an endpoint. No membership of a correct node has such a voter.
+impl Default for Endpoint {
+    fn default() -> Endpoint {
+        let client = Address {
+            host: String::new(),
+            port: 0,
+        };
+        Endpoint {
+            address: NodeAddress { client, peer_port: 0 },
+            is_witness: false,
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Membership {
     /// The voters. During a change, a second set holds the new voters.
-    pub configs: Vec<BTreeSet<Id>>,
+    pub configs: Vec<BTreeSet<NodeId>>,
     /// The voters and the learners.
-    pub nodes: BTreeMap<Id, Endpoint>,
+    pub nodes: BTreeMap<NodeId, Endpoint>,
 }
 
 impl Membership {
-    pub(crate) fn of_voters(nodes: BTreeMap<Id, Endpoint>) -> Membership {
+    pub(crate) fn of_voters(nodes: BTreeMap<NodeId, Endpoint>) -> Membership {
         Membership {
             configs: vec![nodes.keys().copied().collect()],
             nodes,
@@ -67,9 +88,4 @@ impl Membership {
 pub(crate) struct StoredMembership {
     pub log_id: Option<LogId>,
     pub membership: Membership,
-}
-
-/// Accepts only numbers below 2^63, so that incrementing a peer's number cannot overflow.
-pub(crate) fn counter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    u64::try_from(i64::deserialize(deserializer)?).map_err(D::Error::custom)
 }

@@ -3,11 +3,10 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use idem_cluster::register::{NodeStatus, Register};
+use idem_cluster::register::{NodeStatus, Register, VoterChange};
 use idem_transport::Stream;
 use tokio::sync::Notify;
 
-use crate::message::Change;
 use crate::{Done, Event};
 
 #[derive(Default)]
@@ -24,7 +23,7 @@ pub(crate) struct Orders {
     pub subscriber: Option<Box<dyn Fn(Event) + Send>>,
     pub connections: Vec<(Stream, Vec<u8>)>,
     pub proposal: Option<Register>,
-    pub changes: Vec<(Change, Done)>,
+    pub changes: Vec<(VoterChange, Done)>,
     pub must_close_links: bool,
     pub must_stop: bool,
 }

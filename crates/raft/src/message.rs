@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use idem_cluster::register::{NodeStatus, Problem};
-use idem_protocol::Lsn;
+use idem_cluster::register::{NodeStatus, Register, VoterChange};
+use idem_protocol::{ClusterId, NodeId};
+use idem_transport::NodeAddress;
 use serde::{Deserialize, Serialize};
 
-use crate::log::{Entry, LeaderId, LogId, Vote};
-use crate::state::{Endpoint, Id, Incarnation, State, StoredRegister};
+use crate::log::{Endpoint, Entry, LeaderId, LogId, Vote};
+use crate::state::{Incarnation, State};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
@@ -22,7 +23,7 @@ pub(crate) enum Call {
 pub(crate) struct Envelope {
     #[serde(rename = "group")]
     pub incarnation: Incarnation,
-    pub to: Id,
+    pub to: NodeId,
     pub request: Request,
 }
 
@@ -48,8 +49,8 @@ pub(crate) enum Request {
     /// The leader asks an empty node to enter the cluster with this committed state.
     Invite(State),
     /// The number counts the links that the request has crossed.
-    Propose(StoredRegister, u8),
-    Change(Change, u8),
+    Propose(Register, u8),
+    Change(VoterChange, u8),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -82,13 +83,6 @@ impl AppendRequest {
 pub(crate) struct VoteRequest {
     pub vote: Vote,
     pub last_log_id: Option<LogId>,
-}
-
-/// An operator's change of the voters.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Change {
-    Add(String),
-    Remove(Id),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -136,14 +130,14 @@ pub(crate) struct VoteReply {
 /// A node's report about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Gossip {
-    pub id: Id,
+    pub id: NodeId,
     /// A random number for each process. It tells a node from a running copy of its directory.
     pub process: u64,
     pub endpoint: Endpoint,
     /// The nodes whose gossip this node receives from their addresses, each with its process.
-    pub hears: BTreeMap<Id, u64>,
+    pub hears: BTreeMap<NodeId, u64>,
     pub phase: Phase,
-    pub status: Option<Status>,
+    pub status: Option<NodeStatus>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,8 +148,8 @@ pub(crate) enum Phase {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Forming {
-    pub list: Vec<String>,
-    pub log_cluster: Id,
+    pub list: Vec<NodeAddress>,
+    pub log_cluster: ClusterId,
     pub has_data: bool,
     pub must_join: bool,
     /// The plan in the node's file.
@@ -185,68 +179,12 @@ impl Gossip {
     }
 }
 
-/// The serializable form of a [`NodeStatus`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Status {
-    pub version: u64,
-    pub is_primary: bool,
-    pub problem: Option<Problem>,
-    is_healthy: bool,
-    lacks_space: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    import_limit: Option<u64>,
-    has_conflict: bool,
-    needs_record: bool,
-    has_caught_up: bool,
-    log_epoch: u64,
-    durable: u64,
-    is_log_final: bool,
-    committed: u64,
-}
-
-impl Status {
-    /// The fields whose change the other nodes must learn at once.
-    pub(crate) fn urgent_part(self) -> impl PartialEq {
-        (self.version, self.is_primary, self.problem, self.is_log_final)
-    }
-}
-
-impl From<NodeStatus> for Status {
-    fn from(status: NodeStatus) -> Status {
-        Status {
-            version: status.version,
-            is_primary: status.is_primary,
-            problem: status.problem,
-            is_healthy: status.is_healthy,
-            lacks_space: status.lacks_space,
-            import_limit: status.import_limit.map(Lsn::get),
-            has_conflict: status.has_conflict,
-            needs_record: status.needs_record,
-            has_caught_up: status.has_caught_up,
-            log_epoch: status.log_epoch,
-            durable: status.durable.get(),
-            is_log_final: status.is_log_final,
-            committed: status.committed.get(),
-        }
-    }
-}
-
-impl From<Status> for NodeStatus {
-    fn from(status: Status) -> NodeStatus {
-        NodeStatus {
-            version: status.version,
-            is_primary: status.is_primary,
-            problem: status.problem,
-            is_healthy: status.is_healthy,
-            lacks_space: status.lacks_space,
-            import_limit: status.import_limit.map(Lsn::new),
-            has_conflict: status.has_conflict,
-            needs_record: status.needs_record,
-            has_caught_up: status.has_caught_up,
-            log_epoch: status.log_epoch,
-            durable: Lsn::new(status.durable),
-            is_log_final: status.is_log_final,
-            committed: Lsn::new(status.committed),
-        }
-    }
+/// The fields of a status whose change the other nodes must learn at once.
+pub(crate) fn urgent_part(status: NodeStatus) -> impl PartialEq {
+    (
+        status.version,
+        status.is_primary,
+        status.problem,
+        status.is_log_final,
+    )
 }

@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
+use idem_protocol::NodeId;
 use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
@@ -12,14 +13,14 @@ use openraft::{RaftNetwork, RaftNetworkFactory, Snapshot, Vote};
 use tokio::sync::oneshot;
 
 use crate::convert::{Raft, Types, append_reply};
+use crate::log::Endpoint;
 use crate::message::{AppendReply, AppendRequest, Reply, Request};
 use crate::peers::Peers;
-use crate::state::{Endpoint, Id};
 use crate::store::Store;
 
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
-type Called<T> = Result<T, RPCError<Id, Endpoint, RaftError<Id>>>;
+type Called<T> = Result<T, RPCError<NodeId, Endpoint, RaftError<NodeId>>>;
 
 /// Passes another node's request to Raft.
 pub(crate) async fn answer(raft: Raft, request: Request) -> Option<Reply> {
@@ -46,7 +47,7 @@ pub(crate) struct Network {
 impl RaftNetworkFactory<Types> for Network {
     type Network = Client;
 
-    async fn new_client(&mut self, target: Id, _: &Endpoint) -> Client {
+    async fn new_client(&mut self, target: NodeId, _: &Endpoint) -> Client {
         Client {
             network: self.clone(),
             target,
@@ -56,11 +57,11 @@ impl RaftNetworkFactory<Types> for Network {
 
 pub(crate) struct Client {
     network: Network,
-    target: Id,
+    target: NodeId,
 }
 
 impl Client {
-    async fn call(&self, vote: Vote<Id>, request: Request) -> Option<Reply> {
+    async fn call(&self, vote: Vote<NodeId>, request: Request) -> Option<Reply> {
         // The replication tasks of a deposed leader keep running, and could read the entries of its successor.
         if vote.leader_id < self.network.store.raft().vote.into() {
             return None;
@@ -93,7 +94,7 @@ impl RaftNetwork<Types> for Client {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Called<AppendEntriesResponse<Id>> {
+    ) -> Called<AppendEntriesResponse<NodeId>> {
         let request = AppendRequest::from(request);
         let (vote, prev_log_id) = (request.vote, request.prev_log_id);
         let reply = match self.call(vote.into(), Request::Append(request)).await {
@@ -106,7 +107,7 @@ impl RaftNetwork<Types> for Client {
         Ok(reply.into())
     }
 
-    async fn vote(&mut self, request: VoteRequest<Id>, _: RPCOption) -> Called<VoteResponse<Id>> {
+    async fn vote(&mut self, request: VoteRequest<NodeId>, _: RPCOption) -> Called<VoteResponse<NodeId>> {
         match self.call(request.vote, Request::Vote(request.into())).await {
             Some(Reply::Vote(reply)) => Ok(reply.into()),
             _ => Err(unreachable().into()),
@@ -115,11 +116,11 @@ impl RaftNetwork<Types> for Client {
 
     async fn full_snapshot(
         &mut self,
-        vote: Vote<Id>,
+        vote: Vote<NodeId>,
         snapshot: Snapshot<Types>,
         cancel: impl Future<Output = ReplicationClosed> + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<Id>, StreamingError<Types, Fatal<Id>>> {
+    ) -> Result<SnapshotResponse<NodeId>, StreamingError<Types, Fatal<NodeId>>> {
         tokio::select! {
             closed = cancel => Err(closed.into()),
             reply = self.call(vote, Request::Snapshot(vote.into(), *snapshot.snapshot)) => match reply {

@@ -13,19 +13,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use idem_cluster::register::Problem;
+use idem_cluster::register::{NodeStatus, Problem};
 use idem_protocol::NodeId;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::forming::{self, Applicant, Decision};
 use crate::inbound::Inbound;
+use crate::log::Endpoint;
 use crate::mailbox::{Mailbox, Orders};
-use crate::message::{Forming, Gossip, Phase, Request, Status};
+use crate::message::{Forming, Gossip, Phase, Request, urgent_part};
 use crate::peers::{Contacts, News, Peers, Pending};
 use crate::report::{Operation, Reporter};
 use crate::running::Running;
-use crate::state::{Endpoint, Id};
 use crate::store::Store;
 use crate::{Config, Event};
 
@@ -38,7 +38,7 @@ const REFUSAL_DELAY_MAX: Duration = Duration::from_secs(2);
 const QUEUED_MAX: usize = 16;
 
 pub(crate) struct Node {
-    id: Id,
+    id: NodeId,
     /// See [`Gossip::process`].
     process: u64,
     /// A peer has reached this process at the node's address.
@@ -78,7 +78,7 @@ impl Node {
             reporter: Reporter::default(),
             forming: Forming {
                 list: image.list,
-                log_cluster: Id(config.log_cluster.0),
+                log_cluster: config.log_cluster,
                 has_data: config.has_data,
                 must_join: config.must_join,
                 plan: image.plan,
@@ -105,7 +105,7 @@ impl Node {
                 }
                 Some(news) = self.received.recv() => match news {
                     News::Gossip(gossip) => self.take_gossip(&gossip),
-                    News::Gone(id) => self.reporter.send(Event::Gone(NodeId(id.0))),
+                    News::Gone(id) => self.reporter.send(Event::Gone(id)),
                 },
                 Some(pending) = self.requests.recv() => self.take_request(pending),
                 Some(changed) = async { Some(self.running.as_mut()?.changed().await) } => changed?,
@@ -138,8 +138,8 @@ impl Node {
         for (stream, input) in orders.connections {
             self.inbound.accept(stream, &input, &self.store.image());
         }
-        if let Some((running, proposal)) = self.running.as_mut().zip(orders.proposal.as_ref()) {
-            running.propose(proposal.into(), 0);
+        if let Some((running, proposal)) = self.running.as_mut().zip(orders.proposal) {
+            running.propose(proposal, 0);
         }
         for (change, done) in orders.changes {
             let operation = Operation::new(change, done, Instant::now());
@@ -163,10 +163,8 @@ impl Node {
         };
         let conflict = self.store.raft().known.conflict_with(state);
         if let Some(text) = conflict {
-            self.reporter.set_conflict(format!(
-                "this node and {} {text}",
-                gossip.endpoint.node_address().client
-            ));
+            self.reporter
+                .set_conflict(format!("this node and {} {text}", gossip.endpoint.address.client));
         }
         if self.reporter.has_conflict() {
             return;
@@ -181,8 +179,7 @@ impl Node {
             && known.is_voter(gossip.id)
             && known.is_voter(self.id)
         {
-            self.reporter
-                .send(Event::Status(NodeId(gossip.id.0), status.into()));
+            self.reporter.send(Event::Status(gossip.id, status));
         }
     }
 
@@ -220,7 +217,7 @@ impl Node {
             .mailbox
             .status()
             .filter(|(_, at)| now <= *at + STATUS_AGE_MAX);
-        let status = status.map(|(status, _)| Status::from(status));
+        let status = status.map(|(status, _)| status);
         if self.running.is_none() && self.store.is_durable() {
             if self.store.image().raft.is_some() {
                 self.running =
@@ -297,7 +294,7 @@ impl Node {
         }
     }
 
-    fn send_gossip(&mut self, contacts: &Contacts, status: Option<Status>, now: Instant) {
+    fn send_gossip(&mut self, contacts: &Contacts, status: Option<NodeStatus>, now: Instant) {
         let gossip = Gossip {
             id: self.id,
             process: self.process,
@@ -313,7 +310,7 @@ impl Node {
             },
             status,
         };
-        let role = |gossip: &Gossip| gossip.status.map(Status::urgent_part);
+        let role = |gossip: &Gossip| gossip.status.map(urgent_part);
         let is_due = self.sent.as_ref().is_none_or(|(old, at)| {
             now >= *at + GOSSIP_AFTER
                 || role(old) != role(&gossip)

@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use idem_protocol::NodeId;
 use idem_transport::{Dialer, NodeAddress, PeerAuth};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
@@ -18,7 +19,6 @@ use crate::Config;
 use crate::link::{Link, frame, hello};
 use crate::message::{Call, Envelope, Gossip, Notice, Reply, Request};
 use crate::runtime::Task;
-use crate::state::Id;
 use crate::store::Store;
 
 /// A node counts as absent after five missed reports.
@@ -35,13 +35,13 @@ const QUEUED_MAX: usize = 32;
 pub(crate) type Pending = (Box<Envelope>, oneshot::Sender<Reply>);
 
 /// The current gossip from each address, or the reason why it is missing.
-pub(crate) type Contacts = BTreeMap<String, Result<Rc<Gossip>, String>>;
+pub(crate) type Contacts = BTreeMap<NodeAddress, Result<Rc<Gossip>, String>>;
 
 /// A report from an outgoing link.
 pub(crate) enum News {
     Gossip(Rc<Gossip>),
     /// The process of this node has ended.
-    Gone(Id),
+    Gone(NodeId),
 }
 
 struct Connected {
@@ -54,7 +54,7 @@ type Connection = Rc<RefCell<Result<Connected, String>>>;
 
 #[derive(Clone)]
 pub(crate) struct Peers {
-    links: Rc<RefCell<BTreeMap<String, (Connection, Task)>>>,
+    links: Rc<RefCell<BTreeMap<NodeAddress, (Connection, Task)>>>,
     dialer: Dialer,
     auth: PeerAuth,
     store: Store,
@@ -73,7 +73,7 @@ impl Peers {
     }
 
     /// Keeps links to exactly these addresses, except for this node's own address.
-    pub(crate) fn connect_to(&self, mut addresses: BTreeSet<String>) {
+    pub(crate) fn connect_to(&self, mut addresses: BTreeSet<NodeAddress>) {
         addresses.remove(&self.store.image().endpoint.address);
         let mut links = self.links.borrow_mut();
         links.retain(|address, _| addresses.remove(address));
@@ -106,7 +106,7 @@ impl Peers {
     }
 
     /// Drops `reply` if the node is not connected, its queue is full, or its link fails.
-    pub(crate) fn forward(&self, to: Id, request: Request, reply: oneshot::Sender<Reply>) {
+    pub(crate) fn forward(&self, to: NodeId, request: Request, reply: oneshot::Sender<Reply>) {
         let incarnation = self.store.raft().known.incarnation;
         for (connection, _) in self.links.borrow().values() {
             if let Ok(peer) = &*connection.borrow()
@@ -126,7 +126,7 @@ impl Peers {
     }
 
     /// Sends a request that has no reply.
-    pub(crate) fn send(&self, to: Id, request: Request) {
+    pub(crate) fn send(&self, to: NodeId, request: Request) {
         self.forward(to, request, oneshot::channel().0);
     }
 }
@@ -134,7 +134,7 @@ impl Peers {
 struct Outbound {
     dialer: Dialer,
     auth: PeerAuth,
-    address: String,
+    address: NodeAddress,
     /// The last gossip of a process that is not known to have ended.
     last: Option<Rc<Gossip>>,
     connection: Connection,
@@ -160,7 +160,7 @@ impl Outbound {
     }
 
     async fn open(&self) -> io::Result<Link> {
-        let NodeAddress { client, peer_port } = self.address.parse().map_err(io::Error::other)?;
+        let NodeAddress { client, peer_port } = self.address.clone();
         let (dialer, name) = (
             self.dialer.to_peer_port(peer_port, &self.auth),
             client.to_string(),
@@ -218,7 +218,7 @@ impl Outbound {
     async fn take_gossip(&mut self, gossip: Rc<Gossip>, requests: mpsc::Sender<Pending>) -> io::Result<()> {
         if gossip.endpoint.address != self.address {
             return Err(io::Error::other(format!(
-                "it announces itself as {:?}",
+                "it announces itself as \"{}\"",
                 gossip.endpoint.address
             )));
         }

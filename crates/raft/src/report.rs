@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use idem_cluster::register::Topology;
+use idem_cluster::register::{Topology, VoterChange};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use crate::message::{Change, Reply};
+use crate::message::Reply;
 use crate::running::Running;
 use crate::state::State;
 use crate::voters::is_complete;
@@ -15,8 +15,6 @@ use crate::{Done, Event};
 const LOG_AFTER: Duration = Duration::from_millis(500);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(9);
 const REPEAT_EVERY: Duration = Duration::from_millis(100);
-/// A DNS name, a colon and a port.
-const ADDRESS_BYTES_MAX: usize = 261;
 
 #[derive(Default)]
 pub(crate) struct Reporter {
@@ -97,7 +95,7 @@ impl Reporter {
 
 /// A change that an operator has requested on this node. The node repeats it to the leader until its own topology shows it.
 pub(crate) struct Operation {
-    change: Change,
+    change: VoterChange,
     done: Done,
     deadline: Instant,
     repeat_at: Instant,
@@ -105,7 +103,7 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    pub(crate) fn new(change: Change, done: Done, now: Instant) -> Operation {
+    pub(crate) fn new(change: VoterChange, done: Done, now: Instant) -> Operation {
         Operation {
             change,
             done,
@@ -117,11 +115,10 @@ impl Operation {
 
     pub(crate) fn check(&self, state: &State) -> Result<(), String> {
         let reason = match &self.change {
-            Change::Add(address) if address.len() > ADDRESS_BYTES_MAX => "the address is too long",
-            Change::Add(address) if state.voter_at(address).is_some() => {
+            VoterChange::Add(address) if state.voter_at(address).is_some() => {
                 "that address is already a voter. An empty node there joins automatically"
             }
-            Change::Remove(id) if !state.is_voter(*id) => "no voter has that id. NODES lists the ids",
+            VoterChange::Remove(id) if !state.is_voter(*id) => "no voter has that id. NODES lists the ids",
             _ => return Ok(()),
         };
         Err(reason.to_owned())
@@ -151,8 +148,8 @@ impl Operation {
 
     pub(crate) fn finish(self, outcome: Result<(), String>) {
         (self.done)(outcome.map_err(|reason| match self.change {
-            Change::Add(address) => format!("cannot add {address:.ADDRESS_BYTES_MAX$}: {reason}"),
-            Change::Remove(id) => format!("cannot remove node {id}: {reason}"),
+            VoterChange::Add(address) => format!("cannot add {address}: {reason}"),
+            VoterChange::Remove(id) => format!("cannot remove node {id}: {reason}"),
         }));
     }
 }

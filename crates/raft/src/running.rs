@@ -6,17 +6,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use idem_cluster::register::Register;
+use idem_cluster::register::{Register, VoterChange};
+use idem_protocol::NodeId;
+use idem_transport::NodeAddress;
 use openraft::{RaftMetrics, SnapshotPolicy, Vote};
 use tokio::sync::{oneshot, watch};
 
 use crate::convert::Raft;
 use crate::election::ElectionTimer;
-use crate::message::{Change, Gossip, RaftStatus, Reply, Request};
+use crate::log::Endpoint;
+use crate::message::{Gossip, RaftStatus, Reply, Request};
 use crate::network::{Network, answer};
 use crate::peers::{Contacts, Peers};
 use crate::runtime::Task;
-use crate::state::{Endpoint, Id, StoredRegister, has_majority};
+use crate::state::has_majority;
 use crate::store::Store;
 use crate::voters::{Planner, Step, is_complete};
 
@@ -48,31 +51,31 @@ fn raft_config() -> openraft::Config {
 
 /// The operator's change that the leader works on.
 struct Requested {
-    change: Change,
+    change: VoterChange,
     first_at: Instant,
     last_at: Instant,
 }
 
 pub(crate) struct Running {
-    id: Id,
+    id: NodeId,
     process: u64,
     raft: Raft,
-    metrics: watch::Receiver<RaftMetrics<Id, Endpoint>>,
+    metrics: watch::Receiver<RaftMetrics<NodeId, Endpoint>>,
     store: Store,
     peers: Peers,
     timer: ElectionTimer,
     answers: Vec<Task>,
     pub status: RaftStatus,
     /// This node and the nodes that have links to it in both directions.
-    reachable: BTreeSet<Id>,
+    reachable: BTreeSet<NodeId>,
     /// The register's primary reports that it acts.
     is_primary_acting: bool,
     /// The leader, or a peer of the leader.
-    next_hop: Option<Id>,
+    next_hop: Option<NodeId>,
     // Only a leader uses the remaining fields.
-    proposal: Option<StoredRegister>,
+    proposal: Option<Register>,
     requested: Option<Requested>,
-    appending: Option<(Vote<Id>, Task)>,
+    appending: Option<(Vote<NodeId>, Task)>,
     change_at: Instant,
 }
 
@@ -113,7 +116,7 @@ impl Running {
 
     /// Waits until Raft has changed its role or applied an entry since the last step. Fails if Raft has ended.
     pub(crate) async fn changed(&mut self) -> Result<(), String> {
-        let key = |metrics: &RaftMetrics<Id, Endpoint>| (metrics.state, metrics.last_applied);
+        let key = |metrics: &RaftMetrics<NodeId, Endpoint>| (metrics.state, metrics.last_applied);
         let old = key(&self.metrics.borrow());
         let has_ended = self
             .metrics
@@ -138,7 +141,7 @@ impl Running {
     }
 
     /// The addresses that this node needs links to.
-    pub(crate) fn addresses(&self) -> BTreeSet<String> {
+    pub(crate) fn addresses(&self) -> BTreeSet<NodeAddress> {
         if self.is_removed() {
             return BTreeSet::new();
         }
@@ -151,7 +154,7 @@ impl Running {
                 .nodes()
                 .map(|(_, node)| node.address.clone()),
         );
-        if let Some(Change::Add(address)) = self.requested.as_ref().map(|requested| &requested.change) {
+        if let Some(VoterChange::Add(address)) = self.requested.as_ref().map(|requested| &requested.change) {
             addresses.insert(address.clone());
         }
         addresses
@@ -192,7 +195,7 @@ impl Running {
         }
     }
 
-    pub(crate) fn propose(&mut self, proposal: StoredRegister, hops: u8) {
+    pub(crate) fn propose(&mut self, proposal: Register, hops: u8) {
         if proposal.version <= self.store.raft().known.register.version {
             return;
         }
@@ -204,7 +207,7 @@ impl Running {
     }
 
     /// Only a rejection gets a reply. A change is ignored while the leader works on another one.
-    pub(crate) fn request_change(&mut self, change: Change, hops: u8, reply: oneshot::Sender<Reply>) {
+    pub(crate) fn request_change(&mut self, change: VoterChange, hops: u8, reply: oneshot::Sender<Reply>) {
         if !self.is_leader() {
             if let Some(next) = self.next_hop.filter(|_| hops < HOPS_MAX) {
                 self.peers.forward(next, Request::Change(change, hops + 1), reply);
@@ -230,7 +233,7 @@ impl Running {
         }
         .step_of(&change)
         .err();
-        if let Change::Add(address) = &change
+        if let VoterChange::Add(address) = &change
             && let Some(Err(reason)) = contacts.get(address)
             && now >= requested.first_at + CONNECT_TIMEOUT
             && !state.addresses().contains(address)
@@ -284,7 +287,7 @@ impl Running {
     }
 
     /// Updates the status and the route. Returns the reachable peers.
-    fn observe(&mut self, contacts: &Contacts, can_work: bool) -> Vec<(Id, RaftStatus)> {
+    fn observe(&mut self, contacts: &Contacts, can_work: bool) -> Vec<(NodeId, RaftStatus)> {
         let (stored, metrics) = (self.store.raft(), self.metrics.borrow());
         let linked = contacts
             .values()
@@ -341,8 +344,8 @@ impl Running {
             .map_or(known.is_voter(proposal.primary), |next| {
                 next.contains(&proposal.primary)
             });
-        let is_valid = Register::from(&known.register).accepts(&Register::from(&proposal))
-            && (stays || proposal.primary == known.register.primary);
+        let is_valid =
+            known.register.accepts(&proposal) && (stays || proposal.primary == known.register.primary);
         let raft = self.raft.clone();
         is_valid.then(|| Task::spawn(async move { drop(raft.client_write(proposal).await) }))
     }

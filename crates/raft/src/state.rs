@@ -1,105 +1,22 @@
 //! The replicated state. The JSON form of these types is part of the file format and of the messages.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use idem_cluster::register::{Register, Topology, Voter};
 use idem_protocol::{ClusterId, NodeId};
 use idem_transport::NodeAddress;
-use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
-use crate::log::{Entry, LogId, Payload, StoredMembership, counter};
+use crate::log::{Endpoint, Entry, LogId, Payload, StoredMembership};
 
-/// A node id or a cluster id: 32 hexadecimal digits in JSON.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(into = "String", try_from = "String")]
-pub(crate) struct Id(pub [u8; 16]);
-
-impl fmt::Display for Id {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", u128::from_be_bytes(self.0))
-    }
-}
-
-impl From<Id> for String {
-    fn from(id: Id) -> String {
-        id.to_string()
-    }
-}
-
-impl TryFrom<String> for Id {
-    type Error = std::num::ParseIntError;
-
-    fn try_from(text: String) -> Result<Id, Self::Error> {
-        Ok(Id(u128::from_str_radix(&text, 16)?.to_be_bytes()))
-    }
-}
-
-/// The address and the kind of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Endpoint {
-    /// A valid [`NodeAddress`] in its shortest form.
-    #[serde(deserialize_with = "node_address")]
-    pub address: String,
-    pub is_witness: bool,
-}
-
-impl Endpoint {
-    pub(crate) fn node_address(&self) -> NodeAddress {
-        self.address.parse().expect("the address was validated")
-    }
-}
-
-fn node_address<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    let address: NodeAddress = String::deserialize(deserializer)?
-        .parse()
-        .map_err(D::Error::custom)?;
-    Ok(address.to_string())
-}
+pub(crate) const VOTERS_MAX: usize = 7;
 
 /// Identifies one forming of a cluster. The cluster id is not enough, because one log can found a cluster twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Incarnation {
-    pub cluster: Id,
+    pub cluster: ClusterId,
     /// The CRC-32 of the first voters' ids.
     pub founders_crc: u32,
-}
-
-/// The serializable form of a [`Register`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StoredRegister {
-    #[serde(deserialize_with = "counter")]
-    pub version: u64,
-    #[serde(deserialize_with = "counter")]
-    pub epoch: u64,
-    pub primary: Id,
-    pub members: BTreeSet<Id>,
-    pub minimum: usize,
-}
-
-impl From<&Register> for StoredRegister {
-    fn from(register: &Register) -> StoredRegister {
-        StoredRegister {
-            version: register.version,
-            epoch: register.epoch,
-            primary: Id(register.primary.0),
-            members: register.members.iter().map(|node| Id(node.0)).collect(),
-            minimum: register.minimum,
-        }
-    }
-}
-
-impl From<&StoredRegister> for Register {
-    fn from(stored: &StoredRegister) -> Register {
-        Register {
-            version: stored.version,
-            epoch: stored.epoch,
-            primary: NodeId(stored.primary.0),
-            members: stored.members.iter().map(|id| NodeId(id.0)).collect(),
-            minimum: stored.minimum,
-        }
-    }
 }
 
 /// The result of the Raft log up to `applied`. It also serves as the snapshot.
@@ -108,7 +25,7 @@ pub(crate) struct State {
     #[serde(rename = "group")]
     pub incarnation: Incarnation,
     pub applied: LogId,
-    pub register: StoredRegister,
+    pub register: Register,
     pub nodes: StoredMembership,
 }
 
@@ -118,9 +35,7 @@ impl State {
         match entry.payload {
             Payload::Blank => {}
             Payload::Normal(proposal) => {
-                if Register::from(&self.register).compare_and_set(&Register::from(&proposal)) {
-                    self.register = proposal;
-                }
+                self.register.compare_and_set(&proposal);
             }
             Payload::Membership(membership) => {
                 self.nodes = StoredMembership {
@@ -133,10 +48,10 @@ impl State {
 
     /// Describes why `other` cannot be an earlier or a later committed state of the same Raft log.
     pub(crate) fn conflict_with(&self, other: &State) -> Option<String> {
-        let (own, theirs) = (Register::from(&self.register), Register::from(&other.register));
+        let (own, theirs) = (&self.register, &other.register);
         let is_misordered = own.version != theirs.version
             && self.applied.index.cmp(&other.applied.index) != own.version.cmp(&theirs.version);
-        (self.incarnation == other.incarnation && (is_misordered || own.contradicts(&theirs))).then(|| {
+        (self.incarnation == other.incarnation && (is_misordered || own.contradicts(theirs))).then(|| {
             format!(
                 "have contradicting registers: version {} with epoch {}, and version {} with epoch {}",
                 own.version, own.epoch, theirs.version, theirs.epoch
@@ -145,11 +60,11 @@ impl State {
     }
 
     /// The voters and the learners.
-    pub(crate) fn endpoints(&self) -> &BTreeMap<Id, Endpoint> {
+    pub(crate) fn endpoints(&self) -> &BTreeMap<NodeId, Endpoint> {
         &self.nodes.membership.nodes
     }
 
-    pub(crate) fn is_voter(&self, id: Id) -> bool {
+    pub(crate) fn is_voter(&self, id: NodeId) -> bool {
         self.nodes
             .membership
             .configs
@@ -158,21 +73,20 @@ impl State {
     }
 
     /// The client address alone names a voter.
-    pub(crate) fn voter_at(&self, address: &str) -> Option<Id> {
-        let is_there = |node: &Endpoint| node.address.split('@').next() == address.split('@').next();
+    pub(crate) fn voter_at(&self, address: &NodeAddress) -> Option<NodeId> {
         self.endpoints()
             .iter()
-            .find(|(id, node)| is_there(node) && self.is_voter(**id))
+            .find(|(id, node)| node.address.client == address.client && self.is_voter(**id))
             .map(|(id, _)| *id)
     }
 
     /// The new voters, while a change needs majorities of both the old and the new voters.
-    pub(crate) fn next_voters(&self) -> Option<&BTreeSet<Id>> {
+    pub(crate) fn next_voters(&self) -> Option<&BTreeSet<NodeId>> {
         self.nodes.membership.configs.get(1)
     }
 
     /// The addresses of the voters and the learners.
-    pub(crate) fn addresses(&self) -> BTreeSet<String> {
+    pub(crate) fn addresses(&self) -> BTreeSet<NodeAddress> {
         self.endpoints()
             .values()
             .map(|node| node.address.clone())
@@ -188,23 +102,22 @@ impl State {
 
     pub(crate) fn topology(&self) -> Topology {
         Topology {
-            cluster: ClusterId(self.incarnation.cluster.0),
-            register: Register::from(&self.register),
+            cluster: self.incarnation.cluster,
+            register: self.register.clone(),
             voters: self.voters(),
         }
     }
 }
 
-pub(crate) fn voter(id: Id, node: &Endpoint) -> Voter {
-    let NodeAddress { client, peer_port } = node.node_address();
+pub(crate) fn voter(id: NodeId, node: &Endpoint) -> Voter {
     Voter {
-        id: NodeId(id.0),
-        address: client,
-        peer_port,
+        id,
+        address: node.address.client.clone(),
+        peer_port: node.address.peer_port,
         is_witness: node.is_witness,
     }
 }
 
-pub(crate) fn has_majority(voters: &BTreeSet<Id>, present: &BTreeSet<Id>) -> bool {
+pub(crate) fn has_majority(voters: &BTreeSet<NodeId>, present: &BTreeSet<NodeId>) -> bool {
     2 * voters.intersection(present).count() > voters.len()
 }

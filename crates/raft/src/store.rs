@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use idem_protocol::NodeId;
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{
     Entry, LogId, LogState, RaftLogReader, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError,
@@ -19,8 +20,9 @@ use tokio::sync::Notify;
 
 use crate::convert::Types;
 use crate::image::{Image, RaftImage};
+use crate::log::Endpoint;
 use crate::mailbox::Mailbox;
-use crate::state::{Endpoint, Id, State};
+use crate::state::State;
 
 /// A write counts as stalled after three times the duration of the previous write, within these limits.
 const STALL_MIN: Duration = Duration::from_secs(1);
@@ -29,7 +31,7 @@ const STALL_MAX: Duration = Duration::from_secs(10);
 /// Blocks until the image is durable.
 pub(crate) type WriteImage = Arc<dyn Fn(&Image) -> io::Result<()> + Send + Sync>;
 
-type Stored<T> = Result<T, StorageError<Id>>;
+type Stored<T> = Result<T, StorageError<NodeId>>;
 
 #[derive(Clone)]
 pub(crate) struct Store(Rc<Shared>);
@@ -188,7 +190,7 @@ impl RaftLogStorage<Types> for Store {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<Id>) -> Stored<()> {
+    async fn save_vote(&mut self, vote: &Vote<NodeId>) -> Stored<()> {
         let new = vote.leader_id.into();
         let old = std::mem::replace(&mut self.raft_mut().vote, new);
         if old != new {
@@ -197,7 +199,7 @@ impl RaftLogStorage<Types> for Store {
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Stored<Option<Vote<Id>>> {
+    async fn read_vote(&mut self) -> Stored<Option<Vote<NodeId>>> {
         let vote = self.raft().vote;
         Ok(Some(Vote::new(vote.term, vote.node_id)))
     }
@@ -221,14 +223,14 @@ impl RaftLogStorage<Types> for Store {
         Ok(())
     }
 
-    async fn truncate(&mut self, first: LogId<Id>) -> Stored<()> {
+    async fn truncate(&mut self, first: LogId<NodeId>) -> Stored<()> {
         self.raft_mut()
             .log
             .retain(|entry| entry.log_id.index < first.index);
         Ok(())
     }
 
-    async fn purge(&mut self, last: LogId<Id>) -> Stored<()> {
+    async fn purge(&mut self, last: LogId<NodeId>) -> Stored<()> {
         self.raft_mut().purge(last.into());
         Ok(())
     }
@@ -245,7 +247,7 @@ impl RaftSnapshotBuilder<Types> for Store {
 impl RaftStateMachine<Types> for Store {
     type SnapshotBuilder = Store;
 
-    async fn applied_state(&mut self) -> Stored<(Option<LogId<Id>>, StoredMembership<Id, Endpoint>)> {
+    async fn applied_state(&mut self) -> Stored<(Option<LogId<NodeId>>, StoredMembership<NodeId, Endpoint>)> {
         let machine = self.0.machine.borrow();
         Ok((Some(machine.applied.into()), machine.nodes.clone().into()))
     }
@@ -268,7 +270,11 @@ impl RaftStateMachine<Types> for Store {
         Ok(Box::default())
     }
 
-    async fn install_snapshot(&mut self, _: &SnapshotMeta<Id, Endpoint>, state: Box<State>) -> Stored<()> {
+    async fn install_snapshot(
+        &mut self,
+        _: &SnapshotMeta<NodeId, Endpoint>,
+        state: Box<State>,
+    ) -> Stored<()> {
         self.learn(&state);
         self.raft_mut().snapshot = State::clone(&state);
         self.raft_mut().purge(state.applied);

@@ -7,29 +7,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use idem_cluster::register::{Register, Voter, minimum_members};
+use idem_cluster::register::{Voter, VoterChange, minimum_members};
 use idem_protocol::NodeId;
 use openraft::ChangeMembers;
 
-use crate::VOTERS_MAX;
 use crate::forming::{Applicant, check_invitation};
-use crate::message::{Change, Gossip, Phase};
+use crate::log::Endpoint;
+use crate::message::{Gossip, Phase};
 use crate::peers::Contacts;
-use crate::state::{Endpoint, Id, State, has_majority, voter};
+use crate::state::{State, VOTERS_MAX, has_majority, voter};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// The new node is not connected, or is catching up.
     Wait,
-    Invite(Id),
-    Append(ChangeMembers<Id, Endpoint>),
+    Invite(NodeId),
+    Append(ChangeMembers<NodeId, Endpoint>),
 }
 
-pub(crate) fn is_complete(change: &Change, state: &State) -> bool {
+pub(crate) fn is_complete(change: &VoterChange, state: &State) -> bool {
     state.next_voters().is_none()
         && match change {
-            Change::Add(address) => state.voter_at(address).is_some(),
-            Change::Remove(id) => !state.is_voter(*id),
+            VoterChange::Add(address) => state.voter_at(address).is_some(),
+            VoterChange::Remove(id) => !state.is_voter(*id),
         }
 }
 
@@ -37,16 +37,16 @@ pub(crate) struct Planner<'a> {
     pub state: &'a State,
     pub contacts: &'a Contacts,
     /// The leader and the nodes that have links to it in both directions.
-    pub reachable: &'a BTreeSet<Id>,
+    pub reachable: &'a BTreeSet<NodeId>,
     pub is_primary_acting: bool,
 }
 
 impl Planner<'_> {
-    pub(crate) fn next_step(&self, requested: Option<&Change>) -> Step {
+    pub(crate) fn next_step(&self, requested: Option<&VoterChange>) -> Step {
         if let Some(voters) = self.state.next_voters() {
             return Step::Append(ChangeMembers::ReplaceAllVoters(voters.clone()));
         }
-        let mut learners: BTreeSet<Id> = self.state.endpoints().keys().copied().collect();
+        let mut learners: BTreeSet<NodeId> = self.state.endpoints().keys().copied().collect();
         learners.retain(|id| !self.state.is_voter(*id));
         let mut steps: Vec<Step> = requested
             .and_then(|change| self.step_of(change).ok())
@@ -58,7 +58,7 @@ impl Planner<'_> {
             if is_successor {
                 steps.extend(self.admit(peer));
             }
-            if is_successor || matches!(requested, Some(Change::Add(added)) if added == address) {
+            if is_successor || matches!(requested, Some(VoterChange::Add(added)) if added == address) {
                 learners.remove(&peer.id);
             }
         }
@@ -73,24 +73,24 @@ impl Planner<'_> {
     }
 
     /// The next step of an operator's change, or the reason to reject the change.
-    pub(crate) fn step_of(&self, change: &Change) -> Result<Step, String> {
+    pub(crate) fn step_of(&self, change: &VoterChange) -> Result<Step, String> {
         if self.state.next_voters().is_some() || is_complete(change, self.state) {
             return Ok(Step::Wait);
         }
         let mut voters = self.state.voters();
         match change {
-            Change::Add(_) if voters.len() >= VOTERS_MAX => Err(format!(
+            VoterChange::Add(_) if voters.len() >= VOTERS_MAX => Err(format!(
                 "a cluster has at most {VOTERS_MAX} voters. Remove a node first"
             )),
-            Change::Add(address) => match self.contacts.get(address) {
+            VoterChange::Add(address) => match self.contacts.get(address) {
                 Some(Ok(peer)) => self.admit(peer),
                 _ => Ok(Step::Wait),
             },
-            Change::Remove(id) if *id == self.state.register.primary => {
+            VoterChange::Remove(id) if *id == self.state.register.primary => {
                 Err("it is the primary. Move the primary with FAILOVER first".to_owned())
             }
-            Change::Remove(id) => {
-                voters.retain(|voter| voter.id.0 != id.0);
+            VoterChange::Remove(id) => {
+                voters.retain(|voter| voter.id != *id);
                 change_to(&voters, self.reachable)
             }
         }
@@ -98,12 +98,12 @@ impl Planner<'_> {
 
     fn admit(&self, peer: &Gossip) -> Result<Step, String> {
         if let Some(old) = self.state.voter_at(&peer.endpoint.address)
-            && !Register::from(&self.state.register).can_replace(NodeId(old.0), self.is_primary_acting)
+            && !self.state.register.can_replace(old, self.is_primary_acting)
         {
             return Ok(Step::Wait);
         }
         let mut voters = self.state.voters();
-        voters.retain(|voter| voter.address != peer.endpoint.node_address().client);
+        voters.retain(|voter| voter.address != peer.endpoint.address.client);
         voters.push(voter(peer.id, &peer.endpoint));
         let promotion = change_to(&voters, &(self.reachable | &BTreeSet::from([peer.id])))?;
         if let Phase::Forming(forming) = &peer.phase {
@@ -136,8 +136,8 @@ impl Planner<'_> {
     }
 }
 
-fn change_to(voters: &[Voter], reachable: &BTreeSet<Id>) -> Result<Step, String> {
-    let ids: BTreeSet<Id> = voters.iter().map(|voter| Id(voter.id.0)).collect();
+fn change_to(voters: &[Voter], reachable: &BTreeSet<NodeId>) -> Result<Step, String> {
+    let ids: BTreeSet<NodeId> = voters.iter().map(|voter| voter.id).collect();
     let minimum = minimum_members(voters);
     if ids.len() < 2 {
         Err("a cluster needs at least two voters. Add a node first".to_owned())

@@ -1,7 +1,7 @@
 //! `NODES` and `FAILOVER`.
 
-use idem_cluster::register::{Problem, Register};
-use idem_cluster::role::{Change, NodeRow, NodeState, VoterChange};
+use idem_cluster::register::{Problem, Register, VoterChange};
+use idem_cluster::role::{Change, NodeRow, NodeState};
 use idem_engine::Request;
 use idem_protocol::NodeId;
 use idem_protocol::command::SubcommandId;

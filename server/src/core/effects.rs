@@ -3,7 +3,8 @@
 use std::time::Instant;
 
 use idem_cluster::failover::{LogState, Timeouts};
-use idem_cluster::role::{Effect, Event as RoleEvent, Inputs, Level, LinkId, Overview, Terms, VoterChange};
+use idem_cluster::register::VoterChange;
+use idem_cluster::role::{Effect, Event as RoleEvent, Inputs, Level, LinkId, Overview, Terms};
 use idem_engine::{Log, NotReplicated, Reservation};
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, Epoch};
@@ -284,10 +285,7 @@ impl Serving<'_> {
         let events = self.backend.events.clone();
         // A send fails only after the run has ended.
         let done = Box::new(move |result| drop(events.send(Event::VotersChanged(number, result))));
-        match change {
-            VoterChange::Add(address) => self.consensus().add_voter(address.to_string(), done),
-            VoterChange::Remove(node) => self.consensus().remove_voter(node, done),
-        }
+        self.consensus().change_voters(change, done);
     }
 
     /// Takes a connection after `IDEMREPL`. `input` holds the bytes after that command.

@@ -8,8 +8,8 @@ use idem_replica::install::PENDING_RESYNC;
 use idem_replica::sender::SourceRole;
 use idem_replica::{Address, Fence, NodeList, Progress};
 
-use super::event::{LinkId, VoterChange};
-use crate::register::{NodeStatus, Register};
+use super::event::LinkId;
+use crate::register::{NodeStatus, Register, VoterChange};
 
 /// Work for the driver. It performs the effects in order, and runs no command in between.
 #[derive(Debug)]

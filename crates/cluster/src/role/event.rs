@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 use idem_replica::LinkEvent;
-use idem_transport::{Address, NodeAddress};
+use idem_transport::Address;
 
 use super::effect::ControlChange;
 use crate::failover::{LogState, Timeouts};
-use crate::register::{NodeStatus, Topology};
+use crate::register::{NodeStatus, Topology, VoterChange};
 
 /// Identifies a link. A state machine never repeats an id, so it can ignore the late events of a closed link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,15 +72,6 @@ pub enum Change {
     Force,
     /// Add or remove a voter.
     Voters(VoterChange),
-}
-
-/// A change that Raft performs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum VoterChange {
-    /// Make the empty node at this address a voter.
-    Add(NodeAddress),
-    /// Remove this voter.
-    Remove(NodeId),
 }
 
 /// The time and the state of the local node at an event.

@@ -44,7 +44,7 @@ pub use self::cluster_node::{
 pub use self::downstream::ConnectedReplica;
 use self::downstream::{Downstream, Peer};
 pub use self::effect::{Announcement, ControlChange, Effect, Level, Stranding, Terms};
-pub use self::event::{Change, Event, Inputs, LinkId, VoterChange};
+pub use self::event::{Change, Event, Inputs, LinkId};
 use self::local::Local;
 pub use self::upstream::{LinkState, Upstream};
 

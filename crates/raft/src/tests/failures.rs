@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use idem_cluster::register::{NodeStatus, Register};
+use idem_protocol::{ClusterId, NodeId};
 
 use super::harness::{Cluster, is_long, until};
 use super::world::read_notice;
@@ -13,7 +14,7 @@ use crate::election::ElectionTimer;
 use crate::link::frame;
 use crate::log::{LeaderId, Vote};
 use crate::message::{AppendRequest, Call, Envelope, Notice, RaftStatus, Request};
-use crate::state::{Id, Incarnation};
+use crate::state::Incarnation;
 
 #[test]
 fn a_stopped_isolated_or_stalled_leader_is_replaced() {
@@ -156,14 +157,14 @@ fn garbage_and_misdirected_requests_do_not_reach_raft() {
     let _idle: Vec<_> = (0..40).map(|_| cluster.connect(0)).collect();
     let (incarnation, id, other) = (
         cluster.image(0).raft.unwrap().known.incarnation,
-        Id(cluster.id(0).0),
-        Id([9; 16]),
+        cluster.id(0),
+        NodeId([9; 16]),
     );
     for (incarnation, to, is_accepted) in [
         (incarnation, other, false),
         (
             Incarnation {
-                cluster: other,
+                cluster: ClusterId([9; 16]),
                 ..incarnation
             },
             id,
@@ -222,9 +223,9 @@ fn the_best_node_starts_an_election_first_and_only_without_a_leader() {
         let mut timer = ElectionTimer::new(start);
         (0..3000).find(|ms| {
             timer.is_due(
-                Id([2; 16]),
+                NodeId([2; 16]),
                 own,
-                &[(Id([peer_id; 16]), peer)],
+                &[(NodeId([peer_id; 16]), peer)],
                 start + Duration::from_millis(*ms),
             )
         })

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
-use idem_cluster::register::{Register, Topology};
+use idem_cluster::register::{Register, Topology, VoterChange};
 use idem_protocol::{ClusterId, NodeId};
 use idem_transport::{NodeAddress, PeerAuth, Secrets};
 use tempfile::TempDir;
@@ -16,7 +16,6 @@ use tempfile::TempDir;
 use super::world::{Seen, World, read_frame, read_notice};
 use crate::image::Image;
 use crate::message::{Gossip, Notice, Phase, RaftStatus};
-use crate::state::Id;
 use crate::{Config, Consensus, Done};
 use crate::{file, link};
 
@@ -208,7 +207,7 @@ impl Cluster {
         let mut stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         let stranger = Image {
-            node: Id([0xee; 16]),
+            node: NodeId([0xee; 16]),
             ..Image::at_start(&self.nodes[node].config, None)
         };
         self.handle(node)
@@ -307,11 +306,13 @@ impl Cluster {
     }
 
     pub(super) fn add(&self, asked: usize, node: usize) -> Result<(), String> {
-        outcome(|done| self.handle(asked).add_voter(self.address(node), done))
+        let change = VoterChange::Add(self.nodes[node].config.address.clone());
+        outcome(|done| self.handle(asked).change_voters(change, done))
     }
 
     pub(super) fn remove(&self, asked: usize, node: usize) -> Result<(), String> {
-        outcome(|done| self.handle(asked).remove_voter(self.id(node), done))
+        let change = VoterChange::Remove(self.id(node));
+        outcome(|done| self.handle(asked).change_voters(change, done))
     }
 }
 

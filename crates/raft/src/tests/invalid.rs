@@ -2,16 +2,18 @@
 
 use std::io::Write;
 
+use idem_protocol::NodeId;
+
 use super::harness::{Cluster, until};
 use super::world::read_notice;
 use crate::link::frame;
 use crate::log::{Entry, LeaderId, LogId, Payload, Vote};
 use crate::message::{AppendReply, AppendRequest, Call, Envelope, Notice, Request, VoteRequest};
-use crate::state::{Id, State};
+use crate::state::State;
 
-const STRANGER: Id = Id([9; 16]);
+const STRANGER: NodeId = NodeId([9; 16]);
 
-fn vote(term: u64, node_id: Id, committed: bool) -> Vote {
+fn vote(term: u64, node_id: NodeId, committed: bool) -> Vote {
     Vote {
         leader_id: LeaderId { term, node_id },
         committed,
@@ -42,7 +44,7 @@ fn append(vote: Vote, prev_log_id: Option<LogId>, entries: &[LogId]) -> Request 
 fn a_request_that_contradicts_itself_does_not_reach_raft() {
     let cluster = Cluster::formed();
     cluster.change_register(0);
-    let (stored, to) = (cluster.image(0).raft.unwrap(), Id(cluster.id(0).0));
+    let (stored, to) = (cluster.image(0).raft.unwrap(), cluster.id(0));
     let (last, next) = (Some(stored.last_log()), stored.last_log().index + 1);
     let (leader, candidate, own) = (
         vote(1000, STRANGER, true),

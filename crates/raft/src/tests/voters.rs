@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
+use idem_cluster::register::VoterChange;
+use idem_protocol::NodeId;
+
 use super::harness::{Cluster, until};
 use crate::FILE_NAME;
-use crate::log::{Membership, StoredMembership};
-use crate::message::{Change, Phase};
-use crate::state::{Endpoint, Id, State};
+use crate::log::{Endpoint, Membership, StoredMembership};
+use crate::message::Phase;
+use crate::state::State;
 use crate::voters::Planner;
 
 #[test]
@@ -34,7 +37,7 @@ fn a_replacement_survives_a_second_wipe_and_a_new_leader() {
         cluster.nodes[leader].write_ms.store(100, Relaxed);
         cluster.wipe(node);
         cluster.start(&[node]);
-        let id = Id(cluster.id(node).0);
+        let id = cluster.id(node);
         until(|| match cluster.gossip(leader).phase {
             Phase::Formed(state, _) if is_promoted => state.is_voter(id),
             Phase::Formed(state, _) => state.endpoints().contains_key(&id),
@@ -92,17 +95,17 @@ fn a_follower_adds_a_node_and_the_leader_removes_itself() {
 
 /// `kinds` has a `d` for each data node and a `w` for each witness, in upper case if the node is reachable.
 #[track_caller]
-fn check_rejection(kinds: &str, change: Change, expected: &str) {
+fn check_rejection(kinds: &str, change: VoterChange, expected: &str) {
     let (mut nodes, mut reachable) = (BTreeMap::new(), BTreeSet::new());
     for (number, kind) in (1..).zip(kinds.chars()) {
         nodes.insert(
-            Id([number; 16]),
+            NodeId([number; 16]),
             Endpoint {
-                address: format!("a:{number}"),
+                address: format!("a:{number}").parse().unwrap(),
                 is_witness: "wW".contains(kind),
             },
         );
-        reachable.extend(kind.is_uppercase().then_some(Id([number; 16])));
+        reachable.extend(kind.is_uppercase().then_some(NodeId([number; 16])));
     }
     let nodes = StoredMembership {
         log_id: None,
@@ -123,12 +126,12 @@ fn check_rejection(kinds: &str, change: Change, expected: &str) {
 
 #[test]
 fn the_leader_rejects_changes_that_would_stop_the_cluster() {
-    let remove_first = || Change::Remove(Id([1; 16]));
+    let remove_first = || VoterChange::Remove(NodeId([1; 16]));
     check_rejection("dDD", remove_first(), "accepted");
     check_rejection("DDW", remove_first(), "accepted");
     check_rejection("DDd", remove_first(), "no majority");
     check_rejection("DD", remove_first(), "at least two voters");
     check_rejection("DWW", remove_first(), "fewer than the minimum");
-    check_rejection("DDDDDD", Change::Add("new".to_owned()), "accepted");
-    check_rejection("DDDDDDD", Change::Add("new".to_owned()), "at most 7");
+    check_rejection("DDDDDD", VoterChange::Add("new:1".parse().unwrap()), "accepted");
+    check_rejection("DDDDDDD", VoterChange::Add("new:1".parse().unwrap()), "at most 7");
 }
