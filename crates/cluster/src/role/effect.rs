@@ -1,13 +1,12 @@
 //! The outputs of the state machine.
 
-use idem_protocol::control::{Control, Role};
 use idem_protocol::repl::Hello;
-use idem_protocol::{ClusterId, Epoch, Lsn, UnixMs};
+use idem_protocol::{ClusterId, Lsn, UnixMs};
 use idem_replica::follower::Follower;
-use idem_replica::install::PENDING_RESYNC;
 use idem_replica::sender::SourceRole;
 use idem_replica::{Address, Fence, NodeList, Progress};
 
+use super::control_change::ControlChange;
 use super::event::LinkId;
 use crate::register::{NodeStatus, Register, VoterChange};
 
@@ -163,58 +162,6 @@ impl Terms {
                 committed,
                 ..
             } => Follower::in_cluster(local, fence, can_truncate, committed),
-        }
-    }
-}
-
-/// An update of the control file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ControlChange {
-    /// REPLICAOF. The text is the primary's address with the known voters. Naming a primary also permits a full resync.
-    ReplicaOf(Option<String>),
-    /// The voters of the followed cluster have changed. The text has the same form.
-    PrimaryAddress(String),
-    /// The node belongs to a cluster.
-    ClusterRole,
-    /// The node knows of this epoch.
-    Epoch(Epoch),
-    /// The replica follows this epoch, which uses up the permission for a full resync.
-    Following {
-        /// The primary's epoch.
-        epoch: Epoch,
-        /// The primary's clock minus the local wall clock.
-        clock_offset_ms: i64,
-    },
-    /// The server's clock minus the wall clock.
-    ClockOffset(i64),
-}
-
-impl ControlChange {
-    /// Changes `control`.
-    pub fn apply(&self, control: &mut Control) {
-        match self {
-            ControlChange::ReplicaOf(primary) => {
-                (control.role, control.pending_change) = match primary {
-                    Some(_) => (Role::Replica, PENDING_RESYNC),
-                    None => (Role::Primary, 0),
-                };
-                control.primary_address = primary.clone().unwrap_or_default();
-                control.pending_detail.clear();
-            }
-            ControlChange::PrimaryAddress(field) => control.primary_address.clone_from(field),
-            ControlChange::ClusterRole => {
-                (control.role, control.primary_address) = (Role::ClusterNode, String::new());
-            }
-            ControlChange::Epoch(epoch) => control.newest_epoch = control.newest_epoch.max(*epoch),
-            ControlChange::Following {
-                epoch,
-                clock_offset_ms,
-            } => {
-                control.newest_epoch = control.newest_epoch.max(*epoch);
-                control.clock_offset_ms = *clock_offset_ms;
-                (control.pending_change, control.pending_detail) = (0, String::new());
-            }
-            ControlChange::ClockOffset(ms) => control.clock_offset_ms = *ms,
         }
     }
 }

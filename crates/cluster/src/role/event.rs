@@ -6,7 +6,7 @@ use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 use idem_replica::LinkEvent;
 use idem_transport::Address;
 
-use super::effect::ControlChange;
+use super::control_change::ControlChange;
 use crate::failover::{LogState, Timeouts};
 use crate::register::{NodeStatus, Topology, VoterChange};
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 use idem_protocol::control::Control;
 use idem_protocol::{Epoch, NodeId};
 
-use super::effect::{ControlChange, Effect, Level};
+use super::control_change::ControlChange;
+use super::effect::{Effect, Level};
 use super::event::{Inputs, LinkId};
 
 /// The node stores the clock offset again when it has changed by this much.

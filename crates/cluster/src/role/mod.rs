@@ -20,6 +20,7 @@
 mod announcer;
 mod changes;
 mod cluster_node;
+mod control_change;
 mod downstream;
 mod effect;
 mod event;
@@ -41,9 +42,10 @@ use self::cluster_node::ClusterNode;
 pub use self::cluster_node::{
     Access, Admission, ClusterSettings, ClusterState, NodeRow, NodeState, Overview,
 };
+pub use self::control_change::ControlChange;
 pub use self::downstream::ConnectedReplica;
 use self::downstream::{Downstream, Peer};
-pub use self::effect::{Announcement, ControlChange, Effect, Level, Stranding, Terms};
+pub use self::effect::{Announcement, Effect, Level, Stranding, Terms};
 pub use self::event::{Change, Event, Inputs, LinkId};
 use self::local::Local;
 pub use self::upstream::{LinkState, Upstream};

@@ -4,8 +4,8 @@ use idem_protocol::{Lsn, NodeId};
 use idem_replica::{Address, NodeList};
 
 use super::cluster_node::{Access, Admission, ClusterNode, Overview};
+use super::control_change::ControlChange;
 use super::downstream::ConnectedReplica;
-use super::effect::ControlChange;
 use super::upstream::Upstream;
 use super::{Role, RoleMachine};
 

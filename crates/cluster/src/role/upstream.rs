@@ -6,7 +6,8 @@ use std::time::Duration;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_replica::{Address, LinkError, LinkEvent, NodeList, Progress, reconnect_delay};
 
-use super::effect::{ControlChange, Effect, Level, Terms};
+use super::control_change::ControlChange;
+use super::effect::{Effect, Level, Terms};
 use super::event::LinkId;
 use super::lag::Lag;
 use super::lead::Lead;

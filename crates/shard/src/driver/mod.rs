@@ -2,6 +2,7 @@
 //!
 //! The caller calls [`Shard::advance`] after every event and every other `&mut` method, and then performs the effects.
 
+mod log_lines;
 mod routing;
 mod transfer;
 
@@ -10,11 +11,10 @@ use std::time::Duration;
 
 use idem_engine::{Log, Node};
 use idem_protocol::UnixMs;
-use idem_protocol::shard::{Change, Hint, MoveId, Ownership, ShardId, ShardNode, SlotSet};
+use idem_protocol::shard::{Hint, MoveId, Ownership, ShardId, ShardNode, SlotSet};
 
-use self::routing::Outage;
+use self::log_lines::{describe, describe_loss};
 pub use self::routing::Route;
-use self::transfer::Copying;
 pub use self::transfer::NextMessage;
 use crate::directory::{Directory, Peer};
 use crate::machine::{Facts, LogState, Machine, Refusal, Request};
@@ -64,6 +64,34 @@ struct Pending {
     /// `None` once the log has its record.
     request: Option<Request>,
     since: Option<Duration>,
+}
+
+/// A state that usually ends within milliseconds. Many clients pass `CLUSTERDOWN` to their caller, so commands wait first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outage {
+    /// The node has not tried all other shards since its start. One of them may have adopted its slots meanwhile.
+    Starting,
+    /// The register names this node, but it is not the primary yet.
+    Electing,
+    /// The target has not taken the slots of this `Given` record.
+    HandingOver(MoveId),
+}
+
+/// The part of a transfer that the machine does not know.
+#[derive(Debug)]
+struct Copying {
+    id: MoveId,
+    /// The keyspace's count at the start. A flush names no keys, so it would leave the two copies different.
+    flushes: u64,
+    is_source: bool,
+    /// Since this time, commands for the slots wait.
+    paused_since: Option<Duration>,
+}
+
+impl Copying {
+    fn is_paused(&self) -> bool {
+        self.paused_since.is_some()
+    }
 }
 
 /// One node's part in sharding.
@@ -335,41 +363,4 @@ fn facts<'a>(shard: ShardId, nodes: &'a [ShardNode], node: &Node) -> Facts<'a> {
         has_other_databases: (1..=u8::MAX).any(|db| keyspace.len(db) > 0),
         move_has_keys: open.is_some_and(|open| keyspace.keys_in(&open.slots) > 0),
     }
-}
-
-/// The log line for a record that this node has appended.
-fn describe(record: &Ownership, before: Option<&Ownership>) -> Option<String> {
-    let (change, owned) = (record.change.name(), record.owned.len());
-    let open = record
-        .open
-        .as_ref()
-        .or(before.and_then(|before| before.open.as_ref()));
-    match (record.change, open) {
-        (Change::Learned, _) => None,
-        (Change::Created | Change::Adopted, _) | (_, None) => Some(format!(
-            "slots {change}: this shard owns {owned} slots ({})",
-            record.owned
-        )),
-        (_, Some(open)) => Some(format!(
-            "move {} with the shard {}: {change}, slots {}",
-            open.id, open.partner, open.slots
-        )),
-    }
-}
-
-fn describe_loss(record: &Ownership, view: &Ownership) -> Option<String> {
-    let lost = record.owned.without(&view.owned);
-    let forgotten = view.forgotten();
-    let problem = if view.layout.successor(view.shard).is_some() {
-        "another shard has replaced this one, so it serves no slot".to_owned()
-    } else if !lost.is_empty() {
-        format!("another shard has a higher version of the slots {lost}, so this shard no longer serves them")
-    } else if !forgotten.is_empty() {
-        format!("this shard has once taken the slots {forgotten}, but its log lacks that record")
-    } else {
-        return None;
-    };
-    Some(format!(
-        "{problem}; it keeps its keys. See \"A shard has lost its slots\" in runbook.md"
-    ))
 }

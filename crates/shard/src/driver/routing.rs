@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use idem_protocol::shard::{MoveId, ShardEntry, ShardId, SlotSet, Step};
+use idem_protocol::shard::{ShardEntry, ShardId, SlotSet, Step};
 
-use super::transfer::Copying;
-use super::{Effect, PAUSE_MAX, Shard};
+use super::{Copying, Effect, Outage, PAUSE_MAX, Shard};
 use crate::directory::{NodeRow, ShardRow};
 
 const NO_SLOTS: &str = "CLUSTERDOWN This shard belongs to no deployment yet; see `idemctl shards --help`";
@@ -24,17 +23,6 @@ pub enum Route {
     Moved(Box<NodeRow>),
     /// The command gets this error.
     Down(&'static str),
-}
-
-/// A state that usually ends within milliseconds. Many clients pass `CLUSTERDOWN` to their caller, so commands wait first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outage {
-    /// The node has not tried all other shards since its start. One of them may have adopted its slots meanwhile.
-    Starting,
-    /// The register names this node, but it is not the primary yet.
-    Electing,
-    /// The target has not taken the slots of this `Given` record.
-    HandingOver(MoveId),
 }
 
 impl Shard {

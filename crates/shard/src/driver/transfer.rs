@@ -7,7 +7,7 @@ use idem_engine::{Log, Node, NotImported};
 use idem_protocol::UnixMs;
 use idem_protocol::shard::{MoveId, ShardId, SlotSet, Step};
 
-use super::{Effect, PAUSE_MAX, Shard};
+use super::{Copying, Effect, PAUSE_MAX, Shard};
 use crate::machine::{Stage, Transfer};
 
 /// Commands for the moving slots wait while this much must be sent again. Writes can therefore neither outrun the copy
@@ -26,23 +26,6 @@ pub enum NextMessage {
     End,
     /// Close the link.
     Stop,
-}
-
-/// The part of a transfer that the machine does not know.
-#[derive(Debug)]
-pub(super) struct Copying {
-    id: MoveId,
-    /// The keyspace's count at the start. A flush names no keys, so it would leave the two copies different.
-    flushes: u64,
-    is_source: bool,
-    /// Since this time, commands for the slots wait.
-    paused_since: Option<Duration>,
-}
-
-impl Copying {
-    pub(super) fn is_paused(&self) -> bool {
-        self.paused_since.is_some()
-    }
 }
 
 impl Shard {

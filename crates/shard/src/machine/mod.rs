@@ -5,6 +5,7 @@
 
 mod requests;
 mod steps;
+mod transfer;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use idem_protocol::shard::{Change, Layout, MoveId, Ownership, ShardId, ShardNode
 use idem_protocol::{Epoch, Lsn};
 
 pub use self::requests::{Refusal, Request};
+pub use self::transfer::{Stage, Transfer};
 
 /// The shard's log, as this node has it.
 #[derive(Clone, Copy, Debug)]
@@ -42,34 +44,6 @@ pub struct Facts<'a> {
     pub has_other_databases: bool,
     /// The slots of the open move have keys.
     pub move_has_keys: bool,
-}
-
-/// One primary's progress in a transfer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Stage {
-    /// The source waits for the commit of `Moving`. Until then, a new primary could give another move the same id.
-    Opening,
-    /// The source sends keys, and serves their slots.
-    Sending,
-    /// The source runs no command for the slots.
-    Paused,
-    /// The target waits for the source's `Moving` record, or removes leftovers.
-    Offered,
-    /// The target appends the keys that it receives.
-    Receiving,
-    /// The target has appended all keys.
-    Complete,
-}
-
-/// The copying of one move's keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Transfer {
-    /// The other shard.
-    pub partner: ShardId,
-    /// The move.
-    pub id: MoveId,
-    /// This node's progress.
-    pub stage: Stage,
 }
 
 /// One node's state. A restart begins with the default.

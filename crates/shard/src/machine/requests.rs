@@ -8,7 +8,8 @@ use idem_protocol::shard::{
 
 use self::Refusal::Invalid;
 use super::steps::acquire;
-use super::{Facts, Machine, Stage, Transfer};
+use super::transfer::{Stage, Transfer};
+use super::{Facts, Machine};
 
 /// One subcommand of SHARDS.
 #[derive(Clone, Debug, PartialEq, Eq)]

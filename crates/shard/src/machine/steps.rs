@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use idem_protocol::shard::{Assignment, Change, Move, MoveId, Ownership, ShardId, SlotSet, Standing, Step};
 
-use super::{Stage, Transfer};
+use super::transfer::{Stage, Transfer};
 
 type Heard = BTreeMap<ShardId, Arc<Ownership>>;
 

@@ -17,8 +17,9 @@ use self::floor::Floor;
 pub use self::overview::{ClusterState, NodeRow, NodeState, Overview};
 use super::announcer::Announcer;
 use super::changes::PendingChanges;
+use super::control_change::ControlChange;
 use super::downstream::{Downstream, Peer};
-use super::effect::{ControlChange, Effect, Level, Stranding, Terms};
+use super::effect::{Effect, Level, Stranding, Terms};
 use super::event::Event;
 use super::local::Local;
 use super::upstream::{LinkState, Upstream};
@@ -381,7 +382,8 @@ impl ClusterNode {
         let is_following =
             |link: &Upstream| link.state() == LinkState::Up && link.silent_for(now) < down_after;
         Overview {
-            settings: &self.settings,
+            address: &self.settings.address,
+            is_witness: self.settings.is_witness,
             coordinator: &self.coordinator,
             topology: &self.topology,
             service: self.service(),

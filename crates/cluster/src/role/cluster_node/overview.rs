@@ -5,7 +5,6 @@ use std::time::Duration;
 use idem_protocol::{Lsn, NodeId};
 use idem_replica::Address;
 
-use super::ClusterSettings;
 use crate::failover::{Coordinator, Service};
 use crate::register::{NodeStatus, Topology, Voter};
 
@@ -115,7 +114,8 @@ pub struct NodeRow {
 /// A cluster node's knowledge of its cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Overview<'a> {
-    pub(super) settings: &'a ClusterSettings,
+    pub(super) address: &'a Address,
+    pub(super) is_witness: bool,
     pub(super) coordinator: &'a Coordinator,
     pub(super) topology: &'a Topology,
     pub(super) service: Option<Service>,
@@ -136,12 +136,12 @@ impl<'a> Overview<'a> {
 
     /// This node's address in the cluster.
     pub fn own_address(self) -> &'a Address {
-        &self.settings.address
+        self.address
     }
 
     /// Whether this node holds no data.
     pub fn is_witness(self) -> bool {
-        self.settings.is_witness
+        self.is_witness
     }
 
     /// The newest known register and voters. The register has version 0 until the node belongs to a cluster.
