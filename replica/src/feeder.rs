@@ -78,7 +78,7 @@ impl Feeder {
     }
 
     /// The time until the next heartbeat.
-    pub fn heartbeat_in(&self, now: Duration) -> Duration {
+    pub(crate) fn heartbeat_in(&self, now: Duration) -> Duration {
         self.heartbeat_at.saturating_sub(now)
     }
 

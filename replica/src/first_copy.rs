@@ -190,13 +190,8 @@ fn verify_snapshot(
     start: Lsn,
 ) -> Result<SnapshotTrailer, LinkError> {
     let (name, cluster) = (snapshot_name(start), receiver.primary().cluster);
-    let mut items = 0_u64;
-    let read = snapshot::read(storage, &name, Some(cluster), &mut |_, _| {
-        items += 1;
-        if items.is_multiple_of(256) {
-            receiver.acknowledge();
-        }
-    });
+    let mut keep_alive = receiver.keep_alive();
+    let read = snapshot::read(storage, &name, Some(cluster), &mut |_, _| keep_alive());
     read.map(|snapshot| snapshot.trailer).map_err(|problem| {
         LinkError::Protocol(format!("the primary's snapshot {name} is invalid: {problem}"))
     })

@@ -180,6 +180,12 @@ impl Link {
         let _ = self.flush();
     }
 
+    /// Tells the other node the `error` that ends the link, and returns it.
+    pub(crate) fn fail(&mut self, error: LinkError) -> LinkError {
+        self.refuse(Refusal::Other, error.to_string(), String::new());
+        error
+    }
+
     /// Waits for input if `read` is set, for room for pending output, for the owner, or for `timeout`. Returns true if
     /// input arrived.
     pub(crate) fn wait(&mut self, read: bool, timeout: Duration) -> Result<bool, LinkError> {

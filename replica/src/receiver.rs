@@ -13,7 +13,7 @@ use crate::Address;
 use crate::error::LinkError;
 use crate::feeder::HEARTBEAT_EVERY;
 use crate::follower::{Follower, Step};
-use crate::link::{Link, LinkHandle, Refusal};
+use crate::link::{Link, LinkHandle};
 use crate::progress::Progress;
 
 /// The replica drops a link after this long without a byte: one hundred missed heartbeats.
@@ -83,10 +83,7 @@ impl Receiver {
                     return Ok(step);
                 }
                 Ok(None) => self.wait()?,
-                Err(error) => {
-                    self.link.refuse(Refusal::Other, error.to_string(), String::new());
-                    return Err(error);
-                }
+                Err(error) => return Err(self.link.fail(error)),
             }
         }
     }
@@ -147,6 +144,17 @@ impl Receiver {
             self.link.queue(&ack);
             let _ = self.link.flush();
             self.last_ack = Some((progress, Instant::now()));
+        }
+    }
+
+    /// A callback for each item of a long check. It sends the acks that are due.
+    pub(crate) fn keep_alive(&mut self) -> impl FnMut() {
+        let mut items = 0_u64;
+        move || {
+            items += 1;
+            if items.is_multiple_of(256) {
+                self.acknowledge();
+            }
         }
     }
 

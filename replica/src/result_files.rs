@@ -2,11 +2,9 @@
 //!
 //! A damaged or missing file does not fail the copy. The receiver marks it, so that its server begins the repair.
 
-use std::io;
-
 use idem_protocol::Lsn;
 use idem_protocol::repl::Message;
-use idem_protocol::results::{FileId, ListedFile};
+use idem_protocol::results::ListedFile;
 use idem_wal::WriteError;
 use idem_wal::results::{self, marks};
 use idem_wal::storage::durable::sync_directory;
@@ -71,24 +69,11 @@ fn fetch(
         _ => return Err(LinkError::unexpected_message()),
     };
     let file = receiver.receive_file(storage, Dir::Results, TEMPORARY, size)?;
-    let damage = first_damage(file, listed.id, receiver).map_err(WriteError::Retry)?;
+    let damage =
+        results::first_damage(file, listed.id, &mut receiver.keep_alive()).map_err(WriteError::Retry)?;
     Ok(if size < listed.bytes {
         Some(format!("has {size} of {} bytes", listed.bytes))
     } else {
         damage.map(|offset| format!("is damaged at offset {offset}"))
-    })
-}
-
-fn first_damage(
-    file: <DiskStorage as Storage>::File,
-    id: FileId,
-    receiver: &mut Receiver,
-) -> io::Result<Option<u64>> {
-    let mut items = 0_u64;
-    results::first_damage(file, id, &mut || {
-        items += 1;
-        if items.is_multiple_of(256) {
-            receiver.acknowledge();
-        }
     })
 }

@@ -225,16 +225,9 @@ fn cannot_start(link: &mut Link, source: &Source, error: &io::Error) -> LinkErro
 
 /// Reports a failed read to the replica too, so that its INFO shows the cause.
 fn unreadable(link: &mut Link, error: &io::Error) -> LinkError {
-    let text = format!("the primary cannot read its data: {error}");
-    link.refuse(Refusal::Other, text.clone(), String::new());
-    LinkError::Disk(text)
-}
-
-/// Retention has removed the segment that the replica needs next. The log is not damaged.
-fn fell_behind(link: &mut Link, lsn: Lsn) -> LinkError {
-    let error = LinkError::FellBehind(lsn);
-    link.refuse(Refusal::Other, error.to_string(), String::new());
-    error
+    link.fail(LinkError::Disk(format!(
+        "the primary cannot read its data: {error}"
+    )))
 }
 
 struct Sender<'a> {
@@ -291,9 +284,7 @@ impl Sender<'_> {
                 && let Some(offset) = results::first_fault(&self.source.storage, wanted)
             {
                 if is_unrepaired {
-                    let error = LinkError::DamagedResults(id, offset);
-                    self.link.refuse(Refusal::Other, error.to_string(), String::new());
-                    return Err(error);
+                    return Err(self.link.fail(LinkError::DamagedResults(id, offset)));
                 }
                 (self.source.on_damage)(id, offset);
             }
@@ -394,7 +385,8 @@ impl Sender<'_> {
             }
             self.drain()?;
             read.map_err(|error| match error.kind() {
-                io::ErrorKind::NotFound => fell_behind(&mut self.link, tail.lsn()),
+                // Retention has removed the segment that the replica needs next. The log is not damaged.
+                io::ErrorKind::NotFound => self.link.fail(LinkError::FellBehind(tail.lsn())),
                 _ => unreadable(&mut self.link, &error),
             })?;
             // `drain` may have consumed the owner's wake-up.

@@ -160,7 +160,7 @@ impl Problem {
     }
 
     /// Whether the node can still sync and acknowledge records.
-    pub fn allows_writes(self) -> bool {
+    pub(crate) fn allows_writes(self) -> bool {
         matches!(self, Problem::LacksSpace | Problem::Damaged)
     }
 }

@@ -19,7 +19,7 @@ use crate::message::{Gossip, RaftStatus, Reply, Request};
 use crate::network::{Network, answer};
 use crate::peers::{Contacts, Peers};
 use crate::runtime::Task;
-use crate::state::has_majority;
+use crate::state::{State, has_majority};
 use crate::store::Store;
 use crate::voters::{Planner, Step, is_complete};
 
@@ -224,18 +224,12 @@ impl Running {
             return;
         }
         requested.last_at = now;
+        let first_at = requested.first_at;
         let (state, contacts) = (&self.store.raft().known, &self.peers.contacts());
-        let mut rejection = Planner {
-            state,
-            contacts,
-            reachable: &self.reachable,
-            is_primary_acting: self.is_primary_acting,
-        }
-        .step_of(&change)
-        .err();
+        let mut rejection = self.planner(state, contacts).step_of(&change).err();
         if let VoterChange::Add(address) = &change
             && let Some(Err(reason)) = contacts.get(address)
-            && now >= requested.first_at + CONNECT_TIMEOUT
+            && now >= first_at + CONNECT_TIMEOUT
             && !state.addresses().contains(address)
         {
             rejection = Some(format!(
@@ -350,18 +344,22 @@ impl Running {
         is_valid.then(|| Task::spawn(async move { drop(raft.client_write(proposal).await) }))
     }
 
+    fn planner<'a>(&'a self, state: &'a State, contacts: &'a Contacts) -> Planner<'a> {
+        Planner {
+            state,
+            contacts,
+            reachable: &self.reachable,
+            is_primary_acting: self.is_primary_acting,
+        }
+    }
+
     fn change_voters(&mut self, contacts: &Contacts, now: Instant) -> Option<Task> {
         if now < self.change_at {
             return None;
         }
         self.change_at = now + REPEAT_AFTER;
         let state = &self.store.raft().known;
-        let planner = Planner {
-            state,
-            contacts,
-            reachable: &self.reachable,
-            is_primary_acting: self.is_primary_acting,
-        };
+        let planner = self.planner(state, contacts);
         match planner.next_step(self.requested.as_ref().map(|requested| &requested.change)) {
             Step::Wait => None,
             Step::Invite(id) => {

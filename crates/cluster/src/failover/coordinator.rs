@@ -84,7 +84,7 @@ impl Coordinator {
     }
 
     /// Changes the timeouts from the next tick on.
-    pub fn set_timeouts(&mut self, timeouts: Timeouts) {
+    pub(crate) fn set_timeouts(&mut self, timeouts: Timeouts) {
         self.timeouts = timeouts;
     }
 
@@ -114,7 +114,7 @@ impl Coordinator {
     }
 
     /// Whether `node` is a voter that holds data. Only such a node receives uncommitted records and can be a member.
-    pub fn is_data_node(&self, node: NodeId) -> bool {
+    pub(crate) fn is_data_node(&self, node: NodeId) -> bool {
         self.data_nodes.contains(&node)
     }
 
@@ -134,7 +134,7 @@ impl Coordinator {
     }
 
     /// Whether another node waits for a new record.
-    pub fn peer_needs_record(&self) -> bool {
+    pub(crate) fn peer_needs_record(&self) -> bool {
         let needs_record = |node: &NodeId| {
             self.peers
                 .current(*node, self.now)
@@ -144,19 +144,19 @@ impl Coordinator {
     }
 
     /// On the primary: the time that the slowest member takes to acknowledge.
-    pub fn ack_delay(&self) -> Duration {
+    pub(crate) fn ack_delay(&self) -> Duration {
         self.supervisor
             .as_ref()
             .map_or(Duration::ZERO, |supervisor| supervisor.ack_delay(&self.rules))
     }
 
     /// Whether the process of `node` has ended, and no other one has reported since.
-    pub fn is_gone(&self, node: NodeId) -> bool {
+    pub(crate) fn is_gone(&self, node: NodeId) -> bool {
         self.peers.gone.contains_key(&node)
     }
 
     /// The end of the records that the primary of this epoch is known to have committed.
-    pub fn known_committed(&self) -> Lsn {
+    pub(crate) fn known_committed(&self) -> Lsn {
         let report = self
             .rules
             .fence()
@@ -166,7 +166,7 @@ impl Coordinator {
     }
 
     /// The last report of another node, and its age.
-    pub fn status_of(&self, node: NodeId) -> Option<(NodeStatus, Duration)> {
+    pub(crate) fn status_of(&self, node: NodeId) -> Option<(NodeStatus, Duration)> {
         self.peers
             .reports
             .get(&node)
@@ -174,7 +174,7 @@ impl Coordinator {
     }
 
     /// Whether this node has a damaged file. A more severe problem hides that in [`Coordinator::status`].
-    pub fn is_repairing(&self) -> bool {
+    pub(crate) fn is_repairing(&self) -> bool {
         self.log.is_repairing
     }
 
@@ -228,7 +228,7 @@ impl Coordinator {
     }
 
     /// The node is about to shut down. A primary begins a switchover, and a member gets itself removed.
-    pub fn leave(&mut self) {
+    pub(crate) fn leave(&mut self) {
         self.health.is_leaving = true;
         // Without a suitable successor, the other nodes fail over when the process has ended.
         let _ = self.begin_switchover(None);
@@ -261,7 +261,7 @@ impl Coordinator {
     }
 
     /// Returns the read index that a reply without a record must wait for, or `None` on a replica. A later tick begins it.
-    pub fn require_read_index(&mut self) -> Option<u64> {
+    pub(crate) fn require_read_index(&mut self) -> Option<u64> {
         self.supervisor.as_mut().map(Supervisor::require_read_index)
     }
 
@@ -280,7 +280,7 @@ impl Coordinator {
     }
 
     /// Whether this primary cannot commit without a member that lacks space. It must then append only completions.
-    pub fn members_lack_space(&self) -> bool {
+    pub(crate) fn members_lack_space(&self) -> bool {
         self.supervisor.as_ref().is_some_and(|supervisor| {
             let members = || supervisor.members_in_reach(&self.rules);
             let lacking = members().filter(|node| self.lacks_space(*node)).count();

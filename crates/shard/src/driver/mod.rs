@@ -212,7 +212,7 @@ impl Shard {
             self.report_loss();
             // A record that does not fit is tried again after the next event.
             self.is_dirty = loop {
-                let Some(record) = self.machine.next_record(self.facts(node)) else {
+                let Some(record) = self.machine.next_record(facts(self.own.shard, &self.nodes, node)) else {
                     break false;
                 };
                 if !self.append(record, node, log, &inputs) {
@@ -245,10 +245,6 @@ impl Shard {
             appended: node.appended(),
             committed: node.barrier(time),
         });
-    }
-
-    fn facts<'a>(&'a self, node: &Node) -> Facts<'a> {
-        facts(self.own.shard, &self.nodes, node)
     }
 
     fn append<L: Log>(&mut self, record: Ownership, node: &mut Node, log: &mut L, inputs: &Inputs) -> bool {

@@ -8,7 +8,7 @@ use idem_protocol::UnixMs;
 use idem_protocol::shard::{MoveId, ShardId, SlotSet, Step};
 
 use super::{Copying, Effect, PAUSE_MAX, Shard};
-use crate::machine::{Stage, Transfer};
+use crate::machine::Stage;
 
 /// Commands for the moving slots wait while this much must be sent again. Writes can therefore neither outrun the copy
 /// nor fill the memory, and the final pause has little to send.
@@ -34,6 +34,12 @@ impl Shard {
             .transfer()
             .filter(|transfer| transfer.id == id)
             .map(|transfer| transfer.stage)
+    }
+
+    fn is_offered(&self) -> bool {
+        self.machine
+            .transfer()
+            .is_some_and(|transfer| transfer.stage == Stage::Offered)
     }
 
     fn begin_copying(&mut self, id: MoveId, is_source: bool, node: &Node) {
@@ -196,14 +202,7 @@ impl Shard {
             .open
             .as_ref()
             .filter(|_| !node.is_replica())?;
-        let is_offered = matches!(
-            self.machine.transfer(),
-            Some(Transfer {
-                stage: Stage::Offered,
-                ..
-            })
-        );
-        let is_due = open.step == Step::Cleaning || (open.step == Step::Importing && is_offered);
+        let is_due = open.step == Step::Cleaning || (open.step == Step::Importing && self.is_offered());
         (is_due && node.keyspace().keys_in(&open.slots) > 0).then(|| open.slots.clone())
     }
 
@@ -217,11 +216,7 @@ impl Shard {
     /// Whether the caller should call [`Shard::clean`].
     pub fn is_cleaning(&self) -> bool {
         let open = self.machine.record().and_then(|record| record.open.as_ref());
-        let is_offered = self
-            .machine
-            .transfer()
-            .is_some_and(|transfer| transfer.stage == Stage::Offered);
-        self.machine.is_primary() && open.is_some_and(|open| open.step == Step::Cleaning || is_offered)
+        self.machine.is_primary() && open.is_some_and(|open| open.step == Step::Cleaning || self.is_offered())
     }
 
     /// Removes some keys of a move. Returns true if it can continue at once, and false if it must wait for an event.
