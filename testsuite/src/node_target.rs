@@ -31,7 +31,8 @@ const START_MS: u64 = 1_750_000_000_000;
 /// Small, so that a snapshot takes several steps.
 const SNAPSHOT_STEP_BYTES: usize = 256;
 
-/// A node and its log.
+/// A node and its log. Clones share them.
+#[derive(Clone)]
 pub struct NodeTarget(Rc<RefCell<Server>>);
 
 struct Server {

@@ -36,6 +36,7 @@ mod sentinel_writers;
 mod shards;
 mod sim;
 mod smoke;
+mod stalled_cases;
 mod strace;
 mod strace_writes;
 mod transactions;

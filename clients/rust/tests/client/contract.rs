@@ -130,7 +130,7 @@ async fn run_case(
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
             }
-            Step::Message { .. } | Step::Restart => return Ok(false),
+            Step::Message { .. } | Step::RepeatIfExpired(_) | Step::Restart => return Ok(false),
         }
     }
     Ok(true)

@@ -91,6 +91,8 @@ pub enum Step {
     },
     /// `until-expired KEY`: polls EXISTS until the key has expired.
     UntilExpired(Vec<u8>),
+    /// `repeat-if-expired KEY`: the steps so far needed the key. Without it, the case starts again with a longer `$ttl`.
+    RepeatIfExpired(Vec<u8>),
     /// `restart`: the target crashes and restarts. All connections are lost.
     Restart,
 }
@@ -142,6 +144,9 @@ fn parse_step(line: &str) -> Result<Step, String> {
     if let Some(key) = line.strip_prefix("until-expired ") {
         return Ok(Step::UntilExpired(Reader::new(key).argument()?));
     }
+    if let Some(key) = line.strip_prefix("repeat-if-expired ") {
+        return Ok(Step::RepeatIfExpired(Reader::new(key).argument()?));
+    }
     let end = line
         .find(|c: char| !c.is_ascii_alphanumeric())
         .unwrap_or(line.len());
@@ -186,10 +191,12 @@ fn check_replies(case: &Case) -> Result<(), String> {
                 Some(count) if *count > 0 => *count -= 1,
                 _ => return Err(format!("line {line} expects a reply without a command")),
             },
-            Step::UntilExpired(_) | Step::Restart if waiting.values().any(|count| *count > 0) => {
+            Step::UntilExpired(_) | Step::RepeatIfExpired(_) | Step::Restart
+                if waiting.values().any(|count| *count > 0) =>
+            {
                 return Err(format!("replies are still missing at line {line}"));
             }
-            Step::UntilExpired(_) | Step::Restart | Step::Message { .. } => {}
+            Step::UntilExpired(_) | Step::RepeatIfExpired(_) | Step::Restart | Step::Message { .. } => {}
         }
     }
     if waiting.values().any(|count| *count > 0) {

@@ -43,8 +43,11 @@ pub struct Report {
     pub failures: Vec<String>,
 }
 
-/// Polling for an expiry stops after ten seconds, far beyond any deadline in the cases.
-const POLLS: u32 = 2000;
+/// The values of `$ttl` in the attempts of a case.
+const TTLS_MS: [u32; 6] = [30, 120, 480, 1920, 7680, 30_720];
+
+/// Polling for an expiry stops after 40 seconds, which is beyond any deadline in the cases.
+const POLLS: u32 = 8000;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs every case in RESP2 and RESP3.
@@ -58,13 +61,7 @@ pub fn run<T: Target>(target: &mut T, files: &[CaseFile]) -> Report {
                     continue;
                 }
                 report.cases += 1;
-                if let Err(failure) = (Run {
-                    target,
-                    protocol,
-                    connections: BTreeMap::new(),
-                })
-                .case(case)
-                {
+                if let Err(failure) = run_case(target, protocol, case) {
                     let location = format!("{}:{}", file.name, failure.0);
                     report.failures.push(format!(
                         "{location} (RESP{protocol}, `{}`): {}",
@@ -77,6 +74,27 @@ pub fn run<T: Target>(target: &mut T, files: &[CaseFile]) -> Report {
     report
 }
 
+fn run_case<T: Target>(target: &mut T, protocol: &'static str, case: &Case) -> Result<(), Failure> {
+    for ttl_ms in TTLS_MS {
+        let run = Run {
+            target,
+            protocol,
+            connections: BTreeMap::new(),
+        };
+        if run.case(case, ttl_ms)? == Attempt::Passed {
+            return Ok(());
+        }
+    }
+    Err((case.line, "the key expired too early in every attempt".to_owned()))
+}
+
+#[derive(PartialEq, Eq)]
+enum Attempt {
+    Passed,
+    /// A key expired before the case had used it, so the attempt proves nothing.
+    TooSlow,
+}
+
 struct Run<'t, T: Target> {
     target: &'t mut T,
     protocol: &'static str,
@@ -86,7 +104,8 @@ struct Run<'t, T: Target> {
 type Failure = (usize, String);
 
 impl<T: Target> Run<'_, T> {
-    fn case(mut self, case: &Case) -> Result<(), Failure> {
+    fn case(mut self, case: &Case, ttl_ms: u32) -> Result<Attempt, Failure> {
+        let ttl_ms = ttl_ms.to_string();
         self.call("a", &[b"FLUSHALL"])
             .map_err(|error| (case.line, error))?;
         let mut sent: BTreeMap<&str, std::collections::VecDeque<&[Vec<u8>]>> = BTreeMap::new();
@@ -94,7 +113,10 @@ impl<T: Target> Run<'_, T> {
             let at = |error: String| (*line, error);
             match step {
                 Step::Send { connection, args } => {
-                    let borrowed: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+                    let borrowed: Vec<&[u8]> = args
+                        .iter()
+                        .map(|arg| if arg == b"$ttl" { ttl_ms.as_bytes() } else { arg })
+                        .collect();
                     self.connection(connection)
                         .map_err(at)?
                         .send(&borrowed)
@@ -129,13 +151,18 @@ impl<T: Target> Run<'_, T> {
                     }
                 }
                 Step::UntilExpired(key) => self.wait_for_expiry(key).map_err(at)?,
+                Step::RepeatIfExpired(key) => {
+                    if self.call("a", &[b"EXISTS", key]).map_err(at)? == Value::Int(0) {
+                        return Ok(Attempt::TooSlow);
+                    }
+                }
                 Step::Restart => {
                     self.connections.clear();
                     self.target.restart();
                 }
             }
         }
-        Ok(())
+        Ok(Attempt::Passed)
     }
 
     fn connection(&mut self, name: &str) -> Result<&mut T::Connection, String> {
