@@ -243,3 +243,34 @@ pub(crate) enum Refusal {
     /// The text has the reason.
     Other = 3,
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+    use std::sync::mpsc::channel;
+    use std::time::Duration;
+
+    use idem_protocol::Lsn;
+
+    use super::{Link, LinkHandle};
+
+    /// Without this wake-up, a write on an idle link would wait for the next heartbeat.
+    #[test]
+    fn each_new_position_and_read_index_ends_a_wait() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let handle = LinkHandle::new().unwrap();
+        let mut link = Link::new(socket.into(), Vec::new(), handle.clone()).unwrap();
+        let (woken, wake_ups) = channel();
+        std::thread::spawn(move || {
+            while link.wait(true, Duration::from_secs(3600)).is_ok() && woken.send(()).is_ok() {}
+        });
+        for number in 1..=3 {
+            handle.advance(Lsn::ZERO.plus(number));
+            wake_ups.recv_timeout(Duration::from_secs(20)).unwrap();
+            handle.send_read_index(number);
+            wake_ups.recv_timeout(Duration::from_secs(20)).unwrap();
+        }
+        handle.stop();
+    }
+}

@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::ValueEnum;
 use idem_testsuite::cluster::is_long;
 use idem_testsuite::rng;
-use idem_testsuite::sim::{Coverage, Rule, Run};
+use idem_testsuite::sim::{Coverage, Delays, Rule, Run};
 
 /// The search after a known seed that no longer fails. Some violations need hundreds of seeds.
 const SEARCH_SEEDS: u64 = 3000;
@@ -55,6 +55,20 @@ fn no_seed_breaks_an_invariant() {
     assert!(coverage.replies > 100 * seeds && coverage.epochs > 2 * seeds);
     assert!(rare.iter().all(|count| *count > seeds / 20));
     assert!(coverage.forced_failovers <= seeds / 10);
+}
+
+#[test]
+fn replies_and_reconnects_wait_for_no_heartbeat_and_no_back_off() {
+    for seed in 0..4 {
+        let delays = Delays::measure(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        println!("seed {seed}: {delays:?}");
+        // Heartbeats come every 100 ms.
+        assert!(delays.reply_ms <= 35, "seed {seed}");
+        assert!(
+            delays.reconnect_ms <= 200 && delays.resume_ms <= 200,
+            "seed {seed}"
+        );
+    }
 }
 
 #[test]

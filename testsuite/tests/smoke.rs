@@ -7,7 +7,7 @@ use idem_testsuite::files;
 use idem_testsuite::ledger::Ledger;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy};
 use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::assert_fast;
+use idem_testsuite::wait::assert_within;
 use idem_testsuite::walctl;
 
 fn bulk(bytes: &[u8]) -> Value {
@@ -285,10 +285,12 @@ fn a_start_with_too_few_databases_reports_the_number_needed() {
 fn a_second_server_is_refused() {
     let dir = TestDir::new("second", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
-    let begin = Instant::now();
-    let failure = Idemd::try_start(&dir.data(), &IdemdOptions::default()).unwrap_err();
-    assert_eq!(failure.code(), 4, "{}", failure.stderr);
-    assert_fast("the refusal", begin.elapsed(), Duration::from_secs(3));
+    assert_within("the refusal", Duration::from_secs(3), || {
+        let begin = Instant::now();
+        let failure = Idemd::try_start(&dir.data(), &IdemdOptions::default()).unwrap_err();
+        assert_eq!(failure.code(), 4, "{}", failure.stderr);
+        begin.elapsed()
+    });
     assert_eq!(server.client().ask("PING"), Value::Simple("PONG".into()));
     server.sigkill();
     // The kernel releases the lock of a killed process.

@@ -110,6 +110,8 @@ pub(super) struct Clients {
     completions: Vec<Command>,
     /// The time at which the newest successful BEGIN was sent.
     pub(super) acquired_sent_at: u64,
+    /// The longest time between a request and its reply.
+    pub(super) slowest_reply_ms: u64,
     /// Every command acquires a new key, because a phase measures the time until a write succeeds.
     pub(super) only_writes: bool,
 }
@@ -147,7 +149,8 @@ impl Clients {
         }
     }
 
-    pub(super) fn receive(&mut self, reply: Reply) {
+    pub(super) fn receive(&mut self, reply: Reply, now: u64) {
+        self.slowest_reply_ms = self.slowest_reply_ms.max(now - reply.request.sent_at);
         if reply.answer == Answer::Acquired {
             self.acquired_sent_at = self.acquired_sent_at.max(reply.request.sent_at);
             self.completions.push(Command {

@@ -35,6 +35,7 @@
 //! roles of REPLICAOF.
 
 mod clients;
+mod delays;
 mod deployment;
 mod env;
 mod faults;
@@ -51,6 +52,7 @@ mod world;
 use std::cell::RefCell;
 use std::fmt;
 
+pub use delays::Delays;
 pub use env::Coverage;
 use env::Env;
 pub use invariants::Violation;

@@ -134,7 +134,7 @@ impl<'a> World<'a> {
     }
 
     /// Returns false if `deadline` comes first.
-    fn run_until(
+    pub(super) fn run_until(
         &mut self,
         callers: &mut Callers,
         deadline: u64,
@@ -203,7 +203,7 @@ impl<'a> World<'a> {
                     "at_most_one_acquired",
                     callers.acquisitions.check(&reply, env.now),
                 )?;
-                callers.clients.receive(reply);
+                callers.clients.receive(reply, env.now);
             }
             if let Some(lsn) = process
                 .sharding

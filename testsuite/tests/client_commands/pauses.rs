@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions};
 use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::{TIMEOUT, assert_fast};
+use idem_testsuite::wait::TIMEOUT;
 
 use super::support::{LONG_PAUSE_MS, id, is_closed, is_silent, ok, options, send, text, wait_for_info};
 
@@ -112,11 +112,10 @@ fn a_shutdown_ends_a_pause() {
     assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS} WRITE")), ok());
     send(&mut client, "SET k v");
     assert!(is_silent(&mut client));
-    let begun = Instant::now();
     server.sigterm();
+    // A server that waited for the pause would drop this client without a reply.
     assert_eq!(client.receive().unwrap(), ok());
     assert_eq!(server.wait_exit(TIMEOUT).code(), Some(0));
-    assert_fast("the shutdown", begun.elapsed(), Duration::from_secs(4));
 }
 
 /// The idle timeout still closes idle clients during a pause.

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::time::{Duration, Instant};
 
 use idem_protocol::NodeId;
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
@@ -14,7 +15,7 @@ use idem_testsuite::cluster::{Cluster, Timeouts, Writers};
 use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::process::Idemd;
 use idem_testsuite::site::Site;
-use idem_testsuite::wait::{TIMEOUT, assert_fast, wait_until};
+use idem_testsuite::wait::{TIMEOUT, assert_within, wait_until};
 use idem_transport::{
     Address, ClientAuth, Dialer, Handshake, Login, PeerAuth, Secrets, Stream, Tls, TlsFiles,
 };
@@ -245,13 +246,20 @@ fn a_node_with_a_wrong_secret_is_rejected_and_each_side_logs_it_once() {
     cluster.wait_until_whole();
 }
 
+fn reload_secret(node: &Node) {
+    let reloads = || node.server().stderr().matches("the cluster secret").count();
+    let before = reloads();
+    node.server().signal(Signal::HUP);
+    wait_until("the node has read the file", || reloads() > before);
+}
+
 #[test]
 fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
     let site = Site::create();
     let cluster = Cluster::three(&site.with_users(patient()));
     let (primary, writers) = (cluster.primary(), Writers::start(&cluster));
     let epoch = cluster[primary].info("cluster_epoch");
-    let mut stolen = [LinkKind::Voter, LinkKind::Replica].map(|kind| {
+    let steal = |kind| {
         let mut stream = dial_peer_port(&cluster[primary], None, FIRST).unwrap();
         send_hello(
             &mut stream,
@@ -259,20 +267,18 @@ fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
         );
         stream.read_exact(&mut [0]).unwrap();
         stream
-    });
+    };
+    let mut stolen = [LinkKind::Voter, LinkKind::Replica].map(steal);
     let mut late = dial_peer_port(&cluster[primary], None, FIRST).unwrap();
     let files = [
         format!("{FIRST}\n{SECOND}\n"),
         "short".to_owned(),
         SECOND.to_owned(),
     ];
-    for (step, file) in files.iter().enumerate() {
+    for file in &files {
         fs::write(&site.secret_file, file).unwrap();
         for node in &cluster.nodes {
-            node.server().signal(Signal::HUP);
-            wait_until("the node has read the file", || {
-                node.server().stderr().matches("the cluster secret").count() > step
-            });
+            reload_secret(node);
             writers.advance();
         }
     }
@@ -286,19 +292,22 @@ fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
     let _ = late.write_all(&bytes);
     assert!(read_until_closed(&mut late).is_empty());
     for stream in &mut stolen {
-        // The node closes a silent link after five seconds anyway.
-        let began = std::time::Instant::now();
         read_until_closed(stream);
-        assert_fast(
-            "closing the link",
-            began.elapsed(),
-            std::time::Duration::from_secs(2),
-        );
     }
     assert_eq!(
         dial_peer_port(&cluster[primary], None, FIRST).unwrap_err().kind(),
         ErrorKind::PermissionDenied
     );
+    // The node closes a silent link after five seconds anyway. Only an earlier end shows the effect of the rotation.
+    assert_within("closing a voter's link", Duration::from_secs(4), || {
+        fs::write(&site.secret_file, format!("{SECOND}\n{FIRST}\n")).unwrap();
+        reload_secret(&cluster[primary]);
+        let (opened, mut stream) = (Instant::now(), steal(LinkKind::Voter));
+        fs::write(&site.secret_file, SECOND).unwrap();
+        reload_secret(&cluster[primary]);
+        read_until_closed(&mut stream);
+        opened.elapsed()
+    });
     assert_eq!(cluster[primary].info("cluster_epoch"), epoch);
     writers.finish(&cluster);
 }

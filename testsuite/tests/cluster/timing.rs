@@ -6,22 +6,9 @@ use idem_testsuite::cluster::outage::{DiskFault, FileKind, NameFault, Outage, St
 use idem_testsuite::cluster::{Cluster, Outcome, Writers, is_long};
 use idem_testsuite::nodes::{options, receive, send};
 use idem_testsuite::require::not_permitted;
+use idem_testsuite::wait::assert_within;
 
 use crate::cluster::support::{patient, switches_in_time};
-
-const ATTEMPTS: usize = 5;
-
-/// Asserts that the best attempt meets the limit, so that an overloaded machine passes. The long tier uses the median.
-#[track_caller]
-fn assert_within(name: &str, limit_ms: u64, mut attempt: impl FnMut() -> Duration) {
-    let (limit, mut gaps) = (Duration::from_millis(limit_ms), Vec::new());
-    while gaps.len() < ATTEMPTS && (is_long() || gaps.iter().all(|gap| *gap > limit)) {
-        gaps.push(attempt());
-    }
-    gaps.sort();
-    println!("{name}: no writes for {gaps:.2?}; the limit is {limit:?}");
-    assert!(gaps[if is_long() { ATTEMPTS / 2 } else { 0 }] <= limit);
-}
 
 /// The longest time without a write from the start of `fault` until the writers advance again.
 fn gap_after(writers: &Writers, fault: impl FnOnce()) -> Duration {
@@ -46,7 +33,7 @@ fn check(outage: Outage) {
         .unwrap();
     let mut turns = 0..;
     // The limit leaves room for a debug build, but not for a timeout that the outage must not need.
-    assert_within(label, u64::from(limit_ms) + 200, || {
+    assert_within(label, Duration::from_millis(u64::from(limit_ms) + 200), || {
         stage.run(outage, turns.next().unwrap()).unwrap_or_else(|reason| {
             not_permitted(label, &reason);
             Duration::ZERO
@@ -106,7 +93,9 @@ fn switch_over(cluster: &Cluster, writers: &Writers) -> Duration {
 fn timing_a_switchover_takes_less_than_a_second() {
     let cluster = Cluster::three(&patient());
     let writers = Writers::start(&cluster);
-    assert_within("a switchover", 1000, || switch_over(&cluster, &writers));
+    assert_within("a switchover", Duration::from_secs(1), || {
+        switch_over(&cluster, &writers)
+    });
     writers.finish(&cluster);
 }
 
@@ -116,7 +105,7 @@ fn timing_a_switchover_takes_less_than_a_second_while_keys_expire() {
     let cluster = Cluster::three(&patient());
     let writers = Writers::start(&cluster);
     let commands: Vec<_> = (1..2000).map(|n| format!("SET short:{n} v PX {n}")).collect();
-    assert_within("a switchover while keys expire", 1000, || {
+    assert_within("a switchover while keys expire", Duration::from_secs(1), || {
         let mut client = cluster[cluster.primary()].client();
         let count = send(&mut client, &format!("SELECT 1; {}", commands.join("; ")));
         assert!(!receive(&mut client, count).contains('-'));

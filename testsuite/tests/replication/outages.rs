@@ -7,7 +7,7 @@ use idem_testsuite::process::Probe;
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::require::not_permitted;
 use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::{assert_fast, wait_until};
+use idem_testsuite::wait::wait_until;
 use rustix::process::Signal;
 
 use crate::replication::fixture::{
@@ -57,10 +57,7 @@ fn a_stopped_replica_catches_up() {
         );
     }
     replica.server().signal(Signal::CONT);
-    let resumed = Instant::now();
     primary.wait_for("connected_slaves", "1");
-    // The first attempt must not wait for a back-off.
-    assert_fast("the reconnect", resumed.elapsed(), Duration::from_secs(5));
     assert_continues(&primary, &replica);
 }
 

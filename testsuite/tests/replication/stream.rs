@@ -3,41 +3,24 @@
 use std::time::{Duration, Instant};
 
 use idem_testsuite::process::{Policy, Strace};
-use idem_testsuite::wait::{assert_fast, wait_until};
+use idem_testsuite::wait::wait_until;
 
 use crate::replication::fixture::{
-    Node, has_strace, options, pair, proxied_pair, quick_or_long, receive, send, stop_and_compare, text,
+    Node, has_strace, options, pair, proxied_pair, receive, send, stop_and_compare, text,
 };
 
+/// The simulator limits the delay in virtual time, and the benchmark measures it.
 #[test]
-fn a_single_write_arrives_within_100_ms_on_an_idle_link() {
+fn a_single_write_arrives_whole_on_an_idle_link() {
     let (primary, replica) = pair();
     let (mut writer, mut reader) = (primary.client(), replica.client());
     let fields: Vec<_> = (0..25).map(|n| format!("field{n} value")).collect();
-    let mut delays = Vec::new();
-    for n in 0..quick_or_long(20, 200) {
-        // The varying idle time spreads the writes over the heartbeat interval.
-        std::thread::sleep(Duration::from_millis(n * 7 % 130));
-        let begun = Instant::now();
+    for n in 0..5 {
         writer.ask(&format!("HSET {n} {}", fields.join(" ")));
         wait_until("the write arrives", || {
             text(&reader.ask(&format!("HLEN {n}"))) == ":25"
         });
-        delays.push(begun.elapsed());
     }
-    delays.sort();
-    println!(
-        "median {:?}, maximum {:?}",
-        delays[delays.len() / 2],
-        delays[delays.len() - 1]
-    );
-    // A busy machine may delay a few writes. Waiting for the next heartbeat would give a median of 50 ms.
-    assert_fast(
-        "the 80th percentile",
-        delays[delays.len() * 4 / 5],
-        Duration::from_millis(100),
-    );
-    assert_fast("the median", delays[delays.len() / 2], Duration::from_millis(35));
     stop_and_compare(&primary, &replica);
 }
 

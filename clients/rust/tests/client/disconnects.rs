@@ -158,9 +158,9 @@ async fn a_handshake_timeout_sends_no_command() {
     let store = store_at(listener.local_addr().unwrap())
         .with_connect_timeout(Duration::from_millis(100))
         .unwrap();
-    // All calls share one connection attempt, so their timeouts do not add up.
+    // All calls share one connection attempt, so their timeouts do not add up to 40 seconds.
     let started = Instant::now();
-    let calls = (0..200).map(|_| {
+    let calls = (0..400).map(|_| {
         let store = store.clone();
         tokio::spawn(async move {
             store
@@ -178,7 +178,7 @@ async fn a_handshake_timeout_sends_no_command() {
         );
     }
     assert!(
-        started.elapsed() < Duration::from_secs(5),
+        started.elapsed() < idem_harness::wait::TIMEOUT,
         "{:?}",
         started.elapsed()
     );

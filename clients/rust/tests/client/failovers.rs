@@ -303,7 +303,7 @@ async fn a_node_of_another_cluster_is_never_used() {
         begin(&store_for(&[stranger.address, member]), "k").await,
         Ok(Ok(Begin::Conflict))
     ));
-    let lost = store_for(&[stranger.address]).with_connect_timeout(Duration::from_secs(3));
+    let lost = store_for(&[stranger.address]).with_connect_timeout(TIMEOUT);
     let error = begin(&lost.unwrap(), "k").await.unwrap().unwrap_err();
     assert!(
         error.to_string().contains("belongs to the cluster `other`"),

@@ -11,7 +11,7 @@ use idem_harness::contract::RedisTarget;
 use idem_harness::nodes::reserve_port;
 use idem_harness::require::skip;
 use idem_harness::testdir::TestDir;
-use idem_harness::wait::assert_fast;
+use idem_harness::wait::{TIMEOUT, assert_within};
 
 use crate::support::{Server, can_start, options, start_idemd};
 
@@ -21,14 +21,14 @@ pub(crate) fn store_at(address: impl std::fmt::Display) -> RedisStore {
     RedisStore::open(format!("redis://{address}/")).unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn calls_fail_fast_until_the_server_starts() {
     if !can_start("calls_fail_fast_until_the_server_starts") {
         return;
     }
     let (_port, address) = reserve_port();
     let store = store_at(address);
-    for _ in 0..3 {
+    let refused_call = async || {
         let started = Instant::now();
         let error = store
             .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
@@ -40,7 +40,13 @@ async fn calls_fail_fast_until_the_server_starts() {
             "{error}"
         );
         assert!(error.is_transient());
-        assert_fast("a refused call", started.elapsed(), Duration::from_secs(1));
+        started.elapsed()
+    };
+    // Later calls must not wait for a back-off either.
+    for _ in 0..3 {
+        assert_within("a refused call", Duration::from_secs(1), || {
+            tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(refused_call()))
+        });
     }
     let (_idemd, _dir) = start_idemd("late_start", options().port(address.port()));
     assert_eq!(
@@ -120,10 +126,7 @@ fn each_runtime_has_its_own_connection() {
     let begin = |runtime: &tokio::runtime::Runtime, owner: &[u8]| {
         runtime.block_on(async {
             let begun = store.begin(key.as_bytes(), b"f", owner, TTL, BeginOptions::default());
-            tokio::time::timeout(Duration::from_secs(5), begun)
-                .await
-                .unwrap()
-                .unwrap()
+            tokio::time::timeout(TIMEOUT, begun).await.unwrap().unwrap()
         })
     };
     let (idle, other) = (current(), current());

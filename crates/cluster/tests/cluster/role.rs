@@ -192,3 +192,17 @@ fn every_sequence_keeps_the_stored_role_the_links_and_the_engine_consistent() {
         );
     }
 }
+
+/// A back-off from an earlier outage would delay the return of a replica that was only stopped.
+#[test]
+fn a_replica_reconnects_within_100_ms_after_a_link_that_has_worked() {
+    let mut driver = Driver::default();
+    for step in [Step::ReplicaOf(Some(1)), Step::Fail, Step::Fail, Step::Follow] {
+        driver.take(step);
+    }
+    driver.report(LinkEvent::Ended(LinkError::Stopped));
+    assert!(driver.outgoing.is_none());
+    driver.inputs.now += Duration::from_millis(100);
+    driver.drive(Event::Tick);
+    assert!(driver.outgoing.is_some());
+}

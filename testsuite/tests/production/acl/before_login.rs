@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use idem_testsuite::nodes::{receive, reserve_port};
 use idem_testsuite::process::Client;
 use idem_testsuite::process::Probe;
-use idem_testsuite::wait::{assert_fast, wait_until};
+use idem_testsuite::wait::wait_until;
 
 use super::support::{USERS, ask, assert_closed, check, every_call, log_in, start};
 
@@ -132,19 +132,6 @@ fn silent_sockets_do_not_lock_users_out() {
     users.iter_mut().for_each(|user| check(user, "PING", "PONG"));
 }
 
-/// The 99th percentile of at least 500 calls, until `is_done`.
-fn p99(client: &mut Client, is_done: impl Fn() -> bool) -> Duration {
-    let mut times = Vec::new();
-    while times.len() < 500 || !is_done() {
-        let began = Instant::now();
-        client.ask("IDEM payments:1 INSPECT");
-        times.push(began.elapsed());
-        std::thread::sleep(Duration::from_micros(500));
-    }
-    times.sort();
-    times[times.len() * 99 / 100]
-}
-
 #[test]
 fn dropped_connections_leave_nothing_behind() {
     let is_long = idem_testsuite::env::is_long();
@@ -180,33 +167,23 @@ fn dropped_connections_leave_nothing_behind() {
     };
     // The first round fills ACL LOG and the allocator's pools.
     flood(600);
-    let (before, bytes, descriptors) = (
-        p99(&mut app, || true),
-        probe.resident_bytes(),
-        probe.descriptors(),
-    );
-    let during = std::thread::scope(|scope| {
+    let (bytes, descriptors) = (probe.resident_bytes(), probe.descriptors());
+    std::thread::scope(|scope| {
         let flooding = scope.spawn(|| flood(count));
-        p99(&mut app, || flooding.is_finished())
+        // The server continues to serve the application. `hostile_load` measures its latency.
+        while !flooding.is_finished() {
+            check(&mut app, "IDEM payments:1 INSPECT", "nil");
+            std::thread::sleep(Duration::from_micros(500));
+        }
     });
     wait_until("the descriptors are closed", || {
         probe.descriptors() <= descriptors
     });
-    let (after, bytes_after, lines) = (
-        p99(&mut app, || true),
-        probe.resident_bytes(),
-        node.server().stderr().lines().count(),
-    );
+    let (bytes_after, lines) = (probe.resident_bytes(), node.server().stderr().lines().count());
     println!(
-        "{count} connections: p99 {before:?} before, {during:?} during, {after:?} after; resident bytes {bytes} → \
-         {bytes_after}; {descriptors} descriptors; {lines} log lines"
+        "{count} connections: resident bytes {bytes} → {bytes_after}; {descriptors} descriptors; {lines} log lines"
     );
     assert!(bytes_after < bytes + (3 << 20));
     assert!(lines as u64 <= 11 * (admin.info("uptime_in_seconds") + 3));
     assert_eq!(admin.ask("ACL LOG 1000").as_items().unwrap().len(), 128);
-    assert_fast(
-        "the p99 after the flood",
-        after,
-        3 * before + Duration::from_millis(10),
-    );
 }
