@@ -1,43 +1,89 @@
 //! Simulated clusters keep all invariants with all rules, and break one without any single rule.
 
+use std::collections::BTreeSet;
 use std::io::Write;
+use std::process::Command;
 
 use clap::ValueEnum;
-use idem_testsuite::cluster::is_long;
+use idem_testsuite::env::quick_or_long;
 use idem_testsuite::rng;
 use idem_testsuite::sim::{Coverage, Delays, Rule, Run};
 
 /// The search after a known seed that no longer fails. Some violations need hundreds of seeds.
 const SEARCH_SEEDS: u64 = 3000;
 
-fn run_seeds(seeds: u64, has_shards: bool) -> Coverage {
-    let (first, mut coverage) = (rng::seed(0), Coverage::default());
-    for offset in 0..seeds {
+/// Runs the intact product. A failure prints its seed.
+fn run_seeds(seeds: impl IntoIterator<Item = u64>, has_shards: bool) -> Coverage {
+    let mut coverage = Coverage::default();
+    for seed in seeds {
         let run = Run {
-            seed: first.wrapping_add(offset),
+            seed,
             without: None,
             has_shards,
         };
         if let Err(violation) = run.simulate(&mut coverage, None) {
-            panic!("{violation}\nrepeat with: {run}");
+            panic!(
+                "seed {seed}: {violation}
+repeat with: {run}"
+            );
         }
     }
     println!("{coverage:?}");
     coverage
 }
 
+fn seeds_from(first: u64, count: u64) -> impl Iterator<Item = u64> {
+    (0..count).map(move |offset| first.wrapping_add(offset))
+}
+
+/// The first digits of the commit's hash. Without git, the number comes from the version.
+fn seed_of_commit() -> u64 {
+    let mut git = Command::new("git");
+    git.args(["rev-parse", "HEAD"])
+        .current_dir(env!("CARGO_MANIFEST_DIR"));
+    let hash = git
+        .output()
+        .ok()
+        .and_then(|output| String::from_utf8(output.stdout).ok());
+    hash.and_then(|hash| u64::from_str_radix(hash.get(..12)?, 16).ok())
+        .unwrap_or_else(|| crc32fast::hash(env!("CARGO_PKG_VERSION").as_bytes()).into())
+}
+
+/// Each commit explores other histories. Only the fixed seeds check the coverage, which varies by chance.
+#[test]
+fn no_seed_of_this_commit_breaks_an_invariant() {
+    let first = rng::seed(seed_of_commit());
+    println!("the first seed is {first}");
+    run_seeds(seeds_from(first, quick_or_long(20, 2000)), false);
+    run_seeds(seeds_from(first, quick_or_long(6, 400)), true);
+}
+
+/// These seeds reach the states in which a rule matters, and most other seeds do not.
+#[test]
+fn the_intact_product_passes_every_seed_of_a_known_failure() {
+    for has_shards in [false, true] {
+        let rules = Rule::value_variants()
+            .iter()
+            .filter(|rule| rule.needs_shards() == has_shards);
+        run_seeds(
+            BTreeSet::from_iter(rules.map(|rule| known_failure(*rule).0)),
+            has_shards,
+        );
+    }
+}
+
 #[test]
 fn no_seed_breaks_an_invariant_of_two_shards() {
-    let seeds = if is_long() { 2000 } else { 30 };
-    let coverage = run_seeds(seeds, true);
+    let seeds = quick_or_long(30, 2000);
+    let coverage = run_seeds(seeds_from(rng::seed(0), seeds), true);
     assert!(coverage.moves > seeds && coverage.cancelled_moves > seeds && coverage.paused_requests > seeds);
     assert!(coverage.inherited_moves > seeds / 20);
 }
 
 #[test]
 fn no_seed_breaks_an_invariant() {
-    let seeds = if is_long() { 10_000 } else { 80 };
-    let coverage = run_seeds(seeds, false);
+    let seeds = quick_or_long(80, 10_000);
+    let coverage = run_seeds(seeds_from(rng::seed(0), seeds), false);
     let rare = [
         coverage.deposed_requests,
         coverage.truncations,
@@ -135,6 +181,7 @@ fn each_rule_is_necessary() {
             panic!("no seed breaks {invariant} without {rule}");
         };
         if seed != known {
+            run_seeds([seed], rule.needs_shards());
             // The line bypasses the output capture, because the test passes.
             let _ = writeln!(
                 std::io::stderr(),
