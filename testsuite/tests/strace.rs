@@ -15,9 +15,9 @@ use idem_testsuite::invariants::reply_after_sync;
 use idem_testsuite::ledger::StepError;
 use idem_testsuite::process::{ClientError, Idemd, Policy, Strace};
 use idem_testsuite::trace;
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::wait::{TIMEOUT, assert_within, wait_until};
 
-/// The time to exit after a failed sync, with margin for a traced process on a busy machine.
+/// The time to exit after a failed sync, with margin for a traced process.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Results of this size fill a segment of 1 MiB in a few steps.
 const LARGE: usize = 200_000;
@@ -25,9 +25,21 @@ const LARGE: usize = 200_000;
 /// Fails sync number `when`. The server must exit with code 1, log the file name, and not retry the sync. With
 /// `always`, it must not send a reply that depends on that sync.
 fn failing_sync(name: &str, policy: Policy, call: &str, when: u32, result_bytes: usize) {
-    let Some(mut fixture) = Fixture::new(name, policy) else {
-        return;
-    };
+    assert_within("the exit", EXIT_TIMEOUT, || {
+        Fixture::new(name, policy).map_or(Duration::ZERO, |fixture| {
+            fail_one_sync(fixture, policy, call, when, result_bytes)
+        })
+    });
+}
+
+/// Returns the time from the last command to the exit.
+fn fail_one_sync(
+    mut fixture: Fixture,
+    policy: Policy,
+    call: &str,
+    when: u32,
+    result_bytes: usize,
+) -> Duration {
     let server = fixture.start();
     let mut client = server.client();
     fixture
@@ -35,28 +47,19 @@ fn failing_sync(name: &str, policy: Policy, call: &str, when: u32, result_bytes:
         .steps(&mut client, 10, 3)
         .expect("the writes succeed");
     let strace = fixture.attach(&server, &format!("{call}:error=EIO:when={when}"));
-    let mut begin = Instant::now();
     // With everysec half a second passes before a sync.
     let end = Instant::now() + Duration::from_secs(20);
-    loop {
+    let begin = loop {
         assert!(Instant::now() < end, "{call} number {when} was never called");
-        begin = if policy == Policy::Always {
-            Instant::now()
-        } else {
-            begin
-        };
+        let begin = Instant::now();
         match fixture.ledger.step(&mut client, result_bytes) {
             Ok(()) => {}
-            Err(StepError::Lost(_)) => break,
+            Err(StepError::Lost(_)) => break begin,
             Err(StepError::Refused(text)) => panic!("expected the server to exit, got the error: {text}"),
         }
-    }
-    let left = if policy == Policy::Always {
-        EXIT_TIMEOUT.saturating_sub(begin.elapsed())
-    } else {
-        EXIT_TIMEOUT
     };
-    let status = server.wait_exit(left);
+    let status = server.wait_exit(TIMEOUT);
+    let took = begin.elapsed();
     assert_eq!(status.code(), Some(1), "{}", server.stderr());
     let stderr = server.stderr();
     let calls = trace::read(&strace.finish());
@@ -99,6 +102,7 @@ fn failing_sync(name: &str, policy: Policy, call: &str, when: u32, result_bytes:
         assert_eq!(reply_after_sync::check(&calls), Vec::<String>::new());
     }
     fixture.check_after_restart();
+    took
 }
 
 #[test]
@@ -351,20 +355,14 @@ fn everysec_delays_replies_while_the_disk_is_too_slow() {
         .steps(&mut client, 10, 2)
         .expect("the writes succeed");
     let strace = fixture.attach(&server, "fdatasync:delay_enter=2500000");
-    let begin = Instant::now();
-    let mut slowest = Duration::ZERO;
-    while begin.elapsed() < Duration::from_millis(2500) {
-        let step = Instant::now();
+    wait_until("a reply waits for the disk", || {
+        let begin = Instant::now();
         fixture
             .ledger
             .step(&mut client, 10)
             .expect("replies are late, not refused");
-        slowest = slowest.max(step.elapsed());
-    }
-    assert!(
-        slowest >= Duration::from_millis(500),
-        "no reply took longer than {slowest:?}"
-    );
+        begin.elapsed() >= Duration::from_millis(500)
+    });
     server.sigkill();
     strace.finish();
     fixture.check_after_restart();

@@ -69,8 +69,7 @@ fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
     wait_until("the log is sealed", || {
         walctl::dump(&fixture.dir.data(), &["--frames"]).last()["frame"] == "seal"
     });
-    // With a retry every 50 ms, 30 failures last about 1.5 s.
-    let strace = fixture.attach_wal_thread(&server, "pwrite64:error=ENOSPC:when=1..30");
+    let strace = fixture.attach_wal_thread(&server, "pwrite64:error=ENOSPC:when=1+");
     client.send(&[b"SET", b"waits", b"v"]).unwrap();
     let end = Instant::now() + Duration::from_secs(10);
     let mut probes = 0;
@@ -92,6 +91,7 @@ fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
         matches!(other.ask(&format!("GET {completed}")), Value::Bulk(_)),
         "reads still work"
     );
+    strace.detach();
     assert!(
         matches!(client.receive(), Ok(Value::Simple(_))),
         "the waiting write is acknowledged"
@@ -102,7 +102,6 @@ fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
         .expect("writes succeed again");
     assert_eq!(client.ask("GET waits"), Value::Bulk(b"v".to_vec()));
     server.sigkill();
-    strace.finish();
     fixture.check_after_restart();
 }
 

@@ -78,6 +78,9 @@ impl Serving<'_> {
             }
             let (spiller, keyspace) = self.node.spilling();
             spiller.sweep(keyspace, time);
+            if !spiller.files().is_empty() {
+                tracing::debug!("searched for unused result files");
+            }
         }
         if now >= self.backend.results.retry_removal_at {
             self.backend.results.retry_removal_at = now + RETRY_REMOVAL_EVERY;

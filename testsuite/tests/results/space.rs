@@ -12,7 +12,7 @@ use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::process::{Client, IdemdOptions};
 use idem_testsuite::require::not_permitted;
 use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::wait::{TIMEOUT, wait_until, wait_up_to, with_enough_time};
 
 use crate::results::support::*;
 
@@ -34,22 +34,51 @@ fn shrink_disk_to(node: &mut Node, bytes: u64) -> Option<SmallDisk> {
 
 /// Runs operations with results of 32 KiB until a BEGIN is refused. Returns their keys.
 fn fill_disk(client: &mut Client) -> Vec<String> {
-    fill_disk_for(client, HOUR_MS)
+    fill_disk_for(client, Duration::from_millis(HOUR_MS)).expect("filling takes less than an hour")
 }
 
-fn fill_disk_for(client: &mut Client, ttl_ms: u64) -> Vec<String> {
-    let mut keys = Vec::new();
+/// Returns `None` if the first record expires before the disk is full.
+fn fill_disk_for(client: &mut Client, ttl: Duration) -> Option<Vec<String>> {
+    let (mut keys, began, ttl_ms) = (Vec::new(), Instant::now(), ttl.as_millis());
     loop {
         let key = format!("large:{}", keys.len());
         match client.ask(&format!("IDEM {key} BEGIN f o {ttl_ms}")).as_error() {
-            Some(error) if error.starts_with("MISCONF") => return keys,
+            Some(error) if error.starts_with("MISCONF") => return Some(keys),
             error => assert_eq!(error, None),
         }
         let reply = client.call(&[b"IDEM", key.as_bytes(), b"COMPLETE", b"f", b"o", &[7; 32 << 10]]);
+        if began.elapsed() >= ttl {
+            return None;
+        }
         assert_eq!(reply.unwrap().as_int(), Some(1));
         keys.push(key);
         assert!(keys.len() < 2000, "the disk never fills");
     }
+}
+
+/// The first time to live in tests whose records must reach their original deadline.
+const SHORT_TTL: Duration = Duration::from_secs(4);
+
+/// Extends the lives of every `step`th key. Returns these keys, or `None` if one has already expired.
+fn keep_stragglers(node: &Node, keys: Vec<String>, step: usize) -> Option<Vec<String>> {
+    let keep = |key| (node.ask(&format!("EXPIRE {key} 3600")) == ":1").then_some(key);
+    keys.into_iter().step_by(step).map(keep).collect()
+}
+
+/// Waits until the server has searched `count` more times for unused files and for stragglers.
+fn wait_for_sweeps(node: &Node, count: usize) {
+    let sweeps = || {
+        node.server()
+            .stderr()
+            .matches("searched for unused result files")
+            .count()
+    };
+    let goal = sweeps() + count;
+    wait_until("the server has swept its result files", || sweeps() >= goal);
+}
+
+fn logging_sweeps() -> IdemdOptions {
+    small_snapshots().option("log-level", "debug")
 }
 
 /// Brings the deadlines forward, so that the test need not guess how long filling takes.
@@ -151,109 +180,117 @@ fn a_disk_without_room_for_a_snapshot_frees_itself() {
 
 #[test]
 fn records_expire_after_completions_have_used_up_the_log() {
-    let mut node = Node::new("no-log", small_snapshots());
-    // The expired files must make room for several copies of the 7 MiB of completions.
-    let Some(disk) = shrink_disk_to(&mut node, 56 << 20) else {
-        return;
-    };
-    node.start();
-    let mut client = node.client();
-    for n in 0..200 {
-        assert_eq!(
-            node.ask(&format!("IDEM running:{n} BEGIN f o {HOUR_MS}")),
-            "[acquired]"
-        );
-    }
-    let began = Instant::now();
-    fill_disk_for(&mut client, 6000);
-    let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
-    // Ever smaller results take every byte that a completion can get. A slow run stops before the first file goes.
-    let (mut completed, mut bytes) = (0, 256 << 10);
-    while bytes > 0 && began.elapsed() < Duration::from_secs(6) {
-        while filler.write_all(&[0; 4096]).is_ok() {}
-        let key = format!("running:{completed}");
-        let reply = client.call(&[b"IDEM", key.as_bytes(), b"COMPLETE", b"f", b"o", &vec![8; bytes]]);
-        match reply.unwrap().as_int() {
-            Some(1) => completed += 1,
-            _ => bytes /= 2,
+    with_enough_time(SHORT_TTL, |ttl| {
+        let mut node = Node::new("no-log", small_snapshots());
+        // The expired files must make room for several copies of the 7 MiB of completions.
+        let Some(disk) = shrink_disk_to(&mut node, 56 << 20) else {
+            return Some(());
+        };
+        node.start();
+        let mut client = node.client();
+        for n in 0..200 {
+            assert_eq!(
+                node.ask(&format!("IDEM running:{n} BEGIN f o {HOUR_MS}")),
+                "[acquired]"
+            );
         }
-    }
-    node.kill_and_start();
-    wait_until("the expired files are gone", || {
-        node.number("results_on_disk_bytes") < 16 << 20
-    });
-    wait_until("COMPLETE works again", || {
-        node.ask(&format!("IDEM running:{completed} COMPLETE f o r")) == ":1"
+        let began = Instant::now();
+        fill_disk_for(&mut client, ttl)?;
+        let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
+        // Ever smaller results take every byte that a completion can get.
+        let (mut completed, mut bytes) = (0, 256 << 10);
+        while bytes > 0 {
+            if began.elapsed() >= ttl {
+                return None;
+            }
+            while filler.write_all(&[0; 4096]).is_ok() {}
+            let key = format!("running:{completed}");
+            let reply = client.call(&[b"IDEM", key.as_bytes(), b"COMPLETE", b"f", b"o", &vec![8; bytes]]);
+            match reply.unwrap().as_int() {
+                Some(1) => completed += 1,
+                _ => bytes /= 2,
+            }
+        }
+        node.kill_and_start();
+        wait_up_to(ttl + TIMEOUT, "the expired files are gone", || {
+            node.number("results_on_disk_bytes") < 16 << 20
+        });
+        wait_until("COMPLETE works again", || {
+            node.ask(&format!("IDEM running:{completed} COMPLETE f o r")) == ":1"
+        });
+        Some(())
     });
 }
 
 #[test]
 fn stragglers_in_every_file_do_not_keep_the_disk_full() {
-    let mut node = Node::new("stragglers", small_snapshots());
-    let Some(disk) = shrink_disk(&mut node) else {
-        return;
-    };
-    node.start();
-    let mut client = node.client();
-    let keys = fill_disk_for(&mut client, 6000);
-    let kept = Vec::from_iter(
-        keys.iter()
-            .step_by(25)
-            .filter(|key| node.ask(&format!("EXPIRE {key} 3600")) == ":1"),
-    );
-    // The log that the shortage frees must not be enough.
-    let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
-    let free_bytes = || {
-        rustix::fs::statvfs(disk.host_path())
-            .map(|disk| disk.f_bavail * disk.f_frsize)
-            .unwrap()
-    };
-    wait_until("only the stragglers are left", || {
-        while node.number("result_disk_full") == 0
-            && free_bytes() > 4 << 20
-            && node.number("idem_records") > 100
-        {
-            filler.write_all(&[0; 256 << 10]).unwrap();
+    with_enough_time(SHORT_TTL, |ttl| {
+        let mut node = Node::new("stragglers", small_snapshots());
+        let Some(disk) = shrink_disk(&mut node) else {
+            return Some(());
+        };
+        node.start();
+        let mut client = node.client();
+        let kept = keep_stragglers(&node, fill_disk_for(&mut client, ttl)?, 25)?;
+        // The log that the shortage frees must not be enough.
+        let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
+        let free_bytes = || {
+            rustix::fs::statvfs(disk.host_path())
+                .map(|disk| disk.f_bavail * disk.f_frsize)
+                .unwrap()
+        };
+        wait_up_to(ttl + TIMEOUT, "only the stragglers are left", || {
+            while node.number("result_disk_full") == 0
+                && free_bytes() > 4 << 20
+                && node.number("idem_records") > 100
+            {
+                filler.write_all(&[0; 256 << 10]).unwrap();
+            }
+            node.number("idem_records") == kept.len() as u64
+        });
+        wait_until("the disk is back", || {
+            node.number("results_on_disk_bytes") < 4 << 20 && node.number("result_disk_full") == 0
+        });
+        node.kill_and_start();
+        for key in kept {
+            assert!(node.ask(&format!("IDEM {key} BEGIN f o 1")).contains("completed"));
         }
-        node.number("idem_records") == kept.len() as u64
+        Some(())
     });
-    wait_until("the disk is back", || {
-        node.number("results_on_disk_bytes") < 4 << 20 && node.number("result_disk_full") == 0
-    });
-    node.kill_and_start();
-    for key in kept {
-        assert!(node.ask(&format!("IDEM {key} BEGIN f o 1")).contains("completed"));
-    }
 }
 
 #[test]
 fn a_disk_without_room_for_a_snapshot_frees_itself_when_its_stragglers_end() {
-    let mut node = Node::new("late-stragglers", small_snapshots());
-    let Some(disk) = shrink_disk(&mut node) else {
-        return;
-    };
-    node.start();
-    let mut client = node.client();
-    assert_eq!(node.ask("IDEM running BEGIN f o 60000"), "[acquired]");
-    let keys = fill_disk_for(&mut client, 6000);
-    let kept = Vec::from_iter(keys.into_iter().step_by(10));
-    kept.iter()
-        .for_each(|key| _ = node.ask(&format!("EXPIRE {key} 3600")));
-    leave_no_room_for_a_snapshot(&node, &disk);
-    wait_until("only the stragglers are left", || {
-        node.number("idem_records") <= kept.len() as u64 + 1
-    });
-    // Nothing must move, so no event ends this wait. A search would begin within two seconds.
-    std::thread::sleep(Duration::from_millis(2500));
-    expire(&mut client, &kept);
-    wait_until("the disk is back", || {
-        node.number("results_on_disk_bytes") < 2 << 20
+    with_enough_time(SHORT_TTL, |ttl| {
+        let mut node = Node::new("late-stragglers", logging_sweeps());
+        let Some(disk) = shrink_disk(&mut node) else {
+            return Some(());
+        };
+        node.start();
+        let mut client = node.client();
+        assert_eq!(node.ask("IDEM running BEGIN f o 60000"), "[acquired]");
+        let began = Instant::now();
+        let kept = keep_stragglers(&node, fill_disk_for(&mut client, ttl)?, 10)?;
+        leave_no_room_for_a_snapshot(&node, &disk);
+        if began.elapsed() >= ttl {
+            return None;
+        }
+        wait_up_to(ttl + TIMEOUT, "only the stragglers are left", || {
+            node.number("idem_records") <= kept.len() as u64 + 1
+        });
+        // A file is overdue one second after its last deadline. The second sweep finds it, and no straggler may move then.
+        wait_for_sweeps(&node, 3);
+        expire(&mut client, &kept);
+        wait_until("the disk is back", || {
+            node.number("results_on_disk_bytes") < 2 << 20
+        });
+        Some(())
     });
 }
 
 #[test]
 fn a_full_disk_keeps_the_files_that_an_uncommitted_deletion_has_emptied() {
-    let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(small_snapshots()));
+    let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(logging_sweeps()));
     let Some(disk) = shrink_disk(&mut nodes[0]) else {
         return;
     };
@@ -271,8 +308,8 @@ fn a_full_disk_keeps_the_files_that_an_uncommitted_deletion_has_emptied() {
     let mut client = cluster[0].client();
     client.send_raw(b"FLUSHALL\n").unwrap();
     cluster[0].wait_for("results_on_disk", "0");
-    // Nothing must happen, so no event ends this wait. The server looks for unused files once a second.
-    std::thread::sleep(Duration::from_millis(2500));
+    // The first sweep finds the files unused. The second one follows a removal that the first may have begun.
+    wait_for_sweeps(&cluster[0], 2);
     assert_eq!(cluster[0].number("result_files"), files);
 }
 
@@ -350,7 +387,7 @@ fn the_primary_removes_a_member_without_space_and_refuses_begin_for_the_last_one
 
     // The last member lacks space until these results have expired.
     assert_eq!(cluster[0].ask("IDEM running BEGIN f o 60000"), "[acquired]");
-    complete(&mut cluster[0].client(), 1..6000, 8000);
+    complete(&mut cluster[0].client(), 1..6000, HOUR_MS);
     cluster[1].wait_for("results_in_memory_bytes", "0");
     let free = rustix::fs::statvfs(disks[0].host_path())
         .map(|disk| disk.f_bavail * disk.f_frsize)
@@ -364,6 +401,10 @@ fn the_primary_removes_a_member_without_space_and_refuses_begin_for_the_last_one
         cluster[0].ask("SET probe 1").starts_with("-MISCONF")
     });
     assert_eq!(cluster[0].ask("IDEM running COMPLETE f o r"), ":1");
+    expire(
+        &mut cluster[0].client(),
+        &Vec::from_iter((1..6000).map(|n| format!("op:{n}"))),
+    );
     wait_until("the records expire and BEGIN works again", || {
         cluster[0].number("idem_records") == 2 && cluster[0].ask("IDEM new BEGIN f o 60000") == "[acquired]"
     });

@@ -96,6 +96,12 @@ impl Strace {
         }
     }
 
+    /// Ends the injections. The traced process continues.
+    pub fn detach(self) {
+        self.process.signal(rustix::process::Signal::TERM);
+        self.finish();
+    }
+
     /// Waits for strace to exit and returns the path of its log. strace exits with the traced process.
     pub fn finish(self) -> PathBuf {
         self.process
