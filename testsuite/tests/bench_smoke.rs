@@ -68,9 +68,7 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
 fn the_part_capacity_runs_beside_postgresql() {
     let (report, progress) = quick_run("capacity");
     assert!(report.contains("a new replica copies and starts"), "{report}");
-    if progress.contains("not measured: unshare") {
-        require::not_permitted("capacity", &progress);
-    } else if !report.contains("beside postgres (PostgreSQL)") {
+    if progress.contains("not measured: unshare") || !report.contains("beside postgres (PostgreSQL)") {
         require::skip("capacity", &progress);
     }
 }

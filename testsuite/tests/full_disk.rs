@@ -12,7 +12,7 @@ use idem_testsuite::files;
 use idem_testsuite::ledger::{Ledger, StepError};
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions};
-use idem_testsuite::require::not_permitted;
+use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
 
@@ -36,7 +36,7 @@ impl Fixture {
                 ledger: Ledger::default(),
             }),
             Err(reason) => {
-                not_permitted(name, &reason);
+                skip(name, &reason);
                 None
             }
         }

@@ -17,7 +17,7 @@ use idem_testsuite::hostile::{Scenario, attack, window_pairs};
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::process::raise_open_files_limit;
-use idem_testsuite::require::not_permitted;
+use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 const MIB: u64 = 1 << 20;
@@ -43,7 +43,7 @@ fn ten_thousand_idle_connections() {
     let allowed = raise_open_files_limit();
     if allowed < 12_000 {
         let reason = format!("this process may open {allowed} files, and 12000 are needed");
-        return not_permitted("ten_thousand_idle_connections", &reason);
+        return skip("ten_thousand_idle_connections", &reason);
     }
     let options = IdemdOptions::default().option("maxclients", "11000");
     let mut scenario = Scenario::new("idle", &options);
@@ -332,11 +332,9 @@ fn commands_of_a_million_arguments() {
 
 /// Tests the measurement itself: it must detect a server that is stopped half of the time.
 #[test]
+#[ignore = "needs an idle machine; run it with IDEM_LONG=1"]
 fn the_measurement_detects_pauses() {
     use rustix::process::{Pid, Signal, kill_process};
-    if !is_long() {
-        return;
-    }
     let _exclusive = exclusive();
     let mut scenario = Scenario::new("pauses", &IdemdOptions::default());
     let pid = Pid::from_raw(i32::try_from(scenario.server().pid()).unwrap()).unwrap();

@@ -159,7 +159,7 @@ fn check_archive(archive: &Path) {
 
     let (mut shards, _lan) = match new_shards() {
         Ok(shards) => shards,
-        Err(reason) => return require::not_permitted("the cluster of a release", &reason),
+        Err(reason) => return require::skip("the cluster of a release", &reason),
     };
     shards.all.truncate(1);
     for (node, name) in shards[0].nodes_mut().iter_mut().zip(&NODES[1..]) {

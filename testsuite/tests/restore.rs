@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy, binaries};
-use idem_testsuite::require::not_permitted;
+use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::walctl;
 
@@ -150,7 +150,7 @@ fn a_small_disk_is_detected_before_writing() {
     let (source, small) = (TestDir::new("restore-from", 1), TestDir::new("restore-small", 1));
     let disk = match SmallDisk::mount(small.path(), 2 << 20) {
         Ok(disk) => disk,
-        Err(reason) => return not_permitted("a_small_disk_is_detected_before_writing", &reason),
+        Err(reason) => return skip("a_small_disk_is_detected_before_writing", &reason),
     };
     let server = Idemd::start(&source.data(), &IdemdOptions::default());
     let mut client = server.client();

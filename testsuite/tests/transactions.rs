@@ -7,7 +7,7 @@
 use idem_testsuite::kill_loop::{Testbed, cycles};
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::process::{IdemdOptions, Policy};
-use idem_testsuite::require::not_permitted;
+use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::transactions::{Completion, ThreeKeys, Workload, run};
 
@@ -57,6 +57,6 @@ fn transactions_are_atomic_across_a_power_loss() {
             dir.seed(),
             &ThreeKeys,
         ),
-        Err(reason) => not_permitted("transactions_are_atomic_across_a_power_loss", &reason),
+        Err(reason) => skip("transactions_are_atomic_across_a_power_loss", &reason),
     }
 }

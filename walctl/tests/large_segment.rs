@@ -1,4 +1,4 @@
-//! Offsets and lengths beyond 32 bits, in a sparse segment of 5 GiB. The test runs only with `IDEM_LONG=1`.
+//! Offsets and lengths beyond 32 bits, in a sparse segment of 5 GiB.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -12,10 +12,8 @@ const FILE_BYTES: u64 = 5 << 30;
 
 /// The last frame is moved to the end of the file. In its place, a valid header declares a frame of 4 GiB.
 #[test]
+#[ignore = "reading 5 GiB takes half a minute"]
 fn a_frame_beyond_4_gib_is_found_in_bounded_memory() {
-    if !is_long() {
-        return eprintln!("skipped: reading 5 GiB takes half a minute; set IDEM_LONG=1");
-    }
     let mut log = TestLog::new(0);
     let lsn = log.group(&[(1, 0, string(b"first", b"1"))]);
     log.group(&[(2, 0, string(b"second", b"2"))]);

@@ -6,7 +6,7 @@ use idem_harness::cluster::{Cluster, Timeouts};
 use idem_harness::nodes::{Node, options};
 use idem_harness::process::namespace::SmallDisk;
 use idem_harness::process::{Client, Strace};
-use idem_harness::require::{not_permitted, skip};
+use idem_harness::require::skip;
 use idem_harness::site::Site;
 use idem_harness::wait::wait_until;
 
@@ -63,7 +63,7 @@ fn a_full_disk_is_critical() {
     let mut node = Node::new("small", options());
     let disk = match SmallDisk::mount(node.dir.path(), 24 << 20) {
         Ok(disk) => disk,
-        Err(reason) => return not_permitted("status-full-disk", &reason),
+        Err(reason) => return skip("status-full-disk", &reason),
     };
     node.options = node.options.clone().through(disk.enter());
     node.start();

@@ -7,7 +7,7 @@ use idem_testsuite::cluster::{Cluster, Writers};
 use idem_testsuite::nodes::{Node, options, outrun_the_log};
 use idem_testsuite::process::Idemd;
 use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::require::not_permitted;
+use idem_testsuite::require::skip;
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::{wait_for_scrub, wait_until};
 use idem_testsuite::{files, walctl};
@@ -340,7 +340,7 @@ fn a_refused_node_waits_for_room_for_its_copy() {
     let mut nodes = Cluster::nodes(&quick());
     let disk = match SmallDisk::mount(nodes[2].dir.path(), 32 << 20) {
         Ok(disk) => disk,
-        Err(reason) => return not_permitted("cluster-full-recopy", &reason),
+        Err(reason) => return skip("cluster-full-recopy", &reason),
     };
     nodes[2].options = nodes[2].options.clone().through(disk.enter());
     let cluster = Cluster::of(nodes).start();

@@ -7,7 +7,7 @@ use idem_testsuite::nodes::Node;
 use idem_testsuite::process::Strace;
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::require::{not_permitted, skip};
+use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 use crate::cluster::support::{REMOVALS_ONLY, patient, quick};
@@ -21,7 +21,7 @@ fn a_power_cut_of_all_nodes_loses_nothing() {
     for node in &mut nodes {
         let disk = match LossyDisk::new(node.dir.path(), DISK_BYTES as u64) {
             Ok(disk) => disk,
-            Err(reason) => return not_permitted("cluster-power-cut", &reason),
+            Err(reason) => return skip("cluster-power-cut", &reason),
         };
         (node.data, node.options) = (
             disk.path().join("data"),
@@ -96,7 +96,7 @@ fn a_member_with_a_full_disk_is_removed_and_returns() {
     let mut nodes = Cluster::nodes(&patient());
     let disk = match SmallDisk::mount(nodes[2].dir.path(), DISK_BYTES as u64) {
         Ok(disk) => disk,
-        Err(reason) => return not_permitted("cluster-full-disk", &reason),
+        Err(reason) => return skip("cluster-full-disk", &reason),
     };
     nodes[2].options = nodes[2].options.clone().through(disk.enter());
     let mut cluster = Cluster::of(nodes).start();
@@ -126,7 +126,7 @@ fn full_disks_on_both_members_refuse_begin_before_complete() {
     for node in &mut nodes[1..] {
         let disk = match SmallDisk::mount(node.dir.path(), 32 << 20) {
             Ok(disk) => disk,
-            Err(reason) => return not_permitted("cluster-full-members", &reason),
+            Err(reason) => return skip("cluster-full-members", &reason),
         };
         node.options = node.options.clone().through(disk.enter());
         disks.push(disk);
@@ -162,7 +162,7 @@ fn a_node_with_a_full_disk_waits_for_space_to_truncate_its_tail() {
     let mut nodes = Cluster::nodes(&patient());
     let disk = match SmallDisk::mount(nodes[0].dir.path(), 24 << 20) {
         Ok(disk) => disk,
-        Err(reason) => return not_permitted("cluster-full-tail", &reason),
+        Err(reason) => return skip("cluster-full-tail", &reason),
     };
     nodes[0].options = nodes[0].options.clone().through(disk.enter());
     let (cluster, network) = Cluster::behind_proxies(nodes);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use idem_testsuite::process::Probe;
 use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::require::not_permitted;
+use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
 use rustix::process::Signal;
@@ -91,7 +91,7 @@ fn a_replica_with_a_full_disk_serves_reads_and_catches_up() {
     let dir = TestDir::new("replica-full-disk", 1);
     let disk = match SmallDisk::mount(dir.path(), 96 << 20) {
         Ok(disk) => disk,
-        Err(reason) => return not_permitted("replica-full-disk", &reason),
+        Err(reason) => return skip("replica-full-disk", &reason),
     };
     let primary = Node::primary(options());
     primary.ask("SET k v");

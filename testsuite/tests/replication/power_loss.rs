@@ -9,7 +9,7 @@ use std::sync::mpsc::channel;
 use idem_testsuite::files;
 use idem_testsuite::process::Policy;
 use idem_testsuite::process::loopfs::LossyDisk;
-use idem_testsuite::require::not_permitted;
+use idem_testsuite::require::skip;
 use idem_testsuite::rng::Rng;
 
 use crate::replication::copies::Scenario;
@@ -20,7 +20,7 @@ use crate::replication::fixture::{
 /// Gives a stopped node an empty directory on a new disk. `None` when the test is skipped.
 fn mount_disk(node: &mut Node) -> Option<LossyDisk> {
     let disk = LossyDisk::new(node.dir.path(), 512 << 20)
-        .map_err(|reason| not_permitted("replica-power-loss", &reason))
+        .map_err(|reason| skip("replica-power-loss", &reason))
         .ok()?;
     node.options = node.options.clone().through(disk.enter());
     // This path is valid both inside and outside of the namespace.

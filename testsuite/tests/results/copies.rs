@@ -8,7 +8,7 @@ use idem_testsuite::nodes::{Node, outrun_the_log, stop_and_compare, write_kib};
 use idem_testsuite::process::Idemd;
 use idem_testsuite::process::kill::Process;
 use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::require::not_permitted;
+use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 use crate::replication::Proxy;
@@ -124,7 +124,7 @@ fn the_old_files_of_a_replica_never_fill_its_disk() {
         );
         let disk = match SmallDisk::mount(replica.dir.path(), 44 << 20) {
             Ok(disk) => disk,
-            Err(reason) => return not_permitted("old-files", &reason),
+            Err(reason) => return skip("old-files", &reason),
         };
         replica.options = replica.options.clone().through(disk.enter());
         replica.start();

@@ -4,7 +4,7 @@ use idem_testsuite::nodes::Node;
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::process::binaries::sabotaged_idemd;
 use idem_testsuite::process::loopfs::LossyDisk;
-use idem_testsuite::require::not_permitted;
+use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 use crate::results::support::*;
@@ -24,7 +24,7 @@ fn check_caught(bug: &str, loses: impl Fn(Node) -> Option<bool>) {
 fn a_snapshot_before_the_sync_of_its_result_files_is_caught() {
     check_caught("no-result-sync", |mut node| {
         let disk = LossyDisk::new(node.dir.path(), 64 << 20)
-            .map_err(|reason| not_permitted("result-sync", &reason))
+            .map_err(|reason| skip("result-sync", &reason))
             .ok()?;
         (node.data, node.options) = (
             disk.path().join("data"),

@@ -10,7 +10,7 @@ use idem_testsuite::env::quick_or_long;
 use idem_testsuite::nodes::{Node, options, receive};
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::process::{Client, IdemdOptions};
-use idem_testsuite::require::not_permitted;
+use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::{TIMEOUT, wait_until, wait_up_to, with_enough_time};
 
@@ -26,8 +26,7 @@ fn shrink_disk(node: &mut Node) -> Option<SmallDisk> {
 }
 
 fn shrink_disk_to(node: &mut Node, bytes: u64) -> Option<SmallDisk> {
-    let disk = SmallDisk::mount(node.dir.path(), bytes)
-        .map_err(|reason| not_permitted("results-full-disk", &reason));
+    let disk = SmallDisk::mount(node.dir.path(), bytes).map_err(|reason| skip("results-full-disk", &reason));
     disk.inspect(|disk| node.options = node.options.clone().through(disk.enter()))
         .ok()
 }
@@ -317,7 +316,7 @@ fn a_full_disk_keeps_the_files_that_an_uncommitted_deletion_has_emptied() {
 fn a_backlog_spills_if_it_fits_once() {
     let mut node = Node::new("backlog", options().option("result-memory-bytes", "0"));
     let Some(disk) = SmallDisk::mount(node.dir.path(), 56 << 20)
-        .map_err(|reason| not_permitted("results-backlog", &reason))
+        .map_err(|reason| skip("results-backlog", &reason))
         .ok()
     else {
         return;

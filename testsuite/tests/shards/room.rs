@@ -3,7 +3,7 @@
 use idem_testsuite::env::is_long;
 use idem_testsuite::nodes::{options, text};
 use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::require::not_permitted;
+use idem_testsuite::require::skip;
 use idem_testsuite::shards::{Shard, Shards, key_in};
 use idem_testsuite::wait::wait_until;
 
@@ -82,7 +82,7 @@ fn drain_to_small_disks(count: usize, first_small: usize, words: &str) {
         for node in &mut target.nodes_mut()[first_small..] {
             let disk = match SmallDisk::mount(node.dir.path(), disk_mib << 20) {
                 Ok(disk) => disk,
-                Err(reason) => return not_permitted("shards-room", &reason),
+                Err(reason) => return skip("shards-room", &reason),
             };
             node.options = node.options.clone().through(disk.enter());
             disks.push(disk);

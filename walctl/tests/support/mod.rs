@@ -14,14 +14,9 @@ pub mod snapshots;
 pub use log::*;
 pub use run::*;
 
-/// Whether `IDEM_LONG` is 1.
-pub fn is_long() -> bool {
-    std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1")
-}
-
 /// The seeds of a test: `count`, or ten times as many with `IDEM_LONG=1`.
 pub fn seeds(count: u64) -> std::ops::Range<u64> {
-    0..if is_long() { 10 * count } else { count }
+    0..idem_harness::env::quick_or_long(count, 10 * count)
 }
 
 /// Takes a server's lock on `dir`, for a test that releases it again with `unlock`. Dropping a `DirLock` is not enough:

@@ -238,11 +238,8 @@ pub fn image(path: &Path) -> BTreeMap<PathBuf, (SystemTime, Option<Vec<u8>>)> {
     found
 }
 
-/// Skips a test that this machine cannot run. Fails instead if `IDEM_REQUIRE_ALL=1`.
-pub fn skip(why: &str) {
-    assert!(
-        std::env::var_os("IDEM_REQUIRE_ALL").is_none_or(|value| value != "1"),
-        "cannot be tested here: {why}"
-    );
-    eprintln!("skipped: {why}");
+/// Skips the current test, which this machine cannot run.
+#[track_caller]
+pub fn skip(reason: &str) {
+    idem_harness::require::skip(std::thread::current().name().unwrap_or("walctl"), reason);
 }
