@@ -8,7 +8,7 @@ use idem_harness::cluster::Cluster;
 use idem_harness::wait::wait_until;
 
 use crate::payments::Payments;
-use crate::server::{can_start, namespace, pending_keys};
+use crate::server::{namespace, pending_keys};
 use crate::support::TestResponse;
 
 const CUSTOMERS: usize = 4;
@@ -47,9 +47,6 @@ impl Shop {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_payment_runs_twice_or_gets_stuck_across_failovers() {
-    if !can_start("no_payment_runs_twice_or_gets_stuck_across_failovers") {
-        return;
-    }
     let cluster = Cluster::patient();
     let nodes = cluster.addresses().map(|node| node.to_string()).join(",");
     let shop = Arc::new(Shop {

@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 use tokio::task::JoinSet;
 
 use crate::payments::{PAYMENT, Payments};
-use crate::server::{can_start, pending_keys};
+use crate::server::pending_keys;
 use crate::support::{TestResponse, with_timeout};
 
 struct Deployment {
@@ -19,9 +19,9 @@ struct Deployment {
 
 impl Deployment {
     /// Kills a worker that hangs at `point`, and waits until its payment is abandoned.
-    async fn after_a_kill(point: &str) -> Option<Deployment> {
+    async fn after_a_kill(point: &str) -> Deployment {
         let deployment = Deployment {
-            store: can_start("killed_worker").then(|| Node::primary(options()))?,
+            store: Node::primary(options()),
             ledger: NamedTempFile::new().unwrap(),
         };
         let mut doomed = deployment.worker_with_provider(&["--hang", point, "--hold-ms", "2000"]);
@@ -35,7 +35,7 @@ impl Deployment {
         let unresolved = pay_while_in_progress(deployment.worker(&[]).into()).await;
         assert_eq!(unresolved.problem_type(), "urn:idem:http:problem:abandoned");
         assert_eq!(pending_keys(&deployment.store), 1);
-        Some(deployment)
+        deployment
     }
 
     fn worker(&self, flags: &[&str]) -> Payments {
@@ -107,9 +107,7 @@ async fn pay_while_in_progress(worker: Arc<Payments>) -> TestResponse {
 
 #[tokio::test]
 async fn after_the_charge_the_next_workers_complete_in_its_name() {
-    let Some(deployment) = Deployment::after_a_kill("after-charge").await else {
-        return;
-    };
+    let deployment = Deployment::after_a_kill("after-charge").await;
     let dead = deployment.owner();
     assert_eq!(deployment.retry_and_expect_one_charge().await, 0);
     assert_eq!(deployment.owner(), dead);
@@ -117,9 +115,7 @@ async fn after_the_charge_the_next_workers_complete_in_its_name() {
 
 #[tokio::test]
 async fn before_the_charge_one_of_the_next_workers_runs_again() {
-    let Some(deployment) = Deployment::after_a_kill("before-charge").await else {
-        return;
-    };
+    let deployment = Deployment::after_a_kill("before-charge").await;
     let dead = deployment.owner();
     assert_eq!(deployment.retry_and_expect_one_charge().await, 1);
     assert_ne!(deployment.owner(), dead);

@@ -156,9 +156,7 @@ impl Drop for Payments {
 
 #[tokio::test]
 async fn marked_routes_run_once() {
-    let Some(server) = Server::find("marked_routes_run_once") else {
-        return;
-    };
+    let server = Server::find("marked_routes_run_once");
     let payments = Payments::start(&server.address().to_string(), &[]);
     let keys = [
         "create", "put", "delete", "slow", "status", "empty", "big", "panic", "big2", "status2",
@@ -223,9 +221,7 @@ async fn marked_routes_run_once() {
 
 #[tokio::test]
 async fn requests_are_validated_in_order() {
-    let Some(server) = Server::find("requests_are_validated_in_order") else {
-        return;
-    };
+    let server = Server::find("requests_are_validated_in_order");
     let payments = Payments::start(&server.address().to_string(), &["--max-request", "10"]);
     let method = payments.call("GET", "/payments", &[], "").await;
     assert_eq!((method.status, method.header("allow")), (405, Some("POST")));
@@ -251,9 +247,7 @@ async fn requests_are_validated_in_order() {
 
 #[tokio::test]
 async fn flags_configure_the_layer() {
-    let Some(server) = Server::find("flags_configure_the_layer") else {
-        return;
-    };
+    let server = Server::find("flags_configure_the_layer");
     let flags = [
         "--profile",
         "ietf",
@@ -290,9 +284,7 @@ async fn flags_configure_the_layer() {
 /// The signal arrives during two handlers. One client waits for its response, and the other has disconnected.
 #[tokio::test]
 async fn shutdown_finishes_attempts_in_flight() {
-    let Some(server) = Server::find("shutdown_finishes_attempts_in_flight") else {
-        return;
-    };
+    let server = Server::find("shutdown_finishes_attempts_in_flight");
     let address = server.address().to_string();
     for signal in ["TERM", "INT"] {
         let mut payments = Payments::start(&address, &[]);
@@ -318,9 +310,7 @@ async fn shutdown_finishes_attempts_in_flight() {
 
 #[tokio::test]
 async fn starts_while_the_store_is_down() {
-    let Some(mut server) = Server::start("starts_while_the_store_is_down") else {
-        return;
-    };
+    let mut server = Server::start("starts_while_the_store_is_down");
     server.kill();
     let payments = Payments::start(&server.address().to_string(), &[]);
     let body = r#"{"amount":5}"#;

@@ -14,21 +14,19 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::payments::Payments;
-use crate::server::{can_start, pending_keys};
+use crate::server::pending_keys;
 
 const CLIENTS: u64 = 40;
 
-fn start(test: &str, flags: &[&str]) -> Option<(Node, Payments)> {
-    let store = can_start(test).then(|| Node::primary(options()))?;
+fn start(flags: &[&str]) -> (Node, Payments) {
+    let store = Node::primary(options());
     let payments = Payments::start(&store.address.to_string(), flags);
-    Some((store, payments))
+    (store, payments)
 }
 
 #[tokio::test]
 async fn the_first_retry_runs_after_begin_timed_out() {
-    let Some((store, payments)) = start("begin_timed_out", &[]) else {
-        return;
-    };
+    let (store, payments) = start(&[]);
     assert_eq!(payments.pay("warm").await.status, 201);
     store.pause();
     let first = payments.pay("k").await;
@@ -60,9 +58,6 @@ async fn cut_after_begin(listener: TcpListener, store: SocketAddr) {
 
 #[tokio::test]
 async fn the_first_retry_runs_after_the_link_was_cut_behind_begin() {
-    if !can_start("link_cut_behind_begin") {
-        return;
-    }
     let store = Node::primary(options());
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let payments = Payments::start(&proxy.local_addr().unwrap().to_string(), &[]);
@@ -76,9 +71,7 @@ async fn the_first_retry_runs_after_the_link_was_cut_behind_begin() {
 #[tokio::test]
 async fn a_response_is_stored_when_the_store_restarts_during_the_handler() {
     for end in [Node::stop, Node::kill] {
-        let Some((mut store, payments)) = start("restart_during_the_handler", &[]) else {
-            return;
-        };
+        let (mut store, payments) = start(&[]);
         let post = || payments.keyed("POST", "/slow?ms=500", "k", "");
         let (first, ()) = tokio::join!(post(), async {
             payments.wait_for_runs("POST /slow", 1).await;
@@ -151,9 +144,7 @@ async fn client(payments: Arc<Payments>, progress: Arc<Progress>, mut rng: Rng) 
 /// One outage of each kind, or ten with `IDEM_LONG=1`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn restarts_under_load_leave_no_key_pending() {
-    let Some((mut store, payments)) = start("restarts_under_load", &[]) else {
-        return;
-    };
+    let (mut store, payments) = start(&[]);
     let is_long = idem_harness::env::is_long();
     let (rounds, downtime_ms_max) = if is_long { (10, 2000) } else { (1, 200) };
     let (payments, progress) = (Arc::new(payments), Arc::new(Progress::default()));

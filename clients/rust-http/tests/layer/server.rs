@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -11,8 +10,7 @@ use http::Response;
 use http_body_util::Full;
 use idem_client::{Begin, BeginOptions, Error, OwnerToken, RedisStore, Store};
 use idem_harness::nodes::{Node, text};
-use idem_harness::process::{Client, Idemd, IdemdOptions, Policy, binaries};
-use idem_harness::require::skip;
+use idem_harness::process::{Client, Idemd, IdemdOptions, Policy};
 use idem_harness::testdir::TestDir;
 use idem_http::ConfigError;
 
@@ -31,8 +29,8 @@ pub(crate) struct Server {
 const ADDRESS_VARIABLE: &str = "IDEM_TEST_ADDR";
 
 impl Server {
-    /// Uses the external server or starts one. Reports a skip and returns `None` if idemd cannot be built.
-    pub(crate) fn find(test: &str) -> Option<Server> {
+    /// Uses the external server or starts one.
+    pub(crate) fn find(test: &str) -> Server {
         let Ok(named) = std::env::var(ADDRESS_VARIABLE) else {
             return Server::start(test);
         };
@@ -44,24 +42,21 @@ impl Server {
         if let Err(error) = call(address, &[b"PING"]) {
             cannot(&error);
         }
-        Some(Server {
+        Server {
             address,
             keys: Arc::default(),
             process: None,
-        })
+        }
     }
 
-    pub(crate) fn start(test: &str) -> Option<Server> {
-        if !can_start(test) {
-            return None;
-        }
+    pub(crate) fn start(test: &str) -> Server {
         let dir = TestDir::new(test, 1);
         let idemd = Idemd::start(&dir.data(), &options());
-        Some(Server {
+        Server {
             address: idemd.address(),
             keys: Arc::default(),
             process: Some((idemd, dir)),
-        })
+        }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -89,18 +84,6 @@ impl Server {
     pub(crate) fn track(&self, key: impl Into<Vec<u8>>) {
         self.keys.lock().unwrap().insert(key.into());
     }
-}
-
-/// Whether idemd can be built. Otherwise reports a skip.
-pub(crate) fn can_start(test: &str) -> bool {
-    let is_available = catch_unwind(|| binaries::idemd().to_owned()).is_ok();
-    if !is_available {
-        skip(
-            test,
-            "idemd cannot be built here: only the in-memory store was tested",
-        );
-    }
-    is_available
 }
 
 impl Drop for Server {
@@ -206,9 +189,7 @@ impl Store for RecordingStore {
 
 #[tokio::test]
 async fn runs_replays_and_conflicts() {
-    let Some(server) = Server::find("runs_replays_and_conflicts") else {
-        return;
-    };
+    let server = Server::find("runs_replays_and_conflicts");
     let store = RecordingStore::on(&server);
     let (service, runs) = numbered_service(builder_in(store.clone(), namespace()));
     let first = send(&service, post("/payments", "k", "{}")).await;
@@ -229,9 +210,7 @@ async fn runs_replays_and_conflicts() {
 
 #[tokio::test]
 async fn a_large_binary_body_round_trips() {
-    let Some(server) = Server::find("a_large_binary_body_round_trips") else {
-        return;
-    };
+    let server = Server::find("a_large_binary_body_round_trips");
     let store = RecordingStore::on(&server);
     let bytes: Vec<u8> = (0..=255).cycle().take(1 << 20).collect();
     let body = Bytes::from(bytes);
@@ -251,9 +230,7 @@ async fn a_large_binary_body_round_trips() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_duplicates_run_once() {
-    let Some(server) = Server::find("concurrent_duplicates_run_once") else {
-        return;
-    };
+    let server = Server::find("concurrent_duplicates_run_once");
     let store = RecordingStore::on(&server);
     let (service, runs) = numbered_service(builder_in(store.clone(), namespace()));
     let mut requests = tokio::task::JoinSet::new();
@@ -277,9 +254,7 @@ async fn concurrent_duplicates_run_once() {
 
 #[tokio::test]
 async fn a_response_is_replayed_after_an_outage_longer_than_the_timeout() {
-    let Some(server) = Server::start("crash_before_complete") else {
-        return;
-    };
+    let server = Server::start("crash_before_complete");
     let store = RecordingStore::on(&server);
     let server = Arc::new(Mutex::new(server));
     let runs = crate::support::Runs::default();
@@ -311,9 +286,7 @@ async fn a_response_is_replayed_after_an_outage_longer_than_the_timeout() {
 
 #[tokio::test]
 async fn a_response_survives_a_crash() {
-    let Some(mut server) = Server::start("a_response_survives_a_crash") else {
-        return;
-    };
+    let mut server = Server::start("a_response_survives_a_crash");
     let (service, runs) = numbered_service(builder(server.store()));
     assert_eq!(send(&service, post("/", "k", "")).await.status, 201);
     server.kill();
@@ -324,9 +297,6 @@ async fn a_response_survives_a_crash() {
 
 #[tokio::test]
 async fn max_retention_raises_the_bound_and_an_unreadable_response_gives_503() {
-    if !can_start("unreadable_response") {
-        return;
-    }
     let options = options().option("idem-max-ttl-ms", "7776000000");
     let node = Node::primary(options.option("result-memory-bytes", "1"));
     let store = RedisStore::open(format!("redis://{}/", node.address)).unwrap();

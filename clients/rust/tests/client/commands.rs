@@ -117,9 +117,7 @@ fn check_refused(reply: Limit, mode: LimitMode) {
 
 #[tokio::test]
 async fn on_asynchronous_connections() {
-    let Some(server) = Server::find("on_asynchronous_connections") else {
-        return;
-    };
+    let server = Server::find("on_asynchronous_connections");
     for resp3 in [false, true] {
         let client = server.client(resp3);
         let mut connection = client.get_multiplexed_async_connection().await.unwrap();
@@ -135,9 +133,7 @@ async fn on_asynchronous_connections() {
 
 #[test]
 fn on_blocking_connections() {
-    let Some(server) = Server::find("on_blocking_connections") else {
-        return;
-    };
+    let server = Server::find("on_blocking_connections");
     check_all_commands!(
         &mut server.client(false).get_connection().unwrap(),
         server,
@@ -156,9 +152,7 @@ fn on_blocking_connections() {
 
 #[tokio::test]
 async fn in_pipelines_and_transactions() {
-    let Some(server) = Server::find("in_pipelines_and_transactions") else {
-        return;
-    };
+    let server = Server::find("in_pipelines_and_transactions");
     for (resp3, is_atomic) in [(false, false), (false, true), (true, false), (true, true)] {
         let key = server.key(&format!("k{resp3}{is_atomic}"));
         let other = server.key(&format!("o{resp3}{is_atomic}"));
@@ -209,9 +203,7 @@ async fn in_pipelines_and_transactions() {
 
 #[test]
 fn a_failed_pipeline_may_have_run() {
-    let Some(server) = Server::find("failed_pipeline") else {
-        return;
-    };
+    let server = Server::find("failed_pipeline");
     let key = server.key("string");
     let mut connection = server.client(false).get_connection().unwrap();
     let mut pipeline = redis::pipe();

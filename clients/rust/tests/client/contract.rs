@@ -50,9 +50,7 @@ async fn memory_store_passes_the_contract_cases() {
 
 #[tokio::test]
 async fn redis_store_passes_the_contract_cases() {
-    let Some(server) = Server::find("redis_store_passes_the_contract_cases") else {
-        return;
-    };
+    let server = Server::find("redis_store_passes_the_contract_cases");
     run_cases(&server.store(), server.prefix()).await;
 }
 
@@ -270,9 +268,8 @@ async fn send(
 #[tokio::test]
 async fn concurrent_begins_acquire_once() {
     check_concurrent(MemoryStore::new(), b"k".to_vec()).await;
-    if let Some(server) = Server::find("concurrent_begins_acquire_once") {
-        check_concurrent(server.store(), server.key("k").into_bytes()).await;
-    }
+    let server = Server::find("concurrent_begins_acquire_once");
+    check_concurrent(server.store(), server.key("k").into_bytes()).await;
 }
 
 pub(crate) async fn check_concurrent(store: impl Store, key: Vec<u8>) {

@@ -41,9 +41,7 @@ fn forward(mut client: TcpStream, server: SocketAddr, drops_acquired: bool) {
 
 #[tokio::test]
 async fn a_retry_runs_after_a_disconnect_during_begin() {
-    let Some(server) = Server::start("disconnect_during_begin") else {
-        return;
-    };
+    let server = Server::start("disconnect_during_begin");
     let once = executor(&store_at(proxy_dropping_reply(server.idemd().address())));
     once.run_once("k", None, None, never_run).await.unwrap_err();
     assert_eq!(once.run_once("k", None, None, succeed).await.unwrap(), 42);
@@ -51,9 +49,7 @@ async fn a_retry_runs_after_a_disconnect_during_begin() {
 
 #[tokio::test]
 async fn a_command_with_a_lost_reply_may_have_run() {
-    let Some(server) = Server::find("lost_reply") else {
-        return;
-    };
+    let server = Server::find("lost_reply");
     let address = server.address().parse().unwrap();
     let key = server.key("k");
     let error = store_at(proxy_dropping_reply(address))
@@ -119,9 +115,7 @@ fn proxy_closing_after(bytes: usize, server: SocketAddr) -> SocketAddr {
 /// During the handshake, the error must also report that no command was sent.
 #[tokio::test]
 async fn a_disconnect_at_any_byte_is_a_transient_error() {
-    let Some(server) = Server::find("disconnect_at_any_byte") else {
-        return;
-    };
+    let server = Server::find("disconnect_at_any_byte");
     let address = server.address().parse().unwrap();
     let (mut unsent, mut lost, mut bytes) = (0, 0, 0);
     loop {

@@ -21,9 +21,7 @@ fn run(command: &mut Command) -> (Option<i32>, String) {
 
 #[test]
 fn run_once() {
-    let Some(server) = Server::start("run_once") else {
-        return;
-    };
+    let server = Server::start("run_once");
     let url = format!("redis://{}/", server.address());
     let start =
         |order: &str, amount: &str| run(Command::new(example("run_once")).args([&url, order, amount]));
@@ -44,9 +42,7 @@ fn run_once() {
 /// Checks the action for each outcome. A crash between COMPLETE and the acknowledgement leads to a replay.
 #[test]
 fn queue_consumer() {
-    let Some(server) = Server::start("queue_consumer") else {
-        return;
-    };
+    let server = Server::start("queue_consumer");
     let queue = TestDir::new("queue", 1);
     let url = format!("redis://{}/", server.address());
     let start = |more: &[&str]| {

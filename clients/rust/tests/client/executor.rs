@@ -333,9 +333,8 @@ async fn a_run_that_outlives_its_retention_stores_nothing() {
 #[tokio::test]
 async fn concurrent_calls_run_the_work_once() {
     check_concurrent(MemoryStore::new(), "two-hundred").await;
-    if let Some(server) = Server::find("concurrent_calls_run_the_work_once") {
-        check_concurrent(server.store(), &server.key("two-hundred")).await;
-    }
+    let server = Server::find("concurrent_calls_run_the_work_once");
+    check_concurrent(server.store(), &server.key("two-hundred")).await;
 }
 
 async fn check_concurrent(store: impl Store, prefix: &str) {

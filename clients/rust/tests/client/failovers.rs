@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 
 use crate::contract::{check_concurrent, run_cases};
 use crate::restarts::Load;
-use crate::support::{Server, can_start};
+use crate::support::Server;
 
 fn store_for(nodes: &[SocketAddr]) -> RedisStore {
     let store =
@@ -52,9 +52,7 @@ async fn outcome(call: JoinHandle<Result<Begin, Error>>) -> Result<Begin, (Error
 /// The INFO of a loading node has no cluster fields. A permanent error would make the settler drop its results.
 #[tokio::test]
 async fn a_loading_node_causes_a_transient_error() {
-    let Some(server) = Server::start("loading_node") else {
-        return;
-    };
+    let server = Server::start("loading_node");
     server.stop(Signal::KILL);
     let _loading = server.start_loading();
     let store = store_for(&[server.idemd().address()]);
@@ -66,9 +64,6 @@ async fn a_loading_node_causes_a_transient_error() {
 /// Each change of the primary happens between the BEGIN and the COMPLETE of an operation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_contract_holds_across_a_switchover_and_a_crash() {
-    if !can_start("the_contract_holds_across_a_switchover_and_a_crash") {
-        return;
-    }
     let cluster = Cluster::patient();
     let store = store_for(&cluster.addresses());
     let once = IdempotentExecutor::builder(store.clone(), "once:")
@@ -106,9 +101,6 @@ async fn the_contract_holds_across_a_switchover_and_a_crash() {
 /// A paused member holds the replies back, so that the crash loses them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_executor_settles_lost_replies_on_the_next_primary() {
-    if !can_start("the_executor_settles_lost_replies_on_the_next_primary") {
-        return;
-    }
     let mut cluster = Cluster::patient();
     let old = cluster.primary();
     let [paused, _] = cluster.others(old);
@@ -127,9 +119,6 @@ async fn the_executor_settles_lost_replies_on_the_next_primary() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn callers_see_no_error_and_no_second_run_through_failovers() {
     const CALLERS: usize = 16;
-    if !can_start("callers_see_no_error_and_no_second_run_through_failovers") {
-        return;
-    }
     let mut cluster = Cluster::patient();
     let runs = Arc::new(Mutex::new(Vec::new()));
     let (progress, callers): (Vec<_>, Vec<_>) = (0..CALLERS)
@@ -185,9 +174,6 @@ async fn callers_see_no_error_and_no_second_run_through_failovers() {
 /// A paused member holds the reply back until the primary is dead. A resend would wait for the next primary instead of failing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_begin_with_a_lost_reply_is_not_resent() {
-    if !can_start("a_begin_with_a_lost_reply_is_not_resent") {
-        return;
-    }
     let mut cluster = Cluster::patient();
     let old = cluster.primary();
     let [paused, running] = cluster.others(old);
@@ -212,9 +198,6 @@ async fn a_begin_with_a_lost_reply_is_not_resent() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_store_leaves_a_frozen_primary_after_a_timeout() {
-    if !can_start("the_store_leaves_a_frozen_primary_after_a_timeout") {
-        return;
-    }
     let mut cluster = Cluster::patient();
     let old = cluster.primary();
     let store = store_for(&cluster.addresses())
@@ -232,9 +215,6 @@ async fn the_store_leaves_a_frozen_primary_after_a_timeout() {
 /// The clients still reach the old primary, which reports the role `master` and replies NOREPLICAS.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn clients_leave_an_isolated_primary() {
-    if !can_start("clients_leave_an_isolated_primary") {
-        return;
-    }
     let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&Timeouts::PATIENT.add_to(options())));
     let cluster = cluster.start();
     let old = cluster.primary();
@@ -278,20 +258,16 @@ async fn wrong_nodes_are_errors_before_any_command() {
         .with_connect_timeout(Duration::from_millis(100))
         .unwrap();
     assert_eq!(outcome(begin(&down, "k")).await, Err((ErrorKind::Timeout, false)));
-    if let Some(server) = Server::start("wrong_nodes_are_errors_before_any_command") {
-        let single = store_for(&[server.idemd().address()]);
-        assert_eq!(
-            outcome(begin(&single, "k")).await,
-            Err((ErrorKind::InvalidArgument, false))
-        );
-    }
+    let server = Server::start("wrong_nodes_are_errors_before_any_command");
+    let single = store_for(&[server.idemd().address()]);
+    assert_eq!(
+        outcome(begin(&single, "k")).await,
+        Err((ErrorKind::InvalidArgument, false))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_of_another_cluster_is_never_used() {
-    if !can_start("a_node_of_another_cluster_is_never_used") {
-        return;
-    }
     let [own, other] = ["idem", "other"].map(|name| Cluster::three(&options().option("cluster-name", name)));
     let (primary, stranger) = (&own[own.settle()], &other[other.settle()]);
     assert_eq!(

@@ -13,7 +13,7 @@ use idem_harness::require::skip;
 use idem_harness::testdir::TestDir;
 use idem_harness::wait::{TIMEOUT, assert_within};
 
-use crate::support::{Server, can_start, options, start_idemd};
+use crate::support::{Server, options, start_idemd};
 
 pub(crate) const TTL: Duration = Duration::from_secs(60);
 
@@ -23,9 +23,6 @@ pub(crate) fn store_at(address: impl std::fmt::Display) -> RedisStore {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn calls_fail_fast_until_the_server_starts() {
-    if !can_start("calls_fail_fast_until_the_server_starts") {
-        return;
-    }
     let (_port, address) = reserve_port();
     let store = store_at(address);
     let refused_call = async || {
@@ -69,9 +66,7 @@ async fn the_first_call_after_a_restart_works_current_thread() {
 }
 
 async fn killed_while_idle() {
-    let Some(mut server) = Server::start("killed_while_idle") else {
-        return;
-    };
+    let mut server = Server::start("killed_while_idle");
     let store = server.store();
     assert_eq!(
         store
@@ -95,9 +90,7 @@ async fn killed_while_idle() {
 /// Some programs create a new runtime for each job.
 #[test]
 fn a_store_outlives_the_runtime() {
-    let Some(server) = Server::find("a_store_outlives_the_runtime") else {
-        return;
-    };
+    let server = Server::find("a_store_outlives_the_runtime");
     let (store, key) = (server.store(), server.key("k"));
     for (owner, expected) in [
         (b"a", Begin::Acquired),
@@ -113,9 +106,7 @@ fn a_store_outlives_the_runtime() {
 /// An idle or dropped runtime must not affect calls in another runtime.
 #[test]
 fn each_runtime_has_its_own_connection() {
-    let Some(server) = Server::find("a_store_in_several_runtimes") else {
-        return;
-    };
+    let server = Server::find("a_store_in_several_runtimes");
     let (store, key) = (server.store(), server.key("k"));
     let current = || {
         tokio::runtime::Builder::new_current_thread()
@@ -150,9 +141,7 @@ fn each_runtime_has_its_own_connection() {
 
 #[tokio::test]
 async fn an_unknown_database_is_an_invalid_argument() {
-    let Some(server) = Server::find("unknown_database") else {
-        return;
-    };
+    let server = Server::find("unknown_database");
     let store = RedisStore::open(format!("redis://{}/12345", server.address())).unwrap();
     let error = store
         .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
@@ -167,9 +156,7 @@ async fn an_unknown_database_is_an_invalid_argument() {
 
 #[tokio::test]
 async fn a_command_may_have_run_after_a_timeout_or_crash() {
-    let Some(mut server) = Server::start("timeout_or_crash") else {
-        return;
-    };
+    let mut server = Server::start("timeout_or_crash");
     let store = server
         .store()
         .with_response_timeout(Duration::from_millis(200))
@@ -217,9 +204,7 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
 
 #[test]
 fn real_error_replies_are_classified() {
-    let Some(server) = Server::find("real_error_replies_are_classified") else {
-        return;
-    };
+    let server = Server::find("real_error_replies_are_classified");
     let mut connection = server.client(false).get_connection().unwrap();
     let check = |result: Result<Begin, idem_client::Error>, kind: ErrorKind| {
         let error = result.unwrap_err();
@@ -262,9 +247,7 @@ fn real_error_replies_are_classified() {
 
 #[test]
 fn a_failed_transaction_may_have_run() {
-    let Some(server) = Server::find("failed_transaction") else {
-        return;
-    };
+    let server = Server::find("failed_transaction");
     let key = server.key("k");
     let mut connection = server.client(false).get_connection().unwrap();
     let mut pipeline = redis::pipe();
@@ -295,9 +278,6 @@ fn a_failed_transaction_may_have_run() {
 
 #[test]
 fn oom_is_a_transient_no_space_error() {
-    if !can_start("oom_is_a_transient_no_space_error") {
-        return;
-    }
     let (idemd, _dir) = start_idemd("full", options());
     let mut connection = redis::Client::open(format!("redis://{}/", idemd.address())).unwrap();
     redis::cmd("CONFIG")
@@ -342,9 +322,6 @@ fn plain_redis_gives_an_unsupported_error() {
 
 #[tokio::test]
 async fn with_replicas_every_connection_waits_for_a_replica() {
-    if !can_start("with_replicas_every_connection_waits_for_a_replica") {
-        return;
-    }
     let (primary, _dir) = start_idemd("durable", options());
     let store = store_at(primary.address()).with_replicas(1);
     let impatient = store

@@ -36,9 +36,7 @@ pub(crate) async fn abandon(store: &impl Store, key: &str) {
 
 #[tokio::test]
 async fn run_once_is_ok_only_for_work_that_ran() {
-    let Some(server) = Server::start("run_once_is_ok_only_for_work_that_ran") else {
-        return;
-    };
+    let server = Server::start("run_once_is_ok_only_for_work_that_ran");
     let store = server.store();
     let once = executor(&store);
     assert_eq!(once.run_once("k", "f", None, succeed).await.unwrap(), 42);
@@ -73,9 +71,7 @@ async fn run_once_is_ok_only_for_work_that_ran() {
 /// The barrier makes all callers resolve the same record, each with its own decision.
 #[tokio::test]
 async fn concurrent_resolvers_agree_on_one_result() {
-    let Some(server) = Server::start("concurrent_resolvers") else {
-        return;
-    };
+    let server = Server::start("concurrent_resolvers");
     let store = server.store();
     for (key, expected_runs) in [("charged", 0), ("not charged", 1)] {
         abandon(&store, &format!("test:{key}")).await;

@@ -20,9 +20,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 #[tokio::test]
 async fn a_retry_runs_immediately_after_a_frozen_server_resumes() {
-    let Some(server) = Server::start("frozen_during_begin") else {
-        return;
-    };
+    let server = Server::start("frozen_during_begin");
     let once = executor(
         &server
             .store()
@@ -39,9 +37,7 @@ async fn a_retry_runs_immediately_after_a_frozen_server_resumes() {
 
 #[tokio::test]
 async fn a_result_is_stored_after_a_restart_during_the_work() {
-    let Some(mut server) = Server::start("restart_during_work") else {
-        return;
-    };
+    let mut server = Server::start("restart_during_work");
     let builder = IdempotentExecutor::builder(server.store(), "test:");
     let once = builder.abort_on_error(true).settle_for(PAUSE).build().unwrap();
     for (key, signal) in [("term", Signal::TERM), ("kill", Signal::KILL)] {
@@ -60,9 +56,7 @@ async fn a_result_is_stored_after_a_restart_during_the_work() {
 
 #[tokio::test]
 async fn complete_and_abort_are_repeated_while_the_server_loads() {
-    let Some(mut server) = Server::start("loading") else {
-        return;
-    };
+    let mut server = Server::start("loading");
     let builder = IdempotentExecutor::builder(server.store(), "test:");
     let once = builder.abort_on_error(true).settle_for(PAUSE).build().unwrap();
     for (key, result) in [("complete", Ok(42)), ("abort", Err(OutOfStock))] {
@@ -93,9 +87,7 @@ async fn complete_and_abort_are_repeated_while_the_server_loads() {
 /// Two restarts of each kind. With `IDEM_LONG=1`: ten, with the default timeouts and freezes of 7 s.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn forty_clients_leave_no_key_pending_across_restarts() {
-    let Some(mut server) = Server::start("forty_clients") else {
-        return;
-    };
+    let mut server = Server::start("forty_clients");
     let is_long = idem_harness::env::is_long();
     let (restarts, response_ms, freeze_ms) = if is_long {
         (10, 6_000, 7_000)

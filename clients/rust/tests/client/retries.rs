@@ -236,9 +236,7 @@ async fn a_duplicate_asks_with_new_owners_until_the_end_of_its_wait() {
 
 #[tokio::test]
 async fn fifty_duplicates_that_wait_get_the_value_of_one_run() {
-    let Some(server) = Server::start("fifty_duplicates") else {
-        return;
-    };
+    let server = Server::start("fifty_duplicates");
     let once = IdempotentExecutor::builder(server.store(), "test:").wait(Duration::MAX);
     let (once, runs) = (once.build().unwrap(), AtomicU64::new(0));
     let mut probe = idem_harness::process::Client::connect(server.idemd().address()).unwrap();

@@ -11,13 +11,10 @@ use rustix::process::Signal;
 
 use crate::identity::assert_fails_at_once;
 use crate::retries::vectors;
-use crate::support::{Server, can_start};
+use crate::support::Server;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn complete_is_repeated_until_the_login_works_again() {
-    if !can_start("complete_is_repeated_until_the_login_works_again") {
-        return;
-    }
     let site = Site::create();
     let node = Node::primary(site.with_users(options()));
     let store = RedisStore::open(format!("redis://payments:CHANGE-payments@{}", node.address)).unwrap();
@@ -51,9 +48,6 @@ async fn the_store_follows_a_failover_over_tls() {
     use idem_client::redis::{Client, ClientTlsConfig, TlsCertificates};
     use idem_harness::cluster::{Cluster, Timeouts};
 
-    if !can_start("the_store_follows_a_failover_over_tls") {
-        return;
-    }
     let site = Site::create();
     let cluster = Cluster::three(&Timeouts::PATIENT.add_to(site.options()));
     let read = |path| std::fs::read(path).unwrap();
@@ -137,9 +131,7 @@ async fn no_error_contains_a_password() {
 
 #[tokio::test]
 async fn errors_about_connections_name_the_address() {
-    let Some(server) = Server::start("addresses") else {
-        return;
-    };
+    let server = Server::start("addresses");
     let address = server.idemd().address().to_string();
     let check = async |store: &RedisStore, kind| {
         let error = store.inspect(b"k").await.unwrap_err();

@@ -13,12 +13,12 @@ use idem_harness::wait::TIMEOUT;
 use tokio::time::timeout;
 
 use crate::executor::{DAY, executor, never_run, succeed};
-use crate::support::{can_start, options};
+use crate::support::options;
 
-fn start(test: &str, option: &str, value: &str) -> Option<(Node, RedisStore)> {
-    let node = can_start(test).then(|| Node::primary(options().option(option, value)))?;
+fn start(option: &str, value: &str) -> (Node, RedisStore) {
+    let node = Node::primary(options().option(option, value));
     let store = RedisStore::open(format!("redis://{}/", node.address)).unwrap();
-    Some((node, store))
+    (node, store)
 }
 
 #[tokio::test]
@@ -41,9 +41,7 @@ async fn max_retention_raises_the_bound() {
         assert_eq!(once.run_once("k", None, 90 * DAY, succeed).await.unwrap(), 42);
     }
     check(MemoryStore::new().with_max_retention(RETENTION_CEILING).unwrap()).await;
-    let Some((node, store)) = start("max_retention", "idem-max-ttl-ms", "7776000000") else {
-        return;
-    };
+    let (node, store) = start("idem-max-ttl-ms", "7776000000");
     check(store.clone()).await;
     assert!(store.inspect(b"test:k").await.unwrap().unwrap().ttl > 89 * DAY);
     let mut client = redis::Client::open(format!("redis://{}/", node.address)).unwrap();
@@ -53,9 +51,7 @@ async fn max_retention_raises_the_bound() {
 
 #[tokio::test]
 async fn an_unreadable_result_refuses_begin_and_delays_complete() {
-    let Some((node, store)) = start("unreadable_result", "result-memory-bytes", "1") else {
-        return;
-    };
+    let (node, store) = start("result-memory-bytes", "1");
     let (file, hidden) = (OnceCell::new(), node.dir.path().join("hidden"));
     let builder = IdempotentExecutor::builder(store.clone(), "test:");
     let once = builder.settle_for(Duration::from_millis(100)).build().unwrap();

@@ -2,15 +2,11 @@
 
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
-use std::panic::catch_unwind;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use idem_client::{OwnerToken, RedisStore};
 use idem_harness::nodes::reserve_port;
 use idem_harness::process::kill::Process;
-use idem_harness::process::{Idemd, IdemdOptions, Policy, binaries};
-use idem_harness::require::{REQUIRE_VARIABLE, skip};
+use idem_harness::process::{Idemd, IdemdOptions, Policy};
 use idem_harness::testdir::TestDir;
 use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
@@ -29,28 +25,25 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Uses the external server or starts one. Reports a skip and returns `None` if idemd cannot be built.
-    pub(crate) fn find(test: &str) -> Option<Server> {
+    /// Uses the external server or starts one.
+    pub(crate) fn find(test: &str) -> Server {
         if let Ok(address) = std::env::var(ADDRESS_VARIABLE) {
             let server = Server::at(address, None);
             if let Err(error) = server.client(false).get_connection() {
                 panic!("{ADDRESS_VARIABLE}={} cannot be tested: {error}", server.address);
             }
-            return Some(server);
+            return server;
         }
         Server::start(test)
     }
 
     /// Starts a server that the test may kill.
-    pub(crate) fn start(test: &str) -> Option<Server> {
-        if !can_start(test) {
-            return None;
-        }
+    pub(crate) fn start(test: &str) -> Server {
         let (reservation, address) = reserve_port();
         let process = start_idemd(test, options().port(address.port()));
         let mut server = Server::at(address.to_string(), Some(process));
         server.reservation = Some(reservation.into());
-        Some(server)
+        server
     }
 
     fn at(address: String, process: Option<(Idemd, TestDir)>) -> Server {
@@ -172,21 +165,6 @@ pub(crate) fn options() -> IdemdOptions {
 pub(crate) fn start_idemd(test: &str, options: IdemdOptions) -> (Idemd, TestDir) {
     let dir = TestDir::new(test, 1);
     (Idemd::start(&dir.data(), &options), dir)
-}
-
-/// Whether idemd can be built. Otherwise reports a skip, once.
-pub(crate) fn can_start(test: &str) -> bool {
-    static AVAILABLE: OnceLock<bool> = OnceLock::new();
-    static REPORTED: AtomicBool = AtomicBool::new(false);
-    let available = *AVAILABLE.get_or_init(|| catch_unwind(|| binaries::idemd().to_owned()).is_ok());
-    let is_required = std::env::var_os(REQUIRE_VARIABLE).is_some_and(|value| value == "1");
-    if !available && (is_required || !REPORTED.swap(true, Ordering::SeqCst)) {
-        skip(
-            test,
-            "idemd cannot be built here: only the in-memory store is tested",
-        );
-    }
-    available
 }
 
 /// A local address whose port is currently unused.
