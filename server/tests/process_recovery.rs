@@ -126,7 +126,7 @@ fn a_signal_during_recovery_stops_the_server_cleanly() {
     segment.set_len(64 << 30).unwrap();
     for signal in [Signal::TERM, Signal::INT] {
         let name = text(dir.path());
-        let mut server = Server::spawn(&arguments(&name, &[]));
+        let server = Server::spawn(&arguments(&name, &[]));
         server.logged("reading the log in");
         server.signal(Signal::HUP);
         server.logged("received SIGHUP");

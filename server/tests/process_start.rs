@@ -83,7 +83,7 @@ fn writes_acknowledged_during_shutdown_are_recovered() {
 #[test]
 fn sigint_stops_cleanly_even_with_a_second_signal() {
     let dir = tempfile::tempdir().unwrap();
-    let mut server = Server::start(dir.path(), &[]);
+    let server = Server::start(dir.path(), &[]);
     // A client that never reads must not block the shutdown.
     let mut slow = server.connect();
     slow.command(&[b"SET", b"big", &vec![b'x'; 4 << 20]]);
@@ -234,7 +234,7 @@ fn flags_override_the_config_file() {
 #[test]
 fn the_server_exits_when_its_log_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
-    let mut server = Server::start(dir.path(), &[]);
+    let server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
     client.check("SET before 1", "+OK\r\n");
     let (wal, aside) = (dir.path().join("wal"), dir.path().join("aside"));
@@ -261,7 +261,7 @@ fn the_server_exits_when_its_log_is_replaced() {
 #[test]
 fn the_server_exits_at_rotation_when_the_previous_segment_is_missing() {
     let dir = tempfile::tempdir().unwrap();
-    let mut server = Server::start(dir.path(), &[]);
+    let server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
     let set = |client: &mut Client, bytes: usize| client.command(&[b"SET", b"k", &vec![b'v'; bytes]]);
     set(&mut client, 600_000);
@@ -282,7 +282,7 @@ fn the_server_exits_at_rotation_when_the_previous_segment_is_missing() {
 #[test]
 fn the_server_exits_when_its_log_is_truncated() {
     let dir = tempfile::tempdir().unwrap();
-    let mut server = Server::start(dir.path(), &[]);
+    let server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
     client.check("SET before 1", "+OK\r\n");
     let segment = std::fs::OpenOptions::new()

@@ -1,13 +1,11 @@
 //! Starts the gateway.
 
-use std::fs::File;
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use idem_harness::nodes::{Node, options};
-use idem_harness::process::kill::{Process, read_lines};
-use idem_harness::wait::{TIMEOUT, wait_until};
-use tempfile::NamedTempFile;
+use idem_harness::process::{Daemon, ready};
+use idem_harness::wait::wait_until;
 
 use crate::wire::{Connection, Message};
 
@@ -22,10 +20,9 @@ pub(crate) fn command(flags: &str) -> Command {
 }
 
 pub(crate) struct Gateway {
-    pub(crate) process: Process,
+    pub(crate) process: Daemon,
     pub(crate) address: SocketAddr,
     metrics: SocketAddr,
-    log: NamedTempFile,
 }
 
 impl Gateway {
@@ -55,29 +52,13 @@ impl Gateway {
     }
 
     pub(crate) fn spawn(mut command: Command) -> Gateway {
-        let log = NamedTempFile::new().unwrap();
-        let mut child = command
-            .stdout(Stdio::piped())
-            .stderr(File::create(log.path()).unwrap())
-            .spawn()
-            .unwrap();
-        let (lines, process) = (read_lines(child.stdout.take().unwrap()), Process::new(child));
-        let ready = lines
-            .recv_timeout(TIMEOUT)
-            .unwrap_or_else(|_| panic!("{:?}", std::fs::read_to_string(log.path())));
-        let field = |name| {
-            ready
-                .strip_prefix("ready ")?
-                .split(' ')
-                .find_map(|field| field.strip_prefix(name))?
-                .parse()
-                .ok()
-        };
+        let process = Daemon::start(&mut command);
+        let line = process.ready_line();
+        let address = |name| ready::field(&line, name).unwrap().parse().unwrap();
         Gateway {
-            address: field("addr=").unwrap(),
-            metrics: field("metrics=").unwrap(),
+            address: address("addr"),
+            metrics: address("metrics"),
             process,
-            log,
         }
     }
 
@@ -110,7 +91,7 @@ impl Gateway {
     }
 
     pub(crate) fn log(&self) -> String {
-        std::fs::read_to_string(self.log.path()).unwrap()
+        self.process.stderr()
     }
 
     /// Sends SIGHUP, and returns the log lines of the reload.

@@ -4,17 +4,15 @@
 
 #![allow(unreachable_pub, reason = "these helpers are shared by the tests")]
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Condvar, Mutex};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
-use rustix::process::{Pid, Signal, kill_process};
-
-/// The limit for every wait.
-pub const TIMEOUT: Duration = Duration::from_secs(20);
+pub use idem_harness::process::client::encode_command as encode;
+use idem_harness::process::{Daemon, Probe, ready};
+pub use idem_harness::wait::TIMEOUT;
+use rustix::process::Signal;
 
 /// The exit code and output of a finished process.
 #[derive(Debug)]
@@ -36,8 +34,7 @@ impl Exited {
 
 /// Runs `idemd` until it exits.
 pub fn run(arguments: &[&str]) -> Exited {
-    let mut server = Server::spawn(arguments);
-    server.wait()
+    Server::spawn(arguments).wait()
 }
 
 /// Arguments that start a server in `dir` on a free port.
@@ -73,64 +70,9 @@ pub fn contents(dir: &Path) -> Vec<(String, usize, u64)> {
     all
 }
 
-/// The lines read from a stream so far, and whether the stream has ended.
-#[derive(Default)]
-struct Lines {
-    text: Mutex<(String, bool)>,
-    more: Condvar,
-}
-
-impl Lines {
-    fn follow(stream: impl Read + Send + 'static) -> Arc<Lines> {
-        let lines = Arc::new(Lines::default());
-        let writer = Arc::clone(&lines);
-        std::thread::spawn(move || {
-            for line in BufReader::new(stream).lines() {
-                let Ok(line) = line else { break };
-                let mut text = writer.text.lock().unwrap();
-                text.0.push_str(&line);
-                text.0.push('\n');
-                writer.more.notify_all();
-            }
-            writer.text.lock().unwrap().1 = true;
-            writer.more.notify_all();
-        });
-        lines
-    }
-
-    /// Waits for a line that contains `word`. `None` at the end of the stream or after the timeout.
-    fn find(&self, word: &str) -> Option<String> {
-        let deadline = Instant::now() + TIMEOUT;
-        let mut text = self.text.lock().unwrap();
-        loop {
-            if let Some(line) = text.0.lines().find(|line| line.contains(word)) {
-                return Some(line.to_owned());
-            }
-            let left = deadline.saturating_duration_since(Instant::now());
-            if text.1 || left.is_zero() {
-                return None;
-            }
-            text = self.more.wait_timeout(text, left).unwrap().0;
-        }
-    }
-
-    /// Waits for the end of the stream and returns all lines.
-    fn all(&self) -> String {
-        let mut text = self.text.lock().unwrap();
-        while !text.1 {
-            let (next, timeout) = self.more.wait_timeout(text, TIMEOUT).unwrap();
-            assert!(!timeout.timed_out(), "the stream did not end");
-            text = next;
-        }
-        text.0.clone()
-    }
-}
-
 /// A running server; killed when dropped.
 pub struct Server {
-    child: Child,
-    stdout: Arc<Lines>,
-    stderr: Arc<Lines>,
+    process: Daemon,
     pub ready: String,
     pub address: SocketAddr,
 }
@@ -151,11 +93,8 @@ impl Server {
     }
 
     fn wait_ready(mut self) -> Server {
-        let Some(ready) = self.stdout.find("ready ") else {
-            panic!("not ready: {:?}", self.wait())
-        };
-        self.address = field(&ready, "addr").parse().unwrap();
-        self.ready = ready;
+        self.ready = self.process.ready_line();
+        self.address = field(&self.ready, "addr").parse().unwrap();
         self
     }
 
@@ -167,64 +106,43 @@ impl Server {
     }
 
     fn run(mut command: Command) -> Server {
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let stdout = Lines::follow(child.stdout.take().unwrap());
-        let stderr = Lines::follow(child.stderr.take().unwrap());
-        let address = SocketAddr::from(([127, 0, 0, 1], 0));
         Server {
-            child,
-            stdout,
-            stderr,
+            process: Daemon::start(&mut command),
             ready: String::new(),
-            address,
+            address: SocketAddr::from(([127, 0, 0, 1], 0)),
         }
     }
 
     /// Waits for a log line that contains `word`.
     pub fn logged(&self, word: &str) -> String {
-        self.stderr
-            .find(word)
-            .unwrap_or_else(|| panic!("no {word:?} in the log:\n{}", self.stderr.text.lock().unwrap().0))
+        self.process.logged(word)
     }
 
     pub fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap()).unwrap();
-        kill_process(pid, signal).unwrap();
+        self.process.signal(signal);
     }
 
     /// Sends SIGTERM and waits for the exit.
-    pub fn terminate(mut self) -> Exited {
+    pub fn terminate(self) -> Exited {
         self.signal(Signal::TERM);
         self.wait()
     }
 
     /// Sends SIGKILL and waits for the exit.
-    pub fn kill(mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
+    pub fn kill(self) {
+        drop(self.process);
     }
 
-    pub fn wait(&mut self) -> Exited {
-        let deadline = Instant::now() + TIMEOUT;
-        let status = loop {
-            // Poll, because `Child::wait` has no timeout.
-            match self.child.try_wait().unwrap() {
-                Some(status) => break status,
-                None if Instant::now() >= deadline => {
-                    panic!("the server did not exit: {:?}", self.stderr.text)
-                }
-                None => std::thread::sleep(Duration::from_millis(2)),
-            }
+    pub fn wait(&self) -> Exited {
+        let Some(status) = self.process.wait_exit(TIMEOUT) else {
+            panic!("the server did not exit: {}", self.process.stderr())
         };
+        let read = Some(self.ready.clone()).filter(|line| !line.is_empty());
+        let unread = std::iter::from_fn(|| self.process.next_line(TIMEOUT).ok());
         Exited {
             code: status.code(),
-            stdout: self.stdout.all(),
-            stderr: self.stderr.all(),
+            stdout: read.into_iter().chain(unread).map(|line| line + "\n").collect(),
+            stderr: self.process.stderr(),
         }
     }
 
@@ -234,30 +152,18 @@ impl Server {
 
     /// The number of open descriptors.
     pub fn descriptors(&self) -> usize {
-        let all = std::fs::read_dir(format!("/proc/{}/fd", self.child.id())).unwrap();
-        all.count()
+        Probe::new(self.process.pid()).descriptors()
     }
 
     /// Resident bytes.
     pub fn resident(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 1024
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        Probe::new(self.process.pid()).resident_bytes()
     }
 }
 
 /// The value of `name=` in the ready line.
 pub fn field<'a>(ready: &'a str, name: &str) -> &'a str {
-    let mark = format!("{name}=");
-    let found = ready.split(' ').find_map(|word| word.strip_prefix(mark.as_str()));
-    found.unwrap_or_else(|| panic!("no {name} in {ready:?}"))
+    ready::field(ready, name).unwrap_or_else(|| panic!("no {name} in {ready:?}"))
 }
 
 /// A connection that sends and expects bytes.
@@ -344,15 +250,4 @@ impl Client {
     pub fn finish(&self) {
         self.0.shutdown(Shutdown::Write).unwrap();
     }
-}
-
-/// A command as an array of bulk strings.
-pub fn encode(arguments: &[&[u8]]) -> Vec<u8> {
-    let mut bytes = format!("*{}\r\n", arguments.len()).into_bytes();
-    for argument in arguments {
-        bytes.extend_from_slice(format!("${}\r\n", argument.len()).as_bytes());
-        bytes.extend_from_slice(argument);
-        bytes.extend_from_slice(b"\r\n");
-    }
-    bytes
 }

@@ -1,15 +1,14 @@
 //! Runs the `payments` example as a process.
 
-use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::Request;
 use http_body_util::Full;
 use hyper_util::rt::TokioIo;
-use idem_harness::process::binaries;
+use idem_harness::process::{Daemon, binaries};
 use idem_http::{Principal, storage_key};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -25,7 +24,7 @@ fn executable() -> PathBuf {
 
 /// The example's process. Killed on drop.
 pub(crate) struct Payments {
-    child: Child,
+    process: Daemon,
     address: String,
     namespace: String,
 }
@@ -40,25 +39,19 @@ impl Payments {
     }
 
     pub(crate) fn spawn(namespace: String, flags: &[&str]) -> Payments {
-        let mut child = Command::new(executable())
-            .args(["--listen", "127.0.0.1:0", "--namespace", &namespace])
-            .args(flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap())
-            .read_line(&mut line)
-            .unwrap();
-        let address = line
-            .trim()
+        let mut command = Command::new(executable());
+        let process = Daemon::start(
+            command
+                .args(["--listen", "127.0.0.1:0", "--namespace", &namespace])
+                .args(flags),
+        );
+        let address = process
+            .ready_line()
             .strip_prefix("listening on http://")
             .unwrap()
             .to_owned();
         Payments {
-            child,
+            process,
             address,
             namespace,
         }
@@ -122,14 +115,14 @@ impl Payments {
     }
 
     pub(crate) fn signal(&self, name: &str) {
-        let kill = format!("kill -{name} {}", self.child.id());
+        let kill = format!("kill -{name} {}", self.process.pid());
         assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
     }
 
     pub(crate) async fn wait_exit(&mut self) -> Option<i32> {
         with_timeout(async {
             loop {
-                if let Some(status) = self.child.try_wait().unwrap() {
+                if let Some(status) = self.process.wait_exit(Duration::ZERO) {
                     return status.code();
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
@@ -144,13 +137,6 @@ impl Payments {
         for key in keys {
             server.track(storage_key(&self.namespace, &principal, "acme", key));
         }
-    }
-}
-
-impl Drop for Payments {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub mod binaries;
 pub mod client;
+mod daemon;
 pub mod kill;
 pub mod loopfs;
 pub mod namespace;
@@ -12,6 +13,7 @@ pub mod spawn;
 pub mod strace;
 
 pub use client::{Client, ClientError};
+pub use daemon::Daemon;
 pub use probe::{Probe, raise_open_files_limit};
 pub use ready::Ready;
 pub use spawn::{Idemd, IdemdOptions, Policy};

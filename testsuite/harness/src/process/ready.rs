@@ -24,17 +24,20 @@ pub struct Ready {
     pub metrics: Option<SocketAddr>,
 }
 
+/// The value of `name=` in the ready line of idemd or of the gateway.
+pub fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    line.strip_prefix("ready ")?
+        .split(' ')
+        .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+}
+
 impl Ready {
     /// Parses the line. The error names the missing or invalid field.
     pub fn parse(line: &str) -> Result<Ready, String> {
-        let rest = line
-            .strip_prefix("ready ")
-            .ok_or_else(|| format!("`{line}` is not a ready line"))?;
-        let field = |name: &str| {
-            rest.split(' ')
-                .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
-                .ok_or_else(|| format!("`{line}` has no {name}="))
-        };
+        if !line.starts_with("ready ") {
+            return Err(format!("`{line}` is not a ready line"));
+        }
+        let field = |name: &str| field(line, name).ok_or_else(|| format!("`{line}` has no {name}="));
         let number = |name: &str| {
             field(name)?
                 .parse::<u64>()

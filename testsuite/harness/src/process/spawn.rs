@@ -1,22 +1,17 @@
 //! Starts `idemd`, waits for its ready line, and kills it on drop.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
-use std::io::{ErrorKind, Read};
 use std::net::SocketAddr;
-use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::process::{Command, ExitStatus};
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use idem_transport::Tls;
-use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::Signal;
 
 use super::client::{Client, ClientError};
-use super::kill::{Process, read_lines};
+use super::daemon::Daemon;
 use super::ready::Ready;
 use crate::certificates::Identity;
 
@@ -250,9 +245,8 @@ impl StartFailure {
 /// A running server.
 #[derive(Debug)]
 pub struct Idemd {
-    process: Process,
+    process: Daemon,
     ready: Ready,
-    stderr: Captured,
 }
 
 impl Idemd {
@@ -272,64 +266,28 @@ impl Idemd {
 
     /// Like [`Idemd::start`], but returns the failure.
     pub fn try_start(dir: &Path, options: &IdemdOptions) -> Result<Idemd, StartFailure> {
-        crate::stall::stall();
-        let mut command = options.command(dir);
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap_or_else(|error| panic!("{command:?} failed to start: {error}"));
-        let stdout = child.stdout.take().expect("stdout is a pipe");
-        let stderr = Captured::new(child.stderr.take().expect("stderr is a pipe"));
-        let lines = read_lines(stdout);
-        let process = Process::new(child);
-        match lines.recv_timeout(options.start_timeout) {
-            Ok(line) => match Ready::parse(&line) {
-                Ok(ready) => Ok(Idemd {
-                    process,
-                    ready,
-                    stderr,
-                }),
-                Err(error) => {
-                    process.signal(Signal::KILL);
-                    let status = process.wait_exit(START_TIMEOUT);
-                    Err(StartFailure {
-                        status,
-                        stdout: error,
-                        stderr: stderr.whole_text(),
-                    })
-                }
-            },
-            Err(RecvTimeoutError::Timeout) => {
-                process.signal(Signal::KILL);
-                process.wait_exit(START_TIMEOUT);
-                Err(StartFailure {
-                    status: None,
-                    stdout: String::new(),
-                    stderr: stderr.whole_text(),
-                })
-            }
-            Err(RecvTimeoutError::Disconnected) => {
-                let status = process.wait_exit(START_TIMEOUT);
-                Err(StartFailure {
-                    status,
-                    stdout: String::new(),
-                    stderr: stderr.whole_text(),
-                })
-            }
+        let process = Idemd::start_without_waiting(dir, options);
+        let line = process.next_line(options.start_timeout);
+        let stdout = match line.as_deref().map(Ready::parse) {
+            Ok(Ok(ready)) => return Ok(Idemd { process, ready }),
+            Ok(Err(error)) => error,
+            Err(_) => String::new(),
+        };
+        if line != Err(RecvTimeoutError::Disconnected) {
+            process.signal(Signal::KILL);
         }
+        Err(StartFailure {
+            status: process
+                .wait_exit(START_TIMEOUT)
+                .filter(|_| line != Err(RecvTimeoutError::Timeout)),
+            stdout,
+            stderr: process.stderr(),
+        })
     }
 
     /// Starts a server without waiting for the ready line. Dropping the result kills it.
-    pub fn start_without_waiting(dir: &Path, options: &IdemdOptions) -> Process {
-        let mut command = options.command(dir);
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
-        let child = command.spawn();
-        Process::new(child.unwrap_or_else(|error| panic!("{command:?} failed to start: {error}")))
+    pub fn start_without_waiting(dir: &Path, options: &IdemdOptions) -> Daemon {
+        Daemon::start(&mut options.command(dir))
     }
 
     /// The listening address.
@@ -355,7 +313,7 @@ impl Idemd {
 
     /// The stderr output so far. It is complete once [`Idemd::wait_exit`] has returned.
     pub fn stderr(&self) -> String {
-        self.stderr.text()
+        self.process.stderr()
     }
 
     /// Sends SIGKILL and waits for the exit.
@@ -366,7 +324,6 @@ impl Idemd {
 
     /// Sends a signal, unless the server has exited.
     pub fn signal(&self, signal: Signal) {
-        crate::stall::stall();
         self.process.signal(signal);
     }
 
@@ -377,21 +334,17 @@ impl Idemd {
 
     /// Waits for the exit. Panics when the server is still running after `timeout`.
     pub fn wait_exit(&self, timeout: Duration) -> ExitStatus {
-        match self.process.wait_exit(timeout) {
-            Some(status) => {
-                self.stderr.wait_end();
-                status
-            }
-            None => panic!(
+        self.process.wait_exit(timeout).unwrap_or_else(|| {
+            panic!(
                 "idemd is still running after {timeout:?}; stderr:\n{}",
                 self.stderr()
-            ),
-        }
+            )
+        })
     }
 
     /// Whether the process has exited.
     pub fn has_exited(&self) -> bool {
-        self.process.wait_exit(Duration::ZERO).is_some()
+        self.process.has_exited()
     }
 
     /// Sends SIGTERM and asserts exit code 0.
@@ -404,69 +357,5 @@ impl Idemd {
             "a stop by SIGTERM is clean; stderr:\n{}",
             self.stderr()
         );
-    }
-}
-
-/// A pipe that is read to its end by a thread.
-#[derive(Debug)]
-struct Captured {
-    pipe: Arc<Pipe>,
-    end: Mutex<Receiver<()>>,
-}
-
-#[derive(Debug)]
-struct Pipe {
-    /// Does not block.
-    file: File,
-    bytes: Mutex<Vec<u8>>,
-}
-
-impl Pipe {
-    /// Takes everything that was written so far. Returns false at the end of the pipe.
-    fn drain(&self) -> bool {
-        let mut bytes = self.bytes.lock().unwrap_or_else(PoisonError::into_inner);
-        matches!((&self.file).read_to_end(&mut bytes), Err(error) if error.kind() == ErrorKind::WouldBlock)
-    }
-}
-
-impl Captured {
-    fn new(source: impl Into<OwnedFd>) -> Captured {
-        let file = File::from(source.into());
-        rustix::io::ioctl_fionbio(&file, true).expect("a pipe can be non-blocking");
-        let pipe = Arc::new(Pipe {
-            file,
-            bytes: Mutex::default(),
-        });
-        let shared = Arc::clone(&pipe);
-        let (at_end, end) = channel();
-        std::thread::spawn(move || {
-            while shared.drain() {
-                let _ = poll(&mut [PollFd::new(&shared.file, PollFlags::IN)], None);
-            }
-            drop(at_end);
-        });
-        Captured {
-            pipe,
-            end: Mutex::new(end),
-        }
-    }
-
-    /// Waits for the end of the pipe. The wait has a timeout, because a tracer can hold the pipe open after the server
-    /// exits.
-    fn wait_end(&self) {
-        let end = self.end.lock().unwrap_or_else(PoisonError::into_inner);
-        let _ = end.recv_timeout(Duration::from_secs(2));
-    }
-
-    /// The complete output of a process that has exited.
-    fn whole_text(&self) -> String {
-        self.wait_end();
-        self.text()
-    }
-
-    /// Includes every line that was written before the call, even if the thread is late.
-    fn text(&self) -> String {
-        self.pipe.drain();
-        String::from_utf8_lossy(&self.pipe.bytes.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
     }
 }

@@ -1,0 +1,157 @@
+//! A program that runs in the background, with its output. Every server, gateway and example of the tests starts here.
+
+use std::fs::File;
+use std::io::{ErrorKind, Read};
+use std::os::fd::OwnedFd;
+use std::process::{Command, ExitStatus, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::process::Signal;
+
+use super::kill::{Process, read_lines};
+use crate::wait::TIMEOUT;
+
+/// A running program. Dropping it kills the program.
+#[derive(Debug)]
+pub struct Daemon {
+    process: Process,
+    stdout: Mutex<Receiver<String>>,
+    stderr: Captured,
+}
+
+impl Daemon {
+    /// Starts the program without input.
+    pub fn start(command: &mut Command) -> Daemon {
+        crate::stall::stall();
+        let mut child = command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap_or_else(|error| panic!("{command:?} failed to start: {error}"));
+        Daemon {
+            stdout: Mutex::new(read_lines(child.stdout.take().expect("stdout is a pipe"))),
+            stderr: Captured::new(child.stderr.take().expect("stderr is a pipe")),
+            process: Process::new(child),
+        }
+    }
+
+    /// The next line of stdout. `Disconnected` means that the program has closed it.
+    pub fn next_line(&self, timeout: Duration) -> Result<String, RecvTimeoutError> {
+        let lines = self.stdout.lock().unwrap_or_else(PoisonError::into_inner);
+        lines.recv_timeout(timeout)
+    }
+
+    /// The line with which the program announces that it listens. Panics with the program's log if none comes.
+    #[track_caller]
+    pub fn ready_line(&self) -> String {
+        self.next_line(TIMEOUT)
+            .unwrap_or_else(|_| panic!("the program is not ready; stderr:\n{}", self.stderr()))
+    }
+
+    /// The stderr output so far. It is complete once [`Daemon::wait_exit`] has returned a status.
+    pub fn stderr(&self) -> String {
+        self.stderr.text()
+    }
+
+    /// Waits for a whole line of stderr that contains `words`, and returns it.
+    #[track_caller]
+    pub fn logged(&self, words: &str) -> String {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let log = self.stderr();
+            let mut lines = log
+                .split_inclusive('\n')
+                .filter_map(|line| line.strip_suffix('\n'));
+            if let Some(line) = lines.find(|line| line.contains(words)) {
+                return line.to_owned();
+            }
+            assert!(Instant::now() < deadline, "no {words:?} in the log:\n{log}");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// The process id.
+    pub fn pid(&self) -> u32 {
+        self.process.pid()
+    }
+
+    /// Sends a signal, unless the program has exited.
+    pub fn signal(&self, signal: Signal) {
+        crate::stall::stall();
+        self.process.signal(signal);
+    }
+
+    /// Waits for the exit and the end of stderr. `None` when the program is still running after `timeout`.
+    pub fn wait_exit(&self, timeout: Duration) -> Option<ExitStatus> {
+        self.process
+            .wait_exit(timeout)
+            .inspect(|_| self.stderr.wait_end())
+    }
+
+    /// Whether the program has exited.
+    pub fn has_exited(&self) -> bool {
+        self.process.wait_exit(Duration::ZERO).is_some()
+    }
+}
+
+/// A pipe that is read to its end by a thread.
+#[derive(Debug)]
+struct Captured {
+    pipe: Arc<Pipe>,
+    end: Mutex<Receiver<()>>,
+}
+
+#[derive(Debug)]
+struct Pipe {
+    /// Does not block.
+    file: File,
+    bytes: Mutex<Vec<u8>>,
+}
+
+impl Pipe {
+    /// Takes everything that was written so far. Returns false at the end of the pipe.
+    fn drain(&self) -> bool {
+        let mut bytes = self.bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        matches!((&self.file).read_to_end(&mut bytes), Err(error) if error.kind() == ErrorKind::WouldBlock)
+    }
+}
+
+impl Captured {
+    fn new(source: impl Into<OwnedFd>) -> Captured {
+        let file = File::from(source.into());
+        rustix::io::ioctl_fionbio(&file, true).expect("a pipe can be non-blocking");
+        let pipe = Arc::new(Pipe {
+            file,
+            bytes: Mutex::default(),
+        });
+        let shared = Arc::clone(&pipe);
+        let (at_end, end) = channel();
+        std::thread::spawn(move || {
+            while shared.drain() {
+                let _ = poll(&mut [PollFd::new(&shared.file, PollFlags::IN)], None);
+            }
+            drop(at_end);
+        });
+        Captured {
+            pipe,
+            end: Mutex::new(end),
+        }
+    }
+
+    /// Waits for the end of the pipe. The wait has a timeout, because a tracer can hold the pipe open after the server
+    /// exits.
+    fn wait_end(&self) {
+        let end = self.end.lock().unwrap_or_else(PoisonError::into_inner);
+        let _ = end.recv_timeout(Duration::from_secs(2));
+    }
+
+    /// Includes every line that was written before the call, even if the thread is late.
+    fn text(&self) -> String {
+        self.pipe.drain();
+        String::from_utf8_lossy(&self.pipe.bytes.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
+    }
+}
