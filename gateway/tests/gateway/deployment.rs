@@ -1,8 +1,6 @@
 //! The store's addresses lead to other servers.
 
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
-
+use idem_harness::alias::Alias;
 use idem_harness::cluster::{Cluster, Timeouts};
 use idem_harness::nodes::{Node, options, reserve_port};
 use idem_harness::shards::{Shard, Shards};
@@ -96,59 +94,37 @@ fn after_a_restore_requests_fail_at_once_and_sigterm_does_not_wait() {
     lost.read().unwrap().assert_problem(503, "did not run");
 }
 
-/// Stands for a host name: each new connection goes to the current target, and stays there.
-fn name(target: SocketAddr) -> (SocketAddr, Arc<Mutex<SocketAddr>>) {
-    let (listener, target) = (
-        TcpListener::bind("127.0.0.1:0").unwrap(),
-        Arc::new(Mutex::new(target)),
-    );
-    let named = (listener.local_addr().unwrap(), Arc::clone(&target));
-    std::thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let Ok(server) = TcpStream::connect(*target.lock().unwrap()) else {
-                continue;
-            };
-            for (mut from, mut to) in [
-                (client.try_clone().unwrap(), server.try_clone().unwrap()),
-                (server, client),
-            ] {
-                std::thread::spawn(move || {
-                    let _ = std::io::copy(&mut from, &mut to);
-                    to.shutdown(Shutdown::Both)
-                });
-            }
-        }
-    });
-    named
-}
-
 #[test]
 fn the_gateway_recovers_after_two_shards_have_swapped_their_addresses() {
     let mut names = Vec::new();
     let shards = Shards::of([(); 2].map(|()| {
         let mut node = Node::new("shard", options().option("cluster-enabled", "yes"));
-        let (address, target) = name(node.address);
+        let name = Alias::of(node.address);
         node.options = node
             .options
             .clone()
             .option("peer-port", node.peer_port.to_string())
-            .option("announce", format!("{address}@{}", node.peer_port));
-        names.push((address, target));
+            .option("announce", format!("{}@{}", name.address, node.peer_port));
+        names.push(name);
         Shard::Single(Box::new(node))
     }));
     shards.create(&[0, 1]);
-    let swap = || std::mem::swap(&mut *names[0].1.lock().unwrap(), &mut *names[1].1.lock().unwrap());
+    let point_to = |targets: [usize; 2]| {
+        for (name, target) in names.iter().zip(targets) {
+            name.point_to(shards[target].nodes()[0].address);
+        }
+    };
     // No backend listens, so a request that the store admits gets 502 and frees its key.
     let (_port, backend) = reserve_port();
-    swap();
+    point_to([1, 0]);
     let gateway = Gateway::with_flags(&format!(
         "--upstream http://{backend} --store redis://{} --store-shards --retry-for-ms 0",
-        names[0].0
+        names[0].address
     ));
     let all_get = |status| {
         (0..16).all(|key| gateway.call(&Message::post("/", &key.to_string(), "")).status() == status)
     };
     assert!(all_get(503));
-    swap();
+    point_to([0, 1]);
     wait_until("both shards admit requests", || all_get(502));
 }

@@ -12,6 +12,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod alias;
 pub mod callers;
 pub mod certificates;
 pub mod clients;

@@ -1,16 +1,14 @@
 //! A store never sends IDEM to another deployment, and leaves a connection that leads to the wrong shard.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_client::{Begin, BeginOptions, ErrorKind, ExecuteError, IdempotentExecutor, RedisStore, Store};
+use idem_harness::alias::Alias;
 use idem_harness::cluster::Cluster;
 use idem_harness::nodes::{Node, options};
 use idem_harness::shards::{Shard, Shards, key_in};
 use idem_harness::wait::TIMEOUT;
-use tokio::net::{TcpListener, TcpStream};
 
 fn url(node: &Node) -> String {
     format!("redis://{}", node.address)
@@ -158,29 +156,15 @@ async fn a_new_deployment_at_the_address_of_a_removed_shard_gets_no_command() {
     assert_fails_at_once(store, "the node belongs to the deployment").await;
 }
 
-/// Like a host name: a change of the target does not affect the open connections.
-async fn name_for(target: Arc<Mutex<SocketAddr>>) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async move {
-        while let Ok((mut client, _)) = listener.accept().await {
-            let target = *target.lock().unwrap();
-            let mut server = TcpStream::connect(target).await.unwrap();
-            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
-        }
-    });
-    address
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_connection_to_the_wrong_shard_is_replaced_at_once() {
     let mut node = Node::new("named", options().option("cluster-enabled", "yes"));
-    let (own, target) = (node.address, Arc::new(Mutex::new(node.address)));
-    let (name, peer_port) = (name_for(Arc::clone(&target)).await, node.peer_port.to_string());
+    let (own, name) = (node.address, Alias::of(node.address));
+    let peer_port = node.peer_port.to_string();
     let announcing = node
         .options
         .clone()
-        .option("announce", format!("{name}@{peer_port}"));
+        .option("announce", format!("{}@{peer_port}", name.address));
     node.options = announcing.option("peer-port", peer_port);
     let shards = Shards::of([Shard::Single(Box::new(node)), Shard::new(1, &options(), None)]);
     shards.create(&[0, 1]);
@@ -188,9 +172,9 @@ async fn a_connection_to_the_wrong_shard_is_replaced_at_once() {
         RedisStore::open_shards([url(shards[1].primary())]).unwrap(),
         key_in("k", "0"),
     );
-    *target.lock().unwrap() = shards[1].primary().address;
+    name.point_to(shards[1].primary().address);
     assert_eq!(begin(&store, &key).await, Err(ErrorKind::NotWritable));
-    *target.lock().unwrap() = own;
+    name.point_to(own);
     assert_eq!(begin(&store, &key).await, Ok(Begin::Acquired));
 }
 
@@ -198,17 +182,17 @@ async fn a_connection_to_the_wrong_shard_is_replaced_at_once() {
 async fn a_repeated_complete_outlasts_a_single_server_at_the_clusters_address() {
     let (cluster, single) = (Cluster::patient(), Node::primary(options()));
     let primary = &cluster[cluster.primary()];
-    let target = Arc::new(Mutex::new(primary.address));
-    let name = format!("redis://{}", name_for(Arc::clone(&target)).await);
-    let once = IdempotentExecutor::builder(RedisStore::open_cluster("idem", [name]).unwrap(), "p:");
+    let name = Alias::of(primary.address);
+    let url = format!("redis://{}", name.address);
+    let once = IdempotentExecutor::builder(RedisStore::open_cluster("idem", [url]).unwrap(), "p:");
     let once = once.settle_for(Duration::from_millis(300)).build().unwrap();
     let work = async || {
-        *target.lock().unwrap() = single.address;
+        name.point_to(single.address);
         primary.ask("CLIENT KILL TYPE normal");
         Ok::<_, Infallible>(7)
     };
     once.run_once("k", "f", None, work).await.unwrap_err();
-    *target.lock().unwrap() = primary.address;
+    name.point_to(primary.address);
     once.idle().await;
     assert_eq!(primary.ask("IDEM p:k BEGIN f x 1000"), "[completed 7]");
 }
