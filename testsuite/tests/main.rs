@@ -19,6 +19,7 @@ mod fuzz_corpus;
 mod hostile_requests;
 mod identity;
 mod kill_loop;
+mod ledger;
 mod memory_limit;
 mod oracle;
 mod power_loss;

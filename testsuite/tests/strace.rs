@@ -54,7 +54,7 @@ fn fail_one_sync(
         let begin = Instant::now();
         match fixture.ledger.step(&mut client, result_bytes) {
             Ok(()) => {}
-            Err(StepError::Lost(_)) => break begin,
+            Err(StepError::Lost) => break begin,
             Err(StepError::Refused(text)) => panic!("expected the server to exit, got the error: {text}"),
         }
     };
@@ -211,7 +211,7 @@ fn a_kill_at_the_sync_loses_nothing_acknowledged() {
             .expect("the writes succeed");
         let strace = fixture.attach_wal_thread(&server, &format!("fdatasync:signal=SIGKILL:when={when}"));
         let outcome = fixture.ledger.steps(&mut client, result_bytes, 200);
-        assert!(matches!(outcome, Err(StepError::Lost(_))), "{outcome:?}");
+        assert!(matches!(outcome, Err(StepError::Lost)), "{outcome:?}");
         assert_eq!(server.wait_exit(EXIT_TIMEOUT).signal(), Some(9));
         strace.finish();
         fixture.check_after_restart();

@@ -63,8 +63,7 @@ fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
     let completed = fixture
         .ledger
         .completed_key()
-        .expect("two operations are completed")
-        .to_owned();
+        .expect("two operations are completed");
     // A failed seal would make the server refuse the SET.
     wait_until("the log is sealed", || {
         walctl::dump(&fixture.dir.data(), &["--frames"]).last()["frame"] == "seal"

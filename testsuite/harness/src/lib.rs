@@ -32,3 +32,4 @@ mod stall;
 pub mod testdir;
 pub mod wait;
 pub mod walctl;
+pub mod writers;

@@ -175,7 +175,7 @@ fn a_replica_rejoins_a_primary_whose_log_or_snapshot_is_damaged() {
         cluster[replica].start();
         cluster.wait_until_whole();
         cluster[primary].scrub_until_repaired();
-        writers.stop().check(&cluster[cluster.settle()]);
+        writers.stop().check(&mut cluster[cluster.settle()].client());
     }
 }
 
@@ -357,7 +357,7 @@ fn a_refused_node_waits_for_room_for_its_copy() {
     writers.advance();
     fs::remove_file(filler).unwrap();
     primary.wait_for("cluster_members", "3");
-    writers.stop().check(&cluster[cluster.primary()]);
+    writers.stop().check(&mut cluster[cluster.primary()].client());
 }
 
 #[test]

@@ -8,7 +8,6 @@ mod crashes;
 mod damage;
 mod disks;
 mod external_replicas;
-mod harness;
 mod libraries;
 mod old_copies;
 mod operations;

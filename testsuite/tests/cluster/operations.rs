@@ -45,7 +45,7 @@ fn a_restore_founds_a_new_cluster_after_two_voters_are_lost() {
     assert_eq!(restore.code, 0, "{restore:?}");
     let new = Cluster::of(nodes).start();
     new.switch_to(0);
-    history.check(&new[new.settle()]);
+    history.check(&mut new[new.settle()].client());
     new.stop_and_compare();
 }
 
@@ -83,7 +83,7 @@ fn a_lost_primary_is_replaced_at_another_address_under_load() {
     cluster.settle();
     let history = writers.stop();
     cluster.switch_to(lost);
-    history.check(&cluster[cluster.settle()]);
+    history.check(&mut cluster[cluster.settle()].client());
     cluster.stop_and_compare();
 }
 

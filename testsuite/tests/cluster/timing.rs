@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use idem_testsuite::cluster::outage::{DiskFault, FileKind, NameFault, Outage, Stage};
-use idem_testsuite::cluster::{Cluster, Outcome, Writers, is_long};
+use idem_testsuite::cluster::{Cluster, Writers, is_long};
+use idem_testsuite::ledger::Outcome;
 use idem_testsuite::nodes::{options, receive, send};
 use idem_testsuite::require::skip;
 use idem_testsuite::wait::assert_within;

@@ -5,7 +5,7 @@
 use idem_protocol::shard::{Change, ShardMessage};
 use idem_testsuite::nodes::options;
 use idem_testsuite::process::program;
-use idem_testsuite::shards::{Gate, Load, Shards, key_in};
+use idem_testsuite::shards::{Gate, Shards, key_in};
 use idem_testsuite::wait::wait_until;
 
 use super::{announces, gated, move_until_held};
@@ -25,7 +25,7 @@ const STEPS: [fn(&ShardMessage) -> bool; 7] = [
 /// Strikes once at each step. Each step moves other slots, and the slot 0 is among the first ones.
 fn at_every_step(counts: [usize; 2], fault: impl Fn(&mut Shards, &Gate)) {
     let (mut shards, gate) = gated(counts);
-    let load = Load::start(&shards);
+    let writers = shards.writers();
     for (index, step) in STEPS.into_iter().enumerate() {
         let slots = format!("{}-{}", index * 1000, index * 1000 + 999);
         shards.router().ask(&format!("SET {} v", key_in("own", &slots)));
@@ -52,14 +52,14 @@ fn at_every_step(counts: [usize; 2], fault: impl Fn(&mut Shards, &Gate)) {
         gate.release();
         shards.all.iter_mut().for_each(|shard| shard.start());
         shards.assert_one_owner();
-        load.advance();
+        writers.advance();
         shards.move_slots(0, 1, &slots);
         assert_eq!(
             shards.router().ask(&format!("GET {}", key_in("own", &slots))),
             "v"
         );
     }
-    load.check(&shards);
+    shards.check(writers);
     shards.stop_and_verify();
 }
 
@@ -94,7 +94,7 @@ fn the_links_break_at_every_step() {
 #[test]
 fn idemctl_dies_at_every_step() {
     let (shards, gate) = gated([1, 1]);
-    let load = Load::start(&shards);
+    let writers = shards.writers();
     for index in 0..8 {
         shards
             .router()
@@ -109,7 +109,7 @@ fn idemctl_dies_at_every_step() {
         shards.assert_one_owner();
     }
     shards.rebalance(&[0]);
-    load.check(&shards);
+    shards.check(writers);
     shards.stop_and_verify();
 }
 
@@ -202,15 +202,15 @@ fn an_unreadable_result_cancels_the_move() {
 #[test]
 fn a_replica_that_missed_two_moves_becomes_the_primary() {
     let mut shards = Shards::created(&[3, 1], &options());
-    let load = Load::start(&shards);
+    let writers = shards.writers();
     let replica = shards[0].cluster().others(shards[0].cluster().primary())[0];
     shards[0].nodes()[replica].kill();
     shards.move_slots(0, 1, "0-4000");
-    load.advance();
+    writers.advance();
     shards.move_slots(1, 0, "2000-4000,16000-16383");
     shards[0].start();
     shards[0].cluster().switch_to(replica);
-    load.check(&shards);
+    shards.check(writers);
     assert!(
         !shards[0].nodes()[replica]
             .server()

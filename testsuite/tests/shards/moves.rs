@@ -6,7 +6,7 @@ use idem_protocol::shard::{Change, ShardMessage};
 use idem_testsuite::callers::{Callers, Program};
 use idem_testsuite::nodes::{options, with_shifted_clock};
 use idem_testsuite::require::skip;
-use idem_testsuite::shards::{Load, Shard, Shards, key_in};
+use idem_testsuite::shards::{Shard, Shards, key_in};
 use idem_testsuite::wait::wait_until;
 
 use super::{announces, gated, move_until_held};
@@ -15,13 +15,13 @@ use super::{announces, gated, move_until_held};
 fn a_deployment_grows_from_one_shard_to_three_and_back_under_load() {
     let shards = Shards::start(&[3, 1, 1], &options());
     shards.create(&[0]);
-    let load = Load::start(&shards);
+    let writers = shards.writers();
     shards.add(1);
     shards.add(2);
     assert_eq!(shards.run("shards rebalance @0 --dry-run").lines().count(), 12);
     assert_eq!(shards[0].record().owned.len(), 16384);
     shards.rebalance(&[]);
-    load.advance();
+    writers.advance();
     assert!(
         shards
             .all
@@ -33,7 +33,7 @@ fn a_deployment_grows_from_one_shard_to_three_and_back_under_load() {
     shards.rebalance(&[1, 2]);
     shards.run("shards remove @0, @1");
     shards.run("shards remove @0, @1");
-    load.check(&shards);
+    shards.check(writers);
     assert!(
         !shards[2]
             .primary()

@@ -13,7 +13,6 @@
 //! with [`Timeouts::PATIENT`].
 
 mod deployment;
-mod history;
 mod lan;
 mod network;
 pub mod outage;
@@ -22,11 +21,10 @@ mod timeouts;
 mod writers;
 
 pub use deployment::{Cluster, WITNESS};
-pub use history::{Action, Call, History, Outcome};
 pub use lan::Lan;
 pub use network::{Network, Traffic};
 pub use scripted::Failover;
 pub use timeouts::Timeouts;
-pub use writers::Writers;
 
 pub use crate::env::is_long;
+pub use crate::writers::Writers;

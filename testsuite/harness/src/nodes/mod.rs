@@ -10,4 +10,5 @@ pub use clock::{seconds_ahead, with_shifted_clock};
 pub use compare::{assert_same_directories, contents, digest, stop_and_compare};
 pub use load::{Load, outrun_the_log, write_kib};
 pub use node::{Node, options, reserve_port};
+pub(crate) use replies::redirect;
 pub use replies::{assert_waits, is_loading, receive, send, text};

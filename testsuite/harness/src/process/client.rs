@@ -34,6 +34,7 @@ pub enum ClientError {
 #[derive(Debug)]
 pub struct Client {
     stream: Stream,
+    server_address: Option<SocketAddr>,
     decoder: ReplyDecoder,
     timeout: Duration,
 }
@@ -48,22 +49,29 @@ impl Client {
     pub fn connect_with(address: SocketAddr, tls: Option<&Tls>) -> io::Result<Client> {
         let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
         stream.set_nodelay(true)?;
-        Stream::connect(stream, tls, &address.ip().to_string(), TIMEOUT).map(Client::new)
+        Stream::connect(stream, tls, &address.ip().to_string(), TIMEOUT)
+            .map(|stream| Client::new(stream, Some(address)))
     }
 
     /// Connects to a Unix socket.
     pub fn connect_unix(path: &Path) -> io::Result<Client> {
         // The client uses only the system calls that all stream sockets have.
         let socket = TcpStream::from(OwnedFd::from(UnixStream::connect(path)?));
-        Ok(Client::new(socket.into()))
+        Ok(Client::new(socket.into(), None))
     }
 
-    fn new(stream: Stream) -> Client {
+    fn new(stream: Stream, server_address: Option<SocketAddr>) -> Client {
         Client {
             stream,
+            server_address,
             decoder: ReplyDecoder::new(),
             timeout: TIMEOUT,
         }
+    }
+
+    /// `None` for a Unix socket.
+    pub(crate) fn server_address(&self) -> Option<SocketAddr> {
+        self.server_address
     }
 
     /// Sets the timeout of [`Client::receive`].

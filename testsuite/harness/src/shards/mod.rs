@@ -10,7 +10,6 @@
 //! ```
 
 mod gate;
-mod load;
 mod router;
 
 use std::net::SocketAddr;
@@ -22,7 +21,6 @@ use idem_protocol::shard::{Ownership, ShardId, SlotSet};
 use idem_protocol::slot::slot;
 
 pub use self::gate::Gate;
-pub use self::load::Load;
 pub use self::router::Router;
 use crate::cluster::Cluster;
 use crate::nodes::Node;
@@ -30,6 +28,7 @@ use crate::process::program::{self, Output};
 use crate::process::{IdemdOptions, binaries};
 use crate::wait::{TIMEOUT, wait_until};
 use crate::walctl;
+use crate::writers::{Role, Writers};
 
 /// A key that begins with `prefix`, in one of `slots`.
 pub fn key_in(prefix: &str, slots: &str) -> String {
@@ -200,6 +199,35 @@ impl Shards {
     /// A client that follows redirects.
     pub fn router(&self) -> Router {
         Router::new(self.addresses(), self.all[0].nodes()[0].options.clone())
+    }
+
+    /// Starts writers that use all shards, and waits for their first completions.
+    ///
+    /// Each command goes to a random node first, so a second owner of a slot would get its share.
+    #[track_caller]
+    pub fn writers(&self) -> Writers {
+        let first = &self.all[0].nodes()[0];
+        let role = Role {
+            nodes: self.addresses(),
+            options: first.options.clone(),
+            pause: Duration::from_millis(4),
+            only_writes: false,
+            // A move converts deadlines to the target's clock.
+            inspects: false,
+            old_keys_percent: 30,
+            pending_max: 16,
+        };
+        Writers::spawn(vec![role; 4], first.dir.seed(), 30)
+    }
+
+    /// Stops the writers, and checks every reply against the other replies and the final records.
+    #[track_caller]
+    pub fn check(&self, writers: Writers) {
+        writers.advance();
+        let mut router = self.router();
+        writers
+            .stop()
+            .check_with(|command| router.call(&Vec::from_iter(command.split(' ').map(str::as_bytes))));
     }
 
     /// The command `idemctl ARGUMENTS`. `@N` stands for the first node of shard N, and `@N,` for all its nodes.

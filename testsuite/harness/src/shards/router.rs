@@ -5,18 +5,13 @@ use std::net::SocketAddr;
 
 use idem_protocol::resp::value::Value;
 
-use crate::nodes::text;
+use crate::nodes::{redirect, text};
 use crate::process::{Client, ClientError, IdemdOptions};
 use crate::wait::wait_until;
 
-/// The node that an error reply redirects to.
-pub(super) fn redirect(error: &str) -> Option<SocketAddr> {
-    error.strip_prefix("MOVED ")?.split_once(' ')?.1.parse().ok()
-}
-
 /// Sends each command to the node that has answered last, and follows its redirects.
 pub struct Router {
-    pub(super) addresses: Vec<SocketAddr>,
+    addresses: Vec<SocketAddr>,
     options: IdemdOptions,
     connections: BTreeMap<SocketAddr, Client>,
     current: SocketAddr,
@@ -33,7 +28,7 @@ impl Router {
     }
 
     /// Sends one command once. `None` if the node takes no connection.
-    pub(super) fn send(&mut self, node: SocketAddr, args: &[&[u8]]) -> Option<Result<Value, ClientError>> {
+    fn send(&mut self, node: SocketAddr, args: &[&[u8]]) -> Option<Result<Value, ClientError>> {
         let mut client = self
             .connections
             .remove(&node)

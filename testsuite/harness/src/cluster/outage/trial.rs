@@ -149,7 +149,7 @@ impl Stage {
         }
         cluster.settle();
         writers.advance();
-        writers.stop().check(&cluster[cluster.primary()]);
+        writers.stop().check(&mut cluster[cluster.primary()].client());
         if self.compares_directories {
             cluster.stop_and_compare();
         }

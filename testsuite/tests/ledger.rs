@@ -1,10 +1,10 @@
-//! Proves that the check of the writers' history can fail.
+//! Proves that the check of the ledger can fail.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
 
 use idem_protocol::resp::value::Value;
-use idem_testsuite::cluster::{Action, Call, History, Outcome};
+use idem_testsuite::ledger::{Action, Call, Ledger, Outcome};
 use idem_testsuite::nodes::{Node, options};
 
 fn words(reply: &str) -> Outcome {
@@ -16,12 +16,15 @@ fn words(reply: &str) -> Outcome {
 #[test]
 fn each_kind_of_violation_is_reported() {
     use Action::{Begin, Complete, Inspect, Retry};
-    // Key 0 is missing, key 1 is pending and key 2 is completed. The owner is 7.
+    // Key 0 is missing, key 1 is pending, key 2 is completed and key 3 is a hash. The owner is 7.
     let node = Node::primary(options());
-    node.ask("IDEM op:1 BEGIN f 7 600000; IDEM op:2 BEGIN f 7 700000; IDEM op:2 COMPLETE f 7 result-7");
+    node.ask(
+        "IDEM ledger:1 BEGIN f 7 600000; IDEM ledger:2 BEGIN f 7 700000; IDEM ledger:2 COMPLETE f 7 7-result",
+    );
+    node.ask("HSET ledger:3 f v");
     let check = |key, calls: &[(u64, Action, Outcome)], expected: &[&str]| {
         let calls = calls.iter().cloned().map(|(owner, action, outcome)| Call {
-            node: node.address,
+            node: Some(node.address),
             key,
             owner,
             action,
@@ -29,10 +32,10 @@ fn each_kind_of_violation_is_reported() {
             sent: Instant::now(),
             ended: Instant::now(),
         });
-        let violations = History {
+        let violations = Ledger {
             calls: calls.collect(),
         }
-        .violations(&node);
+        .violations(&mut node.client());
         let kinds: BTreeSet<_> = violations
             .iter()
             .filter_map(|line| line.split(':').next())
@@ -40,12 +43,12 @@ fn each_kind_of_violation_is_reported() {
         assert_eq!(Vec::from_iter(kinds), expected, "{violations:?}");
     };
     let acquired = |owner| (owner, Begin, words("acquired"));
-    let completed = || (7, Complete, Outcome::Acknowledged(Value::Int(1)));
+    let completed = || (7, Complete(8), Outcome::Acknowledged(Value::Int(1)));
     let inspected = || {
         (
             7,
             Inspect,
-            Outcome::Acknowledged(node.client().ask("IDEM op:2 INSPECT")),
+            Outcome::Acknowledged(node.client().ask("IDEM ledger:2 INSPECT")),
         )
     };
     let refused = |action, error: &str| (7, action, Outcome::Refused(error.to_owned()));
@@ -63,7 +66,7 @@ fn each_kind_of_violation_is_reported() {
     check(0, &[acquired(7)], &["lost"]);
     check(0, &[(8, Begin, words("pending"))], &["lost"]);
     check(1, &[completed()], &["lost"]);
-    check(2, &[(8, Begin, words("completed result-9"))], &["lost"]);
+    check(2, &[(8, Begin, words("completed 9-result"))], &["lost"]);
     check(1, &[acquired(6), acquired(7)], &["acquired twice", "lost"]);
     let retried = |owner, reply| (owner, Retry, words(reply));
     check(
@@ -86,6 +89,10 @@ fn each_kind_of_violation_is_reported() {
         &["stale reply"],
     );
     check(1, &[refused(Begin, "NOREPLICAS")], &["refused but applied"]);
-    check(2, &[refused(Complete, "READONLY")], &["refused but applied"]);
+    check(2, &[refused(Complete(8), "READONLY")], &["refused but applied"]);
     check(0, &[refused(Begin, "ERR")], &["unexpected error"]);
+    check(2, &[acquired(7)], &["completed without a call"]);
+    check(1, &[(8, Begin, Outcome::Unknown)], &["owner changed"]);
+    check(2, &[(7, Complete(9), Outcome::Unknown)], &["result changed"]);
+    check(3, &[acquired(7)], &["invalid record"]);
 }
