@@ -7,6 +7,7 @@ use std::time::Duration;
 use idem_protocol::escape::escape;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 
+use super::output::say;
 use crate::failure::Failure;
 
 /// The limit for every wait on the server.
@@ -107,6 +108,21 @@ pub(super) fn format_reply(reply: &Value) -> String {
             None => format!("{other:?}"),
         },
     }
+}
+
+/// Prints a command and its reply. Fails unless the reply is `expected`.
+pub(super) fn expect(client: &mut Client, args: &[&str], expected: &Value) -> Result<(), Failure> {
+    say(&format!("{}> {}", client.address(), format_command(args)))?;
+    let reply = client.call(args)?;
+    say(&format_reply(&reply))?;
+    if reply == *expected {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "{} should answer {}",
+        args.join(" "),
+        format_reply(expected)
+    )))
 }
 
 #[cfg(test)]

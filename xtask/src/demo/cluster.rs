@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
 
-use super::client::{TIMEOUT, bulks};
-use super::expect;
+use super::client::{TIMEOUT, bulks, expect};
 use super::output::{say, title};
 use super::server::Server;
 use crate::failure::Failure;

@@ -24,7 +24,7 @@ use tempfile::TempDir;
 
 use crate::binaries;
 use crate::failure::Failure;
-use client::{Client, bulks};
+use client::{Client, bulks, expect};
 use output::{say, title};
 use server::Server;
 use writers::{Ledger, TTL_MS};
@@ -216,19 +216,4 @@ fn one_operation(client: &mut Client) -> Result<(), Failure> {
 
 fn replayed() -> Value {
     bulks(&["completed", RESULT])
-}
-
-/// Prints a command and its reply. Fails unless the reply is `expected`.
-fn expect(client: &mut Client, args: &[&str], expected: &Value) -> Result<(), Failure> {
-    say(&format!("{}> {}", client.address(), client::format_command(args)))?;
-    let reply = client.call(args)?;
-    say(&client::format_reply(&reply))?;
-    if reply == *expected {
-        return Ok(());
-    }
-    Err(Failure::new(format!(
-        "{} should answer {}",
-        args.join(" "),
-        client::format_reply(expected)
-    )))
 }

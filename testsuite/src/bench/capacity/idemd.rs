@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::{CONNECTIONS, Device, Fill, IdemdRound, SAMPLE_EVERY, Stop, disk_bytes, evict, written_bytes};
+use super::disk::{Device, disk_bytes, evict, written_bytes};
+use super::figures::{CONNECTIONS, Fill, IdemdRound, SAMPLE_EVERY, Stop};
 use crate::bench::convert::to_f64;
 use crate::bench::failure::Failure;
 use crate::bench::load::{self, Connections, Measurement, Numbers, Plan};

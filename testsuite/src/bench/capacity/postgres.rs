@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use super::{CONNECTIONS, Device, Fill, PostgresRound, SAMPLE_EVERY, disk_bytes, evict, written_bytes};
+use super::disk::{Device, disk_bytes, evict, written_bytes};
+use super::figures::{CONNECTIONS, Fill, PostgresRound, SAMPLE_EVERY};
 use crate::bench::failure::Failure;
 use crate::bench::options::Options;
 use crate::bench::pin;

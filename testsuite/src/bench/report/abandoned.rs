@@ -2,7 +2,7 @@
 
 use super::numbers::{digits, median};
 use super::table::table;
-use super::targets::{Target, line};
+use super::target::{Target, line};
 use crate::bench::abandoned::{Beside, CLIENTS, Search};
 
 /// The median over the rounds, beside the clients `CLIENTS[index]`.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::numbers::{digits, median};
 use super::table::table;
-use super::targets::{Target, line};
+use super::target::{Target, line};
 use crate::bench::capacity::{Capacity, Fill, Stop};
 use crate::bench::convert::to_f64;
 

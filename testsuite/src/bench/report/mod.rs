@@ -10,6 +10,7 @@ pub mod phases;
 mod replication;
 mod shards;
 mod table;
+mod target;
 pub mod targets;
 
 use super::results::Results;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::numbers::{digits, median};
 use super::table::table;
-use super::targets::{Target, line};
+use super::target::{Target, line};
 use crate::bench::shards::instructions::SHARDS;
 use crate::bench::shards::moves::Move;
 

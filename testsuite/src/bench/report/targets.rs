@@ -6,6 +6,8 @@ use super::numbers::median;
 use super::phases::Cell;
 use super::replication::{Case, SLOW_REPLICAS};
 use super::table::table;
+pub use super::target::Target;
+use super::target::line;
 use crate::bench::cluster::gaps::milliseconds;
 use crate::bench::cluster::rates::{Rate, SHAPES, Setup, ratios};
 use crate::bench::convert::to_f64;
@@ -16,23 +18,6 @@ use crate::bench::server::System;
 use crate::bench::wire::{KEY_AND_RECORD_BYTES, Phase};
 use crate::cluster::outage::Outage;
 use crate::process::Policy;
-
-/// One row of the table.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Target {
-    row: String,
-    requirement: String,
-    measured: String,
-    /// `None`: not measured.
-    ok: Option<bool>,
-}
-
-impl Target {
-    /// Whether the target was measured and missed.
-    pub fn is_missed(&self) -> bool {
-        self.ok == Some(false)
-    }
-}
 
 /// All targets.
 pub fn all(results: &Results) -> Vec<Target> {
@@ -105,21 +90,6 @@ pub(super) fn render(targets: &[Target]) -> String {
         })
         .collect();
     table(["metric", "target", "measured", ""], &rows)
-}
-
-/// `measured` is the formatted result and whether it meets the target.
-pub(super) fn line(
-    row: impl Into<String>,
-    requirement: impl Into<String>,
-    measured: Option<(String, bool)>,
-) -> Target {
-    let (measured, ok) = measured.map_or(("–".to_owned(), None), |(text, ok)| (text, Some(ok)));
-    Target {
-        row: row.into(),
-        requirement: requirement.into(),
-        measured,
-        ok,
-    }
 }
 
 fn ratio(cells: &[Cell<'_>], policy: Policy, phase: Phase, depth: u64, ratio_min: f64) -> Target {

@@ -6,12 +6,17 @@ mod commands;
 mod copy;
 mod effects;
 pub(super) mod log;
+mod move_link;
 mod moves;
 mod receiver;
+mod receiving;
 pub(super) mod recopy;
 mod sender;
+mod sending;
+mod shard_effects;
 pub(super) mod sharding;
 mod store;
+mod storing;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

@@ -2,72 +2,17 @@
 
 use idem_engine::NotImported;
 use idem_engine::transfer::KeyBatch;
-use idem_protocol::UnixMs;
-use idem_protocol::shard::{MoveId, ShardMessage};
+use idem_protocol::shard::ShardMessage;
 use idem_shard::NextMessage;
 use idem_wal::results::ResultReader;
 
 use super::Process;
 use super::log::DiskResult;
-use super::sharding::{SILENCE_MS, Sharding};
+use super::move_link::{Link, Receiving, SILENCE_MS, Sending};
+use super::sharding::Sharding;
 use crate::sim::env::{Actor, Env};
 use crate::sim::rule::Rule;
 use crate::sim::wire::{NodeIndex, Packet};
-
-/// One end of a link. `Refused` also stands for a closed connection.
-pub(super) struct Link<T> {
-    number: u64,
-    other: NodeIndex,
-    id: MoveId,
-    fails_at: u64,
-    /// The next `Accepted` is the last message.
-    is_ending: bool,
-    /// `None` while this end waits for a message.
-    next: Option<T>,
-}
-
-pub(super) type Exporter = Link<Sending>;
-pub(super) type Importer = Link<Receiving>;
-
-pub(super) enum Sending {
-    Ask,
-    Load(KeyBatch),
-}
-
-pub(super) enum Receiving {
-    Prepare,
-    Append(UnixMs, Vec<u8>),
-    Finish,
-}
-
-impl<T> Link<T> {
-    fn send(&mut self, env: &Env<'_>, outbox: &mut Vec<(NodeIndex, Packet)>, message: ShardMessage) {
-        self.fails_at = env.now + SILENCE_MS;
-        outbox.push((self.other, Packet::Move(self.number, message)));
-    }
-}
-
-impl Sharding {
-    pub(super) fn open_export(&mut self, env: &mut Env<'_>, id: MoveId, other: NodeIndex) {
-        let link = Link {
-            number: env.rng.next(),
-            other,
-            id,
-            fails_at: 0,
-            is_ending: false,
-            next: None,
-        };
-        let source = self.shard.hint().shard;
-        self.exporter
-            .insert(link)
-            .send(env, &mut self.outbox, ShardMessage::Start { source, id });
-    }
-
-    fn close<T>(&mut self, env: &Env<'_>, mut link: Link<T>, reason: &str) {
-        self.shard.fail_transfer(link.id, reason);
-        link.send(env, &mut self.outbox, ShardMessage::Refused(reason.to_owned()));
-    }
-}
 
 impl Process {
     pub(super) fn receive_on_move_link(

@@ -1,9 +1,7 @@
 //! The link threads that serve replicas: the real `Feeder` and `LogTail` on simulated connections.
 
-use std::io;
 use std::time::Duration;
 
-use idem_cluster::role::{Event, LinkId};
 use idem_protocol::repl::{self, Hello, Message};
 use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
@@ -16,7 +14,6 @@ use idem_wal::results;
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimStorage;
 
-use super::Process;
 use super::log::{DiskResult, read_file};
 use crate::sim::env::Env;
 use crate::sim::mix::address;
@@ -26,19 +23,19 @@ use crate::sim::network::Packet;
 const CHUNK_BYTES: usize = 700;
 
 pub(super) struct Sender {
-    connection: u64,
+    pub(super) connection: u64,
     /// The replica's machine and hello.
-    machine: usize,
-    replica: Hello,
-    hello: Hello,
+    pub(super) machine: usize,
+    pub(super) replica: Hello,
+    pub(super) hello: Hello,
     /// The newest snapshot when the link arrived.
-    snapshot: Option<Lsn>,
-    role: SourceRole,
-    position: Progress,
+    pub(super) snapshot: Option<Lsn>,
+    pub(super) role: SourceRole,
+    pub(super) position: Progress,
     /// Present once the position has reached the end that `hello` names.
-    stream: Option<(Feeder, LogTail<SimStorage>)>,
+    pub(super) stream: Option<(Feeder, LogTail<SimStorage>)>,
     /// Reported with the first ack.
-    joined: Option<LinkEvent>,
+    pub(super) joined: Option<LinkEvent>,
 }
 
 impl Sender {
@@ -60,7 +57,7 @@ impl Sender {
             .is_some_and(|(feeder, _)| feeder.check_timeout(now).is_err())
     }
 
-    fn is_refused(&self) -> bool {
+    pub(super) fn is_refused(&self) -> bool {
         matches!(self.role, SourceRole::Replica(_))
     }
 
@@ -91,7 +88,13 @@ impl Sender {
     }
 
     /// Sends everything that the position allows.
-    fn run(&mut self, env: &mut Env<'_>, from: usize, storage: &SimStorage, time: UnixMs) -> DiskResult {
+    pub(super) fn run(
+        &mut self,
+        env: &mut Env<'_>,
+        from: usize,
+        storage: &SimStorage,
+        time: UnixMs,
+    ) -> DiskResult {
         let mut out = Vec::new();
         if self.is_refused() {
             // The server sends its hello before it refuses. The replica must not act on that hello.
@@ -135,98 +138,4 @@ fn encode_files(storage: &SimStorage, start: Lsn, out: &mut Vec<u8>) -> DiskResu
         out.extend(&read_file(storage, Dir::Results, &id.name())?[..usize::try_from(size)?]);
     }
     Ok(())
-}
-
-impl Process {
-    pub(super) fn accept(
-        &mut self,
-        env: &mut Env<'_>,
-        machine: usize,
-        connection: u64,
-        bytes: &[u8],
-    ) -> DiskResult {
-        let Some((Message::Hello(replica), _)) = repl::decode(bytes)? else {
-            unreachable!("a link begins with a hello");
-        };
-        let (link, peer) = (self.role.new_link(), Some(replica.node));
-        let sender = Sender {
-            connection,
-            machine,
-            replica,
-            hello: self.hello(),
-            snapshot: self.store.schedule.newest(),
-            role: SourceRole::Replica(None),
-            position: Progress::default(),
-            stream: None,
-            joined: None,
-        };
-        self.senders.insert(link, sender);
-        self.drive(env, Event::Incoming { link, peer })
-    }
-
-    pub(super) fn serve(&mut self, link: LinkId, role: SourceRole) {
-        self.senders
-            .get_mut(&link)
-            .expect("the link has just arrived")
-            .role = role;
-    }
-
-    pub(super) fn run_senders(&mut self, env: &mut Env<'_>) -> DiskResult {
-        let time = self.time(env);
-        let is_new = |sender: &Sender| sender.stream.is_none() && !sender.is_refused();
-        self.is_damaged = self.is_unreadable && (self.is_damaged || self.senders.values().any(is_new));
-        if self.is_damaged {
-            self.end_senders(env, "unreadable", is_new)?;
-        }
-        for sender in self.senders.values_mut() {
-            sender.run(env, self.machine, &self.log.storage, time)?;
-        }
-        self.end_senders(env, "refused", Sender::is_refused)
-    }
-
-    pub(super) fn receive_ack(
-        &mut self,
-        env: &mut Env<'_>,
-        from: usize,
-        connection: u64,
-        bytes: &[u8],
-    ) -> DiskResult {
-        let Some((&link, sender)) = self
-            .senders
-            .iter_mut()
-            .find(|(_, sender)| sender.uses(connection))
-        else {
-            env.send(self.machine, from, Packet::Close(connection));
-            return Ok(());
-        };
-        let (feeder, _) = sender.stream.as_mut().expect("an ack follows the handshake");
-        let (message, _) = repl::decode(bytes)?.expect("a packet holds whole messages");
-        let progress = feeder.receive(&message, env.boot_time())?;
-        for event in sender
-            .joined
-            .take()
-            .into_iter()
-            .chain([LinkEvent::Acknowledged(progress)])
-        {
-            self.drive(env, Event::Link(link, event))?;
-        }
-        Ok(())
-    }
-
-    /// Reports the failure of the selected links.
-    pub(super) fn end_senders(
-        &mut self,
-        env: &mut Env<'_>,
-        reason: &'static str,
-        is_selected: impl Fn(&Sender) -> bool,
-    ) -> DiskResult {
-        let selected = self.senders.iter().filter(|(_, sender)| is_selected(sender));
-        for link in selected.map(|(link, _)| *link).collect::<Vec<_>>() {
-            self.drive(
-                env,
-                Event::Link(link, LinkEvent::Ended(io::Error::other(reason).into())),
-            )?;
-        }
-        Ok(())
-    }
 }

@@ -1,0 +1,108 @@
+//! Accepts the links of replicas, runs their senders, and reports their acks.
+
+use std::io;
+
+use idem_cluster::role::{Event, LinkId};
+use idem_protocol::repl::{self, Message};
+use idem_replica::sender::SourceRole;
+use idem_replica::{LinkEvent, Progress};
+
+use super::Process;
+use super::log::DiskResult;
+use super::sender::Sender;
+use crate::sim::env::Env;
+use crate::sim::network::Packet;
+
+impl Process {
+    pub(super) fn accept(
+        &mut self,
+        env: &mut Env<'_>,
+        machine: usize,
+        connection: u64,
+        bytes: &[u8],
+    ) -> DiskResult {
+        let Some((Message::Hello(replica), _)) = repl::decode(bytes)? else {
+            unreachable!("a link begins with a hello");
+        };
+        let (link, peer) = (self.role.new_link(), Some(replica.node));
+        let sender = Sender {
+            connection,
+            machine,
+            replica,
+            hello: self.hello(),
+            snapshot: self.store.schedule.newest(),
+            role: SourceRole::Replica(None),
+            position: Progress::default(),
+            stream: None,
+            joined: None,
+        };
+        self.senders.insert(link, sender);
+        self.drive(env, Event::Incoming { link, peer })
+    }
+
+    pub(super) fn serve(&mut self, link: LinkId, role: SourceRole) {
+        self.senders
+            .get_mut(&link)
+            .expect("the link has just arrived")
+            .role = role;
+    }
+
+    pub(super) fn run_senders(&mut self, env: &mut Env<'_>) -> DiskResult {
+        let time = self.time(env);
+        let is_new = |sender: &Sender| sender.stream.is_none() && !sender.is_refused();
+        self.is_damaged = self.is_unreadable && (self.is_damaged || self.senders.values().any(is_new));
+        if self.is_damaged {
+            self.end_senders(env, "unreadable", is_new)?;
+        }
+        for sender in self.senders.values_mut() {
+            sender.run(env, self.machine, &self.log.storage, time)?;
+        }
+        self.end_senders(env, "refused", Sender::is_refused)
+    }
+
+    pub(super) fn receive_ack(
+        &mut self,
+        env: &mut Env<'_>,
+        from: usize,
+        connection: u64,
+        bytes: &[u8],
+    ) -> DiskResult {
+        let Some((&link, sender)) = self
+            .senders
+            .iter_mut()
+            .find(|(_, sender)| sender.uses(connection))
+        else {
+            env.send(self.machine, from, Packet::Close(connection));
+            return Ok(());
+        };
+        let (feeder, _) = sender.stream.as_mut().expect("an ack follows the handshake");
+        let (message, _) = repl::decode(bytes)?.expect("a packet holds whole messages");
+        let progress = feeder.receive(&message, env.boot_time())?;
+        for event in sender
+            .joined
+            .take()
+            .into_iter()
+            .chain([LinkEvent::Acknowledged(progress)])
+        {
+            self.drive(env, Event::Link(link, event))?;
+        }
+        Ok(())
+    }
+
+    /// Reports the failure of the selected links.
+    pub(super) fn end_senders(
+        &mut self,
+        env: &mut Env<'_>,
+        reason: &'static str,
+        is_selected: impl Fn(&Sender) -> bool,
+    ) -> DiskResult {
+        let selected = self.senders.iter().filter(|(_, sender)| is_selected(sender));
+        for link in selected.map(|(link, _)| *link).collect::<Vec<_>>() {
+            self.drive(
+                env,
+                Event::Link(link, LinkEvent::Ended(io::Error::other(reason).into())),
+            )?;
+        }
+        Ok(())
+    }
+}
