@@ -28,7 +28,7 @@ fn a_primary_that_is_cut_off_from_raft_only_loses_nothing() {
     assert!(
         !calls
             .iter()
-            .any(|call| call.node == cluster[old].address && call.sent > start && call.has_written())
+            .any(|call| call.node == Some(cluster[old].address) && call.sent > start && call.has_written())
     );
     network.heal();
     writers.finish(&cluster);

@@ -6,7 +6,7 @@ use std::fs;
 
 use idem_protocol::command;
 use idem_testsuite::files;
-use idem_testsuite::process::kill::Process;
+use idem_testsuite::process::Daemon;
 use idem_testsuite::process::{Client, Idemd, Strace};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
@@ -47,7 +47,7 @@ fn wait_until_loading(node: &Node) {
 }
 
 /// Starts a server whose first read of the log blocks until [`kill_tracer`].
-fn hold_the_start(node: &Node) -> Process {
+fn hold_the_start(node: &Node) -> Daemon {
     let words = "strace -D -f -o /dev/null -e trace=pread64 -e inject=pread64:delay_enter=60s -P";
     let mut strace: Vec<_> = words.split(' ').map(OsString::from).collect();
     strace.push(files::segments(&node.data).remove(0).into());
@@ -56,7 +56,7 @@ fn hold_the_start(node: &Node) -> Process {
     process
 }
 
-fn kill_tracer(process: &Process) {
+fn kill_tracer(process: &Daemon) {
     let status = fs::read_to_string(format!("/proc/{}/status", process.pid())).unwrap();
     let tracer = status.lines().find_map(|line| line.strip_prefix("TracerPid:"));
     let tracer = Pid::from_raw(tracer.unwrap().trim().parse().unwrap()).unwrap();
@@ -64,7 +64,7 @@ fn kill_tracer(process: &Process) {
 }
 
 /// Starts a new replica of a primary that is not running.
-fn hold_the_first_copy(node: &Node, primary: &Node) -> Process {
+fn hold_the_first_copy(node: &Node, primary: &Node) -> Daemon {
     let options = node
         .options
         .clone()
@@ -224,8 +224,8 @@ fn a_replica_replies_loading_during_a_restart_inside_the_process() {
 #[test]
 fn shutdown_and_sigterm_end_a_loading_server() {
     let (node, primary) = (node_with_login(), Node::new("primary", options()));
-    let shutdown = |_: &Process| assert!(node.client().call(&[b"SHUTDOWN"]).is_err());
-    let ends: [&dyn Fn(&Process); 2] = [&shutdown, &|process| process.signal(Signal::TERM)];
+    let shutdown = |_: &Daemon| assert!(node.client().call(&[b"SHUTDOWN"]).is_err());
+    let ends: [&dyn Fn(&Daemon); 2] = [&shutdown, &|process| process.signal(Signal::TERM)];
     for end in ends {
         let process = hold_the_first_copy(&node, &primary);
         end(&process);

@@ -3,8 +3,8 @@
 use std::fs;
 
 use idem_testsuite::files;
+use idem_testsuite::process::Daemon;
 use idem_testsuite::process::Idemd;
-use idem_testsuite::process::kill::Process;
 use idem_testsuite::wait::wait_until;
 
 use crate::replication::fixture::{
@@ -30,7 +30,7 @@ fn assert_no_alarm(primary: &Node) {
 }
 
 /// Starts a new replica behind a proxy that pauses after `bytes` of the primary.
-fn start_copy(primary: &Node, bytes: usize) -> (Process, Node, Proxy) {
+fn start_copy(primary: &Node, bytes: usize) -> (Daemon, Node, Proxy) {
     let proxy = Proxy::to(primary.address);
     proxy.allow(bytes);
     let replica = Node::new(

@@ -5,8 +5,8 @@ use std::os::unix::fs::MetadataExt;
 use idem_testsuite::env::is_long;
 use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, outrun_the_log, stop_and_compare, write_kib};
+use idem_testsuite::process::Daemon;
 use idem_testsuite::process::Idemd;
-use idem_testsuite::process::kill::Process;
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
@@ -15,7 +15,7 @@ use crate::replication::Proxy;
 use crate::results::support::*;
 
 /// A primary with five result files, and a new replica whose copy is paused after two of them.
-fn paused_copy() -> (Node, Proxy, Node, Process) {
+fn paused_copy() -> (Node, Proxy, Node, Daemon) {
     let primary = Node::primary(all_on_disk());
     fill(&primary, 0..4500);
     save_twice(&primary);

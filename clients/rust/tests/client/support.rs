@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 
 use idem_client::{OwnerToken, RedisStore};
 use idem_harness::nodes::reserve_port;
-use idem_harness::process::kill::Process;
+use idem_harness::process::Daemon;
 use idem_harness::process::{Idemd, IdemdOptions, Policy};
 use idem_harness::testdir::TestDir;
 use idem_harness::wait::{TIMEOUT, wait_until};
@@ -104,7 +104,7 @@ impl Server {
     }
 
     /// Puts a process on the port of the stopped server. It replies `LOADING` for ever, because its primary is missing.
-    pub(crate) fn start_loading(&self) -> Process {
+    pub(crate) fn start_loading(&self) -> Daemon {
         let (idemd, dir) = self.process.as_ref().unwrap();
         let options = options().port(idemd.address().port());
         let options = options.option("replicaof", "127.0.0.1:1");
