@@ -406,7 +406,7 @@ fn a_pipeline_gets_its_replies_when_a_request_in_its_middle_closes_the_connectio
 #[test]
 fn shutdown_in_the_middle_of_a_pipeline_answers_every_executed_command() {
     for (count, limit) in [(5, "64mb"), (150, "64mb"), (150, "1mb")] {
-        let (dir, mut server) = server(&["--client-output-buffer-limit", limit]);
+        let (dir, server) = server(&["--client-output-buffer-limit", limit]);
         let (mut client, pipeline) = (server.connect(), increments(count + 400));
         client.check("INCR n", ":1\r\n");
         let (before, after) = pipeline.split_at(count * 100_000);
@@ -423,7 +423,7 @@ fn shutdown_in_the_middle_of_a_pipeline_answers_every_executed_command() {
 
 #[test]
 fn a_late_command_during_shutdown_does_not_drop_the_replies_in_the_kernel() {
-    let (_dir, mut server) = server(&[]);
+    let (_dir, server) = server(&[]);
     let (mut client, mut idle) = (server.connect(), server.connect());
     idle.check("PING", "+PONG\r\n");
     client.send(&[increments(5), "CLIENT SETNAME done\r\n".into()].concat());

@@ -88,7 +88,7 @@ pub struct Server {
 
 #[derive(Debug)]
 enum Running {
-    Idemd(Idemd),
+    Idemd(Box<Idemd>),
     Redis(Process),
 }
 
@@ -316,7 +316,7 @@ fn spawn_idemd(dir: &Path, options: &IdemdOptions) -> Result<(Running, SocketAdd
         Failure::new(format!("idemd failed to start (exit {status}): {stderr}"))
     })?;
     let address = server.address();
-    Ok((Running::Idemd(server), address))
+    Ok((Running::Idemd(Box::new(server)), address))
 }
 
 fn start_redis(
