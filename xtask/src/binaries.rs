@@ -33,7 +33,8 @@ pub(crate) fn build_command(program: impl AsRef<std::ffi::OsStr>) -> Command {
     command
 }
 
-/// Builds `packages` with the cargo `flags` and returns the paths of the executables `names`.
+/// Builds the executables `names` of `packages` with the cargo `flags`, and returns their paths. Without `packages`, cargo
+/// selects the features of the whole workspace.
 pub(crate) fn build<const N: usize>(
     flags: &[&str],
     packages: &[&str],
@@ -42,9 +43,10 @@ pub(crate) fn build<const N: usize>(
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
     let output = build_command(cargo)
         .current_dir(workspace())
-        .args(["build", "--bins"])
+        .arg("build")
         .args(flags)
         .args(packages.iter().flat_map(|package| ["--package", package]))
+        .args(names.iter().flat_map(|name| ["--bin", name]))
         .args(["--message-format", "json-render-diagnostics"])
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())

@@ -6,7 +6,7 @@ use clap::ValueEnum;
 
 use crate::binaries::{build, build_command, workspace};
 use crate::failure::Failure;
-use crate::{demo, package};
+use crate::package;
 
 /// How thorough the run is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -39,9 +39,7 @@ pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
     }
     let unset = LONG.iter().filter(|(name, _)| std::env::var_os(name).is_none());
     run_script(".ci/run", |command| command.envs(unset.copied()))?;
-    // `.ci/run` gives the demo the binaries of the tests. This run also checks its own build.
-    demo::run()?;
-    let [idemd] = build(&[], &["idem-server", "idemctl", "idem-gateway"], ["idemd"])?;
+    let [idemd, ..] = build(&[], &[], ["idemd", "idemctl", "idem-gateway"])?;
     let programs = idemd.parent().expect("a program is in a directory");
     run_script("packaging/helm/check", |command| command.arg(programs))?;
     let artifacts = package::run(&package::Options::default())?;

@@ -62,14 +62,10 @@ pub(crate) fn run() -> Result<(), Failure> {
 }
 
 fn programs() -> Result<[PathBuf; 3], Failure> {
-    let names = ["idemd", "walctl", "idemctl"];
-    // The tests' build has other features, so a build after it would compile most crates again.
-    if std::env::var_os("IDEM_TEST_BUILT").is_some_and(|value| value == "1") {
-        let xtask = std::env::current_exe().map_err(Failure::io("locating the target directory"))?;
-        return Ok(names.map(|name| xtask.with_file_name(name)));
-    }
     say("Building idemd, walctl and idemctl.")?;
-    binaries::build(&[], &["idem-server", "walctl", "idemctl"], names)
+    // An example selects the features of the tests, so `cargo test --workspace` reuses this build.
+    let flags = ["--example", "sabotaged-idemd"];
+    binaries::build(&flags, &[], ["idemd", "walctl", "idemctl"])
 }
 
 fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failure> {
