@@ -57,8 +57,7 @@ impl Log for CountingLog {
 pub(crate) struct Executed {
     pub(crate) blocked: Option<Wait>,
     pub(crate) depends_on: Lsn,
-    pub(crate) bytes: Vec<u8>,
-    /// The first value in `bytes`.
+    /// The first value of the output.
     pub(crate) reply: Option<Value>,
     pub(crate) actions: Vec<ServerAction>,
 }
@@ -149,7 +148,6 @@ impl World {
         Executed {
             blocked: result.err(),
             depends_on: result.unwrap_or(Lsn::ZERO),
-            bytes,
             reply,
             actions: std::mem::take(&mut self.state.actions),
         }

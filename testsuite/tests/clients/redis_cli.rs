@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::mpsc::Receiver;
 
-use idem_testsuite::process::Client;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::process::kill::{Process, read_lines};
 use idem_testsuite::process::program::{self, Output};
