@@ -245,7 +245,9 @@ fn random_commands_are_counted_as_redis_counts_them() {
     for round in 0..400 {
         let mut commands = vec![vec!["config", "resetstat"]];
         commands.extend((0..4).map(|_| random_command(&mut rng, &lines)));
-        if round % 4 == 0 {
+        // Only Redis queues server commands.
+        let is_for_server = |words: &Vec<&str>| ["config", "time", "client", "command"].contains(&words[0]);
+        if round % 4 == 0 && !commands[2..].iter().any(is_for_server) {
             commands.insert(2, vec!["multi"]);
             commands.push(vec!["exec"]);
         }

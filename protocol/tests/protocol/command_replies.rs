@@ -104,7 +104,7 @@ fn info_of_subcommands_and_unknown_names() {
     );
     let client = info(&[b"client"], Resp3);
     assert!(
-        client.starts_with("[[client, -2, {}, 0, 0, 0, {@slow}, {}, {}, [[client|caching, 3, "),
+        client.starts_with("[[client, -2, {}, 0, 0, 0, {@slow}, {}, {}, [[client|durability, -4, "),
         "{client}"
     );
 }
@@ -198,7 +198,7 @@ fn help_lists_every_subcommand() {
     let client = show(&read(&help_reply(command::spec(CommandId::Client)), Resp2));
     assert!(
         client.starts_with(
-            "[CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:, CACHING <YES | NO>, "
+            "[CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:, DURABILITY REPLICAS "
         ),
         "{client}"
     );

@@ -169,7 +169,9 @@ fn watch(endpoint: &Endpoint) {
 fn subscribed_mode(endpoint: &Endpoint) {
     let mut listening = endpoint.connect();
     let mut listener = listening.as_pubsub();
-    listener.subscribe(&["news", "more"]).unwrap();
+    // The library reads one confirmation per call, and would take a second one for the reply to PING.
+    listener.subscribe("news").unwrap();
+    listener.subscribe("more").unwrap();
     listener.psubscribe("n[ae]*").unwrap();
     assert_eq!(listener.ping::<Vec<String>>().unwrap(), ["pong", ""]);
     listener.punsubscribe("n[ae]*").unwrap();

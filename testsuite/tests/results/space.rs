@@ -373,42 +373,50 @@ fn a_replica_without_space_stops_reading_until_it_has_some() {
 
 #[test]
 fn the_primary_removes_a_member_without_space_and_refuses_begin_for_the_last_one() {
-    let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(small_snapshots()));
-    let disks: Option<Vec<_>> = nodes[1..].iter_mut().map(shrink_disk).collect();
-    let Some(disks) = disks else { return };
-    let cluster = Cluster::of(nodes).start();
-    cluster.switch_to(0);
-    fill(&cluster[0], 0..1);
-    cluster[2].wait_for("results_on_disk", "1");
-    let filler = disks[1].host_path().join("filler");
-    fs::write(&filler, vec![0; 21 << 20]).unwrap();
-    cluster.wait_for_members(2);
+    with_enough_time(2 * SHORT_TTL, |ttl| {
+        let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(small_snapshots()));
+        let disks: Option<Vec<_>> = nodes[1..].iter_mut().map(shrink_disk).collect();
+        let Some(disks) = disks else { return Some(()) };
+        let cluster = Cluster::of(nodes).start();
+        cluster.switch_to(0);
+        fill(&cluster[0], 0..1);
+        cluster[2].wait_for("results_on_disk", "1");
+        let filler = disks[1].host_path().join("filler");
+        fs::write(&filler, vec![0; 21 << 20]).unwrap();
+        cluster.wait_for_members(2);
 
-    // The last member lacks space until these results have expired.
-    assert_eq!(cluster[0].ask("IDEM running BEGIN f o 60000"), "[acquired]");
-    complete(&mut cluster[0].client(), 1..6000, HOUR_MS);
-    cluster[1].wait_for("results_in_memory_bytes", "0");
-    let free = rustix::fs::statvfs(disks[0].host_path())
-        .map(|disk| disk.f_bavail * disk.f_frsize)
+        // The last member lacks space until these results have expired.
+        assert_eq!(cluster[0].ask("IDEM running BEGIN f o 60000"), "[acquired]");
+        let began = Instant::now();
+        complete(
+            &mut cluster[0].client(),
+            1..6000,
+            u64::try_from(ttl.as_millis()).unwrap(),
+        );
+        cluster[1].wait_for("results_in_memory_bytes", "0");
+        let free = rustix::fs::statvfs(disks[0].host_path())
+            .map(|disk| disk.f_bavail * disk.f_frsize)
+            .unwrap();
+        fs::write(
+            disks[0].host_path().join("filler"),
+            vec![0; usize::try_from(free).unwrap() - (3 << 20)],
+        )
         .unwrap();
-    fs::write(
-        disks[0].host_path().join("filler"),
-        vec![0; usize::try_from(free).unwrap() - (3 << 20)],
-    )
-    .unwrap();
-    wait_until("the primary refuses writes", || {
-        cluster[0].ask("SET probe 1").starts_with("-MISCONF")
+        wait_until("the primary refuses writes", || {
+            cluster[0].ask("SET probe 1").starts_with("-MISCONF") || began.elapsed() >= ttl
+        });
+        if began.elapsed() >= ttl {
+            return None;
+        }
+        assert_eq!(cluster[0].ask("IDEM running COMPLETE f o r"), ":1");
+        wait_up_to(ttl + TIMEOUT, "the records expire and BEGIN works again", || {
+            cluster[0].number("idem_records") == 2
+                && cluster[0].ask("IDEM new BEGIN f o 60000") == "[acquired]"
+        });
+        fs::remove_file(filler).unwrap();
+        cluster.wait_for_members(3);
+        Some(())
     });
-    assert_eq!(cluster[0].ask("IDEM running COMPLETE f o r"), ":1");
-    expire(
-        &mut cluster[0].client(),
-        &Vec::from_iter((1..6000).map(|n| format!("op:{n}"))),
-    );
-    wait_until("the records expire and BEGIN works again", || {
-        cluster[0].number("idem_records") == 2 && cluster[0].ask("IDEM new BEGIN f o 60000") == "[acquired]"
-    });
-    fs::remove_file(filler).unwrap();
-    cluster.wait_for_members(3);
 }
 
 fn disk_bytes(dir: &Path) -> u64 {

@@ -200,6 +200,8 @@ fn a_replica_reconnects_within_100_ms_after_a_link_that_has_worked() {
     for step in [Step::ReplicaOf(Some(1)), Step::Fail, Step::Fail, Step::Follow] {
         driver.take(step);
     }
+    // Only the second heartbeat proves that the link works.
+    driver.report(LinkEvent::Heartbeat(UnixMs::ZERO));
     driver.report(LinkEvent::Ended(LinkError::Stopped));
     assert!(driver.outgoing.is_none());
     driver.inputs.now += Duration::from_millis(100);

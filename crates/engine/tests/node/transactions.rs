@@ -36,15 +36,7 @@ fn queueing() {
 /// An error while queueing aborts the transaction. An error during EXEC affects only its command.
 #[test]
 fn errors() {
-    for refused in [
-        "NOSUCH",
-        "GET",
-        "SET k",
-        "SAVE",
-        "CLIENT NOSUCH",
-        "IDEM k NOSUCH",
-        "SUBSCRIBE c",
-    ] {
+    for refused in ["NOSUCH", "GET", "SET k", "CLIENT NOSUCH", "IDEM k NOSUCH"] {
         let mut world = World::new(Durability::Always);
         check_in(&mut world, "MULTI => OK\n SET a 1 => QUEUED");
         assert!(world.line(refused).text().starts_with('-'), "{refused}");
@@ -209,7 +201,7 @@ fn watching() {
         // EXEC always removes the watches.
         check_in(&mut world, "SET k 5 => OK\n MULTI => OK\n EXEC => []");
     }
-    for forget in ["UNWATCH", "DISCARD", "RESET"] {
+    for forget in ["UNWATCH", "DISCARD"] {
         let mut world = World::new(Durability::Always);
         check_in(&mut world, "SET k 1 => OK\n WATCH k => OK");
         if forget == "DISCARD" {

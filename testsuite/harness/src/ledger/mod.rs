@@ -15,6 +15,9 @@ use self::call::key_name;
 pub use self::call::{Action, Call, Outcome};
 use crate::process::Client;
 
+/// The writers count their keys from 0, and a test can use both kinds of clients on one server.
+const FIRST_STEP_KEY: u64 = 1_000_000;
+
 /// The calls of all clients.
 #[derive(Debug, Default)]
 pub struct Ledger {
@@ -34,7 +37,7 @@ pub enum StepError {
 impl Ledger {
     /// Begins and completes one new key with a result of `result_bytes` bytes.
     pub fn step(&mut self, client: &mut Client, result_bytes: usize) -> Result<(), StepError> {
-        let key = self.calls.last().map_or(0, |call| call.key + 1);
+        let key = self.calls.last().map_or(FIRST_STEP_KEY, |call| call.key + 1);
         for action in [Action::Begin, Action::Inspect, Action::Complete(result_bytes)] {
             let call = Call::make(client, key, key, action);
             self.calls.push(call.clone());

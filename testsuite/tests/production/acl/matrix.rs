@@ -47,7 +47,7 @@ const CALLS: &[(&str, &str, &str)] = &[
     ("TYPE q:1", "arkn", "*2"),
     ("HSET p:h f v", "awk", "*PW2"),
     ("KEYS none", "ark", "-*PRW2"),
-    ("FLUSHDB", "aw", "-*PRW2"),
+    ("FLUSHDB", "awk", "-*PRW2"),
     ("IDEM p:i BEGIN f o 9000", "awbi", "*P"),
     ("IDEM p:i COMPLETE f o r", "awi", "*P"),
     ("IDEM p:i abort f o", "aw", "*P"),

@@ -165,7 +165,7 @@ impl Database {
             // Removing the only entry empties the wheel. Pass the current position, so that the wheel restarts there.
             let time = self.wheel.position_ms();
             let moved = self.wheel.remove(deadline, location);
-            debug_assert!(moved.is_none(), "removing the last handle moves no other");
+            assert!(moved.is_none(), "removing the last handle moves no other");
             self.link(handle, deadline, time);
         }
     }
