@@ -64,7 +64,7 @@ pub(crate) fn run() -> Result<(), Failure> {
 fn programs() -> Result<[PathBuf; 3], Failure> {
     say("Building idemd, walctl and idemctl.")?;
     // An example selects the features of the tests, so `cargo test --workspace` reuses this build.
-    let flags = ["--example", "sabotaged-idemd"];
+    let flags = ["--example", "xtask"];
     binaries::build(&flags, &[], ["idemd", "walctl", "idemctl"])
 }
 

@@ -98,7 +98,8 @@ impl<F: StorageFile> Window<F> {
             let filled = self.buffer.len();
             // A failed allocation must not look like the end of the file.
             self.buffer.try_reserve(ahead).map_err(|_| out_of_memory())?;
-            self.buffer.resize(filled + ahead, 0);
+            // In a test build, `resize` would link an unoptimized copy from another crate.
+            self.buffer.extend(std::iter::repeat_n(0, ahead));
             let read = match self.file.read_at(at, &mut self.buffer[filled..]) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {
                     self.buffer.truncate(filled);
