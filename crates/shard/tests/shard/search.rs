@@ -12,15 +12,16 @@
 //! Each [`Fault`] breaks one rule from outside the machine, and the search must notice.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use hashbrown::HashTable;
 use idem_protocol::shard::{Change, Layout, MoveId, Ownership, ShardId, SlotSet, Step};
 use idem_protocol::{ClusterId, Epoch, Lsn};
 use idem_shard::{Facts, LogState, Machine, Request, Stage};
 
-type Map<K, V> = HashMap<K, V, BuildHasherDefault<ahash::AHasher>>;
+type FastHash = BuildHasherDefault<ahash::AHasher>;
 
 const IDS: [ShardId; 2] = [ClusterId([0; 16]), ClusterId([1; 16])];
 const SLOT: u16 = 0;
@@ -43,12 +44,19 @@ enum Fault {
 }
 
 /// A log up to some record.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq)]
 struct Log {
     record: Arc<Ownership>,
     /// The number of writes to the key that this log has, or 0 without the key.
     value: u8,
     end: u64,
+}
+
+/// Most of a record is its layout, which is slow to hash and seldom the only difference.
+impl Hash for Log {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.record.lsn, self.record.change, self.value, self.end).hash(state);
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -84,24 +92,28 @@ struct World {
 /// Numbers values in the order of their first appearance.
 struct Numbers<T> {
     values: Vec<Rc<T>>,
-    numbers: Map<Rc<T>, u32>,
+    /// Each number with the hash of its value, so that no value is hashed twice.
+    numbers: HashTable<(u64, u32)>,
 }
 
 impl<T: Eq + Hash> Numbers<T> {
     fn new() -> Self {
         Numbers {
             values: Vec::new(),
-            numbers: HashMap::default(),
+            numbers: HashTable::new(),
         }
     }
 
     fn of(&mut self, value: T) -> u32 {
-        self.numbers.get(&value).copied().unwrap_or_else(|| {
-            let (value, number) = (Rc::new(value), u32::try_from(self.values.len()).unwrap());
-            self.values.push(Rc::clone(&value));
-            self.numbers.insert(value, number);
-            number
-        })
+        let hash = FastHash::default().hash_one(&value);
+        let is_equal = |&(other, number): &(u64, u32)| other == hash && *self.values[number as usize] == value;
+        if let Some(&(_, number)) = self.numbers.find(hash, is_equal) {
+            return number;
+        }
+        let number = u32::try_from(self.values.len()).unwrap();
+        self.values.push(Rc::new(value));
+        self.numbers.insert_unique(hash, (hash, number), |&(hash, _)| hash);
+        number
     }
 
     fn get(&self, number: u32) -> Rc<T> {
@@ -163,7 +175,7 @@ struct Search {
     shards: Numbers<Shard>,
     messages: Numbers<Message>,
     /// The events of a shard, without or with a message. Many worlds share them.
-    known: Map<(u32, Option<u32>), Rc<[Outcome]>>,
+    known: HashMap<(u32, Option<u32>), Rc<[Outcome]>, FastHash>,
 }
 
 impl Search {
@@ -393,7 +405,7 @@ fn start(fault: Option<Fault>, [moves, writes, failovers]: [u8; 3]) -> (Search, 
         fault,
         shards: Numbers::new(),
         messages: Numbers::new(),
-        known: Map::default(),
+        known: HashMap::default(),
     };
     let layout = Layout::new(IDS.map(|id| (id, Vec::new())).to_vec());
     let shards = IDS.map(|id| {
@@ -572,3 +584,15 @@ fn no_random_order_of_several_moves_and_failovers_loses_a_write_or_a_slot() {
         assert!(returns > 0);
     }
 }
+
+#[test]
+#[ignore]
+#[allow(clippy::all)]
+fn xp() {
+    for (fault, bounds) in [(Fault::TrustsInheritedLog, [1, 0, 2]),(Fault::TrustsInheritedLog, [1, 1, 2]),(Fault::KeysOfAnyMove, [2, 1, 0])] {
+        let t = rustix_free_cpu();
+        let r = search(Some(fault), bounds);
+        println!("{fault:?} {bounds:?} {r:?} {}ms", rustix_free_cpu() - t);
+    }
+}
+fn rustix_free_cpu() -> u64 { std::fs::read_to_string("/proc/thread-self/schedstat").unwrap().split(' ').next().unwrap().parse::<u64>().unwrap() / 1000000 }
