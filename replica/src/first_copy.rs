@@ -276,7 +276,7 @@ impl LocalLog {
 
     /// Writes a seal after the synced records, if they lack one. Tools read a live log only up to its last seal or mark.
     pub fn seal(&mut self) -> Result<(), LinkError> {
-        if self.opened.batch.take_seal().is_some() {
+        if self.opened.batch.take_seal() {
             self.opened.writer.seal()?;
         }
         self.sync().map(drop)

@@ -27,7 +27,7 @@ use crate::storage::durable::widen;
 mod plan;
 mod pool;
 
-pub use plan::{Group, Headroom, NotReserved, Placement, Position, Seal, Spare};
+pub use plan::{Group, Headroom, NotReserved, Placement, Position, Spare};
 use pool::Pool;
 pub use pool::{COMPLETION_BYTES, SPARES_READY};
 
@@ -53,7 +53,6 @@ pub struct Batch {
     segment_first: Lsn,
     segment_bytes: u64,
     offset: u64,
-    holds_record: bool,
     /// The next group should begin a new segment.
     is_segment_ending: bool,
     spares: Pool,
@@ -91,17 +90,7 @@ fn needed_bytes(record_bytes: u64) -> u64 {
 impl Default for Batch {
     /// An empty log whose segment has no room for a record.
     fn default() -> Batch {
-        let position = Position {
-            segment_first: Lsn::ZERO,
-            segment_bytes: SEGMENT_HEADER,
-            offset: SEGMENT_HEADER,
-            lsn: Lsn::ZERO,
-            holds_record: false,
-            last_seal: false,
-            last_record_crc: 0,
-            log_time: UnixMs::ZERO,
-        };
-        Batch::new(position, 0)
+        Batch::new(Position::empty(Lsn::ZERO, SEGMENT_HEADER), 0)
     }
 }
 
@@ -126,7 +115,6 @@ impl Batch {
             segment_first: position.segment_first,
             segment_bytes: position.segment_bytes,
             offset: position.offset,
-            holds_record: position.holds_record,
             is_segment_ending: false,
             spares: Pool::new(SEGMENT_BYTES_DEFAULT),
             buffer: Vec::new(),
@@ -298,7 +286,10 @@ impl Batch {
                 self.segment_bytes = self.segment_bytes.max(self.offset + needed_bytes(record_bytes))
             }
             Placement::Spare(spare) => {
-                assert!(self.holds_record, "a segment without records has no successor");
+                assert!(
+                    self.first > self.segment_first,
+                    "a segment without records has no successor"
+                );
                 self.spares.remove(spare);
                 self.is_segment_ending = false;
                 self.segment_first = self.first;
@@ -311,7 +302,6 @@ impl Batch {
             self.offset + SEAL_BYTES <= self.segment_bytes,
             "a seal fits after every group"
         );
-        self.holds_record = true;
         self.last_seal = false;
         self.needs_seal |= !self.clock_only;
 
@@ -350,17 +340,17 @@ impl Batch {
 
     /// Plans a seal after the last taken group.
     ///
-    /// Returns `None` if no seal is needed: only Clock records followed the last seal, or another group is about to
+    /// Returns false if no seal is needed: only Clock records followed the last seal, or another group is about to
     /// follow.
-    pub fn take_seal(&mut self) -> Option<Seal> {
+    pub fn take_seal(&mut self) -> bool {
         let fits = self.offset + SEAL_BYTES <= self.segment_bytes;
         if !self.is_empty() || self.last_seal || !self.needs_seal || !fits {
-            return None;
+            return false;
         }
         self.offset += SEAL_BYTES;
         self.last_seal = true;
         self.needs_seal = false;
-        Some(Seal { lsn: self.end })
+        true
     }
 
     /// Registers a spare that is zeroed and synced.
@@ -447,7 +437,8 @@ impl Batch {
     fn placement(&self, record_bytes: u64) -> Option<Placement> {
         let fits = self.offset + needed_bytes(record_bytes) <= self.segment_bytes;
         let ends = self.is_segment_ending && self.wants_spare().or(self.wants_completion_spare()).is_none();
-        if !self.holds_record || (fits && !ends) {
+        let is_segment_empty = self.first == self.segment_first;
+        if is_segment_empty || (fits && !ends) {
             return Some(Placement::Here);
         }
         let spare = self.best_spare(record_bytes).map(Placement::Spare);

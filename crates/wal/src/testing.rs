@@ -14,7 +14,7 @@ use crate::segment::create_segment;
 use crate::storage::durable::read_exact_or_end;
 use crate::storage::sim::SimDisk;
 use crate::storage::{Dir, Storage, StorageFile};
-use crate::writer::{LogWriter, SaltSource, WriteError, WriterParams, WriterPosition};
+use crate::writer::{LogWriter, SaltSource, WriteError, WriterPosition};
 
 pub(crate) const NODE: NodeId = NodeId(*b"node-of-the-test");
 pub(crate) const CLUSTER: ClusterId = ClusterId(*b"cluster-of-tests");
@@ -70,36 +70,17 @@ impl<S: Storage> TestLog<S> {
             ..Control::default()
         };
         let control = ControlFile::create(storage.clone(), control).unwrap();
-        let position = Position {
-            segment_first: start,
-            segment_bytes: SEGMENT_BYTES,
-            offset: 4096,
-            lsn: start,
-            holds_record: false,
-            last_seal: false,
-            last_record_crc: 0,
-            log_time: UnixMs::ZERO,
-        };
+        let position = Position::empty(start, SEGMENT_BYTES);
         let at = WriterPosition {
             position,
             salt: header.salt,
             segment_crc: 0,
-            synced: start,
             epoch: EPOCH,
         };
-        let params = WriterParams {
-            node: NODE,
-            cluster: CLUSTER,
-        };
-        let writer = LogWriter::resume(storage.clone(), control.clone(), at, params, salts).unwrap();
+        let writer = LogWriter::resume(storage.clone(), control.clone(), at, salts).unwrap();
         let mut batch = Batch::new(position, 1 << 20);
         batch.set_segment_bytes(SEGMENT_BYTES);
-        let keep = HousekeepingParams {
-            pins: Default::default(),
-            keep_bytes: 0,
-            first_spare: 0,
-        };
-        let housekeeper = Housekeeper::new(storage.clone(), control.clone(), keep);
+        let housekeeper = Housekeeper::new(storage.clone(), control.clone(), HousekeepingParams::default());
         TestLog {
             writer,
             batch,

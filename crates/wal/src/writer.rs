@@ -15,15 +15,15 @@
 
 use std::io;
 
-use idem_protocol::wal::{FrameHeader, Salt, SegmentHeader};
-use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId};
+use idem_protocol::wal::{FrameHeader, Salt, SegmentHeader, segment_name};
+use idem_protocol::{Epoch, HistoryEntry, Lsn};
 
 use crate::batch::{Group, Placement, Position, Spare};
 use crate::control::ControlFile;
 pub use crate::error::{FatalError, WriteError};
 use crate::history;
-use crate::segment::{ActiveSegment, Cursor, Rotation, open_segment};
-use crate::storage::Storage;
+use crate::segment::{ActiveSegment, Cursor, Rotation};
+use crate::storage::{Dir, Storage, StorageFile};
 
 /// The state from which a writer resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,19 +34,8 @@ pub struct WriterPosition {
     pub salt: Salt,
     /// CRC-32 of all record bytes in the newest segment.
     pub segment_crc: u32,
-    /// The durable lsn. After recovery it is the end of the log.
-    pub synced: Lsn,
     /// The epoch of the last EpochStart.
     pub epoch: Epoch,
-}
-
-/// The ids for new segment headers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WriterParams {
-    /// This node.
-    pub node: NodeId,
-    /// The cluster of this node.
-    pub cluster: ClusterId,
 }
 
 /// Returns a random salt for each new segment.
@@ -56,7 +45,6 @@ pub type SaltSource = Box<dyn FnMut() -> Salt + Send>;
 pub struct LogWriter<S: Storage> {
     storage: S,
     control: ControlFile<S>,
-    params: WriterParams,
     salts: SaltSource,
     segment: ActiveSegment<S>,
     rotation: Option<Rotation<S>>,
@@ -70,24 +58,23 @@ pub struct LogWriter<S: Storage> {
 }
 
 impl<S: Storage> LogWriter<S> {
-    /// Resumes at the end of a recovered log. Changes nothing on disk.
+    /// Resumes at the end of a recovered log, all of which is durable. Changes nothing on disk.
     pub fn resume(
         storage: S,
         control: ControlFile<S>,
         position: WriterPosition,
-        params: WriterParams,
         salts: SaltSource,
     ) -> Result<Self, FatalError> {
         let WriterPosition {
             position: end,
             salt,
             segment_crc,
-            synced,
             epoch,
         } = position;
-        assert!(synced <= end.lsn, "the synced lsn must not exceed the end");
-        let opened = open_segment(&storage, end.segment_first);
-        let (file, bytes) = opened.map_err(|error| FatalError::new("opening the newest segment", error))?;
+        let opened = storage
+            .open_write(Dir::Wal, &segment_name(end.segment_first))
+            .and_then(|file| Ok((file.len()?, file)));
+        let (bytes, file) = opened.map_err(|error| FatalError::new("opening the newest segment", error))?;
         if bytes < end.segment_bytes {
             let short = io::Error::from(io::ErrorKind::UnexpectedEof);
             return Err(FatalError::new(
@@ -102,22 +89,16 @@ impl<S: Storage> LogWriter<S> {
             offset: end.offset,
         };
         let record_bytes = end.lsn.bytes_since(end.segment_first);
-        assert_eq!(
-            end.holds_record,
-            record_bytes > 0,
-            "a segment holds records when it spans any lsns"
-        );
         let segment = ActiveSegment::new(storage.clone(), file, at, segment_crc, record_bytes);
         let clean_mark = control.read().clean_end.is_some();
         Ok(LogWriter {
             storage,
             control,
-            params,
             salts,
             segment,
             rotation: None,
             written: end.lsn,
-            synced,
+            synced: end.lsn,
             epoch,
             last_seal: end.last_seal,
             clean_mark,
@@ -193,9 +174,10 @@ impl<S: Storage> LogWriter<S> {
             self.sync_segment()?;
             // The last check may be old, and a segment is never checked again once it has a successor.
             self.segment.check_still_linked()?;
+            let control = self.control.read();
             let header = SegmentHeader {
-                node: self.params.node,
-                cluster: self.params.cluster,
+                node: control.node,
+                cluster: control.cluster,
                 first_lsn: first,
                 salt: (self.salts)(),
                 epoch: self.epoch,
@@ -309,11 +291,6 @@ impl<S: Storage> LogWriter<S> {
     /// Whether any frame, including a seal, is unsynced.
     pub fn is_dirty(&self) -> bool {
         self.segment.is_dirty()
-    }
-
-    /// First lsn of the segment that is being written.
-    pub fn segment_first(&self) -> Lsn {
-        self.segment.first()
     }
 
     /// The epoch that new segment headers will record.

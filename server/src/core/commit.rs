@@ -112,10 +112,10 @@ impl Commit {
         let batch = &mut log.batch;
         if synced >= batch.appended() {
             self.seal_at = None;
-            if let Some(seal) = batch.take_seal() {
+            if batch.take_seal() {
                 self.in_flight += 1;
                 self.submitted_at = now;
-                self.wal.send(Job::Seal(seal));
+                self.wal.send(Job::Seal);
             }
         }
     }

@@ -112,7 +112,7 @@ impl TestLog {
     /// Writes and syncs a seal.
     pub fn seal(&mut self) {
         let opened = self.opened.as_mut().unwrap();
-        assert!(opened.batch.take_seal().is_some());
+        assert!(opened.batch.take_seal());
         opened.writer.seal().unwrap();
         opened.writer.sync().unwrap();
     }

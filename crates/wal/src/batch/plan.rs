@@ -1,5 +1,6 @@
 //! The input and output types of the batch.
 
+use idem_protocol::wal::SEGMENT_HEADER_BYTES;
 use idem_protocol::{HistoryEntry, Lsn, UnixMs};
 
 /// The end of the log, from which a batch continues.
@@ -13,14 +14,27 @@ pub struct Position {
     pub offset: u64,
     /// The log's end.
     pub lsn: Lsn,
-    /// Whether the segment holds a record.
-    pub holds_record: bool,
     /// Whether its last frame is a seal.
     pub last_seal: bool,
     /// CRC of the record that ends at `lsn`, 0 at lsn 0.
     pub last_record_crc: u32,
     /// Time of that record.
     pub log_time: UnixMs,
+}
+
+impl Position {
+    /// The start of an empty segment of length `segment_bytes`, with no known record before it.
+    pub const fn empty(first: Lsn, segment_bytes: u64) -> Position {
+        Position {
+            segment_first: first,
+            segment_bytes,
+            offset: SEGMENT_HEADER_BYTES as u64,
+            lsn: first,
+            last_seal: false,
+            last_record_crc: 0,
+            log_time: UnixMs::ZERO,
+        }
+    }
 }
 
 /// A zeroed, synced file that will become a segment: `wal/spare-<number>`.
@@ -62,13 +76,6 @@ pub struct Group {
     pub followed: bool,
     /// The segment that receives the frame.
     pub placement: Placement,
-}
-
-/// A seal to be written at this position, after the last group that was taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Seal {
-    /// The log's end.
-    pub lsn: Lsn,
 }
 
 /// Why a reservation failed.

@@ -7,16 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-const START: Position = Position {
-    segment_first: Lsn::ZERO,
-    segment_bytes: 16384,
-    offset: 4096,
-    lsn: Lsn::ZERO,
-    holds_record: false,
-    last_seal: false,
-    last_record_crc: 0,
-    log_time: UnixMs::ZERO,
-};
+const START: Position = Position::empty(Lsn::ZERO, 16384);
 
 /// A record of [`PUT_OVERHEAD`] bytes plus the value.
 fn put(value: &[u8]) -> Record<'_> {
@@ -184,20 +175,15 @@ fn time_going_back_is_a_bug() {
 fn no_seal_follows_a_seal_or_clock_records() {
     let mut batch = started(1 << 20);
     append(&mut batch, 1).unwrap();
-    assert_eq!(batch.take_seal(), None, "records are waiting");
+    assert!(!batch.take_seal(), "records are waiting");
     batch.take(Vec::new()).unwrap();
-    assert_eq!(
-        batch.take_seal(),
-        Some(Seal {
-            lsn: batch.appended()
-        })
-    );
-    assert_eq!(batch.take_seal(), None, "the last frame is a seal");
+    assert!(batch.take_seal());
+    assert!(!batch.take_seal(), "the last frame is a seal");
     batch.reserve(24).unwrap();
     batch.append(UnixMs::new(9), 0, &Record::Clock);
     let group = batch.take(Vec::new()).unwrap();
     assert!(group.clock_only);
-    assert_eq!(batch.take_seal(), None, "only a Clock record followed the seal");
+    assert!(!batch.take_seal(), "only a Clock record followed the seal");
 }
 
 #[test]
@@ -310,9 +296,8 @@ proptest! {
                     }
                 }
                 Step::Seal => {
-                    if let Some(seal) = batch.take_seal() {
+                    if batch.take_seal() {
                         prop_assert!(!sealed, "two seals in a row");
-                        prop_assert_eq!(seal.lsn, end);
                         files.seal();
                         sealed = true;
                     }

@@ -168,7 +168,7 @@ mod tests {
                     .bytes,
             );
             written(group.end, &stream);
-            if bytes % 2 == 0 && log.batch.take_seal().is_some() {
+            if bytes % 2 == 0 && log.batch.take_seal() {
                 log.writer.seal().unwrap();
             }
         }

@@ -18,7 +18,7 @@ use crate::control::ControlFile;
 use crate::history::HISTORY_MAX;
 use crate::segment::make_spare;
 use crate::storage::Storage;
-use crate::writer::{LogWriter, SaltSource, WriterParams, WriterPosition};
+use crate::writer::{LogWriter, SaltSource, WriterPosition};
 
 /// A log that is open for writing.
 pub struct Opened<S: Storage> {
@@ -48,36 +48,22 @@ pub(super) struct Resume {
 }
 
 pub(super) fn salt(entropy: &mut dyn FnMut() -> [u8; 16]) -> Salt {
-    let [bytes, _] = halves(entropy());
-    Salt(bytes)
+    Salt(eight_bytes(entropy))
 }
 
-fn halves(bytes: [u8; 16]) -> [[u8; 8]; 2] {
-    let (low, high) = bytes.split_at(8);
-    [
-        low.try_into().expect("eight of sixteen bytes"),
-        high.try_into().expect("eight of sixteen bytes"),
-    ]
+fn eight_bytes(entropy: &mut dyn FnMut() -> [u8; 16]) -> [u8; 8] {
+    *entropy().first_chunk().expect("eight of sixteen bytes")
 }
 
 /// The encoded length of an EpochStart record.
 pub fn epoch_start_bytes() -> u64 {
-    epoch_start(
-        Epoch::default(),
-        NodeId::default(),
-        Epoch::default(),
-        EpochReason::Start,
-    )
-    .encoded_len()
-}
-
-fn epoch_start(epoch: Epoch, node: NodeId, previous: Epoch, reason: EpochReason) -> Record<'static> {
-    Record::EpochStart {
-        epoch,
-        node,
-        previous,
-        reason,
-    }
+    let record = Record::EpochStart {
+        epoch: Epoch::default(),
+        node: NodeId::default(),
+        previous: Epoch::default(),
+        reason: EpochReason::Start,
+    };
+    record.encoded_len()
 }
 
 /// Returns a spare if EpochStart does not fit the newest segment. Takes it from `spares` or creates one.
@@ -157,16 +143,17 @@ pub(super) fn resume_log<S: Storage>(
     for spare in resume.spares {
         batch.spare_ready(spare);
     }
-    let nonce = u64::from_le_bytes(halves((params.entropy)())[0]);
+    let nonce = u64::from_le_bytes(eight_bytes(&mut params.entropy));
     let mut entropy = params.entropy;
     let salts: SaltSource = Box::new(move || salt(&mut entropy));
-    let ids = WriterParams {
-        node: known.node,
-        cluster: known.cluster,
-    };
-    let mut writer = LogWriter::resume(storage.clone(), control.clone(), resume.writer, ids, salts)?;
+    let mut writer = LogWriter::resume(storage.clone(), control.clone(), resume.writer, salts)?;
     if let Some(number) = resume.epoch_number {
-        let record = epoch_start(Epoch { number, nonce }, known.node, writer.epoch(), reason);
+        let record = Record::EpochStart {
+            epoch: Epoch { number, nonce },
+            node: known.node,
+            previous: writer.epoch(),
+            reason,
+        };
         begin_epoch(&mut batch, &mut writer, &record, params.now)?;
     }
     assert_eq!(writer.synced(), batch.appended(), "the whole log is durable");

@@ -15,7 +15,7 @@
 
 use idem_protocol::control::{Control, PENDING_REWIND, Role};
 use idem_protocol::wal::{EpochReason, SegmentHeader, padded, parse_segment_name};
-use idem_protocol::{ClusterId, Epoch, Lsn, NodeId, UnixMs};
+use idem_protocol::{ClusterId, Epoch, Lsn, NodeId};
 
 use super::cases::Row;
 use super::epoch::{Opened, Resume, merged_history, next_epoch, reserve_epoch_start, resume_log, salt};
@@ -99,7 +99,7 @@ pub fn begin_copy<S: Storage>(
 }
 
 /// An existing log may lack an empty `snap` too: the verdict covers only files.
-fn create_directories<S: Storage>(storage: &S) -> Result<(), OpenError> {
+pub(super) fn create_directories<S: Storage>(storage: &S) -> Result<(), OpenError> {
     [Dir::Wal, Dir::Snap].into_iter().try_for_each(|dir| {
         let what = || format!("creating the directory {}", storage.describe(dir, ""));
         storage
@@ -133,7 +133,8 @@ fn create_log<S: Storage>(
     Ok((control, resume))
 }
 
-fn create_first_segment<S: Storage>(
+/// Creates an empty segment that begins at `first`, and names it in `control`.
+pub(super) fn create_first_segment<S: Storage>(
     storage: &S,
     control: &mut Control,
     first: Lsn,
@@ -155,21 +156,10 @@ fn create_first_segment<S: Storage>(
     create_segment(storage, &header, params.segment_bytes)
         .map_err(|error| OpenError::write("the first segment", params.segment_bytes, error))?;
     control.newest_segment = Some(first);
-    let position = Position {
-        segment_first: first,
-        segment_bytes: params.segment_bytes,
-        offset: idem_protocol::wal::SEGMENT_HEADER_BYTES as u64,
-        lsn: first,
-        holds_record: false,
-        last_seal: false,
-        last_record_crc: 0,
-        log_time: UnixMs::ZERO,
-    };
     Ok(WriterPosition {
-        position,
+        position: Position::empty(first, params.segment_bytes),
         salt,
         segment_crc: 0,
-        synced: first,
         epoch,
     })
 }
@@ -270,14 +260,12 @@ fn writer_position(report: &LogReport, end: &LogEnd) -> WriterPosition {
             segment_bytes: end.segment_bytes.max(offset),
             offset,
             lsn: report.end_lsn,
-            holds_record: report.end_lsn > end.segment_first,
             last_seal: end.last_seal,
             last_record_crc: end.last_record_crc,
             log_time: report.log_time,
         },
         salt: end.salt,
         segment_crc: end.segment_crc,
-        synced: report.end_lsn,
         epoch: end.epoch,
     }
 }

@@ -13,21 +13,19 @@
 use std::path::Path;
 
 use idem_protocol::control::{Control, Role};
-use idem_protocol::wal::{EpochReason, SEGMENT_HEADER_BYTES, Salt, SegmentHeader, snapshot_name};
+use idem_protocol::wal::{EpochReason, SEGMENT_HEADER_BYTES, snapshot_name};
 use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
-use super::epoch::{Opened, Resume, epoch_start_bytes, resume_log, salt};
+use super::epoch::{Opened, Resume, epoch_start_bytes, resume_log};
 use super::error::OpenError;
+use super::open::{create_directories, create_first_segment};
 use super::params::OpenParams;
 use super::report::{LogReport, Verdict};
-use crate::batch::Position;
 use crate::control::ControlFile;
 use crate::history::HISTORY_MAX;
-use crate::segment::create_segment;
 use crate::snapshot::{FinishedSnapshot, SnapshotWriter};
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
-use crate::writer::WriterPosition;
 
 /// The next steps after `dir` was refused with `report`. The last line is the [`restore_command`].
 pub fn refusal_advice(report: &LogReport, dir: &Path) -> String {
@@ -125,10 +123,9 @@ impl Origin {
 /// A restore in progress.
 pub struct Restoration<S: Storage> {
     storage: S,
-    origin: Origin,
+    control: Control,
+    resume: Resume,
     params: OpenParams,
-    segment_bytes: u64,
-    salt: Salt,
 }
 
 impl<S: Storage> Restoration<S> {
@@ -138,48 +135,44 @@ impl<S: Storage> Restoration<S> {
         origin: Origin,
         mut params: OpenParams,
     ) -> Result<(Restoration<S>, SnapshotWriter<S>), OpenError> {
-        for dir in [Dir::Wal, Dir::Snap] {
-            let what = || format!("creating the directory {}", storage.describe(dir, ""));
-            storage
-                .create_dir(dir)
-                .map_err(|error| OpenError::space(what(), 0, error))?;
-        }
+        create_directories(storage)?;
         sync_directory(storage, Dir::Root)?;
-        let salt = salt(&mut params.entropy);
-        let header = SegmentHeader {
+
+        let surplus = origin.history.len().saturating_sub(HISTORY_MAX - 1);
+        let mut control = Control {
             node: origin.node,
             cluster: origin.cluster,
-            first_lsn: origin.lsn,
-            salt,
-            epoch: origin.epoch(),
-            predecessor: None,
+            role: Role::Primary,
+            history: origin.history[surplus..].to_vec(),
+            newest_snapshot: Some(origin.lsn),
+            ..Control::default()
         };
         let min_bytes = SEGMENT_HEADER_BYTES as u64 + 2 * epoch_start_bytes();
-        let segment_bytes = params.segment_bytes.max(min_bytes);
-        create_segment(storage, &header, segment_bytes)
-            .map_err(|error| OpenError::write("the first segment", segment_bytes, error))?;
+        params.segment_bytes = params.segment_bytes.max(min_bytes);
+        params.now = origin.log_time;
+        let mut writer = create_first_segment(storage, &mut control, origin.lsn, &mut params)?;
+        writer.position.last_record_crc = origin.last_record_crc;
+        writer.position.log_time = origin.log_time;
+        let resume = Resume {
+            writer,
+            spares: Vec::new(),
+            epoch_number: Some(origin.highest_epoch.saturating_add(1)),
+        };
+
         let snapshot = SnapshotWriter::begin(storage.clone(), origin.cluster, origin.lsn)
             .map_err(|error| OpenError::space("the snapshot", 0, error))?;
         let restoration = Restoration {
             storage: storage.clone(),
-            origin,
+            control,
+            resume,
             params,
-            segment_bytes,
-            salt,
         };
         Ok((restoration, snapshot))
     }
 
     /// Publishes the snapshot from [`Restoration::begin`], starts the epoch, and writes the control file last.
     pub fn finish(self, snapshot: &FinishedSnapshot) -> Result<Opened<S>, OpenError> {
-        let Restoration {
-            storage,
-            origin,
-            mut params,
-            segment_bytes,
-            salt,
-        } = self;
-        let lsn = origin.lsn;
+        let (storage, lsn) = (&self.storage, self.resume.writer.position.lsn);
         assert_eq!(
             (snapshot.start, snapshot.end),
             (lsn, lsn),
@@ -189,51 +182,16 @@ impl<S: Storage> Restoration<S> {
         storage
             .rename(Dir::Snap, &snapshot.temporary, &name)
             .map_err(|error| OpenError::space(format!("renaming snap/{name}"), 0, error))?;
-        sync_directory(&storage, Dir::Snap)?;
+        sync_directory(storage, Dir::Snap)?;
 
-        let surplus = origin.history.len().saturating_sub(HISTORY_MAX - 1);
         // The file is created by its first update, after EpochStart is synced.
-        let control = ControlFile::adopt(
-            storage.clone(),
-            Control {
-                node: origin.node,
-                cluster: origin.cluster,
-                role: Role::Primary,
-                history: origin.history[surplus..].to_vec(),
-                newest_snapshot: Some(lsn),
-                newest_segment: Some(lsn),
-                ..Control::default()
-            },
-        );
-        let position = Position {
-            segment_first: lsn,
-            segment_bytes,
-            offset: SEGMENT_HEADER_BYTES as u64,
-            lsn,
-            holds_record: false,
-            last_seal: false,
-            last_record_crc: origin.last_record_crc,
-            log_time: origin.log_time,
-        };
-        let writer = WriterPosition {
-            position,
-            salt,
-            segment_crc: 0,
-            synced: lsn,
-            epoch: origin.epoch(),
-        };
-        params.now = origin.log_time;
-        let resume = Resume {
-            writer,
-            spares: Vec::new(),
-            epoch_number: Some(origin.highest_epoch.saturating_add(1)),
-        };
+        let control = ControlFile::adopt(storage.clone(), self.control);
         resume_log(
-            &storage,
+            storage,
             control,
-            resume,
+            self.resume,
             EpochReason::Restore,
-            params,
+            self.params,
             Vec::new(),
         )
     }

@@ -1,13 +1,10 @@
-//! Creates and opens segment files.
+//! Creates segment files.
 
-use std::io;
-
-use idem_protocol::Lsn;
 use idem_protocol::wal::{SEGMENT_HEADER_BYTES, SegmentHeader, segment_name};
 
 use crate::error::WriteError;
 use crate::storage::durable::{sync_directory, sync_file, widen, write_all_at, zero_fill};
-use crate::storage::{Dir, Storage, StorageFile};
+use crate::storage::{Dir, Storage};
 
 /// The name of a segment until its header is synced. A start removes this file or reuses it as a spare.
 pub const NEW_SEGMENT_TEMPORARY: &str = "new.tmp";
@@ -35,11 +32,4 @@ pub fn create_segment<S: Storage>(
         .map_err(WriteError::Retry)?;
     sync_directory(storage, Dir::Wal)?;
     Ok(file)
-}
-
-/// Opens the segment that begins at `first` for writing; returns the file and its length.
-pub(crate) fn open_segment<S: Storage>(storage: &S, first: Lsn) -> io::Result<(S::File, u64)> {
-    let file = storage.open_write(Dir::Wal, &segment_name(first))?;
-    let bytes = file.len()?;
-    Ok((file, bytes))
 }

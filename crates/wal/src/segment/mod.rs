@@ -13,7 +13,6 @@ mod rotation;
 mod spares;
 
 pub(crate) use active::{ActiveSegment, Cursor};
-pub(crate) use file::open_segment;
 pub use file::{NEW_SEGMENT_TEMPORARY, create_segment};
 pub(crate) use rotation::Rotation;
 pub use spares::{SPARE_PREFIX, make_spare, spare_name};

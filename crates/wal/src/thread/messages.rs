@@ -2,7 +2,7 @@
 
 use idem_protocol::Lsn;
 
-use crate::batch::{Group, Seal};
+use crate::batch::Group;
 
 /// When the log is synced (appendfsync).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum Job {
     /// Write the group, and sync it according to the policy.
     Group(Group),
     /// Append a seal and sync it.
-    Seal(Seal),
+    Seal,
     /// Sync now.
     Sync,
     /// Change the policy, and sync any unsynced records now.

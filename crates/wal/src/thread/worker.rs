@@ -70,11 +70,6 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         self.closed
     }
 
-    /// The underlying writer.
-    pub fn writer(&self) -> &LogWriter<S> {
-        &self.writer
-    }
-
     /// Runs a job. An error means that the process must exit.
     pub fn handle(&mut self, job: Job, events: &dyn Fn(WalEvent)) -> Result<(), String> {
         assert!(
@@ -114,7 +109,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
     ) -> Result<(), String> {
         let done = match &mut job {
             Job::Group(group) => self.writer.write(group),
-            Job::Seal(_) => self.seal(),
+            Job::Seal => self.seal(),
             Job::Sync | Job::Policy(_) => Ok(()),
             Job::ShutDown => {
                 self.closed = true;
@@ -147,7 +142,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
                 }
                 Ok(())
             }
-            Job::Seal(_) => {
+            Job::Seal => {
                 events(WalEvent::Sealed {
                     synced: self.writer.synced(),
                 });

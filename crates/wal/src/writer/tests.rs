@@ -18,7 +18,7 @@ fn write_sample_log<S: Storage>(log: &mut TestLog<S>) {
     log.writer.sync().unwrap();
     log.write(0).unwrap();
     log.writer.sync().unwrap();
-    log.batch.take_seal().unwrap();
+    assert!(log.batch.take_seal());
     log.writer.seal().unwrap();
     log.write(3790).unwrap();
     log.make_spare(SEGMENT_BYTES);
@@ -192,7 +192,7 @@ fn a_seal_is_written_once_and_synced_before_the_next_frame() {
     let (disk, mut log) = new_log();
     log.write(1).unwrap();
     log.writer.sync().unwrap();
-    log.batch.take_seal().unwrap();
+    assert!(log.batch.take_seal());
     log.writer.seal().unwrap();
     log.writer.seal().unwrap();
     let mut group = log.group(1);
@@ -250,32 +250,17 @@ fn resume_fails_on_a_missing_or_short_segment() {
     drop(log);
     let name = "00000000000000000000.wal";
     let at = |segment_bytes| WriterPosition {
-        position: Position {
-            segment_first: Lsn::ZERO,
-            segment_bytes,
-            offset: 4096,
-            lsn: Lsn::ZERO,
-            holds_record: false,
-            last_seal: false,
-            last_record_crc: 0,
-            log_time: idem_protocol::UnixMs::ZERO,
-        },
+        position: Position::empty(Lsn::ZERO, segment_bytes),
         salt: Salt([1; 8]),
         segment_crc: 0,
-        synced: Lsn::ZERO,
         epoch: EPOCH,
     };
     let resume = |disk: &SimDisk, segment_bytes| {
         let control = ControlFile::adopt(disk.storage(), parse_control(disk));
-        let params = WriterParams {
-            node: NODE,
-            cluster: CLUSTER,
-        };
         LogWriter::resume(
             disk.storage(),
             control,
             at(segment_bytes),
-            params,
             crate::testing::salts(1),
         )
     };

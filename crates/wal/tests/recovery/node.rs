@@ -270,7 +270,7 @@ impl Node {
             Policy::Everysec => self.sync(model)?,
             Policy::Always => {}
         }
-        if self.batch.take_seal().is_some() {
+        if self.batch.take_seal() {
             self.writer.seal().map_err(step_error)?;
             self.sync(model)?;
         }

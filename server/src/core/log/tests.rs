@@ -16,7 +16,6 @@ fn log(segment: u64, free: u64, spares: &[u64]) -> ServerLog {
         segment_bytes: 8192 + free * MIB,
         offset: 8192,
         lsn: Lsn::new(100),
-        holds_record: true,
         last_seal: false,
         last_record_crc: 0,
         log_time: UnixMs::ZERO,

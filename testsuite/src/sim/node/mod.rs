@@ -330,7 +330,7 @@ impl Process {
         let now = env.boot_time();
         self.end_senders(env, "timed out", |sender| sender.has_timed_out(now))?;
         let log = &mut self.log.opened;
-        if !log.writer.is_dirty() && env.rng.chance(30) && log.batch.take_seal().is_some() {
+        if !log.writer.is_dirty() && env.rng.chance(30) && log.batch.take_seal() {
             log.writer.seal()?;
         }
         Ok(())

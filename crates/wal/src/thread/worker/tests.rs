@@ -215,9 +215,9 @@ fn everysec_also_syncs_on_request_and_around_a_seal() {
     fixture.submit(Job::Sync).unwrap();
     assert_eq!(fixture.events(), [format!("sync {RECORD} {RECORD}")]);
     fixture.write().unwrap();
-    let seal = fixture.batch.take_seal().unwrap();
+    assert!(fixture.batch.take_seal());
     fixture.disk.start_trace();
-    fixture.submit(Job::Seal(seal)).unwrap();
+    fixture.submit(Job::Seal).unwrap();
     let operations: Vec<String> = fixture
         .disk
         .trace()
@@ -311,7 +311,7 @@ fn shutdown_writes_the_clean_mark_or_reports_the_error() {
     assert!(fixture.worker.is_closed());
     assert_eq!(
         parse_control(&fixture.disk).clean_end,
-        Some(fixture.worker.writer().written())
+        Some(fixture.worker.writer.written())
     );
 
     let mut fixture = Fixture::new(Policy::Everysec);
