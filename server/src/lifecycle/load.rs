@@ -346,7 +346,7 @@ impl Loader {
         let snapshot = report
             .snapshot
             .as_ref()
-            .map(|snapshot| (snapshot.start, snapshot.bytes));
+            .map(|snapshot| (snapshot.header.start_lsn, snapshot.bytes));
         let params = open_params(clock.now(), self.options.wal_segment_bytes);
         let opened = recovery::open(&storage, report, params).map_err(|error| {
             StartError::failure(format!(

@@ -223,7 +223,7 @@ fn refusal(report: &LogReport, options: &Options, by_option: bool) -> String {
     }
     let mut reasons: Vec<_> = report.reasons().collect();
     // Several findings can describe the same corrupt record.
-    reasons.dedup_by(|a, b| a.found_crc.is_some() && a.location == b.location);
+    reasons.dedup_by(|a, b| a.crcs.is_some() && a.location == b.location);
     for finding in reasons {
         write!(text, "\n  {}", describe(finding)).expect("a string takes every write");
     }
@@ -257,7 +257,7 @@ fn describe(finding: &Finding) -> String {
     if let Some(lsn) = finding.known_durable_lsn {
         add(format_args!("; known durable up to lsn {lsn}"));
     }
-    if let (Some(expected), Some(found)) = (finding.expected_crc, finding.found_crc) {
+    if let Some((expected, found)) = finding.crcs {
         add(format_args!("; expected crc {expected:08x}, found {found:08x}"));
     }
     text

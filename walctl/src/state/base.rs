@@ -30,7 +30,12 @@ pub(super) fn choose(source: &Source, target: Target, report: &LogReport) -> Res
         // Like the server, walctl prefers an older snapshot to one whose result files are missing.
         let lacks_files =
             || results::listed_by(source, start).is_ok_and(|files| !results::are_present(source, &files));
-        if report.snapshot.as_ref().is_some_and(|base| base.start < start) && lacks_files() {
+        if report
+            .snapshot
+            .as_ref()
+            .is_some_and(|base| base.header.start_lsn < start)
+            && lacks_files()
+        {
             continue;
         }
         match load_snapshot(source, start, target)? {

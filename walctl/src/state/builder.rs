@@ -183,7 +183,7 @@ impl Builder<'_> {
             .findings
             .iter()
             .filter_map(|finding| finding.known_durable_lsn);
-        let snapshot_end = report.snapshot.as_ref().map(|snapshot| snapshot.end);
+        let snapshot_end = report.snapshot.as_ref().map(|snapshot| snapshot.trailer.end_lsn);
         self.expect_log_up_to(durable.chain(snapshot_end).max().unwrap_or_default())?;
         let clean_end = report.control.as_ref().and_then(|control| control.clean_end);
         let truncated = match &report.end {

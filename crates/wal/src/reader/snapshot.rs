@@ -26,7 +26,7 @@ const TRAILER_BYTES_MAX: u32 = 64 << 20;
 const LIST_BYTES_MAX: usize = 256 << 20;
 
 /// A snapshot that was read to its end and found valid.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     /// The file name.
     pub name: String,

@@ -238,7 +238,7 @@ fn snapshot_finding(name: &str, problem: &SnapshotProblem) -> Finding {
             (FindingKind::Row(Row::H), 0, None)
         }
     };
-    let mut finding = Finding::new(kind, format!("snapshot cannot be used: {problem}"));
-    (finding.expected_crc, finding.found_crc) = crcs.unzip();
-    finding.at(Dir::Snap, name, offset)
+    Finding::new(kind, format!("snapshot cannot be used: {problem}"))
+        .at(Dir::Snap, name, offset)
+        .crcs(crcs)
 }

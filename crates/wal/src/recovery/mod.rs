@@ -57,9 +57,6 @@ pub use epoch::{Opened, epoch_start_bytes};
 pub use error::OpenError;
 pub use open::{begin_copy, create_cluster_log, open};
 pub use params::{OpenParams, VerifyOptions};
-pub use report::{
-    Finding, FindingKind, Location, LogEnd, LogReport, SegmentSummary, SkippedSegment, SnapshotSummary,
-    Verdict,
-};
+pub use report::{Finding, FindingKind, Location, LogEnd, LogReport, SegmentSummary, Verdict};
 pub use sink::{NullSink, RecordLocation, Sink};
 pub use verify::verify_log;

@@ -1,13 +1,12 @@
 //! The result of [`verify_log`](super::verify_log): the verdict, the findings and the end of the log.
 
 use idem_protocol::control::Control;
-use idem_protocol::results::ListedFile;
-use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::Salt;
 use idem_protocol::{Epoch, HistoryEntry, Lsn, UnixMs};
 
 use super::cases::Row;
 use super::tail::TailImage;
+use crate::reader::Snapshot;
 use crate::storage::Dir;
 
 /// The condition of a log.
@@ -110,10 +109,8 @@ pub struct Finding {
     pub lsn: Option<Lsn>,
     /// The lsn up to which the evidence proves durability.
     pub known_durable_lsn: Option<Lsn>,
-    /// The stored CRC.
-    pub expected_crc: Option<u32>,
-    /// The CRC computed from the data.
-    pub found_crc: Option<u32>,
+    /// The stored CRC, and the CRC computed from the data.
+    pub crcs: Option<(u32, u32)>,
 }
 
 impl Finding {
@@ -124,8 +121,7 @@ impl Finding {
             location: None,
             lsn: None,
             known_durable_lsn: None,
-            expected_crc: None,
-            found_crc: None,
+            crcs: None,
         }
     }
 
@@ -148,9 +144,8 @@ impl Finding {
         self
     }
 
-    pub(crate) fn crcs(mut self, expected: u32, found: u32) -> Self {
-        self.expected_crc = Some(expected);
-        self.found_crc = Some(found);
+    pub(crate) fn crcs(mut self, crcs: Option<(u32, u32)>) -> Self {
+        self.crcs = crcs;
         self
     }
 }
@@ -174,38 +169,6 @@ pub struct SegmentSummary {
     pub file_bytes: u64,
     /// The file offset after the last valid frame.
     pub used_bytes: u64,
-}
-
-/// A segment that was not scanned, because it is below the base snapshot or after L.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SkippedSegment {
-    /// The file name.
-    pub name: String,
-    /// The first lsn, from the file name.
-    pub first: Lsn,
-    /// The end lsn and the CRC-32 of the records, from the next segment's header.
-    pub sealed: Option<(Lsn, u32)>,
-    /// The file length; `None` if the file cannot be read.
-    pub file_bytes: Option<u64>,
-}
-
-/// The base snapshot, from which recovery starts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SnapshotSummary {
-    /// The file name.
-    pub name: String,
-    /// The lsn at which replay starts.
-    pub start: Lsn,
-    /// The end lsn. The log was durable up to here.
-    pub end: Lsn,
-    /// The number of items.
-    pub items: u64,
-    /// The file length.
-    pub bytes: u64,
-    /// The decoded trailer.
-    pub trailer: SnapshotTrailer,
-    /// The result files that it lists.
-    pub files: Vec<ListedFile>,
 }
 
 /// The position L, and the state that a writer needs to append there.
@@ -254,18 +217,18 @@ pub struct LogReport {
     pub log_time: UnixMs,
     /// The number of records in the valid frames that were scanned.
     pub records: u64,
-    /// Segments that lie wholly below the snapshot, oldest first.
-    pub skipped_segments: Vec<SkippedSegment>,
-    /// Required segments that the scan did not reach or could not read, oldest first.
-    pub unread_segments: Vec<SkippedSegment>,
+    /// The names of the segments that lie wholly below the snapshot, oldest first.
+    pub skipped_segments: Vec<String>,
+    /// The names of the required segments that the scan did not reach or could not read, oldest first.
+    pub unread_segments: Vec<String>,
     /// All findings, with the reasons for `row` first.
     pub findings: Vec<Finding>,
     /// The scanned segments.
     pub segments: Vec<SegmentSummary>,
     /// The control file, when it could be read.
     pub control: Option<Control>,
-    /// The base snapshot.
-    pub snapshot: Option<SnapshotSummary>,
+    /// The base snapshot, from which recovery starts.
+    pub snapshot: Option<Snapshot>,
     /// EpochStart records that were read, in order.
     pub epochs: Vec<HistoryEntry>,
     /// The position L. `None` for a new directory, or if the scan failed before reaching it.

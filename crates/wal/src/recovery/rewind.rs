@@ -82,7 +82,7 @@ pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
     control.history = merged_history(&control.history, &report.epochs, lsn);
     control.history.retain(|entry| entry.first_lsn < lsn);
     control.newest_segment = Some(segments[0].first);
-    control.newest_snapshot = report.snapshot.as_ref().map(|base| base.start);
+    control.newest_snapshot = report.snapshot.as_ref().map(|base| base.header.start_lsn);
     control.clean_end = None;
 
     // Removing the spares makes room for the copies. It also saves the next start from zeroing them.

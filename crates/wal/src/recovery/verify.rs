@@ -115,7 +115,7 @@ fn scan_without<S: Storage>(
     loop {
         let start = match Scan::new(storage, options, &excluded).run(sink) {
             Outcome::Done(report) => match &report.snapshot {
-                Some(base) if base.end > base_end_max => base.start,
+                Some(base) if base.trailer.end_lsn > base_end_max => base.header.start_lsn,
                 _ => return *report,
             },
             Outcome::SnapshotContradicted(start) => start,

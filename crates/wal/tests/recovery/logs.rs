@@ -144,7 +144,7 @@ pub(crate) fn expect(what: &str, disk: &SimDisk, model: &Model, row: Row) {
         if report
             .snapshot
             .as_ref()
-            .is_none_or(|snapshot| *lsn >= snapshot.start)
+            .is_none_or(|snapshot| *lsn >= snapshot.header.start_lsn)
         {
             assert_eq!(read.records.get(lsn), Some(bytes), "{what}: record {lsn}");
         }

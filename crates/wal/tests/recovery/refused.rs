@@ -341,15 +341,11 @@ fn f_a_destroyed_header_is_reported_for_its_own_segment() {
                 }
                 let reason = report.reasons().next().unwrap();
                 assert!(reason.message.contains("both copies"), "{what}: {reason:?}");
-                assert_ne!(reason.expected_crc, reason.found_crc, "{what}");
-                let unread: Vec<&String> = report.unread_segments.iter().map(|one| &one.name).collect();
-                assert_eq!(unread, names[lost..].iter().collect::<Vec<_>>(), "{what}");
-                let of = |segment: &idem_wal::recovery::SkippedSegment| segment.sealed.map(|(end, _)| end);
-                assert_eq!(
-                    of(&report.unread_segments[0]),
-                    Some(header(&disk, &names[lost + 1]).first_lsn),
+                assert!(
+                    reason.crcs.is_some_and(|(expected, found)| expected != found),
                     "{what}"
                 );
+                assert_eq!(report.unread_segments, names[lost..], "{what}");
             }
         }
     }

@@ -57,7 +57,10 @@ impl Original {
         let report = verify_disk(disk, &mut read);
         assert_eq!(report.verdict, Verdict::Clean, "{:#?}", report.findings);
         assert!(report.end_lsn >= lsn && !report.is_truncated());
-        let start = report.snapshot.as_ref().map_or(Lsn::ZERO, |base| base.start);
+        let start = report
+            .snapshot
+            .as_ref()
+            .map_or(Lsn::ZERO, |base| base.header.start_lsn);
         assert!(
             read.records
                 .iter()
@@ -77,9 +80,13 @@ impl Original {
             assert_eq!(report.control, self.report.control);
             return false;
         }
-        let base = self.report.snapshot.clone().filter(|base| base.end <= lsn);
+        let base = self
+            .report
+            .snapshot
+            .clone()
+            .filter(|base| base.trailer.end_lsn <= lsn);
         let mut control = Control {
-            newest_snapshot: base.as_ref().map(|base| base.start),
+            newest_snapshot: base.as_ref().map(|base| base.header.start_lsn),
             newest_segment: report.segments.last().map(|segment| segment.first),
             clean_end: Some(lsn),
             ..self.report.control.clone().unwrap()

@@ -45,7 +45,7 @@ fn log_time_is_the_time_of_the_last_record_before_the_damage() {
             disk.flip(Dir::Wal, name, at + 4, 1);
             let report = verify_log(&disk.storage(), &VerifyOptions::default(), &mut NullSink);
             check(&format!("{name} at {at}"), &report, first, &ends);
-            below += u32::from(frame.lsn < snapshot.end);
+            below += u32::from(frame.lsn < snapshot.trailer.end_lsn);
         }
     }
     assert!(below > 0, "some damage must be below the end of the snapshot");

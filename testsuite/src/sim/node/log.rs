@@ -130,7 +130,7 @@ impl Replay {
         };
         let report = recovery::verify_log(&disk.storage(), &options, &mut replay);
         if let Some(base) = &report.snapshot {
-            let file = read_file(&disk.storage(), Dir::Snap, &snapshot_name(base.start))?;
+            let file = read_file(&disk.storage(), Dir::Snap, &snapshot_name(base.header.start_lsn))?;
             replay.bytes = [&env.replaced_logs[&file][..], &replay.bytes].concat();
         }
         Ok((replay, report))

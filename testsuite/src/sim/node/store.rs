@@ -53,7 +53,7 @@ impl Store {
         let base = report.snapshot.as_ref();
         spiller.adopt(keyspace, base.map_or(&[], |base| &base.files), &found);
         if let Some(base) = base {
-            schedule.published(base.start, 0);
+            schedule.published(base.header.start_lsn, 0);
         }
         let (control, params) = (log.opened.control.clone(), HousekeepingParams::default());
         Ok(Store {

@@ -3,7 +3,7 @@
 use idem_cli::text::Time;
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::recovery::restore::restore_command;
-use idem_wal::recovery::{Finding, FindingKind, Location, LogReport, Row, SkippedSegment};
+use idem_wal::recovery::{Finding, FindingKind, Location, LogReport, Row};
 use idem_wal::storage::Dir;
 
 use super::deep::DeepReport;
@@ -121,8 +121,9 @@ fn finding_text(finding: &Finding) -> String {
         finding
             .known_durable_lsn
             .map(|lsn| format!("known durable lsn {lsn}")),
-        finding.expected_crc.map(|crc| format!("expected CRC {crc:08x}")),
-        finding.found_crc.map(|crc| format!("found CRC {crc:08x}")),
+        finding
+            .crcs
+            .map(|(expected, found)| format!("expected CRC {expected:08x}, found CRC {found:08x}")),
     ];
     let numbers: Vec<_> = numbers.into_iter().flatten().collect();
     if !numbers.is_empty() {
@@ -147,7 +148,7 @@ fn summary_text(report: &LogReport, deep: Option<&DeepReport>, results: &Results
     if let Some(used) = &report.snapshot {
         text += &format!(
             "\nsnapshot  snap/{}, lsn {} to {}, {} items",
-            used.name, used.start, used.end, used.items
+            used.name, used.header.start_lsn, used.trailer.end_lsn, used.items
         );
     }
     if results.files() > 0 {
@@ -165,11 +166,8 @@ fn summary_text(report: &LogReport, deep: Option<&DeepReport>, results: &Results
 
 fn segment_table(report: &LogReport) -> String {
     let mut rows = Vec::new();
-    for segment in &report.skipped_segments {
-        rows.push(format!(
-            "wal/{}  before the snapshot; only --deep reads it",
-            segment.name
-        ));
+    for name in &report.skipped_segments {
+        rows.push(format!("wal/{name}  before the snapshot; only --deep reads it"));
     }
     for segment in &report.segments {
         let numbers = [
@@ -186,8 +184,8 @@ fn segment_table(report: &LogReport) -> String {
             numbers.map(|number| format!(" {number:>11}")).concat()
         ));
     }
-    for segment in &report.unread_segments {
-        rows.push(format!("wal/{}  not read because of the damage", segment.name));
+    for name in &report.unread_segments {
+        rows.push(format!("wal/{name}  not read because of the damage"));
     }
     if !rows.is_empty() {
         let titles = [
@@ -216,8 +214,8 @@ fn location_json(finding: &Finding) -> Object {
         offset: finding.location.as_ref().map(|at| at.offset),
         lsn: finding.lsn.map(Lsn::get),
         known_durable_lsn: finding.known_durable_lsn.map(Lsn::get),
-        expected_crc: finding.expected_crc,
-        found_crc: finding.found_crc,
+        expected_crc: finding.crcs.map(|(expected, _)| expected),
+        found_crc: finding.crcs.map(|(_, found)| found),
     }
 }
 
@@ -228,13 +226,8 @@ fn verdict_json(
     results: &ResultsReport,
 ) -> Object {
     let reason = report.reasons().next();
-    let names = |segments: &[SkippedSegment]| -> Option<Vec<_>> {
-        (!segments.is_empty()).then(|| {
-            segments
-                .iter()
-                .map(|segment| Dir::Wal.join(&segment.name))
-                .collect()
-        })
+    let names = |names: &[String]| -> Option<Vec<_>> {
+        (!names.is_empty()).then(|| names.iter().map(|name| Dir::Wal.join(name)).collect())
     };
     let segments = report.segments.iter().map(|segment| {
         object! {
@@ -254,7 +247,7 @@ fn verdict_json(
     };
     let details = object! {
         snapshot: report.snapshot.as_ref().map(|used| object! {
-            file: Dir::Snap.join(&used.name), start_lsn: used.start.get(), end_lsn: used.end.get(), items: used.items,
+            file: Dir::Snap.join(&used.name), start_lsn: used.header.start_lsn.get(), end_lsn: used.trailer.end_lsn.get(), items: used.items,
         }),
         results: (results.files() > 0).then(|| object! {
             files: results.files(), damaged_files: results.damaged_files, damaged_keys: results.damaged_keys(),

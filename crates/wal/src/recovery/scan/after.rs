@@ -116,10 +116,10 @@ impl<S: Storage> Scan<'_, S> {
     /// Adds a reason for `row`, located at L.
     fn reason_at(&mut self, reached: &ScanEnd<S>, row: Row, message: String) -> &mut Finding {
         let finding = Finding::reason(row, message);
-        let mut finding = finding
+        let finding = finding
             .at(Dir::Wal, &reached.segment.name, reached.offset)
-            .lsn(reached.lsn);
-        with_crcs(&mut finding, &reached.stop);
+            .lsn(reached.lsn)
+            .crcs(reached.stop.as_ref().and_then(FrameError::crcs));
         self.findings.push(finding);
         self.findings.last_mut().expect("a finding was pushed")
     }
@@ -229,13 +229,5 @@ fn describe(stop: &Option<FrameError>) -> String {
         // The finding has the two CRCs in separate fields.
         Some(error) if error.crcs().is_some() => "a record has a wrong CRC".to_owned(),
         Some(FrameError::Payload(_, error)) => format!("a frame with a bad record: {error}"),
-    }
-}
-
-/// Adds the stored and the computed CRC of a bad record to its finding.
-fn with_crcs(finding: &mut Finding, stop: &Option<FrameError>) {
-    if let Some((expected, found)) = stop.as_ref().and_then(FrameError::crcs) {
-        finding.expected_crc = Some(expected);
-        finding.found_crc = Some(found);
     }
 }

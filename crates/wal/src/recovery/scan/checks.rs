@@ -10,7 +10,7 @@ use crate::control::CONTROL_NAME;
 use crate::reader::Snapshot;
 use crate::recovery::cases::Row;
 use crate::recovery::inventory::{self, ControlStatus, SegmentFile, Snapshots};
-use crate::recovery::report::{Finding, FindingKind, SkippedSegment};
+use crate::recovery::report::{Finding, FindingKind};
 use crate::storage::{Dir, Storage};
 
 impl<S: Storage> Scan<'_, S> {
@@ -181,7 +181,8 @@ impl<S: Storage> Scan<'_, S> {
     /// `kept` is the first segment that the scan reads.
     pub(super) fn check_skipped(&mut self, kept: &[SegmentFile]) {
         let below = kept.len().saturating_sub(1);
-        self.skipped.extend(unread(kept).take(below));
+        self.skipped
+            .extend(kept[..below].iter().map(|segment| segment.name.clone()));
         for pair in kept.windows(2) {
             let [before, segment] = pair else { continue };
             let named = segment.header().and_then(|header| header.predecessor);
@@ -227,29 +228,10 @@ impl<S: Storage> Scan<'_, S> {
     }
 }
 
-/// Describes segments from their names and headers alone.
-pub(super) fn unread(segments: &[SegmentFile]) -> impl Iterator<Item = SkippedSegment> {
-    segments.iter().enumerate().map(|(index, segment)| {
-        let next = segments.get(index + 1).and_then(SegmentFile::header);
-        let named = next.and_then(|header| header.predecessor);
-        SkippedSegment {
-            name: segment.name.clone(),
-            first: segment.first,
-            sealed: named
-                .filter(|predecessor| predecessor.first_lsn == segment.first)
-                .map(|predecessor| (predecessor.end_lsn, predecessor.crc)),
-            file_bytes: segment.read.as_ref().ok().map(|(bytes, _)| *bytes),
-        }
-    })
-}
-
 /// The finding for a segment whose header copies are both damaged.
 fn header_lost(segment: &SegmentFile, message: &str) -> Finding {
-    let mut finding = Finding::reason(Row::F, message)
+    Finding::reason(Row::F, message)
         .at(Dir::Wal, &segment.name, 0)
-        .lsn(segment.first);
-    if let Some((written, found)) = segment.read.as_ref().ok().and_then(|(_, page)| page.crcs) {
-        finding = finding.crcs(written, found);
-    }
-    finding
+        .lsn(segment.first)
+        .crcs(segment.read.as_ref().ok().and_then(|(_, page)| page.crcs))
 }

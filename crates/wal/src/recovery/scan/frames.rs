@@ -5,7 +5,6 @@ use std::io;
 use idem_protocol::wal::{BodyError, Opcode, Predecessor, RawRecord, Record, scan};
 use idem_protocol::{HistoryEntry, Lsn};
 
-use super::checks::unread;
 use super::state::{Scan, ScanEnd, UnsyncedFrame};
 use crate::reader::{Frame, FrameError, SegmentReader, Step};
 use crate::recovery::cases::Row;
@@ -26,7 +25,7 @@ impl<S: Storage> Scan<'_, S> {
         if let Some(header) = segments[0].header() {
             self.epoch = header.epoch;
         }
-        self.unread = unread(&segments).collect();
+        self.unread = segments.iter().map(|segment| segment.name.clone()).collect();
         let mut segments = segments.into_iter().peekable();
         loop {
             let segment = segments.next().expect("the loop returns at the newest segment");
@@ -129,7 +128,7 @@ impl<S: Storage> Scan<'_, S> {
             let message = "the records do not match the checksum in the next segment's header";
             let finding = Finding::reason(Row::F, message).at(Dir::Wal, name, 0).lsn(lsn);
             self.findings
-                .push(finding.crcs(expected.crc, reached.segment_crc));
+                .push(finding.crcs(Some((expected.crc, reached.segment_crc))));
         }
         lsn == end
     }

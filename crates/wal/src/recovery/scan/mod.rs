@@ -14,7 +14,7 @@ pub(super) use self::state::Scan;
 use self::state::ScanEnd;
 use super::cases::Row;
 use super::inventory::{self, ControlStatus, SegmentFile, Snapshots};
-use super::report::{Finding, FindingKind, LogEnd, LogReport, SnapshotSummary};
+use super::report::{Finding, FindingKind, LogEnd, LogReport};
 use super::sink::Sink;
 use crate::reader::snapshot;
 use crate::results;
@@ -159,15 +159,7 @@ impl<S: Storage> Scan<'_, S> {
         let mut report = self.report(row, end, lsn);
         report.control = control;
         report.uninitialized = uninitialized;
-        report.snapshot = snapshots.used.map(|used| SnapshotSummary {
-            name: used.name,
-            start: used.header.start_lsn,
-            end: used.trailer.end_lsn,
-            items: used.items,
-            bytes: used.bytes,
-            trailer: used.trailer,
-            files: used.files,
-        });
+        report.snapshot = snapshots.used;
         Outcome::Done(Box::new(report))
     }
 

@@ -8,7 +8,7 @@ use crate::reader::{FrameError, SegmentReader};
 use crate::recovery::cases::{Evidence, Row};
 use crate::recovery::inventory::{Exclusion, SegmentFile};
 use crate::recovery::params::VerifyOptions;
-use crate::recovery::report::{Finding, FindingKind, SegmentSummary, SkippedSegment};
+use crate::recovery::report::{Finding, FindingKind, SegmentSummary};
 use crate::recovery::tail::TailImage;
 use crate::storage::{Dir, Storage};
 
@@ -23,9 +23,9 @@ pub(in crate::recovery) struct Scan<'a, S: Storage> {
     pub(super) epochs: Vec<HistoryEntry>,
     pub(super) records: u64,
     /// Segments wholly below the base snapshot.
-    pub(super) skipped: Vec<SkippedSegment>,
+    pub(super) skipped: Vec<String>,
     /// Segments that the scan has not read yet.
-    pub(super) unread: VecDeque<SkippedSegment>,
+    pub(super) unread: VecDeque<String>,
     /// Live directories only: the frames above the highest synced mark so far.
     pub(super) unsynced: VecDeque<UnsyncedFrame>,
     /// Live directories only: the time of the newest record below that mark.
