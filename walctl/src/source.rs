@@ -230,10 +230,6 @@ impl Storage for Source {
         }
     }
 
-    fn obstacle(&self, dir: Dir, name: &str) -> io::Result<Option<String>> {
-        self.disk.obstacle(dir, name)
-    }
-
     fn available_bytes(&self) -> io::Result<u64> {
         self.disk.available_bytes()
     }

@@ -6,7 +6,6 @@
 use std::io;
 
 use super::error::OpenError;
-use super::report::{Finding, FindingKind};
 use crate::batch::{COMPLETION_BYTES, SPARES_READY, Spare};
 use crate::control::CONTROL_TEMPORARY;
 use crate::error::FatalError;
@@ -131,23 +130,4 @@ fn unshared_bytes<S: Storage>(storage: &S, name: &str) -> Option<u64> {
         return None;
     }
     storage.open(Dir::Wal, name).ok()?.len().ok()
-}
-
-/// Returns a warning for each leftover that [`clean_up`] would fail to remove.
-pub(super) fn obstacles<S: Storage>(storage: &S) -> Vec<Finding> {
-    let warning = |(dir, name): (Dir, String)| {
-        let problem = storage
-            .obstacle(dir, &name)
-            .unwrap_or_else(|error| Some(format!("it cannot be inspected ({error})")))?;
-        let message = format!(
-            "{problem}: a start fails because this name is reserved for a temporary file; move it away"
-        );
-        Some(Finding::new(FindingKind::Warning, message).at(dir, &name, 0))
-    };
-    // The verdict already reports a directory that cannot be listed.
-    list(storage)
-        .unwrap_or_default()
-        .into_iter()
-        .filter_map(warning)
-        .collect()
 }

@@ -4,7 +4,6 @@ use idem_protocol::Lsn;
 
 use super::cases::Row;
 use super::inventory::Exclusion;
-use super::leftovers;
 use super::params::VerifyOptions;
 use super::report::{Finding, FindingKind, LogReport};
 use super::scan::{Outcome, Scan};
@@ -34,7 +33,6 @@ pub fn verify_log<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut d
     if options.live && !report.row.refuses() && report.row != Row::New {
         limit_to_synced(&mut report);
     }
-    report.findings.extend(leftovers::obstacles(storage));
     if !report.row.refuses()
         && let Err(error) = storage.list(Dir::Root)
     {

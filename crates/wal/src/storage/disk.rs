@@ -285,11 +285,6 @@ impl Storage for DiskStorage {
             .with(dir, |directory| regular::is_unshared(directory, name))
     }
 
-    fn obstacle(&self, dir: Dir, name: &str) -> io::Result<Option<String>> {
-        self.handles
-            .with(dir, |directory| regular::obstacle(directory, name))
-    }
-
     fn sync_dir(&self, dir: Dir) -> io::Result<()> {
         #[cfg(feature = "sabotage")]
         if self.no_directory_sync {

@@ -86,11 +86,6 @@ pub trait Storage: Clone + Send + Sync + 'static {
         let _ = (dir, name);
         Ok(true)
     }
-    /// Explains why [`Storage::remove`] would fail. Returns `None` if the entry is removable or missing.
-    fn obstacle(&self, dir: Dir, name: &str) -> io::Result<Option<String>> {
-        let _ = (dir, name);
-        Ok(None)
-    }
     /// Makes the entries of `dir` durable. An error is fatal.
     fn sync_dir(&self, dir: Dir) -> io::Result<()>;
     /// Creates `dir` if it is missing. It is durable after a sync of [`Dir::Root`].

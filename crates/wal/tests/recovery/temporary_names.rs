@@ -1,6 +1,6 @@
 //! Unexpected entries under temporary names, on the real file system.
 //!
-//! A start removes them and never writes through them. The verdict warns about an entry that cannot be removed.
+//! A start removes them and never writes through them. An entry that cannot be removed fails the start.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -103,22 +103,13 @@ fn removable_entries_are_removed_without_writing_through_them() {
 }
 
 #[test]
-fn a_non_empty_directory_causes_a_warning_and_a_failed_start() {
+fn a_non_empty_directory_fails_the_start() {
     for name in NAMES {
         let directory = log();
         let data = directory.path().join("data");
         clear(&data.join(name));
         fs::create_dir_all(data.join(name).join("kept")).unwrap();
-        let (warnings, started) = start(&data, Row::B, 1);
-        assert!(
-            warnings.len() == 1 && warnings[0].starts_with(name),
-            "{warnings:?}"
-        );
-        assert!(
-            warnings[0].contains("a directory that is not empty"),
-            "{warnings:?}"
-        );
-        assert!(warnings[0].contains("a start fails"), "{warnings:?}");
+        let (_, started) = start(&data, Row::B, 1);
         let error = started.unwrap_err();
         assert!(
             error.contains(name) && error.contains("not empty"),
@@ -132,8 +123,7 @@ fn a_non_empty_directory_causes_a_warning_and_a_failed_start() {
 fn the_same_rules_apply_to_a_new_directory() {
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir_all(directory.path().join("wal/new.tmp/kept")).unwrap();
-    let (warnings, started) = start(directory.path(), Row::New, 1);
-    assert_eq!(warnings.len(), 1);
+    let (_, started) = start(directory.path(), Row::New, 1);
     assert!(started.unwrap_err().contains("wal/new.tmp"));
     fs::remove_dir(directory.path().join("wal/new.tmp/kept")).unwrap();
     assert_eq!(start(directory.path(), Row::New, 1), (vec![], Ok(())));

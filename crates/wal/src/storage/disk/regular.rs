@@ -66,24 +66,6 @@ pub(super) fn is_unshared(directory: impl AsFd, name: &str) -> io::Result<bool> 
     Ok(FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile && stat.st_nlink == 1)
 }
 
-/// Explains why [`remove`] would fail. Returns `None` if the entry is removable or missing.
-pub(super) fn obstacle(directory: impl AsFd, name: &str) -> io::Result<Option<String>> {
-    match is_directory(&directory, name) {
-        Ok(true) => {}
-        Ok(false) => return Ok(None),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    }
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let subdir = openat(&directory, name, flags, Mode::empty())?;
-    for entry in rustix::fs::Dir::read_from(subdir)? {
-        if !matches!(entry?.file_name().to_bytes(), b"." | b"..") {
-            return Ok(Some(NOT_EMPTY.to_owned()));
-        }
-    }
-    Ok(None)
-}
-
 const NOT_EMPTY: &str = "it is a directory that is not empty";
 
 fn is_directory(directory: impl AsFd, name: &str) -> io::Result<bool> {

@@ -183,7 +183,6 @@ fn create_never_writes_through_an_existing_entry() {
         let is_unshared = storage.is_unshared(Dir::Root, "a").ok();
         let expected = (kind != "nothing").then_some(kind == "a file");
         assert_eq!(is_unshared, expected, "{kind}");
-        assert_eq!(storage.obstacle(Dir::Root, "a").unwrap(), None, "{kind}");
         let file = storage.create(Dir::Root, "a").unwrap();
         file.write_at(0, b"new").unwrap();
         assert_eq!(fs::read(path.join("a")).unwrap(), b"new", "{kind}");
@@ -199,8 +198,7 @@ fn create_never_writes_through_an_existing_entry() {
     }
     // A non-empty directory is never removed.
     fs::create_dir_all(path.join("a/b")).unwrap();
-    let message = storage.obstacle(Dir::Root, "a").unwrap().unwrap();
-    assert_eq!(message, "it is a directory that is not empty");
+    let message = "it is a directory that is not empty";
     for failed in [
         storage.create(Dir::Root, "a").map(drop),
         storage.remove(Dir::Root, "a"),
