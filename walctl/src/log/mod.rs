@@ -244,8 +244,8 @@ impl Log {
         }
         match self.reader.skip_damage(live) {
             Ok(Resync::Retry) => {}
-            Ok(Resync::Gap(skipped)) => self.push_gap(gap.up_to(skipped.to)),
-            Ok(Resync::DamagedFrame { file, frame, .. }) if self.salvage => {
+            Ok(Resync::At(to)) => self.push_gap(gap.up_to(to)),
+            Ok(Resync::DamagedFrame { file, frame }) if self.salvage => {
                 let header = frame.header;
                 self.queue.load(self.source.segment_label(file), &frame)?;
                 self.push_frame(header, true);
@@ -267,23 +267,17 @@ impl Log {
         // A lack of memory is not damage. Skipping would drop valid records.
         let skipped = match error.kind() {
             io::ErrorKind::OutOfMemory => None,
-            _ => self.reader.skip_unreadable(&error).context("reading the log")?,
+            _ => self.reader.skip_unreadable().context("reading the log")?,
         };
         let Some(skipped) = skipped else {
             return Err(error).context(format_args!("reading the log at lsn {}", self.lsn()));
         };
-        let file = self.source.segment_label(&skipped.gap.file);
+        let file = self.source.segment_label(&skipped.file);
         let message = format!("read failed: {error}");
-        let gap = Gap::new(
-            Cause::Unreadable,
-            &file,
-            skipped.gap.offset,
-            skipped.gap.from,
-            message,
-        );
-        self.queue.finished = !skipped.follows;
+        let gap = Gap::new(Cause::Unreadable, &file, skipped.offset, skipped.from, message);
+        self.queue.finished = skipped.to.is_none();
         self.push_gap(Gap {
-            to: skipped.follows.then_some(skipped.gap.to),
+            to: skipped.to,
             ..gap
         });
         Ok(())

@@ -18,7 +18,6 @@ mod refresh;
 mod resync;
 
 use std::io;
-use std::sync::Arc;
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::{
@@ -26,10 +25,10 @@ use idem_protocol::wal::{
 };
 
 use super::segment::{Frame, FrameError, HeaderPage, SegmentReader, Step};
-use crate::storage::{Dir, Storage, StorageFile};
+use crate::storage::{Dir, Storage};
 
 pub use refresh::Refresh;
-pub use resync::{Gap, Resync, Unreadable};
+pub use resync::{Resync, Unreadable};
 
 /// Reads frames across segments.
 pub struct LogReader<S: Storage> {
@@ -51,14 +50,13 @@ pub struct LogReader<S: Storage> {
 struct Current<F> {
     first: Lsn,
     name: String,
-    file: Arc<F>,
-    reader: SegmentReader<Arc<F>>,
+    reader: SegmentReader<F>,
 }
 
 /// A segment that is open and not read yet.
 struct Next<F> {
     first: Lsn,
-    file: Arc<F>,
+    file: F,
 }
 
 /// The result of [`LogReader::next_step`].
@@ -204,13 +202,10 @@ impl<S: Storage> LogReader<S> {
                 segments_left: self.unopened.len(),
             }));
         };
-        self.current = Some(Current {
-            first: next.first,
-            name,
-            file: next.file.clone(),
-            reader: SegmentReader::new(next.file.clone(), header)?,
-        });
-        self.next = None;
+        let Next { first, file } = self.next.take().expect("checked above");
+        // After an error, the segment is still the next one.
+        let reader = SegmentReader::new(file, header).inspect_err(|_| self.unopened.push(first))?;
+        self.current = Some(Current { first, name, reader });
         self.removed = false;
         // An error here recurs when that segment is needed. The current segment is read first.
         self.prefetch_next().ok();
@@ -298,7 +293,6 @@ impl<S: Storage> LogReader<S> {
         {
             match self.storage.open(Dir::Wal, &segment_name(first)) {
                 Ok(file) => {
-                    let file = Arc::new(file);
                     self.next = Some(Next { first, file });
                     self.unopened.pop();
                 }
@@ -314,29 +308,6 @@ impl<S: Storage> LogReader<S> {
             }
         }
         Ok(())
-    }
-}
-
-/// Lets a reader and its owner share one open file.
-impl<F: StorageFile> StorageFile for Arc<F> {
-    fn len(&self) -> io::Result<u64> {
-        (**self).len()
-    }
-
-    fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        (**self).read_at(offset, buf)
-    }
-
-    fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<usize> {
-        (**self).write_at(offset, buf)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        (**self).sync_data()
-    }
-
-    fn set_len(&self, bytes: u64) -> io::Result<()> {
-        (**self).set_len(bytes)
     }
 }
 

@@ -17,7 +17,7 @@ pub mod snapshot;
 mod tail;
 mod window;
 
-pub use log::{Gap, LogReader, LogRecord, LogStep, Refresh, Resync, Unreadable, frame_records};
+pub use log::{LogReader, LogRecord, LogStep, Refresh, Resync, Unreadable, frame_records};
 pub use salvage::{DamagedRange, Salvaged, salvage};
 pub(crate) use search::Search;
 pub use segment::{Frame, FrameError, HeaderPage, SegmentReader, Step};

@@ -127,14 +127,6 @@ const JUMP_BYTES_MAX: u64 = 1 << 20;
 /// The chunk size for verifying an oversized frame.
 const PRECHECK_CHUNK_BYTES: usize = 1 << 20;
 
-/// The result of verifying an oversized payload.
-enum Precheck {
-    Valid,
-    Damaged(PayloadError),
-    /// The file ends inside the payload.
-    Truncated,
-}
-
 /// Whether a writer could have produced a frame of this length.
 pub(crate) fn has_plausible_length(header: &FrameHeader) -> bool {
     u64::from(header.payload_bytes) <= RECORD_BYTES_MAX + REGULAR_FRAME_BYTES_MAX as u64
@@ -206,11 +198,10 @@ impl<F: StorageFile> SegmentReader<F> {
             return Ok(Step::Invalid(outside));
         };
         if unpadded > REGULAR_FRAME_BYTES_MAX {
-            match self.precheck_payload(&header, unpadded)? {
-                Precheck::Valid => self.window.reserve(padded)?,
-                Precheck::Damaged(error) => return Ok(Step::Invalid(FrameError::Payload(header, error))),
-                Precheck::Truncated => return Ok(Step::Invalid(outside)),
+            if let Some(error) = self.precheck_payload(&header, unpadded)? {
+                return Ok(Step::Invalid(error));
             }
+            self.window.reserve(padded)?;
         }
         let offset = self.window.offset();
         let bytes = self.window.peek(padded)?;
@@ -242,7 +233,7 @@ impl<F: StorageFile> SegmentReader<F> {
 
     /// Verifies an oversized payload in chunks. A corrupt length then costs no memory, and validity does not depend on
     /// free memory.
-    fn precheck_payload(&self, header: &FrameHeader, unpadded: usize) -> io::Result<Precheck> {
+    fn precheck_payload(&self, header: &FrameHeader, unpadded: usize) -> io::Result<Option<FrameError>> {
         let mut left = unpadded - FRAME_HEADER_BYTES;
         let mut check = PayloadCheck::new(header, left);
         let mut at = self.window.offset() + FRAME_HEADER_BYTES as u64;
@@ -251,17 +242,18 @@ impl<F: StorageFile> SegmentReader<F> {
             let wanted = left.min(chunk.len());
             let read = self.window.read_at(at, &mut chunk[..wanted])?;
             if read < wanted {
-                return Ok(Precheck::Truncated);
+                return Ok(Some(FrameError::PayloadOutsideFile(*header)));
             }
             if let Err(error) = check.feed(&chunk[..read]) {
-                return Ok(Precheck::Damaged(error));
+                return Ok(Some(FrameError::Payload(*header, error)));
             }
             at += read as u64;
             left -= read;
         }
         Ok(check
             .finish()
-            .map_or_else(Precheck::Damaged, |()| Precheck::Valid))
+            .err()
+            .map(|error| FrameError::Payload(*header, error)))
     }
 
     /// Whether `file` contains the last frame read, at the same offset. A log that was truncated and continued differs,
@@ -302,13 +294,13 @@ impl<F: StorageFile> SegmentReader<F> {
         Search::new(self.offset(), self.lsn, self.header.salt, self.file_bytes())
     }
 
-    /// Finds the next valid frame header, skipping unreadable ranges. Also returns the first read error. A failed read
-    /// can take seconds, so the jump doubles after each failure, up to a limit.
-    pub(crate) fn search_readable(&mut self) -> (Option<(u64, FrameHeader)>, Option<io::Error>) {
+    /// Finds the next valid frame header, skipping unreadable ranges. A failed read can take seconds, so the jump
+    /// doubles after each failure, up to a limit.
+    pub(crate) fn search_readable(&mut self) -> Option<(u64, FrameHeader)> {
         let mut search = self.start_search();
         let (mut offset, end) = (self.offset(), self.file_bytes());
         let (mut chunk, mut step) = (vec![0; PAGE_BYTES], PAGE_BYTES as u64);
-        let (mut first, mut failed) = (None, None);
+        let mut first = None;
         while first.is_none() && offset < end {
             match self.window.read_at(offset, &mut chunk) {
                 Ok(0) => break,
@@ -319,15 +311,14 @@ impl<F: StorageFile> SegmentReader<F> {
                     offset += read as u64;
                     step = PAGE_BYTES as u64;
                 }
-                Err(error) => {
-                    failed.get_or_insert(error);
+                Err(_) => {
                     offset = (offset + step) / PAGE_BYTES as u64 * PAGE_BYTES as u64;
                     search.skip_to(offset);
                     step = (step * 2).min(JUMP_BYTES_MAX);
                 }
             }
         }
-        (first, failed)
+        first
     }
 
     /// Consumes the next frame if its header and lsn are valid. The payload may be damaged or truncated.

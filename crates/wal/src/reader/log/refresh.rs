@@ -41,7 +41,7 @@ impl<S: Storage> LogReader<S> {
             return Ok(Refresh::Unchanged);
         }
         let file = match self.storage.open(Dir::Wal, &segment_name(current.first)) {
-            Ok(file) => std::sync::Arc::new(file),
+            Ok(file) => file,
             // The file was removed after the listing. The next poll classifies the removal.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Refresh::Unchanged),
             Err(error) => return Err(error),
@@ -51,8 +51,7 @@ impl<S: Storage> LogReader<S> {
         if !is_same {
             return Ok(Refresh::Changed);
         }
-        current.reader.continue_in(file.clone())?;
-        current.file = file;
+        current.reader.continue_in(file)?;
         Ok(Refresh::Unchanged)
     }
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::reader::log::LogStep;
 use crate::reader::{Salvaged, frame_records, salvage};
 use crate::storage::sim::{SimDisk, SimStorage};
-use crate::storage::{Dir, Storage};
+use crate::storage::{Dir, Storage, StorageFile};
 use crate::testing::{TestLog, parse_log};
 
 /// The result of reading past all damage.
@@ -34,19 +34,19 @@ fn read(storage: &SimStorage, live: bool) -> Read {
     let mut reader = LogReader::open(storage, Lsn::ZERO).unwrap();
     let mut read = Read::default();
     loop {
-        match reader.next_step().unwrap() {
+        let from = match reader.next_step().unwrap() {
             LogStep::Frame { file, frame } => {
                 let records = frame_records(file, frame).map(|record| (record.raw.lsn, record.raw.end()));
                 read.records.extend(records);
                 continue;
             }
             LogStep::Removed { .. } => panic!("nothing is removed here"),
-            LogStep::End { .. } => {}
-        }
+            LogStep::End { lsn, .. } => lsn,
+        };
         match reader.skip_damage(live).unwrap() {
             Resync::End => return read,
             Resync::Retry => panic!("there is no writer"),
-            Resync::Gap(gap) => read.gaps.push((gap.from, gap.to)),
+            Resync::At(to) => read.gaps.push((from, to)),
             Resync::DamagedFrame { frame, .. } => {
                 for piece in salvage(&frame.header, frame.payload) {
                     match piece {
@@ -221,16 +221,13 @@ fn unreadable_segments_are_skipped() {
                 }
                 Ok(LogStep::Removed { .. }) => panic!("nothing is removed here"),
                 Ok(LogStep::End { .. }) => break,
-                Err(error) => {
-                    let skipped = reader.skip_unreadable(&error).unwrap().unwrap();
-                    assert!(skipped.gap.error.is_some());
-                    files.push(skipped.gap.file.clone());
-                    if skipped.gap.from < skipped.gap.to {
-                        read.gaps.push((skipped.gap.from, skipped.gap.to));
-                    }
-                    assert_eq!(skipped.follows, skipped.gap.file != names[names.len() - 1].1);
-                    if !skipped.follows {
-                        break;
+                Err(_) => {
+                    let skipped = reader.skip_unreadable().unwrap().unwrap();
+                    assert_eq!(skipped.to.is_some(), skipped.file != names[names.len() - 1].1);
+                    files.push(skipped.file);
+                    let Some(to) = skipped.to else { break };
+                    if skipped.from < to {
+                        read.gaps.push((skipped.from, to));
                     }
                 }
             }
