@@ -140,7 +140,7 @@ fn for_each_crash(
 }
 
 fn lose_pages_but_keep_names(disk: &SimDisk) {
-    disk.power_loss(&mut |change| usize::from(matches!(change, Unsynced::Name { .. })));
+    disk.power_loss(&mut |change| usize::from(matches!(change, Unsynced::Name)));
 }
 
 #[test]

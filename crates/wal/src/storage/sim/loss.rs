@@ -1,89 +1,45 @@
 //! The effects of a power loss and of page cache eviction.
 
 use super::super::Dir;
-use super::super::durable::widen;
 use super::platter::{NameOp, Platter, apply_names};
 use std::sync::Arc;
 
 /// A change that [`super::SimDisk::power_loss`] can lose.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsynced {
     /// A dirty page.
     Page {
-        /// `wal/NAME`, the file's newest name.
-        file: String,
-        /// The page's number.
-        page: u64,
         /// The number of versions since the last successful sync.
         versions: usize,
     },
     /// A truncation.
-    Truncation {
-        /// The file's newest name.
-        file: String,
-        /// The new length.
-        bytes: usize,
-    },
+    Truncation,
     /// A directory operation.
-    Name {
-        /// A description, such as `create wal/new.tmp`.
-        operation: String,
-    },
+    Name,
 }
 
 impl Unsynced {
     /// The number of versions that can survive.
     pub fn versions(&self) -> usize {
         match self {
-            Unsynced::Page { versions, .. } => *versions,
-            Unsynced::Truncation { .. } | Unsynced::Name { .. } => 1,
+            Unsynced::Page { versions } => *versions,
+            Unsynced::Truncation | Unsynced::Name => 1,
         }
     }
 }
 
 impl Platter {
-    pub(super) fn unsynced(&self) -> Vec<Unsynced> {
-        let mut all = Vec::new();
-        for file in self.files.values() {
-            if let Some(bytes) = file.truncated_to {
-                all.push(Unsynced::Truncation {
-                    file: file.label.clone(),
-                    bytes,
-                });
-            }
-            for (page, versions) in &file.dirty {
-                let (file, versions) = (file.label.clone(), versions.len());
-                all.push(Unsynced::Page {
-                    file,
-                    page: widen(*page),
-                    versions,
-                });
-            }
-        }
-        for (dir, names) in &self.dirs {
-            all.extend(names.unsynced.iter().map(|op| Unsynced::Name {
-                operation: op.describe(*dir),
-            }));
-        }
-        all
-    }
-
     pub(super) fn power_loss(&mut self, keep: &mut dyn FnMut(&Unsynced) -> usize) {
         let page_bytes = self.page_bytes;
         for file in self.files.values_mut() {
             let file = Arc::make_mut(file);
             if let Some(bytes) = file.truncated_to.take()
-                && keep(&Unsynced::Truncation {
-                    file: file.label.clone(),
-                    bytes,
-                }) > 0
+                && keep(&Unsynced::Truncation) > 0
             {
                 file.durable.truncate(bytes);
             }
             for (page, versions) in std::mem::take(&mut file.dirty) {
                 let change = Unsynced::Page {
-                    file: file.label.clone(),
-                    page: widen(page),
                     versions: versions.len(),
                 };
                 let kept = keep(&change).min(versions.len());
@@ -96,10 +52,7 @@ impl Platter {
         for dir in Dir::ALL {
             let unsynced = std::mem::take(&mut self.names_mut(dir).unsynced);
             for op in unsynced {
-                if keep(&Unsynced::Name {
-                    operation: op.describe(dir),
-                }) == 0
-                {
+                if keep(&Unsynced::Name) == 0 {
                     continue;
                 }
                 match op {
@@ -142,19 +95,5 @@ impl Platter {
             }
         }
         changed
-    }
-}
-
-impl NameOp {
-    fn describe(&self, dir: Dir) -> String {
-        match self {
-            NameOp::Make(made) => format!("make {}", made.path()),
-            NameOp::Names(changes) => match changes.as_slice() {
-                [(from, None), (to, Some(_))] => format!("{} -> {to}", dir.join(from)),
-                [(name, None)] => format!("remove {}", dir.join(name)),
-                [(name, Some(_))] => format!("create {}", dir.join(name)),
-                _ => format!("{} changes in {}", changes.len(), dir.join("")),
-            },
-        }
     }
 }

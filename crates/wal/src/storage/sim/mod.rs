@@ -204,7 +204,12 @@ impl SimDisk {
 
     /// All unsynced changes, in the order in which [`SimDisk::power_loss`] visits them.
     pub fn unsynced(&self) -> Vec<Unsynced> {
-        self.machine().platter.unsynced()
+        let mut all = Vec::new();
+        self.image().0.power_loss(&mut |change| {
+            all.push(*change);
+            0
+        });
+        all
     }
 
     /// Simulates a power loss and starts a new boot.
@@ -223,7 +228,7 @@ impl SimDisk {
         let mut percent = [0, 20, 50, 80, 100][rng.below(5)];
         let names = [0, 50, 100][rng.below(3)];
         self.power_loss(&mut |what| {
-            if let Unsynced::Name { .. } = what {
+            if *what == Unsynced::Name {
                 percent = names;
             }
             if rng.below(100) >= percent {

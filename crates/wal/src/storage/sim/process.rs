@@ -183,19 +183,6 @@ impl SimFile {
             .map(|file| file.label.clone())
             .unwrap_or_default()
     }
-
-    fn sync(&self) -> io::Result<()> {
-        let mut machine = self.storage.alive()?;
-        machine.tick()?;
-        let label = self.label(&machine);
-        machine.note(|| format!("sync {label}"));
-        if machine.sync_fails() {
-            let seed = machine.faults.seed;
-            machine.platter.fail_sync(self.id, seed)?;
-            return Err(broken());
-        }
-        machine.platter.sync_file(self.id)
-    }
 }
 
 impl StorageFile for SimFile {
@@ -262,7 +249,16 @@ impl StorageFile for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.sync()
+        let mut machine = self.storage.alive()?;
+        machine.tick()?;
+        let label = self.label(&machine);
+        machine.note(|| format!("sync {label}"));
+        if machine.sync_fails() {
+            let seed = machine.faults.seed;
+            machine.platter.fail_sync(self.id, seed)?;
+            return Err(broken());
+        }
+        machine.platter.sync_file(self.id)
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {

@@ -41,14 +41,7 @@ fn a_page_can_come_back_as_any_version_since_the_last_sync() {
         storage.sync_dir(Dir::Wal).unwrap();
         write_all_at(&file, 0, &page(2)).unwrap();
         write_all_at(&file, 0, &page(3)).unwrap();
-        assert_eq!(
-            disk.unsynced(),
-            [Unsynced::Page {
-                file: "wal/a".into(),
-                page: 0,
-                versions: 2
-            }]
-        );
+        assert_eq!(disk.unsynced(), [Unsynced::Page { versions: 2 }]);
         disk.power_loss(&mut |_| kept);
         assert_eq!(disk.bytes(Dir::Wal, "a"), Some(expected));
     }
