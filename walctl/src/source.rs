@@ -9,7 +9,7 @@ use idem_protocol::wal::{
 };
 use idem_protocol::{ClusterId, Lsn, NodeId};
 use idem_wal::control::{CONTROL_NAME, read_copies};
-use idem_wal::lock::{Liveness, probe_shared};
+use idem_wal::lock::is_locked;
 use idem_wal::reader::HeaderPage;
 use idem_wal::recovery::rewind::Rewind;
 use idem_wal::results;
@@ -138,7 +138,7 @@ impl Source {
 
     /// Whether a server holds the directory now, or held it when the command started.
     pub(crate) fn is_live(&self) -> bool {
-        self.was_live || matches!(probe_shared(&self.path), Ok(Liveness::Live))
+        self.was_live || is_locked(&self.path).unwrap_or(false)
     }
 
     /// The first lsn of each segment, ascending.

@@ -217,9 +217,8 @@ fn run<S: Storage>(
 pub struct Housekeeper<S: Storage> {
     storage: S,
     control: ControlFile<S>,
-    keep_bytes: u64,
-    next_spare: u32,
-    pins: Pins,
+    /// `first_spare` rises with each new spare.
+    params: HousekeepingParams,
     /// Disables throttling.
     urgent: Arc<AtomicBool>,
     /// Start lsns of snapshots that are known to be valid.
@@ -230,17 +229,10 @@ pub struct Housekeeper<S: Storage> {
 impl<S: Storage> Housekeeper<S> {
     /// Creates a housekeeper that has verified no snapshot yet.
     pub fn new(storage: S, control: ControlFile<S>, params: HousekeepingParams) -> Self {
-        let HousekeepingParams {
-            keep_bytes,
-            first_spare,
-            pins,
-        } = params;
         Housekeeper {
             storage,
             control,
-            keep_bytes,
-            next_spare: first_spare,
-            pins,
+            params,
             urgent: Arc::default(),
             valid: BTreeSet::new(),
             damaged: BTreeSet::new(),
@@ -317,7 +309,7 @@ impl<S: Storage> Housekeeper<S> {
                 stored.err().map(into_retryable).transpose()?;
             }
             Task::NoteDamage(file) => _ = self.damaged.insert(file),
-            Task::SetKeepBytes { bytes } => self.keep_bytes = bytes,
+            Task::SetKeepBytes { bytes } => self.params.keep_bytes = bytes,
             Task::Stop => {}
         }
         let is_gone = |file: &DataFile| {
@@ -332,7 +324,7 @@ impl<S: Storage> Housekeeper<S> {
 
     fn make_spare(&mut self, bytes: u64) -> Result<Spare, WriteError> {
         let spare = Spare {
-            number: self.next_spare,
+            number: self.params.first_spare,
             bytes,
         };
         let mut step_began = Instant::now();
@@ -345,7 +337,7 @@ impl<S: Storage> Housekeeper<S> {
             }
             step_began = Instant::now();
         })?;
-        self.next_spare += 1;
+        self.params.first_spare += 1;
         Ok(spare)
     }
 
@@ -390,9 +382,9 @@ impl<S: Storage> Housekeeper<S> {
             // A snapshot that a restart would not find cannot replace any segment.
             good && is_still_linked(storage, start)
         };
-        let inventory = retention::take_inventory(storage, &mut valid, end, self.keep_bytes);
+        let inventory = retention::take_inventory(storage, &mut valid, end, self.params.keep_bytes);
         let mut inventory = inventory.map_err(WriteError::Retry)?;
-        inventory.pins = self.pins.in_force(end, Instant::now());
+        inventory.pins = self.params.pins.in_force(end, Instant::now());
         inventory.damaged.clone_from(damaged);
         let removals = retention::plan(&inventory);
         retention::execute(storage, &removals, damaged)?;

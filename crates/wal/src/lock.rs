@@ -1,7 +1,7 @@
 //! Allows one server per data directory, with `flock` on the directory itself.
 //!
 //! The kernel releases the lock when the process exits, so there is no stale lock file. Tools only test the lock, with
-//! [`probe_shared`].
+//! [`is_locked`].
 
 use std::fs::File;
 use std::io;
@@ -39,15 +39,6 @@ pub enum LockError {
     Io(#[from] io::Error),
 }
 
-/// Whether a server has a directory open.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Liveness {
-    /// No process holds the lock.
-    Free,
-    /// A server holds the lock and may write at any time.
-    Live,
-}
-
 impl DirLock {
     /// Takes the lock of an existing directory, trying for `wait` (see [`LOCK_WAIT`]).
     pub fn exclusive(path: &Path, wait: Duration) -> Result<DirLock, LockError> {
@@ -77,16 +68,16 @@ impl DirLock {
     }
 }
 
-/// Tests whether a server holds the lock. Does not block.
-pub fn probe_shared(path: &Path) -> io::Result<Liveness> {
+/// Whether a server holds the lock, and may therefore write at any time. Does not block.
+pub fn is_locked(path: &Path) -> io::Result<bool> {
     let directory = open_directory(path)?;
     loop {
         match flock(&directory, FlockOperation::NonBlockingLockShared) {
             Ok(()) => {
                 flock(&directory, FlockOperation::Unlock)?;
-                return Ok(Liveness::Free);
+                return Ok(false);
             }
-            Err(Errno::WOULDBLOCK) => return Ok(Liveness::Live),
+            Err(Errno::WOULDBLOCK) => return Ok(true),
             Err(Errno::INTR) => {}
             Err(errno) => return Err(errno.into()),
         }
@@ -100,13 +91,13 @@ mod tests {
     #[test]
     fn the_lock_is_exclusive_until_dropped() {
         let directory = tempfile::tempdir().unwrap();
-        assert_eq!(probe_shared(directory.path()).unwrap(), Liveness::Free);
+        assert!(!is_locked(directory.path()).unwrap());
         let lock = DirLock::exclusive(directory.path(), LOCK_WAIT).unwrap();
-        assert_eq!(probe_shared(directory.path()).unwrap(), Liveness::Live);
+        assert!(is_locked(directory.path()).unwrap());
         let second = DirLock::exclusive(directory.path(), Duration::ZERO);
         assert!(matches!(second, Err(LockError::Held)));
         drop(lock);
-        assert_eq!(probe_shared(directory.path()).unwrap(), Liveness::Free);
+        assert!(!is_locked(directory.path()).unwrap());
         DirLock::exclusive(directory.path(), Duration::ZERO).unwrap();
     }
 
@@ -147,6 +138,6 @@ mod tests {
             DirLock::exclusive(&missing, Duration::ZERO),
             Err(LockError::Io(_))
         ));
-        assert!(probe_shared(&missing).is_err());
+        assert!(is_locked(&missing).is_err());
     }
 }

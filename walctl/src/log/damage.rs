@@ -6,8 +6,8 @@ use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_protocol::wal::{HeaderError, SEGMENT_HEADER_BYTES};
 use idem_wal::reader::{FrameError, HeaderPage};
-use idem_wal::storage::durable::read_exact_or_end;
-use idem_wal::storage::{Dir, Storage, StorageFile};
+use idem_wal::storage::durable::is_zero_from;
+use idem_wal::storage::{Dir, Storage};
 
 use super::event::{Cause, Gap};
 use crate::source::Source;
@@ -69,16 +69,4 @@ pub(super) fn missing_tail(control: &Control, segment: Option<Lsn>, end: Gap) ->
         || control.newest_segment > segment
         || control.history.iter().any(|epoch| epoch.first_lsn > end.from);
     continued.then_some(Gap { to: clean_end, ..end })
-}
-
-fn is_zero_from(file: &impl StorageFile, mut offset: u64) -> io::Result<bool> {
-    let zeros = vec![0; 1 << 18];
-    let mut chunk = zeros.clone();
-    loop {
-        match read_exact_or_end(file, offset, &mut chunk)? {
-            0 => return Ok(true),
-            read if chunk[..read] != zeros[..read] => return Ok(false),
-            read => offset += read as u64,
-        }
-    }
 }

@@ -3,9 +3,7 @@
 use std::io;
 
 use idem_protocol::control::{Control, SLOT_BYTES};
-use idem_protocol::wal::{
-    HeaderError, SEGMENT_HEADER_BYTES, SegmentHeader, parse_segment_name, segment_name,
-};
+use idem_protocol::wal::{HeaderError, SEGMENT_HEADER_BYTES, SegmentHeader, parse_segment_name};
 use idem_protocol::{ClusterId, Lsn, NodeId};
 
 use super::cases::Row;
@@ -13,7 +11,6 @@ use super::report::{Finding, FindingKind};
 use super::sink::Sink;
 use crate::control::{CONTROL_NAME, read_copies};
 use crate::reader::{HeaderPage, Snapshot, SnapshotProblem, snapshot};
-use crate::storage::durable::is_zero;
 use crate::storage::{Dir, Storage, StorageFile, durable};
 
 /// The result of reading the control file.
@@ -102,18 +99,9 @@ pub(super) fn list_segments<S: Storage>(storage: &S) -> io::Result<(Vec<SegmentF
     Ok((segments, misnamed))
 }
 
-/// True when a file holds nothing but zeros from `from` on.
-pub(super) fn is_zero_from<S: Storage>(storage: &S, name: &str, from: u64) -> io::Result<bool> {
-    let file = storage.open(Dir::Wal, name)?;
-    let mut chunk = vec![0; 1 << 18];
-    let mut offset = from;
-    loop {
-        match durable::read_exact_or_end(&file, offset, &mut chunk)? {
-            0 => return Ok(true),
-            read if !is_zero(&chunk[..read]) => return Ok(false),
-            read => offset += read as u64,
-        }
-    }
+/// Whether only zeros follow the header page of a segment.
+pub(super) fn is_blank<S: Storage>(storage: &S, name: &str) -> io::Result<bool> {
+    durable::is_zero_from(&storage.open(Dir::Wal, name)?, SEGMENT_HEADER_BYTES as u64)
 }
 
 /// Whether the directory is empty or its creation was interrupted. It then has no control file, no snapshots or result
@@ -129,9 +117,7 @@ pub(super) fn is_new<S: Storage>(
     }
     match segments {
         [] => Ok(true),
-        [only] if only.first == Lsn::ZERO => {
-            is_zero_from(storage, &segment_name(Lsn::ZERO), SEGMENT_HEADER_BYTES as u64)
-        }
+        [only] if only.first == Lsn::ZERO => is_blank(storage, &only.name),
         _ => Ok(false),
     }
 }

@@ -18,9 +18,7 @@ pub(crate) fn rewrite_tail<S: Storage>(storage: &S, end: &LogEnd, tail: &TailIma
     let what = || format!("writing {}", storage.describe(Dir::Wal, &end.segment));
     let bytes = end.segment_bytes.saturating_sub(tail.rewrite_from(end.offset));
     let failed = |error: io::Error| OpenError::space(what(), bytes, error);
-    let file = storage
-        .open_write(Dir::Wal, &end.segment)
-        .map_err(|error| OpenError::io(what(), error))?;
+    let file = open_write(storage, Dir::Wal, &end.segment)?;
     let mut at = tail.rewrite_from(end.offset);
     for (offset, bytes) in tail.frames() {
         assert_eq!(offset, at, "retained frames are contiguous");
@@ -40,27 +38,19 @@ pub(crate) fn complete_padding<S: Storage>(storage: &S, end: &LogEnd) -> Result<
         return Ok(());
     }
     let what = || format!("writing {}", storage.describe(Dir::Wal, &end.segment));
-    let file = storage
-        .open_write(Dir::Wal, &end.segment)
-        .map_err(|error| OpenError::io(what(), error))?;
+    let file = open_write(storage, Dir::Wal, &end.segment)?;
     zero_fill(&file, end.offset, to).map_err(|error| OpenError::space(what(), to - end.offset, error))
 }
 
 /// Syncs every file and directory that the verdict accepted.
 pub(crate) fn sync_accepted<S: Storage>(storage: &S, report: &LogReport) -> Result<(), OpenError> {
     for segment in &report.segments {
-        let what = || format!("opening {}", storage.describe(Dir::Wal, &segment.name));
-        let file = storage
-            .open_write(Dir::Wal, &segment.name)
-            .map_err(|error| OpenError::io(what(), error))?;
+        let file = open_write(storage, Dir::Wal, &segment.name)?;
         sync_file(storage, &file, Dir::Wal, &segment.name)?;
     }
     if let Some(snapshot) = &report.snapshot {
         // In a freshly copied directory, the snapshot may exist only in the page cache.
-        let what = || format!("opening {}", storage.describe(Dir::Snap, &snapshot.name));
-        let file = storage
-            .open_write(Dir::Snap, &snapshot.name)
-            .map_err(|error| OpenError::io(what(), error))?;
+        let file = open_write(storage, Dir::Snap, &snapshot.name)?;
         sync_file(storage, &file, Dir::Snap, &snapshot.name)?;
         let mut has_files = false;
         for name in snapshot.files.iter().map(|listed| listed.id.name()) {
@@ -78,4 +68,11 @@ pub(crate) fn sync_accepted<S: Storage>(storage: &S, report: &LogReport) -> Resu
         sync_directory(storage, dir)?;
     }
     Ok(())
+}
+
+fn open_write<S: Storage>(storage: &S, dir: Dir, name: &str) -> Result<S::File, OpenError> {
+    let what = || format!("opening {} for writing", storage.describe(dir, name));
+    storage
+        .open_write(dir, name)
+        .map_err(|error| OpenError::io(what(), error))
 }

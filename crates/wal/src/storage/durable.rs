@@ -60,6 +60,18 @@ pub(crate) fn is_zero(bytes: &[u8]) -> bool {
         .all(|chunk| *chunk == ZEROS[..chunk.len()])
 }
 
+/// Whether a file holds nothing but zeros from `offset` on.
+pub fn is_zero_from(file: &impl StorageFile, mut offset: u64) -> io::Result<bool> {
+    let mut chunk = vec![0; ZERO_CHUNK_BYTES];
+    loop {
+        match read_exact_or_end(file, offset, &mut chunk)? {
+            0 => return Ok(true),
+            read if !is_zero(&chunk[..read]) => return Ok(false),
+            read => offset += widen(read),
+        }
+    }
+}
+
 /// Syncs a file's data. The error includes the path.
 pub fn sync_file<S: Storage>(storage: &S, file: &S::File, dir: Dir, name: &str) -> Result<(), FatalError> {
     file.sync_data()

@@ -80,7 +80,7 @@ impl<S: Storage> Scan<'_, S> {
             return Ok(None);
         }
         let name = newest.name.clone();
-        let zero = inventory::is_zero_from(self.storage, &name, SEGMENT_HEADER_BYTES as u64);
+        let zero = inventory::is_blank(self.storage, &name);
         if zero.map_err(|error| (name.clone(), error))? {
             let finding = Finding::new(
                 FindingKind::Warning,
