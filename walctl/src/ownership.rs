@@ -26,19 +26,6 @@ pub(crate) fn text(record: &Ownership) -> String {
 }
 
 pub(crate) fn json(record: &Ownership) -> Value {
-    let (layout, table) = (&record.layout, &record.layout.slots);
-    let shards = layout.shards.iter().map(|(id, entry)| {
-        let nodes = entry.nodes.iter().map(|node| {
-            json!({ "id": node.id.to_string(), "host": node.host, "port": node.port, "peer_port": node.peer_port })
-        });
-        json!({ "id": id.to_string(), "standing": entry.standing.name(), "nodes": Value::from_iter(nodes) })
-    });
-    let ranges = table.ranges().map(|(slots, assignment)| {
-        json!({
-            "first": slots.start(), "last": slots.end(),
-            "owner": assignment.owner.to_string(), "version": assignment.version,
-        })
-    });
     let open = record.open.as_ref().map(|open| {
         json!({
             "id": open.id.to_string(), "step": open.step.name(),
@@ -51,8 +38,6 @@ pub(crate) fn json(record: &Ownership) -> Value {
         "slots": record.owned.to_string(),
         "move": open,
         "restored_from": record.restored_from.map(|id| id.to_string()),
-        "deployment": layout.deployment.to_string(),
-        "table": Value::from_iter(ranges),
-        "shards": Value::from_iter(shards),
+        "deployment": record.layout.deployment.to_string(),
     })
 }
