@@ -88,7 +88,7 @@ pub fn receive(receiver: &mut Receiver, dir: &Path, params: CopyParams) -> Resul
     })?;
     // A primary that sends log from below the replica's end has found a difference there. The old log may also have the
     // last intact copy of a result.
-    let local = receiver.local();
+    let local = receiver.follower().local();
     let includes_old_log = compare(local, receiver.primary()) == Relation::Prefix
         && log.opened.control.read().newest_snapshot > Some(local.durable)
         && marks::list(&log.storage).is_empty();

@@ -141,7 +141,7 @@ impl Follower {
     }
 
     /// Whether a record has arrived only in part.
-    pub(crate) fn has_partial_record(&self) -> bool {
+    pub fn has_partial_record(&self) -> bool {
         !self.partial.is_empty()
     }
 

@@ -55,19 +55,14 @@ impl Receiver {
         })
     }
 
-    /// The replica's hello.
-    pub(crate) fn local(&self) -> &Hello {
-        self.follower.local()
+    /// The state of the link.
+    pub fn follower(&self) -> &Follower {
+        &self.follower
     }
 
     /// The primary's hello. It is valid after the first step.
     pub fn primary(&self) -> &Hello {
         self.follower.primary()
-    }
-
-    /// Whether a record has arrived only in part.
-    pub fn has_partial_record(&self) -> bool {
-        self.follower.has_partial_record()
     }
 
     /// Waits for the next step, and sends acks meanwhile.

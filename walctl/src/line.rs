@@ -3,7 +3,7 @@
 use std::fmt::{self, Display};
 
 use idem_cli::text::{Escaped, Time};
-use idem_engine::keyspace::{EntryRef, ValueRef};
+use idem_engine::keyspace::ValueRef;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::shard::Ownership;
 use idem_protocol::wal::{DeleteReason, EpochReason, Opcode, Pairs, RawRecord, Record};
@@ -40,17 +40,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// Calls `print` with the line for a keyspace entry.
-    pub(crate) fn with_entry<R>(
-        db: u8,
-        entry: EntryRef<'_>,
-        values: bool,
-        print: impl FnOnce(Line<'_>) -> R,
-    ) -> R {
-        Line::with_value(db, entry.key(), entry.deadline(), entry.value(), values, print)
-    }
-
-    /// Like [`Line::with_entry`]. The line for a spilled record has its location instead of its contents.
+    /// Calls `print` with the line for a keyspace entry. A spilled record has its location instead of its contents.
     pub(crate) fn with_value<R>(
         db: u8,
         key: &[u8],

@@ -159,7 +159,7 @@ impl KeyTimeline<'_> {
             let Some((db, entry)) = expired.min_by_key(|(_, entry)| entry.deadline().get()) else {
                 return Ok(());
             };
-            Line::with_entry(db, entry, false, |mut line| {
+            Line::with_value(db, key, entry.deadline(), entry.value(), false, |mut line| {
                 line.event = Some("expired");
                 line.position = Some((next.lsn, UnixMs::new(entry.deadline().get())));
                 out.print(&line)

@@ -104,7 +104,7 @@ impl Backup {
                 Ok(Step::Time(time)) => {
                     self.log.seal().context(&dir)?;
                     // A primary that has records sends some between two heartbeats. Its clock may differ from the local one.
-                    let age_ms = if is_idle && !link.receiver.has_partial_record() {
+                    let age_ms = if is_idle && !link.receiver.follower().has_partial_record() {
                         0
                     } else {
                         time.get().saturating_sub(self.log.time().get())
