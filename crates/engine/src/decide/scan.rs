@@ -25,10 +25,6 @@ const COUNT_MAX: usize = 10_000;
 const HSCAN_BYTES_MAX: usize = 1 << 20;
 /// An HSCAN step may skip this many empty partitions even with a small COUNT. A mass deletion leaves many of them.
 const HSCAN_PARTS_MIN: usize = 16;
-/// Redis's `hash-max-listpack-entries`.
-const LISTPACK_FIELDS_MAX: usize = 512;
-/// Redis's `hash-max-listpack-value`, which applies to fields and values.
-const LISTPACK_BYTES_MAX: usize = 64;
 
 pub(super) struct Filter<'c> {
     pattern: Option<Glob>,
@@ -58,7 +54,7 @@ pub(super) fn scan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
     Ok(step(next, Reply::Bulks(keys.into())))
 }
 
-/// As in Redis, a listpack-sized hash is returned in one step regardless of COUNT.
+/// As in Redis, a small hash is returned in one step regardless of COUNT.
 pub(super) fn hscan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let cursor = parse_u64(call.arg(2)).ok_or_else(errors::invalid_cursor)?;
     // As in Redis, the options are not validated for a missing key.
@@ -67,26 +63,12 @@ pub(super) fn hscan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<
     };
     let filter = filter(call, 3)?;
     let mut found = Vec::new();
-    let mut visit = |(field, value)| {
+    let next = visit_fields(hash, cursor, filter.count, &mut |(field, value)| {
         if filter.matches(field) {
             found.extend([field, value]);
         }
-    };
-    let next = if is_listpack(hash) {
-        hash.iter().for_each(visit);
-        0
-    } else {
-        visit_fields(hash, cursor, filter.count, &mut visit)
-    };
+    });
     Ok(step(next, Reply::Bulks(found.into())))
-}
-
-/// Whether Redis would store the hash as a listpack. Reads at most [`LISTPACK_FIELDS_MAX`] fields.
-fn is_listpack(hash: &HashValue) -> bool {
-    hash.len() <= LISTPACK_FIELDS_MAX
-        && hash
-            .iter()
-            .all(|(field, value)| field.len().max(value.len()) <= LISTPACK_BYTES_MAX)
 }
 
 /// Visits about `count` fields from `cursor`. Returns the next cursor, or 0 at the end.

@@ -138,11 +138,11 @@ fn a_step_is_bounded() {
 }
 
 #[test]
-fn listpack_sized_hashes_are_scanned_in_one_step() {
+fn small_hashes_are_scanned_in_one_step() {
     let mut world = World::new(Durability::Everysec);
-    fill(&mut world, "f", 512, b"v");
+    fill(&mut world, "f", 64, b"v");
     let (next, fields) = step(&mut world, "0", &["COUNT", "3"]);
-    assert_eq!((next.as_str(), fields.len()), ("0", 512));
+    assert_eq!((next.as_str(), fields.len()), ("0", 64));
     world.line("HSET h one more");
     let (next, fields) = step(&mut world, "0", &["COUNT", "3"]);
     assert_ne!(next, "0");
