@@ -17,22 +17,8 @@ pub struct Counters {
     pub expired_keys: u64,
     /// Keys deleted to make room.
     pub evicted_keys: u64,
-    /// BEGIN replied `acquired`.
-    pub idem_acquired: u64,
-    /// BEGIN replied `pending`.
-    pub idem_pending: u64,
-    /// BEGIN replied `abandoned`.
-    pub idem_abandoned: u64,
-    /// BEGIN replied `conflict`.
-    pub idem_conflict: u64,
-    /// BEGIN replied `completed`.
-    pub idem_replayed: u64,
-    /// COMPLETE stored a result; a repeated COMPLETE that finds it stored is not counted again.
-    pub idem_completed: u64,
-    /// ABORT removed a record.
-    pub idem_aborted: u64,
-    /// COMPLETE replied `0`.
-    pub idem_refused_complete: u64,
+    /// One total per [`IdemMetric`].
+    idem: [u64; IDEM_METRICS],
     /// Pending records that have reached their deadline.
     pub idem_expired_pending: u64,
 }
@@ -134,12 +120,11 @@ impl ErrorCounts {
     }
 }
 
+const IDEM_METRICS: usize = IdemMetric::RefusedComplete as usize + 1;
+
 /// The IDEM counter that a decision increments.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdemMetric {
-    /// Nothing to count.
-    #[default]
-    None,
     /// BEGIN replied `acquired`.
     Acquired,
     /// BEGIN replied `pending`.
@@ -150,11 +135,11 @@ pub enum IdemMetric {
     Conflict,
     /// BEGIN replied `completed`.
     Replayed,
-    /// COMPLETE stored a result.
+    /// COMPLETE stored a result; a repeated COMPLETE that finds it stored is not counted again.
     Completed,
     /// ABORT removed a record.
     Aborted,
-    /// COMPLETE replied `0`.
+    /// COMPLETE replied `0`. This variant stays the last one.
     RefusedComplete,
 }
 
@@ -173,19 +158,13 @@ impl Counters {
     }
 
     /// Increments the counter for `metric`.
-    pub fn count(&mut self, metric: IdemMetric) {
-        let counter = match metric {
-            IdemMetric::None => return,
-            IdemMetric::Acquired => &mut self.idem_acquired,
-            IdemMetric::Pending => &mut self.idem_pending,
-            IdemMetric::Abandoned => &mut self.idem_abandoned,
-            IdemMetric::Conflict => &mut self.idem_conflict,
-            IdemMetric::Replayed => &mut self.idem_replayed,
-            IdemMetric::Completed => &mut self.idem_completed,
-            IdemMetric::Aborted => &mut self.idem_aborted,
-            IdemMetric::RefusedComplete => &mut self.idem_refused_complete,
-        };
-        *counter += 1;
+    pub(crate) fn count(&mut self, metric: IdemMetric) {
+        self.idem[metric as usize] += 1;
+    }
+
+    /// The counter for `metric`.
+    pub fn idem(&self, metric: IdemMetric) -> u64 {
+        self.idem[metric as usize]
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Effects<'c> {
     /// The record to append and apply, with its database.
     pub(crate) record: Option<(u8, Record<'c>)>,
     pub(crate) session: Option<SessionChange>,
-    pub(crate) metric: IdemMetric,
+    pub(crate) metric: Option<IdemMetric>,
     /// The end of the hold, if the record completes or aborts an abandoned operation.
     pub(crate) resolved_hold_ms: Option<u64>,
 }
@@ -83,7 +83,7 @@ impl<'c, 'k> Decision<'c, 'k> {
 
     #[must_use]
     pub(crate) fn counted(mut self, metric: IdemMetric) -> Self {
-        self.effects.metric = metric;
+        self.effects.metric = Some(metric);
         self
     }
 

@@ -225,7 +225,9 @@ impl Node {
     ) {
         self.command_stats.count(call.route, error);
         self.counters.count_command(error);
-        self.counters.count(effects.metric);
+        if let Some(metric) = effects.metric {
+            self.counters.count(metric);
+        }
         if let Some(hold_until_ms) = effects.resolved_hold_ms {
             self.note_resolved(call, hold_until_ms, host);
         }

@@ -4,6 +4,7 @@ use idem_protocol::idem::{RESULT_BYTES_MAX, TOKEN_BYTES_MAX};
 
 use crate::support::{World, check, check_in};
 use idem_engine::Durability;
+use idem_engine::counters::IdemMetric;
 
 #[test]
 fn begin() {
@@ -229,13 +230,13 @@ fn outcomes_are_counted() {
         "#,
     );
     let counters = world.node.counters();
-    assert_eq!(counters.idem_acquired, 2);
-    assert_eq!(counters.idem_pending, 1);
-    assert_eq!(counters.idem_conflict, 1);
-    assert_eq!(counters.idem_refused_complete, 1);
-    assert_eq!(counters.idem_completed, 1);
-    assert_eq!(counters.idem_replayed, 1);
-    assert_eq!(counters.idem_aborted, 1);
+    assert_eq!(counters.idem(IdemMetric::Acquired), 2);
+    assert_eq!(counters.idem(IdemMetric::Pending), 1);
+    assert_eq!(counters.idem(IdemMetric::Conflict), 1);
+    assert_eq!(counters.idem(IdemMetric::RefusedComplete), 1);
+    assert_eq!(counters.idem(IdemMetric::Completed), 1);
+    assert_eq!(counters.idem(IdemMetric::Replayed), 1);
+    assert_eq!(counters.idem(IdemMetric::Aborted), 1);
     assert_eq!((counters.commands, counters.errors.total()), (11, 1));
     assert_eq!(world.node.keyspace().idem_records(), 1);
 }

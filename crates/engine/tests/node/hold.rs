@@ -1,6 +1,7 @@
 //! An `abandoned` reply reveals that time has passed. No restart or failover may take it back.
 
 use idem_engine::Durability;
+use idem_engine::counters::IdemMetric;
 use idem_protocol::{Epoch, NodeId, UnixMs};
 
 use crate::support::{Mode, World, check_in};
@@ -36,7 +37,13 @@ fn only_the_first_abandoned_reply_writes_a_clock_record() {
         "#,
     );
     let counters = world.node.counters();
-    assert_eq!((counters.idem_pending, counters.idem_abandoned), (2, 2));
+    assert_eq!(
+        (
+            counters.idem(IdemMetric::Pending),
+            counters.idem(IdemMetric::Abandoned)
+        ),
+        (2, 2)
+    );
 }
 
 #[test]
@@ -51,7 +58,7 @@ fn a_repeat_with_retryable_writes_nothing_and_is_not_counted() {
         IDEM k BEGIN f a 5 RETRYABLE => ["pending"] ~ clock
         "#,
     );
-    assert_eq!(world.node.counters().idem_acquired, 1);
+    assert_eq!(world.node.counters().idem(IdemMetric::Acquired), 1);
 }
 
 /// Keeps only the log that the reply waited for, and sets the wall clock back to zero.

@@ -4,6 +4,7 @@ use std::cell::LazyCell;
 use std::time::Duration;
 
 use idem_engine::Node;
+use idem_engine::counters::IdemMetric;
 use idem_wal::storage::Dir;
 
 use crate::core::State;
@@ -105,22 +106,25 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
     let begins = Metric::counter("idem_begins_total", "Replies to BEGIN.").by("outcome");
     let completes =
         Metric::counter("idem_completes_total", "Results that COMPLETE stored or refused.").by("outcome");
-    page.field("idem_acquired", counters.idem_acquired)
+    page.field("idem_acquired", counters.idem(IdemMetric::Acquired))
         .series(begins, "acquired");
-    page.field("idem_pending", counters.idem_pending)
+    page.field("idem_pending", counters.idem(IdemMetric::Pending))
         .series(begins, "pending");
-    page.field("idem_conflict", counters.idem_conflict)
+    page.field("idem_conflict", counters.idem(IdemMetric::Conflict))
         .series(begins, "conflict");
-    page.field("idem_replayed", counters.idem_replayed)
+    page.field("idem_replayed", counters.idem(IdemMetric::Replayed))
         .series(begins, "replayed");
-    page.field("idem_completed", counters.idem_completed)
+    page.field("idem_completed", counters.idem(IdemMetric::Completed))
         .series(completes, "stored");
-    page.field("idem_aborted", counters.idem_aborted)
+    page.field("idem_aborted", counters.idem(IdemMetric::Aborted))
         .counter("idem_aborts_total", "Records that ABORT removed.");
-    page.field("idem_abandoned", counters.idem_abandoned)
+    page.field("idem_abandoned", counters.idem(IdemMetric::Abandoned))
         .series(begins, "abandoned");
-    page.field("idem_refused_complete", counters.idem_refused_complete)
-        .series(completes, "refused");
+    page.field(
+        "idem_refused_complete",
+        counters.idem(IdemMetric::RefusedComplete),
+    )
+    .series(completes, "refused");
     page.field("idem_records", keyspace.idem_records())
         .gauge("idem_records", "IDEM records in memory.");
     page.field("idem_pending_records", keyspace.idem_pending_records())
