@@ -59,23 +59,16 @@ impl ChunkedVec {
         Some((index, self.get(index)))
     }
 
-    /// Removes a handle and moves the last one into the gap. Returns the moved handle and its old index.
-    pub(super) fn swap_remove(&mut self, index: u32) -> Option<(Handle, u32)> {
+    /// Removes a handle and moves the last one into the gap. Returns the moved handle.
+    pub(super) fn swap_remove(&mut self, index: u32) -> Option<Handle> {
         let (last_index, last) = self.last().expect("the vector holds the handle to remove");
-        assert!(
-            index <= last_index,
-            "index {index} out of bounds for length {}",
-            self.len
-        );
+        self.set(index, last);
         self.len -= 1;
-        if index != last_index {
-            self.chunks[index as usize / CHUNK][index as usize % CHUNK] = last.to_bits();
-        }
         self.chunks.truncate(self.len.div_ceil(CHUNK));
         if self.chunks.is_empty() {
             self.chunks = Vec::new();
         }
-        (index != last_index).then_some((last, last_index))
+        (index != last_index).then_some(last)
     }
 
     /// Frees about `budget` handles, in whole chunks. Returns true when the vector is empty.
@@ -108,7 +101,7 @@ mod tests {
                 let moved = handles.swap_remove(removed);
                 assert_eq!(
                     moved,
-                    (removed != len - 1).then_some((Handle::from_bits((len - 1) * 10), len - 1))
+                    (removed != len - 1).then_some(Handle::from_bits((len - 1) * 10))
                 );
                 assert_eq!(handles.last().map_or(0, |(index, _)| index + 1), len - 1);
                 for n in (0..len - 1).filter(|n| *n != removed) {

@@ -170,7 +170,7 @@ impl Keyspace {
         self.databases
             .iter()
             .flatten()
-            .any(|database| database.due(at.get()))
+            .any(|database| database.wheel().due(at.get()))
     }
 
     /// Runs background work on at most `budget` entries: cascades wheel slots early, defragments, and frees lazily.
@@ -202,13 +202,15 @@ impl Keyspace {
 
     /// The milliseconds from `now` to the average deadline of a database, or 0. Expired entries lower it until they are freed.
     pub fn ttl_ms_avg(&self, db: u8, now: UnixMs) -> u64 {
-        let deadline = self.database(db).map_or(0, Database::deadline_ms_avg);
+        let deadline = self
+            .database(db)
+            .map_or(0, |database| database.wheel().deadline_ms_avg());
         deadline.saturating_sub(now.get())
     }
 
     /// Entries of a database that have a deadline.
     pub fn expires(&self, db: u8) -> u64 {
-        self.database(db).map_or(0, Database::expires)
+        self.database(db).map_or(0, |database| database.wheel().len())
     }
 
     /// Entries of all databases that are well-formed stored IDEM records.
@@ -260,7 +262,7 @@ impl Keyspace {
     /// 64 KiB. The caller must then reject commands that add data.
     pub fn is_at_capacity(&self) -> bool {
         let mut databases = self.databases.iter().flatten();
-        databases.any(|database| database.is_at_capacity())
+        databases.any(|database| database.entries().is_at_capacity())
     }
 
     /// Bytes currently obtained from the allocator, including free cells.

@@ -16,7 +16,7 @@
 //! # No stale handles
 //!
 //! Each entry stores its level and its index in the slot ([`Location`]); the deadline determines the slot. A removal
-//! moves the slot's last handle into the gap, and the caller updates that entry ([`Moved`]).
+//! moves the slot's last handle into the gap, and the caller updates that entry.
 //!
 //! The wheel holds only handles. [`super::database`] owns the entries and executes each [`Step`].
 
@@ -51,14 +51,6 @@ impl Location {
 pub(super) struct SlotId {
     level: u8,
     ring: usize,
-}
-
-/// The last handle of a slot has moved to index `to`.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Moved {
-    pub(super) handle: Handle,
-    pub(super) slot: SlotId,
-    pub(super) to: u32,
 }
 
 /// The work that the caller must do before the wheel can advance.
@@ -115,7 +107,7 @@ impl SlotId {
         }
     }
 
-    pub(super) fn location(self, index: u32) -> Location {
+    fn location(self, index: u32) -> Location {
         Location {
             level: self.level,
             index,
@@ -164,17 +156,13 @@ impl Wheel {
         slot.location(index)
     }
 
-    /// Removes a handle. The caller must update the location of the entry that moved into the gap.
-    pub(super) fn remove(&mut self, deadline: u64, location: Location) -> Option<Moved> {
+    /// Removes a handle. Returns the handle that moved into the gap; the caller must give its entry `location`.
+    pub(super) fn remove(&mut self, deadline: u64, location: Location) -> Option<Handle> {
         let slot = SlotId::of(deadline, location.level);
         let moved = self.change(slot, |handles| handles.swap_remove(location.index));
         self.len -= 1;
         self.deadline_ms_sum -= u128::from(deadline);
-        moved.map(|(handle, _)| Moved {
-            handle,
-            slot,
-            to: location.index,
-        })
+        moved
     }
 
     /// Replaces the handle at `location`.

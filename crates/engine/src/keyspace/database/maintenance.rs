@@ -33,10 +33,6 @@ pub(in crate::keyspace) struct Removal<'a> {
 }
 
 impl Database {
-    pub(in crate::keyspace) fn due(&self, at: u64) -> bool {
-        self.wheel.due(at)
-    }
-
     /// See [`crate::keyspace::Keyspace::remove_expired`].
     pub(in crate::keyspace) fn remove_expired(
         &mut self,

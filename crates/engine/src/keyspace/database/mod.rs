@@ -11,7 +11,7 @@ use super::lazy_free::FlushedDatabase;
 use super::slot::{Slot, upper};
 use super::slot_counts::SlotCounts;
 use super::table::{Ordered, Table};
-use super::wheel::{Moved, Wheel};
+use super::wheel::{Location, Wheel};
 
 #[derive(Debug, Default)]
 pub(super) struct Database {
@@ -39,14 +39,6 @@ impl Database {
         count(self.table.len())
     }
 
-    pub(super) fn deadline_ms_avg(&self) -> u64 {
-        self.wheel.deadline_ms_avg()
-    }
-
-    pub(super) fn expires(&self) -> u64 {
-        self.wheel.len()
-    }
-
     pub(super) fn idem_records(&self) -> u64 {
         self.idem_records
     }
@@ -55,13 +47,12 @@ impl Database {
         self.idem_pending_records
     }
 
-    pub(super) fn entries(&self) -> &Entries {
-        &self.entries
+    pub(super) fn wheel(&self) -> &Wheel {
+        &self.wheel
     }
 
-    /// See [`super::Keyspace::is_at_capacity`].
-    pub(super) fn is_at_capacity(&self) -> bool {
-        self.entries.is_at_capacity()
+    pub(super) fn entries(&self) -> &Entries {
+        &self.entries
     }
 
     /// Bytes used by the entries, the table and the wheel.
@@ -157,13 +148,10 @@ impl Database {
                 self.entries.set_location(handle, old_location);
             }
         } else {
-            if old_deadline != 0 {
-                if old_deadline <= time && old.is_pending() {
-                    on_expired(old);
-                }
-                let moved = self.wheel.remove(old_deadline, old_location);
-                self.update_location(moved);
+            if (1..=time).contains(&old_deadline) && old.is_pending() {
+                on_expired(old);
             }
+            self.unlink(old_deadline, old_location);
             self.link(handle, deadline, time);
         }
         self.entries.remove(old_handle)
@@ -210,10 +198,7 @@ impl Database {
         if old_deadline == deadline {
             return;
         }
-        if old_deadline != 0 {
-            let moved = self.wheel.remove(old_deadline, old_location);
-            self.update_location(moved);
-        }
+        self.unlink(old_deadline, old_location);
         self.entries.set_deadline(handle, deadline);
         self.link(handle, deadline, time);
     }
@@ -243,10 +228,7 @@ impl Database {
         if let Some(counts) = &mut self.slot_counts {
             counts.remove(entry.key());
         }
-        if deadline != 0 {
-            let moved = self.wheel.remove(deadline, location);
-            self.update_location(moved);
-        }
+        self.unlink(deadline, location);
         self.entries.remove(handle)
     }
 
@@ -257,10 +239,12 @@ impl Database {
         }
     }
 
-    /// Stores the new location of an entry that the wheel moved within its slot.
-    fn update_location(&mut self, moved: Option<Moved>) {
-        if let Some(Moved { handle, slot, to }) = moved {
-            self.entries.set_location(handle, slot.location(to));
+    /// Takes an entry out of the wheel, and stores the new location of the entry that fills its gap.
+    fn unlink(&mut self, deadline: u64, location: Location) {
+        if deadline != 0
+            && let Some(moved) = self.wheel.remove(deadline, location)
+        {
+            self.entries.set_location(moved, location);
         }
     }
 
@@ -286,19 +270,14 @@ impl Database {
         assert_eq!(self.wheel.len(), count(with_deadline));
         let sum: u128 = self.iter().map(|entry| u128::from(entry.deadline_ms())).sum();
         assert_eq!(
-            u128::from(self.deadline_ms_avg()),
-            sum / u128::from(self.expires().max(1))
+            u128::from(self.wheel.deadline_ms_avg()),
+            sum / u128::from(self.wheel.len().max(1))
         );
         self.entries.check(&handles);
         assert_eq!(
             self.idem_records,
             count(self.iter().filter(EntryRef::is_idem).count())
         );
-    }
-
-    #[cfg(test)]
-    pub(super) fn wheel(&self) -> &Wheel {
-        &self.wheel
     }
 
     #[cfg(test)]
