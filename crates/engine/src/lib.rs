@@ -64,7 +64,7 @@ pub use decide::limits;
 pub use eviction::{EvictionPolicy, MemoryLimit};
 pub use keyspace::Keyspace;
 pub use log::{Log, Reservation};
-pub use node::{Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, Retry, Tick};
+pub use node::{Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, Retry};
 pub use request::Request;
 #[cfg(feature = "sabotage")]
 pub use sabotage::Sabotage;

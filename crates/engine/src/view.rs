@@ -26,7 +26,7 @@ pub(crate) struct State<'k> {
 }
 
 /// What the log must contain before a reply may be sent.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Dependency {
     /// The newest change that was read, or zero without reads.
     pub(crate) lsn: Lsn,
@@ -37,12 +37,6 @@ pub(crate) struct Dependency {
 }
 
 impl Dependency {
-    pub(crate) const NONE: Dependency = Dependency {
-        lsn: Lsn::ZERO,
-        needs_clock: false,
-        ends_hold: false,
-    };
-
     pub(crate) fn merge(&mut self, other: Dependency) {
         self.lsn = self.lsn.max(other.lsn);
         self.needs_clock |= other.needs_clock;
@@ -61,11 +55,11 @@ pub(crate) struct View<'k> {
 }
 
 impl<'k> View<'k> {
-    pub(crate) const fn new(state: State<'k>, now: UnixMs) -> Self {
+    pub(crate) fn new(state: State<'k>, now: UnixMs) -> Self {
         View {
             state,
             now,
-            dependency: Dependency::NONE,
+            dependency: Dependency::default(),
             lookups: None,
         }
     }

@@ -226,7 +226,7 @@ impl Serving<'_> {
                     self.node.probe_disk(time, self.log);
                 }
                 self.node.set_has_replicas(role.has_incoming_links());
-                has_more = self.node.tick(time, self.log).more;
+                has_more = self.node.tick(time, self.log);
                 let idle_ms = time.get().saturating_sub(self.node.log_time().get());
                 let is_due = (idle_ms >= IDLE_CLOCK_MS && role.has_incoming_links())
                     || (idle_ms >= REPAIR_CLOCK_MS

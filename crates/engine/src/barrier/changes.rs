@@ -21,6 +21,7 @@ const CHANGE_BYTES: usize = 40;
 const PARTITIONS: usize = 64;
 
 /// The changes above the stable position, by key.
+#[derive(Debug)]
 pub struct RecentChanges {
     partitions: Box<[HashTable<Change>; PARTITIONS]>,
     /// In lsn order. Dropping an entry leaves the table unchanged if the key has a later change.
@@ -36,7 +37,7 @@ pub struct RecentChanges {
     tracked_max: usize,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Change {
     slot: u64,
     end: Lsn,
@@ -153,15 +154,6 @@ impl RecentChanges {
     /// Estimates memory from the number of changes. The tables actually shrink only when they are empty.
     pub fn memory_bytes(&self) -> usize {
         self.tracked() * CHANGE_BYTES
-    }
-}
-
-impl std::fmt::Debug for RecentChanges {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RecentChanges")
-            .field("tracked", &self.tracked())
-            .field("floor", &self.floor)
-            .finish_non_exhaustive()
     }
 }
 

@@ -146,12 +146,8 @@ impl Barrier {
     }
 
     /// The barrier position at `now`. Replies that depend on this lsn or a lower one may be sent.
-    pub fn position(&self, now: UnixMs) -> Lsn {
-        self.position_at(|| now)
-    }
-
-    /// Like [`Barrier::position`], but reads the clock only if necessary.
-    pub fn position_at(&self, now: impl FnOnce() -> UnixMs) -> Lsn {
+    /// Reads the clock only if necessary.
+    pub fn position(&self, now: impl FnOnce() -> UnixMs) -> Lsn {
         let synced = self.marks.synced();
         let too_old = || {
             self.times
@@ -208,7 +204,7 @@ mod tests {
         barrier.append(lsn(300), ms(1400));
         barrier.progress(lsn(written), lsn(synced));
         assert_eq!(
-            barrier.position(ms(now)),
+            barrier.position(|| ms(now)),
             lsn(position),
             "{policy:?} {written} {synced} at {now}"
         );
@@ -300,7 +296,7 @@ mod tests {
                     for key in KEYS {
                         waiting.push((barrier.of_key(0, key), changed[usize::try_from(key).unwrap()]));
                     }
-                    let (position, marks) = (barrier.position(ms(1000)), barrier.marks());
+                    let (position, marks) = (barrier.position(|| ms(1000)), barrier.marks());
                     let guaranteed = if policy == Always {
                         marks.synced()
                     } else {
@@ -321,7 +317,7 @@ mod tests {
                 assert!(
                     waiting
                         .iter()
-                        .all(|(depends_on, _)| *depends_on <= barrier.position(ms(9999)))
+                        .all(|(depends_on, _)| *depends_on <= barrier.position(|| ms(9999)))
                 );
             }
         }
@@ -335,10 +331,10 @@ mod tests {
         assert_eq!(barrier.of_key(0, 7), lsn(100));
         assert_eq!(barrier.of_key(0, 8), lsn(0));
         barrier.progress(lsn(100), lsn(0));
-        assert!(barrier.of_key(0, 8) <= barrier.position(ms(1500)));
-        assert!(barrier.of_key(0, 7) > barrier.position(ms(2001)));
-        assert!(barrier.of_key(0, 8) > barrier.position(ms(2001)));
+        assert!(barrier.of_key(0, 8) <= barrier.position(|| ms(1500)));
+        assert!(barrier.of_key(0, 7) > barrier.position(|| ms(2001)));
+        assert!(barrier.of_key(0, 8) > barrier.position(|| ms(2001)));
         barrier.progress(lsn(100), lsn(100));
-        assert!(barrier.of_key(0, 7) <= barrier.position(ms(2001)));
+        assert!(barrier.of_key(0, 7) <= barrier.position(|| ms(2001)));
     }
 }

@@ -13,14 +13,6 @@ use crate::decision::Decision;
 use crate::keyspace::ValueRef;
 use crate::view::View;
 
-pub(super) fn incr<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    add(call, view, 1)
-}
-
-pub(super) fn decr<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    add(call, view, -1)
-}
-
 pub(super) fn incrby<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let increment = parse_i64(call.arg(2)).ok_or_else(errors::not_an_integer)?;
     add(call, view, increment)
@@ -33,7 +25,7 @@ pub(super) fn decrby<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     add(call, view, increment)
 }
 
-fn add<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, increment: i64) -> Decided<'c, 'k> {
+pub(super) fn add<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, increment: i64) -> Decided<'c, 'k> {
     let key = call.arg(1);
     let found = view.live(call.db, key);
     let (before, deadline) = match found.map(|entry| (entry.value(), entry.deadline())) {

@@ -179,9 +179,7 @@ impl Node {
 
     /// Whether all keys are IDEM records and protected from eviction.
     fn only_idem_is_left(&self) -> bool {
-        let keys = || (0..self.keyspace.databases()).filter_map(|db| u8::try_from(db).ok());
-        !self.memory_limit.idem_evictable
-            && self.keyspace.idem_records() == keys().map(|db| self.keyspace.len(db)).sum::<u64>()
+        !self.memory_limit.idem_evictable && self.keyspace.idem_records() == self.keyspace.total_len()
     }
 
     /// Picks a random database, weighted by its number of candidate keys.

@@ -160,7 +160,7 @@ impl Node {
         self.watches.remove(&mut session.watched);
         let first_db = session.db;
         let mut records = SubRecordsBuf::default();
-        let mut dependency = Dependency::NONE;
+        let mut dependency = Dependency::default();
         let mut budget = ReplyBudget::new(out, transaction.queue().len(), self.config.bulk_bytes_max);
         out.extend_from_slice(format!("*{}\r\n", transaction.queue().len()).as_bytes());
         for request in transaction.requests(exec.now) {

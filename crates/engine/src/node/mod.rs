@@ -38,7 +38,6 @@ pub use execute::Retry;
 pub use host::{Host, NoHost};
 pub use role::NotReplicated;
 pub use shard::NotImported;
-pub use tick::Tick;
 
 use crate::abandoned::Census;
 use crate::barrier::{Barrier, RecentChanges};
@@ -220,7 +219,7 @@ impl Node {
         if self.sabotage == Sabotage::ReplyBeforeSync {
             return self.barrier.marks().appended();
         }
-        self.barrier.position_at(now)
+        self.barrier.position(now)
     }
 
     /// The time of the newest record.

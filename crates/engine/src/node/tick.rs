@@ -15,22 +15,13 @@ const EXPIRY_BUDGET: usize = 512;
 /// Entries moved within the expiry index, or freed after a flush, per call.
 const MAINTAIN_BUDGET: usize = 512;
 
-/// The result of [`Node::tick`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tick {
-    /// The number of expired entries removed.
-    pub removed: usize,
-    /// Work remains. The caller should serve ready clients and tick again.
-    pub more: bool,
-}
-
 impl Node {
-    /// Call this about every 100 ms, and sooner if the last result had `more` set.
+    /// Call this about every 100 ms, and sooner if work remains, which it reports by returning true.
     ///
     /// A tick removes only entries that had expired at the time of the newest stable record. A miss on them therefore
     /// depends on no record that a crash could lose. If the log time lags, the tick appends a Clock record. A later
     /// tick removes the entries, once the barrier has passed that record.
-    pub fn tick<L: Log>(&mut self, now: UnixMs, log: &mut L) -> Tick {
+    pub fn tick<L: Log>(&mut self, now: UnixMs, log: &mut L) -> bool {
         #[cfg(feature = "sabotage")]
         self.append_late_deadlines(now, log);
 
@@ -47,10 +38,7 @@ impl Node {
             self.advance_log_time(now, log);
         }
         let more = self.keyspace.maintain(now, MAINTAIN_BUDGET);
-        Tick {
-            removed: removed.count,
-            more: removed.more || more || is_counting,
-        }
+        removed.more || more || is_counting
     }
 
     /// Appends a Clock record to a primary's idle log, if it fits. Its sync shows whether the disk still responds.

@@ -48,6 +48,11 @@ impl Watched {
         self.keys.len()
     }
 
+    /// The deadlines of the keys that existed at WATCH.
+    pub(crate) fn deadlines(&self) -> impl Iterator<Item = Deadline> {
+        self.keys.values().filter_map(|watch| watch.deadline)
+    }
+
     /// Approximate memory use in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.keys.len() * WATCH_BYTES
@@ -142,12 +147,5 @@ impl WatchTable {
                 let flushed = watch.deadline.is_some() && flush.max(self.all_flushed) > watch.since;
                 changed.max(self.slots_lost) > watch.since || flushed
             })
-    }
-}
-
-impl Watched {
-    /// The deadlines of the keys that existed at WATCH.
-    pub(crate) fn deadlines(&self) -> impl Iterator<Item = Deadline> {
-        self.keys.values().filter_map(|watch| watch.deadline)
     }
 }

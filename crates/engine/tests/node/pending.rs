@@ -59,9 +59,9 @@ fn run_for(world: &mut World, ms: u64) -> u64 {
         world.now += 100;
         loop {
             ticks += 1;
-            let tick = world.node.tick(world.now(), &mut world.log);
+            let has_more = world.node.tick(world.now(), &mut world.log);
             world.sync();
-            if !tick.more {
+            if !has_more {
                 break;
             }
         }

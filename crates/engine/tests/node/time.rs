@@ -123,8 +123,9 @@ fn an_idle_node_frees_expired_keys_within_a_second() {
         world.now += 100;
         // Like the server, tick again while work remains.
         loop {
-            let tick = world.node.tick(world.now(), &mut world.log);
-            if tick.removed == 0 || !tick.more {
+            let expired = world.node.counters().expired_keys;
+            let has_more = world.node.tick(world.now(), &mut world.log);
+            if world.node.counters().expired_keys == expired || !has_more {
                 break;
             }
         }

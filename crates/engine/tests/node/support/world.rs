@@ -148,8 +148,10 @@ impl World {
     pub(crate) fn tick(&mut self) -> (usize, Vec<String>) {
         let before = self.log.len();
         let now = self.now();
-        let tick = self.node.tick(now, &mut self.log);
-        (tick.removed, self.written(before))
+        let expired = self.node.counters().expired_keys;
+        self.node.tick(now, &mut self.log);
+        let removed = self.node.counters().expired_keys - expired;
+        (usize::try_from(removed).unwrap(), self.written(before))
     }
 
     /// Makes all appended records durable.
