@@ -14,11 +14,12 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use idem_protocol::control::Control;
-use idem_protocol::wal::{parse_snapshot_name, segment_name};
+use idem_protocol::wal::segment_name;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::{OpenParams, create_cluster_log};
 use idem_wal::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX};
+use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 use idem_wal::{FatalError, WriteError, results};
 
@@ -211,8 +212,7 @@ pub fn expire_diverged(dir: &Path, now: UnixMs, is_space_short: bool) -> bool {
         };
         // Only snapshots refer to result files. This only frees space, so errors do not matter.
         let _ = results::remove_unlisted(&storage, |_| true);
-        let names = storage.list(Dir::Snap).unwrap_or_default();
-        let starts = names.iter().filter_map(|name| parse_snapshot_name(name));
+        let starts = list_lsns(&storage, Dir::Snap).unwrap_or_default().into_iter();
         for file in starts.flat_map(|start| results::listed_by(&storage, start).unwrap_or_default()) {
             if is_space_short || file.last_deadline.has_expired(now) {
                 let _ = storage.remove(Dir::Results, &file.id.name());

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::repl::{Hello, LinkKind, Message};
 use idem_protocol::results::{FileId, ListedFile};
-use idem_protocol::wal::{parse_snapshot_name, snapshot_name};
+use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
 use idem_transport::Stream;
 use idem_wal::reader::{LogTail, snapshot};
 use idem_wal::results;
 use idem_wal::retention::{Pin, Pins};
-use idem_wal::storage::durable::read_exact_or_end;
+use idem_wal::storage::durable::{list_lsns, read_exact_or_end};
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
 
 use crate::Address;
@@ -213,8 +213,7 @@ fn choose_start(replica: &Hello, source: &Source) -> io::Result<(LogTail<DiskSto
 /// Reports a failure to open the snapshot or its log. Retention may have removed both since the link was accepted, but
 /// only if a newer snapshot exists. The replica's next attempt gets that one.
 fn cannot_start(link: &mut Link, source: &Source, error: &io::Error) -> LinkError {
-    let names = source.storage.list(Dir::Snap).unwrap_or_default();
-    let newest = names.iter().filter_map(|name| parse_snapshot_name(name)).max();
+    let newest = list_lsns(&source.storage, Dir::Snap).unwrap_or_default().pop();
     if error.kind() != io::ErrorKind::NotFound || newest <= source.snapshot {
         return unreadable(link, error);
     }

@@ -4,16 +4,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use idem_protocol::control::Control;
-use idem_protocol::wal::{
-    HeaderError, SegmentHeader, parse_segment_name, parse_snapshot_name, segment_name, snapshot_name,
-};
+use idem_protocol::wal::{HeaderError, SegmentHeader, segment_name, snapshot_name};
 use idem_protocol::{ClusterId, Lsn, NodeId};
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::is_locked;
 use idem_wal::reader::HeaderPage;
 use idem_wal::recovery::rewind::Rewind;
 use idem_wal::results;
-use idem_wal::storage::durable::{read_exact_or_end, write_all_at};
+use idem_wal::storage::durable::{list_lsns, read_exact_or_end, write_all_at};
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
 
 use crate::exit::{Context, Error, Result};
@@ -143,12 +141,12 @@ impl Source {
 
     /// The first lsn of each segment, ascending.
     pub(crate) fn segments(&self) -> Result<Vec<Lsn>> {
-        self.lsns(Dir::Wal, parse_segment_name)
+        self.lsns(Dir::Wal)
     }
 
     /// The start lsn of each snapshot, ascending.
     pub(crate) fn snapshots(&self) -> Result<Vec<Lsn>> {
-        self.lsns(Dir::Snap, parse_snapshot_name)
+        self.lsns(Dir::Snap)
     }
 
     /// Whether a running server has removed this snapshot. Its result files may then be gone too.
@@ -156,9 +154,8 @@ impl Source {
         self.is_live() && self.snapshots().is_ok_and(|starts| !starts.contains(&start))
     }
 
-    fn lsns(&self, dir: Dir, parse: fn(&str) -> Option<Lsn>) -> Result<Vec<Lsn>> {
-        let names = self.list(dir).context(self.describe(dir, ""))?;
-        Ok(names.iter().filter_map(|name| parse(name)).collect())
+    fn lsns(&self, dir: Dir) -> Result<Vec<Lsn>> {
+        list_lsns(self, dir).context(self.describe(dir, ""))
     }
 
     /// The lsn at which the retained log starts. Fails if there is no segment.

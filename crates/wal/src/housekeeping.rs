@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -34,10 +34,10 @@ use crate::control::ControlFile;
 use crate::error::WriteError;
 use crate::reader::snapshot;
 use crate::results;
-use crate::retention::{self, Pins};
+use crate::retention::{self, Inventory, Pins};
 use crate::scrub::DataFile;
 use crate::segment::{make_spare, spare_name};
-use crate::storage::durable::sync_directory;
+use crate::storage::durable::{list_lsns, sync_directory};
 use crate::storage::{Dir, Storage};
 
 /// A request from the core loop. Tasks run in order.
@@ -153,7 +153,7 @@ impl Housekeeping {
         events: impl Fn(TaskEvent) + Send + 'static,
         fatal: impl FnOnce(String) + Send + 'static,
     ) -> io::Result<Housekeeping> {
-        let (tasks, receiver) = channel();
+        let (tasks, receiver) = channel::<Task>();
         let urgent = Arc::new(AtomicBool::new(false));
         let shared_urgent = Arc::clone(&urgent);
         let thread = std::thread::Builder::new()
@@ -161,7 +161,8 @@ impl Housekeeping {
             .spawn(move || {
                 let mut housekeeper = Housekeeper::new(storage, control, params);
                 housekeeper.urgent = shared_urgent;
-                if let Err(reason) = run(&mut housekeeper, &receiver, &events) {
+                let mut tasks = receiver.iter().take_while(|task| *task != Task::Stop);
+                if let Err(reason) = tasks.try_for_each(|task| housekeeper.handle(task, &events)) {
                     fatal(reason);
                 }
             })?;
@@ -197,20 +198,6 @@ impl Housekeeping {
         // The panic hook has already reported any panic.
         let _ = self.thread.join();
     }
-}
-
-fn run<S: Storage>(
-    housekeeper: &mut Housekeeper<S>,
-    receiver: &Receiver<Task>,
-    events: &dyn Fn(TaskEvent),
-) -> Result<(), String> {
-    while let Ok(task) = receiver.recv() {
-        if task == Task::Stop {
-            break;
-        }
-        housekeeper.handle(task, events)?;
-    }
-    Ok(())
 }
 
 /// Runs tasks synchronously. Tests use it without a thread.
@@ -259,16 +246,12 @@ impl<S: Storage> Housekeeper<S> {
                 Ok(()) => {
                     let removed = self.retain(end);
                     let removed_segments = removed.as_ref().copied().unwrap_or(0);
-                    let failed = removed.err().map(into_retryable).transpose()?;
+                    let failure = removed.err().map(retention_failure).transpose()?;
                     events(TaskEvent::SnapshotPublished {
                         start,
                         removed_segments,
                     });
-                    if let Some(error) = failed {
-                        events(TaskEvent::Failed {
-                            what: format!("removing obsolete snapshots and segments: {error}"),
-                        });
-                    }
+                    failure.into_iter().for_each(events);
                 }
                 Err(error) => {
                     let reason = into_retryable(error)?.to_string();
@@ -278,13 +261,7 @@ impl<S: Storage> Housekeeper<S> {
             Task::Retain { end } => match self.retain(end) {
                 Ok(0) => {}
                 Ok(_) => events(TaskEvent::SegmentsRemoved),
-                Err(error) => {
-                    let what = format!(
-                        "removing obsolete snapshots and segments: {}",
-                        into_retryable(error)?
-                    );
-                    events(TaskEvent::Failed { what });
-                }
+                Err(error) => events(retention_failure(error)?),
             },
             Task::RemoveResults(unused) => {
                 let removed = self.remove_results(&unused).or_else(|error| {
@@ -382,10 +359,15 @@ impl<S: Storage> Housekeeper<S> {
             // A snapshot that a restart would not find cannot replace any segment.
             good && is_still_linked(storage, start)
         };
-        let inventory = retention::take_inventory(storage, &mut valid, end, self.params.keep_bytes);
-        let mut inventory = inventory.map_err(WriteError::Retry)?;
-        inventory.pins = self.params.pins.in_force(end, Instant::now());
-        inventory.damaged.clone_from(damaged);
+        let list = |dir| list_lsns(storage, dir).map_err(WriteError::Retry);
+        let inventory = Inventory {
+            snapshots: Vec::from_iter(list(Dir::Snap)?.into_iter().map(|start| (start, valid(start)))),
+            segments: list(Dir::Wal)?,
+            end,
+            keep_bytes: self.params.keep_bytes,
+            pins: self.params.pins.in_force(end, Instant::now()),
+            damaged: damaged.clone(),
+        };
         let removals = retention::plan(&inventory);
         retention::execute(storage, &removals, damaged)?;
         known.retain(|start| !removals.snapshots.contains(start));
@@ -400,6 +382,15 @@ fn is_still_linked<S: Storage>(storage: &S, start: Lsn) -> bool {
         .open(Dir::Snap, &name)
         .and_then(|file| storage.is_still_linked(Dir::Snap, &name, &file, 0));
     found.unwrap_or(false)
+}
+
+/// The event for a failed retention, unless the error is fatal.
+fn retention_failure(error: WriteError) -> Result<TaskEvent, String> {
+    let what = format!(
+        "removing obsolete snapshots and segments: {}",
+        into_retryable(error)?
+    );
+    Ok(TaskEvent::Failed { what })
 }
 
 /// Returns a retryable error as `Ok` and a fatal one as `Err`.

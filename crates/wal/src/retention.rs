@@ -102,30 +102,6 @@ pub fn plan(inventory: &Inventory) -> Removals {
     }
 }
 
-/// Lists snapshots and segments. `valid` checks the snapshot with the given start lsn.
-pub fn take_inventory<S: Storage>(
-    storage: &S,
-    valid: &mut dyn FnMut(Lsn) -> bool,
-    end: Lsn,
-    keep_bytes: u64,
-) -> std::io::Result<Inventory> {
-    let starts = storage.list(Dir::Snap)?;
-    let snapshots = starts.iter().filter_map(|name| parse_snapshot_name(name));
-    let snapshots = snapshots.map(|start| (start, valid(start))).collect();
-    let segments = storage
-        .list(Dir::Wal)?
-        .iter()
-        .filter_map(|name| parse_segment_name(name))
-        .collect();
-    Ok(Inventory {
-        snapshots,
-        segments,
-        end,
-        keep_bytes,
-        ..Inventory::default()
-    })
-}
-
 /// Removes the planned files. After an error, the next plan includes the remaining ones.
 pub fn execute<S: Storage>(
     storage: &S,

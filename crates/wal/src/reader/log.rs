@@ -20,11 +20,10 @@ mod resync;
 use std::io;
 
 use idem_protocol::Lsn;
-use idem_protocol::wal::{
-    FRAME_HEADER_BYTES, RawRecord, SegmentHeader, parse_segment_name, scan, segment_name,
-};
+use idem_protocol::wal::{FRAME_HEADER_BYTES, RawRecord, SegmentHeader, scan, segment_name};
 
 use super::segment::{Frame, FrameError, HeaderPage, SegmentReader, Step};
+use crate::storage::durable::list_lsns;
 use crate::storage::{Dir, Storage};
 
 pub use refresh::Refresh;
@@ -267,9 +266,7 @@ impl<S: Storage> LogReader<S> {
             self.next.is_none(),
             "the prefetched segment must be dropped before listing"
         );
-        let names = self.storage.list(Dir::Wal)?;
-        let mut firsts: Vec<Lsn> = names.iter().filter_map(|name| parse_segment_name(name)).collect();
-        firsts.sort_unstable();
+        let mut firsts = list_lsns(&self.storage, Dir::Wal)?;
         let begin = match &self.current {
             Some(current) => {
                 // Retention removes the oldest first, so it may also have removed segments after this one.

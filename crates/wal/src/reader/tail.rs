@@ -6,9 +6,10 @@ use std::io;
 use std::ops::Range;
 
 use idem_protocol::Lsn;
-use idem_protocol::wal::{FRAME_HEADER_BYTES, parse_segment_name, scan, segment_name};
+use idem_protocol::wal::{FRAME_HEADER_BYTES, scan, segment_name};
 
 use super::segment::{HeaderPage, SegmentReader, Step};
+use crate::storage::durable::list_lsns;
 use crate::storage::{Dir, Storage};
 
 /// Extra bytes per read for frame headers, padding and seals.
@@ -33,8 +34,7 @@ impl<S: Storage> LogTail<S> {
     /// # Errors
     /// `NotFound` if retention has removed `from`. `InvalidInput` if no record ends there. `InvalidData` for damage.
     pub fn open(storage: &S, from: Lsn) -> io::Result<(Self, Option<u32>)> {
-        let names = storage.list(Dir::Wal)?;
-        let firsts = names.iter().filter_map(|name| parse_segment_name(name));
+        let firsts = list_lsns(storage, Dir::Wal)?.into_iter();
         let first = firsts.filter(|first| *first < from).max().unwrap_or(from);
         let mut tail = LogTail {
             storage: storage.clone(),

@@ -28,9 +28,8 @@ use super::report::{LogReport, SegmentSummary};
 use super::sink::{RecordLocation, Sink};
 use super::verify::scan_directory;
 use crate::control::ControlFile;
-use crate::reader::snapshot;
 use crate::segment::NEW_SEGMENT_TEMPORARY;
-use crate::storage::durable::sync_directory;
+use crate::storage::durable::{list_lsns, sync_directory};
 use crate::storage::{Dir, Storage};
 
 /// The free space in the replaced segment. Zeroing a whole segment would delay the node's return.
@@ -188,7 +187,7 @@ fn save_tail<S: Storage>(
 
 /// Moves the snapshots that are newer than `base`. Each one reaches above the lsn or is damaged.
 fn move_snapshots<S: Storage>(storage: &S, base: Option<Lsn>, rewind: &Rewind) -> io::Result<()> {
-    let (starts, _) = snapshot::list(storage)?;
+    let starts = list_lsns(storage, Dir::Snap)?;
     for name in starts
         .into_iter()
         .filter(|start| Some(*start) > base)

@@ -8,8 +8,8 @@ use super::params::VerifyOptions;
 use super::report::{Finding, FindingKind, LogReport};
 use super::scan::{Outcome, Scan};
 use super::sink::Sink;
-use crate::reader::snapshot;
 use crate::results;
+use crate::storage::durable::list_lsns;
 use crate::storage::{Dir, Storage};
 
 /// The maximum number of scans of a live directory.
@@ -73,7 +73,7 @@ fn scan_with_files<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut 
     if newest.row.refuses() || !lacks_files(&newest) {
         return newest;
     }
-    let (starts, _) = snapshot::list(storage).unwrap_or_default();
+    let starts = list_lsns(storage, Dir::Snap).unwrap_or_default();
     let (complete, excluded): (Vec<Lsn>, Vec<Lsn>) = starts.into_iter().partition(|start| {
         results::listed_by(storage, *start).is_ok_and(|files| results::are_present(storage, &files))
     });

@@ -22,7 +22,7 @@ use rustix::io::Errno;
 pub use self::writer::ResultWriter;
 use crate::error::WriteError;
 use crate::reader::{SnapshotProblem, Window, out_of_memory, snapshot};
-use crate::storage::durable::{read_exact_or_end, sync_directory};
+use crate::storage::durable::{list_lsns, read_exact_or_end, sync_directory};
 use crate::storage::{Dir, Storage, StorageFile};
 
 /// An item that cannot be read or is damaged.
@@ -184,7 +184,7 @@ pub fn remove_unlisted<S: Storage>(
     if files.is_empty() {
         return Ok(files);
     }
-    for start in snapshot::list(storage).map_err(WriteError::Retry)?.0 {
+    for start in list_lsns(storage, Dir::Snap).map_err(WriteError::Retry)? {
         let listed = listed_by(storage, start).map_err(|problem| {
             let name = snapshot_name(start);
             WriteError::Retry(io::Error::other(format!("snap/{name} may need them: {problem}")))

@@ -1,6 +1,7 @@
 use idem_protocol::wal::{segment_name, snapshot_name};
 
 use super::*;
+use crate::storage::durable::list_lsns;
 use crate::storage::sim::SimDisk;
 
 fn lsns(values: &[u64]) -> Vec<Lsn> {
@@ -195,16 +196,16 @@ fn a_power_loss_during_removal_leaves_no_gap() {
         for seed in 0..16 {
             let after = SimDisk::from_image(&disk.image());
             after.power_loss_seeded(seed);
-            let mut valid = |_| true;
-            let left = take_inventory(&after.storage(), &mut valid, Lsn::new(400), 0).unwrap();
+            let [segments, snapshots] =
+                [Dir::Wal, Dir::Snap].map(|dir| list_lsns(&after.storage(), dir).unwrap());
             let mut expected = lsns(&[0, 100, 200, 300]);
-            expected.drain(..expected.len() - left.segments.len());
-            assert_eq!(left.segments, expected);
+            expected.drain(..expected.len() - segments.len());
+            assert_eq!(segments, expected);
             assert!(
-                left.segments.len() == 4 || left.snapshots.len() == 2,
+                segments.len() == 4 || snapshots.len() == 2,
                 "snapshots are removed first"
             );
-            assert!(!done || left.segments.len() == 2);
+            assert!(!done || segments.len() == 2);
         }
         if done {
             return;

@@ -19,13 +19,14 @@ use std::{fmt, io};
 
 use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
-use idem_protocol::wal::{parse_segment_name, segment_name, snapshot_name};
+use idem_protocol::wal::{segment_name, snapshot_name};
 
 pub use self::repair::Repair;
 pub use self::uncached::Pace;
 use self::uncached::Uncached;
 use crate::reader::{HeaderPage, SegmentReader, SnapshotProblem, Step, snapshot};
 use crate::results;
+use crate::storage::durable::list_lsns;
 use crate::storage::{Dir, Storage};
 
 /// A file that a pass checks.
@@ -87,14 +88,12 @@ pub fn run<S: Storage>(
     pace: &Pace,
     report: &mut dyn FnMut(Finding),
 ) -> io::Result<()> {
-    let names = storage.list(Dir::Wal)?;
-    let firsts = names.iter().filter_map(|name| parse_segment_name(name));
+    let firsts = list_lsns(storage, Dir::Wal)?.into_iter();
     let (mut files, mut end) = (Vec::new(), plan.synced);
     for first in firsts.filter(|first| *first < plan.synced).rev() {
         files.push((DataFile::Segment(first), std::mem::replace(&mut end, first).get()));
     }
-    let mut starts = snapshot::list(storage)?.0;
-    starts.sort_unstable();
+    let starts = list_lsns(storage, Dir::Snap)?;
     // A newer snapshot allows retention to remove both files. It is published first, and listed last here.
     if starts.last().copied() <= plan.snapshot {
         let start = plan.snapshot.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Helpers for complete reads and durable writes.
+//! Helpers for listings, complete reads and durable writes.
 //!
 //! * Short and interrupted calls are continued. A write of 0 bytes is an error, because retrying could loop forever.
 //! * Space is reserved by writing zeros. `fallocate` leaves unwritten extents, and converting them costs a journal
@@ -7,12 +7,24 @@
 
 use std::io;
 
+use idem_protocol::Lsn;
+use idem_protocol::wal::{parse_segment_name, parse_snapshot_name};
+
 use super::{Dir, Storage, StorageFile};
 use crate::error::{FatalError, WriteError};
 
 /// How much [`zero_fill`] writes at a time.
 const ZERO_CHUNK_BYTES: usize = 1 << 18;
 static ZEROS: [u8; ZERO_CHUNK_BYTES] = [0; ZERO_CHUNK_BYTES];
+
+/// The first lsns of the segments in [`Dir::Wal`], or the start lsns of the snapshots in [`Dir::Snap`], ascending.
+pub fn list_lsns(storage: &impl Storage, dir: Dir) -> io::Result<Vec<Lsn>> {
+    let parse = match dir {
+        Dir::Snap => parse_snapshot_name,
+        _ => parse_segment_name,
+    };
+    Ok(storage.list(dir)?.iter().filter_map(|name| parse(name)).collect())
+}
 
 /// Reads until `buf` is full or the file ends; returns how many bytes were read.
 pub fn read_exact_or_end(file: &impl StorageFile, offset: u64, buf: &mut [u8]) -> io::Result<usize> {

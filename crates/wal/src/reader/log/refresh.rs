@@ -5,10 +5,11 @@
 
 use std::io;
 
-use idem_protocol::wal::{parse_segment_name, segment_name};
+use idem_protocol::wal::segment_name;
 
 use super::LogReader;
 use crate::reader::HeaderPage;
+use crate::storage::durable::list_lsns;
 use crate::storage::{Dir, Storage};
 
 /// Whether the data already read is still part of the log.
@@ -29,12 +30,10 @@ impl<S: Storage> LogReader<S> {
             self.list()?;
             return Ok(Refresh::Unchanged);
         };
-        let names = self.storage.list(Dir::Wal)?;
-        let firsts = || names.iter().filter_map(|name| parse_segment_name(name));
-        if !firsts().any(|first| first == current.first) {
+        let firsts = list_lsns(&self.storage, Dir::Wal)?;
+        if !firsts.contains(&current.first) {
             // Retention removes the oldest segments first and never the newest. Any other removal changes the log.
-            let is_oldest = firsts().all(|first| first > current.first);
-            if !is_oldest || firsts().next().is_none() {
+            if firsts.first().is_none_or(|oldest| *oldest < current.first) {
                 return Ok(Refresh::Changed);
             }
             current.reader.discard_buffer()?;
