@@ -202,7 +202,8 @@ fn a_damaged_snapshot_does_not_allow_segment_removal() {
         let Task::PublishSnapshot { temporary, .. } = task else {
             panic!("{task:?}")
         };
-        disk.rename(Dir::Snap, &temporary, &name);
+        disk.storage().rename(Dir::Snap, &temporary, &name).unwrap();
+        disk.settle();
         starts.push(name);
     }
     disk.flip(Dir::Snap, &starts[0], 50, 1);

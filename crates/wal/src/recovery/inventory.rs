@@ -134,12 +134,8 @@ pub(super) fn identity(control: &ControlStatus, segments: &[SegmentFile]) -> Opt
     }
 }
 
-/// Why a scan must not use a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Exclusion {
-    Contradicted,
-    LacksFiles,
-}
+/// The start lsn of a snapshot that a scan must not use, and the warning that says why.
+pub(super) type Exclusion = (Lsn, &'static str);
 
 /// The result of reading the snapshots.
 #[derive(Debug, Default)]
@@ -164,7 +160,7 @@ impl Snapshots {
 pub(super) fn read_snapshots<S: Storage>(
     storage: &S,
     starts: &[Lsn],
-    excluded: &[(Lsn, Exclusion)],
+    excluded: &[Exclusion],
     cluster: Option<ClusterId>,
     all: bool,
     sink: &mut dyn Sink,
@@ -172,15 +168,9 @@ pub(super) fn read_snapshots<S: Storage>(
     let mut result = Snapshots::default();
     for start in starts.iter().rev() {
         let name = idem_protocol::wal::snapshot_name(*start);
-        if let Some((_, reason)) = excluded.iter().find(|(excluded, _)| excluded == start) {
-            let message = match reason {
-                Exclusion::Contradicted => "the log contradicts this snapshot; it is not used",
-                Exclusion::LacksFiles => {
-                    "a result file of this snapshot is missing or short; an older snapshot is used"
-                }
-            };
+        if let Some((_, message)) = excluded.iter().find(|(excluded, _)| excluded == start) {
             result.findings.push(
-                Finding::new(FindingKind::Warning, message)
+                Finding::new(FindingKind::Warning, *message)
                     .at(Dir::Snap, &name, 0)
                     .lsn(*start),
             );

@@ -15,6 +15,9 @@ use crate::storage::{Dir, Storage};
 /// The maximum number of scans of a live directory.
 const LIVE_ATTEMPTS: usize = 5;
 
+const CONTRADICTED: &str = "the log contradicts this snapshot; it is not used";
+const LACKS_FILES: &str = "a result file of this snapshot is missing or short; an older snapshot is used";
+
 /// Reads the directory and returns its verdict. Never writes.
 ///
 /// Memory is bounded by the largest frame. `retain_tail` adds the part of the newest segment that is not known to be
@@ -81,7 +84,7 @@ fn scan_with_files<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut 
         return newest;
     }
     sink.reset();
-    let excluded = excluded.into_iter().map(|start| (start, Exclusion::LacksFiles));
+    let excluded = excluded.into_iter().map(|start| (start, LACKS_FILES));
     let older = scan_without(storage, options, excluded.collect(), Lsn::MAX, sink);
     // The log of a live directory grows between the scans.
     if !older.row.refuses() && older.snapshot.is_some() && older.end_lsn >= newest.end_lsn {
@@ -104,7 +107,7 @@ pub(super) fn scan_directory<S: Storage>(
 fn scan_without<S: Storage>(
     storage: &S,
     options: &VerifyOptions,
-    mut excluded: Vec<(Lsn, Exclusion)>,
+    mut excluded: Vec<Exclusion>,
     base_end_max: Lsn,
     sink: &mut dyn Sink,
 ) -> LogReport {
@@ -122,7 +125,7 @@ fn scan_without<S: Storage>(
             excluded.iter().all(|(other, _)| *other != start),
             "an excluded snapshot is not used again"
         );
-        excluded.push((start, Exclusion::Contradicted));
+        excluded.push((start, CONTRADICTED));
         sink.reset();
     }
 }

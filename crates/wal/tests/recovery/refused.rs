@@ -127,7 +127,9 @@ fn g_a_required_file_is_missing() {
     });
     case("two segments swapped", false, Row::G, |disk| {
         let names = segments(disk);
-        disk.swap(Dir::Wal, &names[0], &names[1]);
+        let [first, second] = [0, 1].map(|index| disk.bytes(Dir::Wal, &names[index]).unwrap());
+        disk.change(Dir::Wal, &names[0], |file| *file = second);
+        disk.change(Dir::Wal, &names[1], |file| *file = first);
     });
     case("an invalid segment name", false, Row::G, |disk| {
         disk.put(Dir::Wal, "backup.wal", b"");

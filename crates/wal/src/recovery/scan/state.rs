@@ -16,7 +16,7 @@ use crate::storage::{Dir, Storage};
 pub(in crate::recovery) struct Scan<'a, S: Storage> {
     pub(super) storage: &'a S,
     pub(super) options: &'a VerifyOptions,
-    pub(super) excluded: &'a [(Lsn, Exclusion)],
+    pub(super) excluded: &'a [Exclusion],
     pub(super) evidence: Evidence,
     pub(super) findings: Vec<Finding>,
     pub(super) segments: Vec<SegmentSummary>,
@@ -78,7 +78,7 @@ impl<'a, S: Storage> Scan<'a, S> {
     pub(in crate::recovery) fn new(
         storage: &'a S,
         options: &'a VerifyOptions,
-        excluded: &'a [(Lsn, Exclusion)],
+        excluded: &'a [Exclusion],
     ) -> Self {
         Scan {
             storage,

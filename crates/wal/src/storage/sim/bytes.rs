@@ -80,21 +80,4 @@ impl SimDisk {
         machine.platter.sync_dir(dir);
         removed
     }
-
-    /// Renames a file durably.
-    pub fn rename(&self, dir: Dir, from: &str, to: &str) -> bool {
-        let mut machine = self.machine();
-        let renamed = machine.platter.rename(dir, from, to).is_ok();
-        machine.platter.sync_dir(dir);
-        renamed
-    }
-
-    /// Swaps the contents of two files. Returns false if either is missing.
-    pub fn swap(&self, dir: Dir, left: &str, right: &str) -> bool {
-        let (Some(left_bytes), Some(right_bytes)) = (self.bytes(dir, left), self.bytes(dir, right)) else {
-            return false;
-        };
-        self.change(dir, left, |bytes| *bytes = right_bytes)
-            && self.change(dir, right, |bytes| *bytes = left_bytes)
-    }
 }
