@@ -423,5 +423,5 @@ fn a_cut_file_reads_like_a_segment() {
     );
     assert_eq!(sandbox.json("history cut.bin b", 0)["event"], "set");
     assert_eq!(sandbox.json("stat cut.bin", 0)["records"], 2);
-    assert_eq!(sandbox.json("verify cut.bin", 4)["records"], 2);
+    assert!(stderr(&sandbox.run("verify cut.bin", 1)).contains("use walctl dump"));
 }

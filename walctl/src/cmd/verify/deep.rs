@@ -66,7 +66,7 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
     Ok(report)
 }
 
-pub(super) fn gap_json(gap: &Gap) -> Object {
+fn gap_json(gap: &Gap) -> Object {
     let (expected, found) = gap.crcs.unzip();
     object! {
         finding: gap.message,

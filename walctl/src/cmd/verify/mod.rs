@@ -7,14 +7,12 @@ mod transition;
 
 use std::path::PathBuf;
 
-use idem_protocol::Lsn;
 use idem_wal::recovery::{Finding, FindingKind, Verdict, VerifyOptions};
 use idem_wal::storage::Storage;
 
 use self::results::ResultsReport;
 use crate::exit::{Error, Exit, Result};
-use crate::log::Log;
-use crate::output::{Output, note, object};
+use crate::output::{Output, note};
 use crate::source::Source;
 use crate::{marker, parse, verdict};
 
@@ -51,7 +49,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// A data directory, archive or segment file.
+    /// A data directory or archive.
     dir: PathBuf,
     /// Also replay the whole retained log, and check IDEM transitions and snapshots against it.
     #[arg(long)]
@@ -62,14 +60,16 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let source = Source::at(&args.dir)?;
+    if args.dir.is_file() {
+        return Err(Error::usage(
+            "a verdict needs the whole directory; for one file, use walctl dump or walctl snapshot",
+        ));
+    }
+    let source = Source::directory(&args.dir)?;
     // The age comes first, because the check of a large backup takes long.
     let staleness = args
         .max_age
         .and_then(|max_age_ms| marker::check_age(&args.dir, max_age_ms).err());
-    if source.is_single_file() && args.max_age.is_none() {
-        return verify_file(&source, out);
-    }
     let mut report = verdict::check_with(
         &source,
         VerifyOptions {
@@ -115,21 +115,4 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 fn was_removed(source: &Source, finding: &Finding) -> bool {
     let file = finding.location.as_ref().filter(|at| !at.name.is_empty());
     file.is_some_and(|at| source.list(at.dir).is_ok_and(|names| !names.contains(&at.name)))
-}
-
-/// Lists the damage in one file. A verdict would need the rest of the directory.
-fn verify_file(source: &Source, out: &mut Output) -> Result<Exit> {
-    let mut log = Log::open(source, Lsn::ZERO..Lsn::MAX)?.salvage(true);
-    let (mut records, mut exit) = (0u64, Exit::Clean);
-    while let Some(next) = log.next_record()? {
-        match next {
-            Ok(_) => records += 1,
-            Err(gap) => {
-                out.json_or_text(&deep::gap_json(&gap), &gap)?;
-                exit = gap.exit();
-            }
-        }
-    }
-    out.print(&object! { valid: exit == Exit::Clean, end_lsn: log.lsn().get(), records: records })?;
-    Ok(exit)
 }
