@@ -168,19 +168,18 @@ fn publication_may_be_interrupted_anywhere() {
             let after = SimDisk::from_image(&disk.image());
             after.power_loss_seeded(seed);
             let storage = after.storage();
-            let mut valid = |start| {
+            let is_valid = |start| {
                 snapshot::read(&storage, &snapshot_name(start), Some(CLUSTER), &mut |_, _| {}).is_ok()
             };
-            let found = retention::take_inventory(&storage, &mut valid, Lsn::ZERO, 0).unwrap();
-            let starts: Vec<Lsn> = found.snapshots.iter().map(|(start, _)| *start).collect();
+            let [segments, starts] = [Dir::Wal, Dir::Snap].map(|dir| list_lsns(&storage, dir).unwrap());
             assert!(
-                found.snapshots.iter().all(|(_, valid)| *valid),
+                starts.iter().copied().all(is_valid),
                 "published snapshots are valid"
             );
             assert!(starts.len() >= 2, "{starts:?}");
             assert!(starts.contains(&parse_control(&after).newest_snapshot.unwrap()));
             assert!(
-                found.segments[0] <= starts[starts.len() - 2],
+                segments[0] <= starts[starts.len() - 2],
                 "the older snapshot's log is there"
             );
         }

@@ -151,7 +151,10 @@ impl World {
         let expired = self.node.counters().expired_keys;
         self.node.tick(now, &mut self.log);
         let removed = self.node.counters().expired_keys - expired;
-        (usize::try_from(removed).unwrap(), self.written(before))
+        (
+            usize::try_from(removed).expect("a tick is small"),
+            self.written(before),
+        )
     }
 
     /// Makes all appended records durable.
