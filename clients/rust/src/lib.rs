@@ -35,7 +35,7 @@
 //! # Main types
 //! * [`IdempotentExecutor`] runs work, stores its result and replays it.
 //! * [`Settler`] settles lost replies for the executor and the HTTP layer.
-//! * [`AsyncIdempotencyCommands`], [`IdempotencyCommands`] and [`IdempotencyPipeline`] have one method per command.
+//! * [`AsyncIdempotencyCommands`] has one method per command.
 //! * [`Error`] reports whether a command may have run, and whether a retry can succeed.
 //!
 //! # Invariants
@@ -82,7 +82,7 @@ pub use redis;
 pub use idem_protocol::DeploymentId;
 
 pub use codec::{Codec, CodecError, Json};
-pub use commands::{AsyncIdempotencyCommands, IdempotencyCommands, IdempotencyPipeline};
+pub use commands::AsyncIdempotencyCommands;
 pub use connect::ServerAddress;
 pub use error::{Error, ErrorKind};
 pub use executor::{

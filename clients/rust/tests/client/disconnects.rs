@@ -4,9 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use idem_client::{
-    AsyncIdempotencyCommands, Begin, BeginOptions, ErrorKind, IdempotencyCommands, State, Store,
-};
+use idem_client::{AsyncIdempotencyCommands, Begin, BeginOptions, ErrorKind, State, Store};
 
 use crate::executor::{executor, never_run, succeed};
 use crate::failures::{TTL, store_at};
@@ -67,24 +65,12 @@ async fn a_command_with_a_lost_reply_may_have_run() {
         (State::Pending, b"o".as_slice())
     );
 
-    // Repeat with the `redis` crate's async and blocking connections.
+    // Repeat with the `redis` crate's own connection.
     let client = redis::Client::open(format!("redis://{}/", proxy_dropping_reply(address))).unwrap();
     let mut connection = client.get_multiplexed_async_connection().await.unwrap();
     let error = connection
         .idempotency_begin(server.key("async"), "f", "o", TTL, None)
         .await
-        .unwrap_err();
-    assert_eq!(
-        (error.kind(), error.may_have_run()),
-        (ErrorKind::Connection, true),
-        "{error}"
-    );
-    let (key, proxy) = (server.key("blocking"), proxy_dropping_reply(address));
-    let client = redis::Client::open(format!("redis://{proxy}/")).unwrap();
-    let error = client
-        .get_connection()
-        .unwrap()
-        .idempotency_begin(key, "f", "o", TTL, None)
         .unwrap_err();
     assert_eq!(
         (error.kind(), error.may_have_run()),

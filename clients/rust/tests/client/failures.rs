@@ -4,9 +4,7 @@ use std::future::Future;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use idem_client::{
-    Begin, BeginOptions, ErrorKind, IdempotencyCommands, IdempotencyPipeline, RedisStore, Store,
-};
+use idem_client::{AsyncIdempotencyCommands, Begin, BeginOptions, ErrorKind, RedisStore, Store};
 use idem_harness::contract::RedisTarget;
 use idem_harness::nodes::reserve_port;
 use idem_harness::require::skip;
@@ -202,10 +200,10 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
     assert_eq!(reply.unwrap(), Begin::Pending);
 }
 
-#[test]
-fn real_error_replies_are_classified() {
+#[tokio::test]
+async fn real_error_replies_are_classified() {
     let server = Server::find("real_error_replies_are_classified");
-    let mut connection = server.client(false).get_connection().unwrap();
+    let mut connection = server.connection().await;
     let check = |result: Result<Begin, idem_client::Error>, kind: ErrorKind| {
         let error = result.unwrap_err();
         assert_eq!((error.kind(), error.may_have_run()), (kind, false), "{error}");
@@ -215,27 +213,36 @@ fn real_error_replies_are_classified() {
         .arg(&key)
         .arg("f")
         .arg("v")
-        .exec(&mut connection)
+        .exec_async(&mut connection)
+        .await
         .unwrap();
     check(
-        connection.idempotency_begin(&key, "f", "o", TTL, None),
+        connection.idempotency_begin(&key, "f", "o", TTL, None).await,
         ErrorKind::WrongType,
     );
     let key = server.key("without-deadline");
     assert_eq!(
-        connection.idempotency_begin(&key, "f", "o", TTL, None).unwrap(),
+        connection
+            .idempotency_begin(&key, "f", "o", TTL, None)
+            .await
+            .unwrap(),
         Begin::Acquired
     );
-    redis::cmd("PERSIST").arg(&key).exec(&mut connection).unwrap();
+    redis::cmd("PERSIST")
+        .arg(&key)
+        .exec_async(&mut connection)
+        .await
+        .unwrap();
     check(
-        connection.idempotency_begin(&key, "f", "o", TTL, None),
+        connection.idempotency_begin(&key, "f", "o", TTL, None).await,
         ErrorKind::Server,
     );
     // An action that this server does not support.
     let error = redis::cmd("IDEM")
         .arg("secret")
         .arg("RENEW")
-        .exec(&mut connection)
+        .exec_async(&mut connection)
+        .await
         .unwrap_err();
     let error = idem_client::Error::from(error);
     assert_eq!(
@@ -245,29 +252,29 @@ fn real_error_replies_are_classified() {
     );
 }
 
-#[test]
-fn a_failed_transaction_may_have_run() {
+#[tokio::test]
+async fn a_failed_transaction_may_have_run() {
     let server = Server::find("failed_transaction");
     let key = server.key("k");
-    let mut connection = server.client(false).get_connection().unwrap();
+    let mut connection = server.connection().await;
     let mut pipeline = redis::pipe();
     pipeline
         .atomic()
-        .idempotency_begin(&key, "f", "o", TTL, None)
-        .unwrap();
+        .cmd("IDEM")
+        .arg((&key, "BEGIN", "f", "o", 60_000));
     // The server rejects WATCH inside MULTI, but EXEC still runs.
     pipeline.cmd("WATCH").arg("x");
-    let error = idem_client::Error::from(pipeline.exec(&mut connection).unwrap_err());
+    let error = idem_client::Error::from(pipeline.exec_async(&mut connection).await.unwrap_err());
     assert!(
-        connection.idempotency_inspect(&key).unwrap().is_some(),
+        connection.idempotency_inspect(&key).await.unwrap().is_some(),
         "BEGIN ran"
     );
     assert!(error.may_have_run(), "{error}");
 
     let mut pipeline = redis::pipe();
-    pipeline.atomic().idempotency_abort(&key, "f", "o").unwrap();
+    pipeline.atomic().cmd("IDEM").arg((&key, "ABORT", "f", "o"));
     pipeline.cmd("IDEM").arg("secret").arg("RENEW");
-    let error = idem_client::Error::from(pipeline.exec(&mut connection).unwrap_err());
+    let error = idem_client::Error::from(pipeline.exec_async(&mut connection).await.unwrap_err());
     assert_eq!(
         (error.kind(), error.may_have_run()),
         (ErrorKind::Unsupported, true),
@@ -276,21 +283,27 @@ fn a_failed_transaction_may_have_run() {
     assert!(!format!("{error} {error:?}").contains("secret"), "{error:?}");
 }
 
-#[test]
-fn oom_is_a_transient_no_space_error() {
+#[tokio::test]
+async fn oom_is_a_transient_no_space_error() {
     let (idemd, _dir) = start_idemd("full", options());
     let mut connection = redis::Client::open(format!("redis://{}/", idemd.address())).unwrap();
     redis::cmd("CONFIG")
         .arg(("SET", "maxmemory", 1))
         .exec(&mut connection)
         .unwrap();
-    let error = (0..1_000)
-        .find_map(|number| {
-            connection
-                .idempotency_begin(format!("k{number}"), "f", "o", TTL, None)
-                .err()
-        })
-        .expect("a maxmemory of one byte rejects BEGIN");
+    let (store, mut keys) = (store_at(idemd.address()), 0..1_000);
+    let error = loop {
+        let key = keys
+            .next()
+            .expect("a maxmemory of one byte rejects BEGIN")
+            .to_string();
+        if let Err(error) = store
+            .begin(key.as_bytes(), b"f", b"o", TTL, BeginOptions::default())
+            .await
+        {
+            break error;
+        }
+    };
     assert_eq!(
         (error.kind(), error.may_have_run()),
         (ErrorKind::NoMemory, false),
@@ -299,15 +312,15 @@ fn oom_is_a_transient_no_space_error() {
     assert!(error.is_transient());
 }
 
-#[test]
-fn plain_redis_gives_an_unsupported_error() {
+#[tokio::test]
+async fn plain_redis_gives_an_unsupported_error() {
     let test = "plain_redis";
     let dir = TestDir::new(test, 1);
     match RedisTarget::start(&dir.data()) {
         Ok(redis) => {
-            let mut connection = redis::Client::open(format!("redis://{}/", redis.address())).unwrap();
-            let error = connection
-                .idempotency_begin("secret", "f", "o", TTL, None)
+            let error = store_at(redis.address())
+                .begin(b"secret", b"f", b"o", TTL, BeginOptions::default())
+                .await
                 .unwrap_err();
             assert_eq!(
                 (error.kind(), error.may_have_run()),

@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use idem_client::{
-    ErrorKind, ExecuteError, IdempotencyCommands, IdempotentExecutor, MemoryStore, RETENTION_CEILING,
+    AsyncIdempotencyCommands, ErrorKind, ExecuteError, IdempotentExecutor, MemoryStore, RETENTION_CEILING,
     RedisStore, Store,
 };
 use idem_harness::nodes::Node;
@@ -44,8 +44,9 @@ async fn max_retention_raises_the_bound() {
     let (node, store) = start("idem-max-ttl-ms", "7776000000");
     check(store.clone()).await;
     assert!(store.inspect(b"test:k").await.unwrap().unwrap().ttl > 89 * DAY);
-    let mut client = redis::Client::open(format!("redis://{}/", node.address)).unwrap();
-    let error = client.once("k", 8 * DAY).unwrap_err();
+    let client = redis::Client::open(format!("redis://{}/", node.address)).unwrap();
+    let mut client = idem_client::LazyConnection::new(&client).unwrap();
+    let error = client.once("k", 8 * DAY).await.unwrap_err();
     assert!(error.to_string().contains("7 days"), "{error}");
 }
 

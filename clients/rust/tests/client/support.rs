@@ -62,6 +62,15 @@ impl Server {
         redis::Client::open(format!("redis://{}/{query}", self.address)).unwrap()
     }
 
+    pub(crate) async fn connection(&self) -> redis::aio::MultiplexedConnection {
+        let config = redis::AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(TIMEOUT))
+            .set_response_timeout(Some(TIMEOUT));
+        let client = self.client(false);
+        let connection = client.get_multiplexed_async_connection_with_config(&config);
+        connection.await.unwrap()
+    }
+
     pub(crate) fn store(&self) -> RedisStore {
         RedisStore::open(format!("redis://{}/", self.address)).unwrap()
     }
