@@ -64,7 +64,6 @@ mod discovery;
 mod error;
 mod executor;
 mod identity;
-mod lazy;
 mod limit;
 mod memory;
 mod outcome;
@@ -89,7 +88,6 @@ pub use executor::{
     AbandonedOperation, ExecuteError, ExecutorBuilder, Fingerprint, IdempotentExecutor, NotCompleted, Outcome,
 };
 pub use identity::Identity;
-pub use lazy::LazyConnection;
 pub use limit::{Limit, LimitMode};
 pub use memory::MemoryStore;
 pub use outcome::{Abandoned, Begin, BeginOptions, Inspection, State};

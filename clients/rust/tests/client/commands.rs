@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use idem_client::{
-    AsyncIdempotencyCommands, Begin, Error, ErrorKind, Inspection, LazyConnection, Limit, LimitMode, State,
-};
+use idem_client::{AsyncIdempotencyCommands, Begin, Error, ErrorKind, Inspection, Limit, LimitMode, State};
 
 use crate::support::Server;
 
@@ -130,8 +128,7 @@ async fn on_asynchronous_connections() {
         let mut connection = client.get_multiplexed_async_connection().await.unwrap();
         check_all_commands(&mut connection, &server, if resp3 { "three" } else { "two" }).await;
     }
-    let mut connection = LazyConnection::new(&server.client(false)).unwrap();
-    check_all_commands(&mut connection, &server, "lazy").await;
+    check_all_commands(&mut server.store(), &server, "store").await;
 }
 
 #[tokio::test]
@@ -159,10 +156,7 @@ async fn a_failed_pipeline_may_have_run() {
 #[tokio::test]
 async fn arguments_are_refused_before_anything_is_sent() {
     // The port is closed, so sending would give a connection error instead.
-    let mut offline = LazyConnection::new(
-        &redis::Client::open(format!("redis://{}/", crate::support::closed_address())).unwrap(),
-    )
-    .unwrap();
+    let mut offline = crate::failures::store_at(crate::support::closed_address());
     let long = [b'x'; 129];
     let results = [
         offline.idempotency_begin("k", "", "o", TTL, None).await.map(drop),

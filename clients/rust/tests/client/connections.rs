@@ -3,7 +3,7 @@
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
-use idem_client::{AsyncIdempotencyCommands, Begin, Error, LazyConnection, RedisStore, Store};
+use idem_client::{AsyncIdempotencyCommands, Begin, Error, RedisStore, Store};
 use redis::aio::{ConnectionManager, MultiplexedConnection};
 
 /// Imitates the guard type of a connection pool.
@@ -44,7 +44,7 @@ fn every_connection_has_the_commands() {
     let _ = asynchronous::<MultiplexedConnection>;
     let _ = asynchronous::<ConnectionManager>;
     let _ = asynchronous::<redis::cluster_async::ClusterConnection>;
-    let _ = asynchronous::<LazyConnection>;
+    let _ = asynchronous::<RedisStore>;
     let _ = pooled;
     is_store::<RedisStore>();
 }

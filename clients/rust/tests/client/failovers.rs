@@ -9,8 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_client::{
-    Begin, BeginOptions, Error, ErrorKind, IdempotentExecutor, LazyConnection, Outcome, RedisStore, State,
-    Store,
+    Begin, BeginOptions, Error, ErrorKind, IdempotentExecutor, Outcome, RedisStore, State, Store,
 };
 use idem_harness::cluster::{Cluster, Timeouts, Traffic};
 use idem_harness::nodes::{options, reserve_port};
@@ -219,10 +218,9 @@ async fn clients_leave_an_isolated_primary() {
     let cluster = cluster.start();
     let old = cluster.primary();
     let store = store_for(&cluster.addresses());
-    let nodes = cluster
-        .addresses()
-        .map(|node| redis::Client::open(format!("redis://{node}")).unwrap());
-    let mut connection = LazyConnection::cluster("idem", &nodes).unwrap();
+    // A clone would share the connection of `store`.
+    let nodes = cluster.addresses().map(|node| format!("redis://{node}"));
+    let mut connection = RedisStore::open_cluster("idem", nodes).unwrap();
     let mut increment = async || {
         redis::pipe()
             .incr("n", 1)

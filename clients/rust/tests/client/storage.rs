@@ -41,12 +41,10 @@ async fn max_retention_raises_the_bound() {
         assert_eq!(once.run_once("k", None, 90 * DAY, succeed).await.unwrap(), 42);
     }
     check(MemoryStore::new().with_max_retention(RETENTION_CEILING).unwrap()).await;
-    let (node, store) = start("idem-max-ttl-ms", "7776000000");
+    let (_node, store) = start("idem-max-ttl-ms", "7776000000");
     check(store.clone()).await;
     assert!(store.inspect(b"test:k").await.unwrap().unwrap().ttl > 89 * DAY);
-    let client = redis::Client::open(format!("redis://{}/", node.address)).unwrap();
-    let mut client = idem_client::LazyConnection::new(&client).unwrap();
-    let error = client.once("k", 8 * DAY).await.unwrap_err();
+    let error = store.clone().once("k", 8 * DAY).await.unwrap_err();
     assert!(error.to_string().contains("7 days"), "{error}");
 }
 

@@ -1,19 +1,47 @@
-//! The [`Store`] that talks to a server.
+//! The [`Store`] that talks to a server. It connects on first use and reconnects on demand.
+//!
+//! A caller of BEGIN needs to fail fast and to know whether the command was sent. The `redis` crate's
+//! `ConnectionManager` does not offer this. Here:
+//! * After a failure to connect, [`may_have_run`](crate::Error::may_have_run) is false.
+//! * Concurrent calls share one connection attempt and fail with it. There is no backoff or queue.
+//! * Each new connection checks the deployment before any command.
+//! * A lost connection is never reused, so the first call after a server restart works.
+//! * A command that may have run is never resent. In a cluster, a command that the old primary rejected is resent once.
+//!
+//! Each tokio runtime gets its own connection, because a task of that runtime drives it. A shared connection would
+//! stall while that runtime is idle, and close when it shuts down.
 
+mod link;
+mod send;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_protocol::DeploymentId;
 use redis::Client;
+use tokio::runtime;
 
+use self::link::{Link, Target};
 use crate::commands::AsyncIdempotencyCommands;
-use crate::connect::{Options, ServerAddress};
+use crate::connect::{Options, ServerAddress, with_resp3_and_nodelay};
 use crate::error::Error;
 use crate::identity::Identity;
-use crate::lazy::LazyConnection;
 use crate::outcome::{Begin, BeginOptions, Inspection};
+use crate::routing::{Node, Routing};
 use crate::store::Store;
 
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Long enough for a failover with the default timeouts of the server.
+const CLUSTER_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A [`Store`] backed by a server. It opens its own connections, because each new one must check the deployment.
+///
+/// Clones share one multiplexed connection per tokio runtime. Commands need a runtime; construction does not.
+///
+/// The store is also an async connection of the `redis` crate, for [`AsyncIdempotencyCommands`] and any other command
+/// except Pub/Sub. It never resends a pipeline. With shards, it routes a command by its first argument, and rejects pipelines.
 ///
 /// ```
 /// use std::time::Duration;
@@ -24,8 +52,29 @@ use crate::store::Store;
 /// let store = RedisStore::open("redis://127.0.0.1:6379")?.with_response_timeout(Duration::from_secs(2))?;
 /// # let _ = store; Ok(()) }
 /// ```
-#[derive(Clone, Debug)]
-pub struct RedisStore(LazyConnection);
+#[derive(Clone)]
+pub struct RedisStore {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    target: Target,
+    options: Options,
+    /// One link per runtime. Lost links are removed on the next connect.
+    links: Mutex<Vec<(runtime::Id, Link)>>,
+    /// With shards: the connection to each primary.
+    nodes: Mutex<BTreeMap<Node, RedisStore>>,
+}
+
+impl fmt::Debug for RedisStore {
+    /// Omits the target, because a URL may contain a password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RedisStore")
+            .field("connect_timeout", &self.shared.options.connect_timeout)
+            .field("response_timeout", &self.shared.options.response_timeout)
+            .finish_non_exhaustive()
+    }
+}
 
 impl RedisStore {
     /// Creates a store for one server, such as `redis://host:port/database`.
@@ -33,7 +82,8 @@ impl RedisStore {
     /// # Errors
     /// The address is invalid, or it uses `rediss://` without the `tls` feature.
     pub fn open(server: impl ServerAddress) -> Result<RedisStore, Error> {
-        RedisStore::from_client(&server.into_client()?)
+        let target = Target::Server(Box::new(client(server)?));
+        Ok(RedisStore::build(target, Options::new(CONNECT_TIMEOUT)))
     }
 
     /// Creates a store that follows the primary of an idemd cluster. `name` is its `cluster-name`; the store never uses a
@@ -55,8 +105,15 @@ impl RedisStore {
         name: &str,
         nodes: impl IntoIterator<Item: ServerAddress>,
     ) -> Result<RedisStore, Error> {
-        let nodes: Result<Vec<Client>, _> = nodes.into_iter().map(ServerAddress::into_client).collect();
-        Ok(RedisStore(LazyConnection::cluster(name, &nodes?)?))
+        let nodes: Vec<Client> = nodes.into_iter().map(client).collect::<Result<_, _>>()?;
+        // With different databases, a failover would hide every record.
+        if nodes.is_empty() || nodes.iter().any(|node| database(node) != database(&nodes[0])) {
+            return Err(Error::invalid(
+                "list at least one node, and the same database for all nodes",
+            ));
+        }
+        let target = Target::Cluster(name.to_owned(), nodes);
+        Ok(RedisStore::build(target, Options::new(CLUSTER_CONNECT_TIMEOUT)))
     }
 
     /// Creates a store that sends each key to the primary of its shard. `nodes` are addresses of any nodes, as for
@@ -73,18 +130,30 @@ impl RedisStore {
     /// # Errors
     /// `nodes` is empty, an address is invalid, or it selects another database than 0.
     pub fn open_shards(nodes: impl IntoIterator<Item: ServerAddress>) -> Result<RedisStore, Error> {
-        let nodes: Result<Vec<Client>, _> = nodes.into_iter().map(ServerAddress::into_client).collect();
-        Ok(RedisStore(LazyConnection::shards(&nodes?)?))
+        let nodes: Vec<Client> = nodes.into_iter().map(client).collect::<Result<_, _>>()?;
+        if nodes.is_empty() || nodes.iter().any(|node| database(node) != 0) {
+            return Err(Error::invalid("list at least one node, and only database 0"));
+        }
+        let target = Target::Shards(Arc::new(Routing::new(nodes)));
+        Ok(RedisStore::build(target, Options::new(CONNECT_TIMEOUT)))
     }
 
-    /// Creates a store with the address and settings of `client`.
-    ///
-    /// # Errors
-    /// See [`RedisStore::open`].
-    pub fn from_client(client: &Client) -> Result<RedisStore, Error> {
-        Ok(RedisStore(
-            LazyConnection::new(client).map_err(Error::from_address)?,
-        ))
+    fn build(target: Target, options: Options) -> RedisStore {
+        RedisStore {
+            shared: Arc::new(Shared {
+                target,
+                options,
+                links: Mutex::default(),
+                nodes: Mutex::default(),
+            }),
+        }
+    }
+
+    /// Returns a new store with changed options.
+    fn with(&self, change: impl FnOnce(&mut Options)) -> RedisStore {
+        let mut options = self.shared.options.clone();
+        change(&mut options);
+        RedisStore::build(self.shared.target.clone(), options)
     }
 
     /// Sets the connect timeout (default: 2 s, or 5 s for a cluster). Existing clones are not affected.
@@ -107,7 +176,7 @@ impl RedisStore {
     /// Makes each reply wait until this many replicas have synced its data (default: 0). With too few replicas, calls
     /// time out and may have run. Existing clones are not affected.
     pub fn with_replicas(self, replicas: u8) -> RedisStore {
-        RedisStore(self.0.with(|options| options.replicas = replicas))
+        self.with(|options| options.replicas = replicas)
     }
 
     /// Accepts only this deployment, which `idemctl status` prints. By default, the store accepts the first one that it
@@ -118,12 +187,12 @@ impl RedisStore {
 
     /// Shares the accepted deployment with other stores, for example with the one that this store replaces.
     pub fn with_identity(self, identity: Identity) -> RedisStore {
-        RedisStore(self.0.with_identity(identity))
+        self.with(|options| options.identity = identity)
     }
 
     /// The deployment that this store accepts.
     pub fn identity(&self) -> &Identity {
-        self.0.identity()
+        &self.shared.options.identity
     }
 
     fn with_timeout(
@@ -134,7 +203,7 @@ impl RedisStore {
         if timeout.is_zero() {
             return Err(Error::invalid("timeouts must be greater than zero"));
         }
-        Ok(RedisStore(self.0.with(|options| *field(options) = timeout)))
+        Ok(self.with(|options| *field(options) = timeout))
     }
 
     /// `IDEM key INSPECT`: describes the key's live record, if any.
@@ -142,13 +211,21 @@ impl RedisStore {
     /// # Errors
     /// The server replies with an error, or the connection fails.
     pub async fn inspect(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
-        self.0.clone().idempotency_inspect(key).await
+        self.clone().idempotency_inspect(key).await
     }
+}
+
+fn client(address: impl ServerAddress) -> Result<Client, Error> {
+    with_resp3_and_nodelay(&address.into_client()?).map_err(Error::from_address)
+}
+
+fn database(client: &Client) -> i64 {
+    client.get_connection_info().redis_settings().db()
 }
 
 impl Store for RedisStore {
     fn is_cluster(&self) -> bool {
-        self.0.is_cluster()
+        !matches!(self.shared.target, Target::Server(_))
     }
 
     async fn begin(
@@ -159,8 +236,7 @@ impl Store for RedisStore {
         ttl: Duration,
         options: BeginOptions,
     ) -> Result<Begin, Error> {
-        self.0
-            .clone()
+        self.clone()
             .idempotency_begin(key, fingerprint, owner, ttl, options)
             .await
     }
@@ -172,13 +248,12 @@ impl Store for RedisStore {
         owner: &[u8],
         result: &[u8],
     ) -> Result<bool, Error> {
-        self.0
-            .clone()
+        self.clone()
             .idempotency_complete(key, fingerprint, owner, result)
             .await
     }
 
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
-        self.0.clone().idempotency_abort(key, fingerprint, owner).await
+        self.clone().idempotency_abort(key, fingerprint, owner).await
     }
 }

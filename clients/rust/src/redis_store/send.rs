@@ -1,0 +1,156 @@
+//! Sends a command on the link of the current runtime, or to the primary of its shard.
+
+use std::sync::{Arc, PoisonError};
+
+use futures_util::FutureExt;
+use idem_protocol::slot::slot;
+use redis::aio::ConnectionLike;
+use redis::{Arg, Cmd, Pipeline, RedisFuture, RedisResult, Value};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task;
+
+use super::link::{Connected, Link, Target, may_be_demoted};
+use super::{RedisStore, database};
+use crate::classify::{NotSent, with_address};
+use crate::routing::{Node, Routing, redirect};
+
+/// A replica redirects to its primary, and a stale hint costs one more redirect.
+const REDIRECTS_MAX: usize = 5;
+
+impl RedisStore {
+    /// Returns the current runtime's link. Starts connecting if the link is missing or lost.
+    fn link(&self) -> Link {
+        let runtime_id = Handle::current().id();
+        let mut links = self.shared.links.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, link)) = links
+            .iter()
+            .find(|(id, link)| *id == runtime_id && !link.is_lost())
+        {
+            return link.clone();
+        }
+        // This also removes the links of runtimes that have shut down.
+        links.retain(|(_, link)| !link.is_lost());
+        let link = Link::connect(self.shared.target.clone(), self.shared.options.clone());
+        links.push((runtime_id, link.clone()));
+        link
+    }
+
+    async fn connected(&self) -> RedisResult<(Connected, Link)> {
+        // Let the reader task run first, so that it can report a closed connection.
+        if task::try_id().is_none() && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+            // `block_on` polls this future outside the worker threads, where yielding does not wait for other tasks.
+            // The spawned task fails only when the runtime shuts down.
+            drop(tokio::spawn(yield_to_reader()).await);
+        } else {
+            yield_to_reader().await;
+        }
+        let link = self.link();
+        match link.attempt.clone().await {
+            Ok(connection) => Ok((connection, link)),
+            Err(error) => {
+                link.mark_lost();
+                Err(NotSent::wrap(error, &self.shared.target))
+            }
+        }
+    }
+
+    async fn send(&self, cmd: &Cmd) -> RedisResult<Value> {
+        let ((mut connection, address), link) = self.connected().await?;
+        let result = connection.req_packed_command(cmd).await;
+        link.check_result(result.as_ref().map(std::slice::from_ref));
+        result.map_err(|error| with_address(error, address))
+    }
+
+    /// Resends a command only after `MOVED`, which proves that it has not run.
+    async fn send_to_shard(&self, routing: &Routing, cmd: &Cmd) -> RedisResult<Value> {
+        let key = match cmd.args_iter().nth(1) {
+            Some(Arg::Simple(key)) => key,
+            _ => &[],
+        };
+        let (mut node, mut redirects) = (routing.primary(slot(key), self.identity()).await?, 0);
+        loop {
+            let result = self.to_node(routing, &node)?.send(cmd).await;
+            let next = match &result {
+                Ok(Value::ServerError(error)) if error.code() == "MOVED" => {
+                    error.details().and_then(redirect)
+                }
+                Ok(Value::ServerError(error)) if error.code() == "CLUSTERDOWN" || may_be_demoted(error) => {
+                    None
+                }
+                Ok(_) => return result,
+                Err(_) => None,
+            };
+            routing.suspect(&node);
+            // A node never redirects to itself, so the name has moved since this connection was opened.
+            if next.as_ref() == Some(&node) {
+                let mut connections = self.shared.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+                connections.remove(&node);
+            }
+            match next.filter(|_| redirects < REDIRECTS_MAX) {
+                Some(next) => (node, redirects) = (next, redirects + 1),
+                None => return result.map_err(|error| routing.judge(error)),
+            }
+        }
+    }
+
+    fn to_node(&self, routing: &Routing, node: &Node) -> RedisResult<RedisStore> {
+        let mut connections = self.shared.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(connection) = connections.get(node) {
+            return Ok(connection.clone());
+        }
+        connections.retain(|node, _| routing.has(node));
+        let target = Target::Server(Box::new(routing.client(node)?));
+        let connection = RedisStore::build(target, self.shared.options.clone());
+        connections.insert(Arc::clone(node), connection.clone());
+        Ok(connection)
+    }
+}
+
+/// Yields twice: once to poll the sockets, and once more because `block_on` polls its future before other tasks.
+async fn yield_to_reader() {
+    for _ in 0..2 {
+        task::yield_now().await;
+    }
+}
+
+impl ConnectionLike for RedisStore {
+    fn req_packed_command<'a>(&'a mut self, cmd: &'a Cmd) -> RedisFuture<'a, Value> {
+        async move {
+            if let Target::Shards(routing) = &self.shared.target {
+                return self.send_to_shard(routing, cmd).await;
+            }
+            let reply = self.send(cmd).await?;
+            // Otherwise a planned switchover would reject COMPLETE and leave finished operations pending.
+            if let (Target::Cluster(..), Value::ServerError(error)) = (&self.shared.target, &reply)
+                && may_be_demoted(error)
+            {
+                return self.send(cmd).await;
+            }
+            Ok(reply)
+        }
+        .boxed()
+    }
+
+    fn req_packed_commands<'a>(
+        &'a mut self,
+        pipeline: &'a Pipeline,
+        offset: usize,
+        count: usize,
+    ) -> RedisFuture<'a, Vec<Value>> {
+        async move {
+            let ((mut connection, address), link) = self.connected().await?;
+            let result = connection.req_packed_commands(pipeline, offset, count).await;
+            link.check_result(result.as_deref());
+            result.map_err(|error| with_address(error, address))
+        }
+        .boxed()
+    }
+
+    fn get_db(&self) -> i64 {
+        match &self.shared.target {
+            Target::Server(client) => database(client),
+            Target::Cluster(_, nodes) => database(&nodes[0]),
+            Target::Shards(_) => 0,
+        }
+    }
+}
