@@ -13,7 +13,7 @@ use crate::identity::Identity;
 /// Long enough for a slow sync.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The address of a server: a URL (`redis://user:password@host:port/database`), a host and port, or a
+/// The address of a server: a URL (`redis://user:password@host:port/database`) or a
 /// `redis::ConnectionInfo`. A URL's user and password must be percent-encoded.
 pub trait ServerAddress {
     /// Validates the address. Opens no connection.
@@ -46,12 +46,6 @@ impl ServerAddress for String {
 impl ServerAddress for &String {
     fn into_client(self) -> Result<Client, Error> {
         self.as_str().into_client()
-    }
-}
-
-impl<H: Into<String>> ServerAddress for (H, u16) {
-    fn into_client(self) -> Result<Client, Error> {
-        Client::open(self).map_err(Error::from_address)
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Errors never quote the reply, because it may contain user data.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use redis::{FromRedisValue, ParsingError, RedisResult, Value};
@@ -43,7 +44,7 @@ impl FromRedisValue for Begin {
                 into_bytes(result).map(Begin::Completed).ok_or_else(unexpected)
             }
             (b"abandoned", Some(owner), Some(hold_until_ms)) if items.len() == 0 => {
-                into_abandoned(owner, &hold_until_ms)
+                into_abandoned(owner, hold_until_ms)
                     .map(Begin::Abandoned)
                     .ok_or_else(unexpected)
             }
@@ -53,36 +54,31 @@ impl FromRedisValue for Begin {
 }
 
 impl FromRedisValue for Inspection {
-    /// Looks fields up by name, because a newer server may add fields.
     fn from_redis_value(value: Value) -> Result<Inspection, ParsingError> {
-        let unexpected = || ParsingError::from("unexpected reply to INSPECT");
-        let mut fields = into_pairs(value).ok_or_else(unexpected)?;
-        let mut take = |name: &str| {
-            let at = fields
-                .iter()
-                .position(|(key, _)| as_bytes(key) == Some(name.as_bytes()))?;
-            Some(fields.swap_remove(at).1)
-        };
-        let inspection = (|| {
-            Some(Inspection {
-                state: match into_bytes(take("state")?)?.as_slice() {
-                    b"pending" => State::Pending,
-                    b"completed" => State::Completed,
-                    _ => return None,
-                },
-                fingerprint: into_bytes(take("fingerprint")?)?,
-                owner: into_bytes(take("owner")?)?,
-                deadline_ms: into_count(&take("deadline_ms")?)?,
-                ttl: Duration::from_millis(into_count(&take("ttl_ms")?)?),
-                result_bytes: into_count(&take("result_bytes")?)?,
-                hold_until_ms: match take("hold_until_ms") {
-                    Some(value) => Some(into_count(&value)?),
-                    None => None,
-                },
-            })
-        })();
-        inspection.ok_or_else(unexpected)
+        into_inspection(value).ok_or_else(|| "unexpected reply to INSPECT".into())
     }
+}
+
+/// Looks fields up by name, because a newer server may add fields.
+fn into_inspection(value: Value) -> Option<Inspection> {
+    let mut fields = HashMap::<String, Value>::from_redis_value(value).ok()?;
+    let mut take = |name: &str| fields.remove(name);
+    Some(Inspection {
+        state: match into_bytes(take("state")?)?.as_slice() {
+            b"pending" => State::Pending,
+            b"completed" => State::Completed,
+            _ => return None,
+        },
+        fingerprint: into_bytes(take("fingerprint")?)?,
+        owner: into_bytes(take("owner")?)?,
+        deadline_ms: into_count(&take("deadline_ms")?)?,
+        ttl: Duration::from_millis(into_count(&take("ttl_ms")?)?),
+        result_bytes: into_count(&take("result_bytes")?)?,
+        hold_until_ms: match take("hold_until_ms") {
+            Some(value) => Some(into_count(&value)?),
+            None => None,
+        },
+    })
 }
 
 impl FromRedisValue for Limit {
@@ -103,17 +99,9 @@ impl FromRedisValue for Limit {
     }
 }
 
-fn into_abandoned(owner: Value, hold_until_ms: &Value) -> Option<Abandoned> {
-    let hold_until_ms = str::from_utf8(as_bytes(hold_until_ms)?).ok()?.parse().ok()?;
+fn into_abandoned(owner: Value, hold_until_ms: Value) -> Option<Abandoned> {
+    let hold_until_ms = String::from_utf8(into_bytes(hold_until_ms)?).ok()?.parse().ok()?;
     Abandoned::new(into_bytes(owner)?, hold_until_ms)
-}
-
-fn as_bytes(value: &Value) -> Option<&[u8]> {
-    match value {
-        Value::BulkString(bytes) => Some(bytes),
-        Value::SimpleString(text) => Some(text.as_bytes()),
-        _ => None,
-    }
 }
 
 fn into_bytes(value: Value) -> Option<Vec<u8>> {
@@ -127,19 +115,6 @@ fn into_bytes(value: Value) -> Option<Vec<u8>> {
 fn into_count(value: &Value) -> Option<u64> {
     match value {
         Value::Int(number) => u64::try_from(*number).ok(),
-        _ => None,
-    }
-}
-
-/// Reads a RESP3 map or a flat RESP2 array.
-fn into_pairs(value: Value) -> Option<Vec<(Value, Value)>> {
-    match value {
-        Value::Map(pairs) => Some(pairs),
-        Value::Array(items) if items.len().is_multiple_of(2) => {
-            let mut items = items.into_iter();
-            let pairs = std::iter::from_fn(|| Some((items.next()?, items.next()?)));
-            Some(pairs.collect())
-        }
         _ => None,
     }
 }

@@ -65,19 +65,6 @@ impl<T, E> ExecuteError<T, E> {
             | ExecuteError::Undecodable { .. } => None,
         }
     }
-
-    /// The underlying store error, if any.
-    pub fn store_error(&self) -> Option<&Error> {
-        match self {
-            ExecuteError::Refused(error)
-            | ExecuteError::Begin(error)
-            | ExecuteError::Complete { error, .. } => Some(error),
-            ExecuteError::Work(_)
-            | ExecuteError::HoldExpired
-            | ExecuteError::Unstorable { .. }
-            | ExecuteError::Undecodable { .. } => None,
-        }
-    }
 }
 
 /// Omits the value, because errors are often logged.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use idem_client::{
-    Error, ErrorKind, ExecutorBuilder, IdempotentExecutor, MemoryStore, NotCompleted, Outcome, RedisStore,
-    State, Store,
+    Error, ErrorKind, ExecuteError, ExecutorBuilder, IdempotentExecutor, MemoryStore, NotCompleted, Outcome,
+    RedisStore, State, Store,
 };
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -132,10 +132,11 @@ async fn a_late_copy_of_begin_is_removed_however_the_call_ends() {
             _ => {}
         }
         let work = || sleep(SECOND).map(|()| Err::<u32, _>(OutOfStock));
-        if let Ok(Err(NotCompleted::Failed(error))) =
-            timeout(patience, once.run_once("k", None, None, work)).await
+        if let Ok(Err(NotCompleted::Failed(
+            ExecuteError::Refused(error) | ExecuteError::Begin(error) | ExecuteError::Complete { error, .. },
+        ))) = timeout(patience, once.run_once("k", None, None, work)).await
         {
-            assert!(error.store_error().is_none_or(Error::may_have_run), "{ending}");
+            assert!(error.may_have_run(), "{ending}");
         }
         sleep(9 * SECOND).await;
         deliver_late_begin(&store).await;
