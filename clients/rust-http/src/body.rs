@@ -8,7 +8,7 @@
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, EXPECT};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, response};
 use http_body::Body;
@@ -88,7 +88,7 @@ pub(crate) async fn read_request<B: Body>(
             drain(body).await;
             return Err(RequestError::TooLarge);
         }
-        append(&mut bytes, data);
+        bytes.put(data);
     }
     let length = u64::try_from(bytes.len()).expect("a length in memory fits 64 bits");
     match known {
@@ -146,16 +146,6 @@ async fn drain<B: Body>(mut body: Pin<&mut B>) {
     let _ = tokio::time::timeout(DRAIN_TIME_MAX, read).await;
 }
 
-fn append(bytes: &mut Vec<u8>, mut data: impl Buf) {
-    bytes.reserve(data.remaining());
-    while data.has_remaining() {
-        let chunk = data.chunk();
-        bytes.extend_from_slice(chunk);
-        let read = chunk.len();
-        data.advance(read);
-    }
-}
-
 /// Buffers a response body of at most `limit` bytes, and decompresses it. Rejects responses that cannot be replayed.
 pub(crate) async fn capture<B: Body>(
     response: Response<B>,
@@ -194,7 +184,7 @@ pub(crate) async fn capture<B: Body>(
         if data.remaining() > limit - bytes.len() {
             return Err(ResponseError::TooLarge);
         }
-        append(&mut bytes, data);
+        bytes.put(data);
     }
     let bytes = codings::decode(&mut parts.headers, bytes, limit).map_err(|_| ResponseError::Encoded)?;
     if bytes.len() > limit {

@@ -6,6 +6,8 @@
 //! The only hashed headers are `Content-Type` and the method overrides. Other headers that affect the response belong in
 //! the scope. The namespace replaces the host.
 
+use std::fmt::Write;
+
 use http::{HeaderMap, Uri};
 use sha2::{Digest, Sha256};
 
@@ -50,20 +52,14 @@ impl FieldHash {
             .field(principal.subject.as_bytes())
     }
 
+    /// The digest as 64 lower-case hexadecimal digits.
     pub(crate) fn hex(self) -> String {
-        hex(&self.0.finalize())
+        let mut text = String::with_capacity(64);
+        for byte in self.0.finalize() {
+            write!(text, "{byte:02x}").expect("a string accepts every write");
+        }
+        text
     }
-}
-
-/// Lower-case hexadecimal digits.
-fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut text = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        text.push(char::from(DIGITS[usize::from(byte >> 4)]));
-        text.push(char::from(DIGITS[usize::from(byte & 15)]));
-    }
-    text
 }
 
 /// The parts of a fingerprint.

@@ -10,9 +10,11 @@ use std::time::Duration;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Response, StatusCode};
 use http_body::Body;
-use idem_client::{Resolution, Store};
+use idem_client::{Resolution, Settler, SettlerOptions, Store};
+use tokio::sync::Semaphore;
 use tower_layer::Layer;
 
+use crate::limits::FIELD_BYTES_MAX;
 use crate::policy::{ConfigError, Policy, PrincipalFn, Profile, ScopeFn, Settings};
 use crate::principal::Principal;
 use crate::resolver::{self, AbandonedRequest};
@@ -105,7 +107,8 @@ impl<S, Inner> Layer<Inner> for IdempotencyLayer<S> {
     type Service = IdempotencyService<S, Inner>;
 
     fn layer(&self, inner: Inner) -> Self::Service {
-        IdempotencyService::new(Arc::clone(&self.policy), inner)
+        let policy = Arc::clone(&self.policy);
+        IdempotencyService { policy, inner }
     }
 }
 
@@ -294,13 +297,25 @@ impl<S: Store> Builder<S> {
     /// # Errors
     /// The namespace or a setting is out of range.
     pub fn build(self) -> Result<IdempotencyLayer<S>, ConfigError> {
-        let policy = Policy::new(
-            self.store,
-            self.namespace,
-            self.principal,
-            self.scope,
-            self.settings,
-        )?;
+        let (bytes, settings) = (self.namespace.len(), self.settings);
+        if !(1..=FIELD_BYTES_MAX).contains(&bytes) {
+            return Err(ConfigError::Namespace { bytes });
+        }
+        settings.check()?;
+        let settling = SettlerOptions {
+            settle_for: settings.response_timeout,
+            retry_for: settings.retry_for,
+            wait: settings.wait,
+            instrumented: settings.instrumented,
+        };
+        let policy = Policy {
+            settler: Settler::new(self.store, settling),
+            namespace: self.namespace,
+            principal: self.principal,
+            scope: self.scope,
+            permits: Arc::new(Semaphore::new(settings.max_detached)),
+            settings,
+        };
         Ok(IdempotencyLayer {
             policy: Arc::new(policy),
         })

@@ -1,6 +1,6 @@
 //! The layer's configuration.
 //!
-//! [`Policy::new`] validates the namespace and all settings once. The service validates principal and scope per
+//! [`Builder::build`](crate::Builder::build) validates the namespace and all settings once. The service validates principal and scope per
 //! request.
 
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
-use idem_client::{RETENTION_CEILING, RETENTION_MAX, Settler, SettlerOptions, Store};
+use idem_client::{RETENTION_CEILING, RETENTION_MAX, Settler};
 use tokio::sync::Semaphore;
 
 use crate::key::IDEMPOTENCY_KEY;
@@ -32,15 +32,6 @@ pub enum Profile {
     Standard,
     /// 422, as in draft-ietf-httpapi-idempotency-key-header.
     Ietf,
-}
-
-impl Profile {
-    pub(crate) fn reused(self) -> StatusCode {
-        match self {
-            Profile::Standard => StatusCode::CONFLICT,
-            Profile::Ietf => StatusCode::UNPROCESSABLE_ENTITY,
-        }
-    }
 }
 
 /// An invalid setting, detected when the layer is built.
@@ -152,7 +143,7 @@ impl Settings {
         })
     }
 
-    fn check(&self) -> Result<(), ConfigError> {
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
         let is_valid = |time: Duration, max| {
             !time.is_zero() && time <= max && time.subsec_nanos().is_multiple_of(1_000_000)
         };
@@ -206,41 +197,6 @@ pub(crate) struct Policy<S> {
 }
 
 impl<S> Policy<S> {
-    pub(crate) fn new(
-        store: S,
-        namespace: String,
-        principal: PrincipalFn,
-        scope: ScopeFn,
-        settings: Settings,
-    ) -> Result<Policy<S>, ConfigError>
-    where
-        S: Store,
-    {
-        if !(1..=FIELD_BYTES_MAX).contains(&namespace.len()) {
-            return Err(ConfigError::Namespace {
-                bytes: namespace.len(),
-            });
-        }
-        settings.check()?;
-        let permits = Arc::new(Semaphore::new(settings.max_detached));
-        Ok(Policy {
-            settler: Settler::new(
-                store,
-                SettlerOptions {
-                    settle_for: settings.response_timeout,
-                    retry_for: settings.retry_for,
-                    wait: settings.wait,
-                    instrumented: settings.instrumented,
-                },
-            ),
-            namespace,
-            principal,
-            scope,
-            settings,
-            permits,
-        })
-    }
-
     /// Waits until no attempt holds a permit and no operation is unsettled.
     pub(crate) async fn idle(&self) {
         let all = u32::try_from(self.settings.max_detached).expect("validated to be at most PERMITS_MAX");

@@ -13,7 +13,7 @@ use crate::body::{RequestError, ResponseError};
 use crate::extensions::Unfinished;
 use crate::fingerprint::Field;
 use crate::key::{IDEMPOTENCY_KEY, KeyError};
-use crate::policy::Settings;
+use crate::policy::{Profile, Settings};
 use crate::stored_response::EnvelopeError;
 
 /// The value of the `Allow` header.
@@ -130,8 +130,8 @@ impl Problem {
             | Problem::StoreUnavailable
             | Problem::CompletionUnknown
             | Problem::Interrupted => StatusCode::SERVICE_UNAVAILABLE,
-            Problem::Pending | Problem::Abandoned => StatusCode::CONFLICT,
-            Problem::Reused => settings.profile.reused(),
+            Problem::Reused if settings.profile == Profile::Ietf => StatusCode::UNPROCESSABLE_ENTITY,
+            Problem::Pending | Problem::Abandoned | Problem::Reused => StatusCode::CONFLICT,
             Problem::NestedLayer
             | Problem::InvalidPrincipal
             | Problem::InvalidScope

@@ -35,14 +35,8 @@ use crate::problem::Problem;
 
 /// The service that an [`IdempotencyLayer`](crate::IdempotencyLayer) creates.
 pub struct IdempotencyService<S, Inner> {
-    policy: Arc<Policy<S>>,
-    inner: Inner,
-}
-
-impl<S, Inner> IdempotencyService<S, Inner> {
-    pub(crate) fn new(policy: Arc<Policy<S>>, inner: Inner) -> Self {
-        IdempotencyService { policy, inner }
-    }
+    pub(crate) policy: Arc<Policy<S>>,
+    pub(crate) inner: Inner,
 }
 
 impl<S, Inner: Clone> Clone for IdempotencyService<S, Inner> {

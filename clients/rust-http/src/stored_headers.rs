@@ -6,9 +6,9 @@ use http::header::{self, CONTENT_LANGUAGE, CONTENT_TYPE, ETAG, LAST_MODIFIED};
 /// A header's number in the envelope is its index here plus one.
 pub(crate) const STORED_HEADERS: [HeaderName; 4] = [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED];
 
-/// Further headers that cannot mark a replay. The layer would set them to `true` on replays and remove them from first
+/// Storable headers that cannot mark a replay. The layer would set them to `true` on replays and remove them from first
 /// responses.
-const RESERVED_HEADERS: [HeaderName; 40] = [
+const RESERVED_HEADERS: [HeaderName; 27] = [
     header::ACCEPT_RANGES,
     header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
     header::ACCESS_CONTROL_ALLOW_ORIGIN,
@@ -16,43 +16,30 @@ const RESERVED_HEADERS: [HeaderName; 40] = [
     header::AGE,
     header::ALLOW,
     header::CACHE_CONTROL,
-    header::CONNECTION,
     header::CONTENT_DISPOSITION,
-    header::CONTENT_ENCODING,
-    header::CONTENT_LENGTH,
     header::CONTENT_LOCATION,
-    header::CONTENT_RANGE,
     header::CONTENT_SECURITY_POLICY,
     header::DATE,
     header::EXPIRES,
     header::LINK,
     header::LOCATION,
     header::PRAGMA,
-    header::PROXY_AUTHENTICATE,
     header::REFERRER_POLICY,
     header::REFRESH,
     header::RETRY_AFTER,
     header::SERVER,
-    header::SET_COOKIE,
     header::STRICT_TRANSPORT_SECURITY,
-    header::TE,
-    header::TRAILER,
-    header::TRANSFER_ENCODING,
-    header::UPGRADE,
     header::VARY,
     header::VIA,
     header::WARNING,
-    header::WWW_AUTHENTICATE,
     header::X_CONTENT_TYPE_OPTIONS,
     header::X_FRAME_OPTIONS,
     header::X_XSS_PROTECTION,
     HeaderName::from_static("idempotency-key"),
-    HeaderName::from_static("keep-alive"),
-    HeaderName::from_static("proxy-connection"),
 ];
 
 pub(crate) fn can_mark_replay(name: &HeaderName) -> bool {
-    !STORED_HEADERS.contains(name) && !RESERVED_HEADERS.contains(name) && !is_private(name)
+    can_store(name) && !RESERVED_HEADERS.contains(name) && !is_private(name)
 }
 
 /// These carry credentials, describe one connection, or describe bytes other than the stored body.
