@@ -2,6 +2,7 @@
 
 use idem_cli::text::Time;
 use idem_client::redis::{self, RedisResult};
+use idem_http_format::envelope::decode_response;
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemRecord;
 use serde::Serialize;
@@ -123,7 +124,7 @@ impl Description {
             )];
         };
         match is_http(&self.key)
-            .then(|| idem_http::decode_response(result.clone()))
+            .then(|| decode_response(result.clone()))
             .flatten()
         {
             Some(response) => {

@@ -2,7 +2,7 @@
 
 use idem_client::Inspection;
 use idem_client::redis::{self, Cmd};
-use idem_http::{OperationKey, STORAGE_PREFIX};
+use idem_http_format::hash::{GATEWAY_PURPOSE, STORAGE_PREFIX, derive};
 use serde::Serialize;
 
 use crate::output::{duration, escaped};
@@ -107,12 +107,7 @@ impl Operation {
 
     /// The header `Idempotency-Operation` that idem-gateway has sent to its backend, if the key is one of HTTP.
     pub(crate) fn gateway_id(&self) -> Option<String> {
-        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
-        let (key, fingerprint) = (
-            text(&self.key).filter(|_| is_http(&self.key))?,
-            text(&self.record.fingerprint)?,
-        );
-        Some(OperationKey::new(key, fingerprint).gateway_id())
+        is_http(&self.key).then(|| derive(&self.key, &self.record.fingerprint, GATEWAY_PURPOSE))
     }
 
     /// COMPLETE or ABORT with this attempt's tokens. The server rejects it if another attempt has the key by then.

@@ -29,6 +29,7 @@ use bytes::Bytes;
 use http::{Request, Response, response};
 use http_body::Body;
 use idem_client::{Admission, Attempt, Error, Operation, Resolution, Store};
+use idem_http_format::envelope::{StoredResponse, first_response};
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
@@ -40,7 +41,6 @@ use crate::operation::OperationKey;
 use crate::policy::{Policy, Settings};
 use crate::problem::Problem;
 use crate::resolver::AbandonedRequest;
-use crate::stored_response::{StoredResponse, first_response};
 
 /// The result of an attempt.
 pub(crate) struct Finished<B> {
@@ -98,7 +98,7 @@ where
                 Outcome::Replayed,
                 stored.into_replay(settings.replay_header.as_ref()),
             )),
-            Err(error) => problem(Outcome::Failed, Problem::Stored(error)),
+            Err(error) => problem(Outcome::Failed, Problem::Envelope(error)),
         },
         Err((outcome, reason)) => problem(outcome, reason),
     }
@@ -131,24 +131,17 @@ async fn admit<S: Store>(
         request: request.clone(),
         since: abandoned.since,
     };
-    let resolution = timeout(
-        settings.response_timeout,
-        resolver(found, settings.max_response_bytes),
-    )
-    .await
-    .unwrap_or(Ok(Resolution::Unknown))
-    .and_then(|resolution| {
-        Ok(match resolution {
-            Resolution::Completed((parts, body)) => Resolution::Completed(
-                StoredResponse::new(&parts, body, &settings.replay_headers)?
-                    .encode()
-                    .into(),
-            ),
-            Resolution::RunAgain => Resolution::RunAgain,
-            Resolution::Unknown => Resolution::Unknown,
-        })
-    })
-    .map_err(|error| (Outcome::Failed, Problem::Unstorable(error)))?;
+    let resolving = resolver(found, settings.max_response_bytes);
+    let resolution = match timeout(settings.response_timeout, resolving).await {
+        Ok(Ok(Resolution::Completed((parts, body)))) => {
+            let stored = StoredResponse::new(&parts, body, &settings.replay_headers);
+            let stored = stored.map_err(|error| (Outcome::Failed, Problem::Envelope(error)))?;
+            Resolution::Completed(stored.encode().into())
+        }
+        Ok(Ok(Resolution::RunAgain)) => Resolution::RunAgain,
+        Ok(Ok(Resolution::Unknown)) | Err(_) => Resolution::Unknown,
+        Ok(Err(error)) => return Err((Outcome::Failed, Problem::Unstorable(error))),
+    };
     let admission = policy.settler.resolve(operation, abandoned, resolution).await;
     admission.map_err(|error| unavailable("resolve", error))
 }
@@ -256,7 +249,7 @@ async fn store_response<S: Store, B>(
     }
     let (envelope, body) = match StoredResponse::new(&parts, body, &settings.replay_headers) {
         Ok(stored) => stored.into_envelope(),
-        Err(error) => return problem(Outcome::Failed, Problem::Unstorable(error)),
+        Err(error) => return problem(Outcome::Failed, Problem::Envelope(error)),
     };
     match attempt.complete(envelope).await {
         Ok(true) => Finished::buffered(Outcome::Executed, first_response(parts, body, marker)),

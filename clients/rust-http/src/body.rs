@@ -13,6 +13,7 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE, EXPECT};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, response};
 use http_body::Body;
 use http_body_util::BodyExt;
+use idem_http_format::envelope::has_no_body;
 use tokio::task::coop::consume_budget;
 
 use crate::codings;
@@ -42,10 +43,6 @@ pub(crate) enum ResponseError {
     Partial,
     Trailers,
     TooLarge,
-    /// The stored header values exceed 8192 bytes in total.
-    Headers,
-    /// There are more than 255 stored header values.
-    HeaderValues,
     Broken,
 }
 
@@ -191,14 +188,6 @@ pub(crate) async fn capture<B: Body>(
         return Err(ResponseError::TooLarge);
     }
     Ok((parts, Bytes::from(bytes)))
-}
-
-/// Whether HTTP forbids a body for this status.
-pub(crate) fn has_no_body(status: StatusCode) -> bool {
-    matches!(
-        status,
-        StatusCode::NO_CONTENT | StatusCode::RESET_CONTENT | StatusCode::NOT_MODIFIED
-    )
 }
 
 fn is_event_stream(value: &HeaderValue) -> bool {

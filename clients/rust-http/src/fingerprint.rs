@@ -6,61 +6,14 @@
 //! The only hashed headers are `Content-Type` and the method overrides. Other headers that affect the response belong in
 //! the scope. The namespace replaces the host.
 
-use std::fmt::Write;
-
 use http::{HeaderMap, Uri};
-use sha2::{Digest, Sha256};
+use idem_http_format::hash::FieldHash;
+use idem_http_format::limits::FIELD_BYTES_MAX;
 
-use crate::limits::FIELD_BYTES_MAX;
 use crate::principal::Principal;
 
 /// With these headers, frameworks run a POST as another method.
 const METHOD_OVERRIDES: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];
-
-/// SHA-256 over fields with an 8-byte big-endian length prefix. An absent field is eight `ff` bytes, so it differs from
-/// an empty field.
-pub(crate) struct FieldHash(Sha256);
-
-impl FieldHash {
-    pub(crate) fn new() -> FieldHash {
-        FieldHash(Sha256::new())
-    }
-
-    #[must_use]
-    pub(crate) fn field(mut self, bytes: &[u8]) -> FieldHash {
-        let length = u64::try_from(bytes.len()).expect("a length in memory fits 64 bits");
-        self.0.update(length.to_be_bytes());
-        self.0.update(bytes);
-        self
-    }
-
-    #[must_use]
-    pub(crate) fn optional(mut self, bytes: Option<&[u8]>) -> FieldHash {
-        match bytes {
-            Some(bytes) => self.field(bytes),
-            None => {
-                self.0.update([0xff; 8]);
-                self
-            }
-        }
-    }
-
-    #[must_use]
-    pub(crate) fn principal(self, principal: &Principal) -> FieldHash {
-        self.field(principal.authentication_type.as_bytes())
-            .field(principal.issuer.as_bytes())
-            .field(principal.subject.as_bytes())
-    }
-
-    /// The digest as 64 lower-case hexadecimal digits.
-    pub(crate) fn hex(self) -> String {
-        let mut text = String::with_capacity(64);
-        for byte in self.0.finalize() {
-            write!(text, "{byte:02x}").expect("a string accepts every write");
-        }
-        text
-    }
-}
 
 /// The parts of a fingerprint.
 pub(crate) struct Fingerprint<'a> {
@@ -79,15 +32,14 @@ pub(crate) struct Fingerprint<'a> {
 impl Fingerprint<'_> {
     /// Appends the name and the value of each method override in `headers`.
     pub(crate) fn hex(&self, headers: &HeaderMap) -> String {
-        let mut hash = FieldHash::new()
+        let mut hash = FieldHash::default()
             .field(self.method.as_bytes())
             .field(self.path.as_bytes())
             .optional(self.query.map(str::as_bytes))
             .optional(self.content_type)
             .field(self.body)
-            .field(self.namespace.as_bytes())
-            .principal(self.principal)
-            .field(self.scope.as_bytes());
+            .field(self.namespace.as_bytes());
+        hash = self.principal.append_to(hash).field(self.scope.as_bytes());
         for name in METHOD_OVERRIDES {
             for value in headers.get_all(name) {
                 hash = hash.field(name.as_bytes()).field(value.as_bytes());

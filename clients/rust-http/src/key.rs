@@ -4,15 +4,12 @@
 //! an attacker can still test guesses.
 
 use http::{HeaderMap, HeaderName};
+use idem_http_format::hash::{FieldHash, STORAGE_PREFIX};
 
-use crate::fingerprint::FieldHash;
 use crate::principal::Principal;
 
 /// The default name of the request header.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
-
-/// The prefix of all storage keys. Reserve it for this layer.
-pub const STORAGE_PREFIX: &str = "idem:http:v1:";
 
 const KEY_BYTES_MAX: usize = 128;
 
@@ -69,12 +66,8 @@ fn unquote(rest: &[u8]) -> Result<Vec<u8>, KeyError> {
 ///
 /// Use it to look up a request with `IDEM key INSPECT`. `key` is the unquoted `Idempotency-Key`.
 pub fn storage_key(namespace: &str, principal: &Principal, scope: &str, key: &str) -> String {
-    let digest = FieldHash::new()
-        .field(namespace.as_bytes())
-        .principal(principal)
-        .field(scope.as_bytes())
-        .field(key.as_bytes())
-        .hex();
+    let hash = principal.append_to(FieldHash::default().field(namespace.as_bytes()));
+    let digest = hash.field(scope.as_bytes()).field(key.as_bytes()).hex();
     format!("{STORAGE_PREFIX}{{{digest}}}")
 }
 

@@ -11,15 +11,15 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue, Response, StatusCode};
 use http_body::Body;
 use idem_client::{Resolution, Settler, SettlerOptions, Store};
+use idem_http_format::headers::STORED_HEADERS;
+use idem_http_format::limits::FIELD_BYTES_MAX;
 use tokio::sync::Semaphore;
 use tower_layer::Layer;
 
-use crate::limits::FIELD_BYTES_MAX;
 use crate::policy::{ConfigError, Policy, PrincipalFn, Profile, ScopeFn, Settings};
 use crate::principal::Principal;
 use crate::resolver::{self, AbandonedRequest};
 use crate::service::IdempotencyService;
-use crate::stored_headers::STORED_HEADERS;
 
 /// Makes a route idempotent. Clones share the store and the [`Builder::max_detached`] limit.
 pub struct IdempotencyLayer<S> {

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::fingerprint::FieldHash;
+use idem_http_format::hash::{GATEWAY_PURPOSE, derive};
 
 /// Identifies the operation to downstream systems. The layer adds it to the extensions of the handler's request.
 ///
@@ -29,8 +29,7 @@ struct Parts {
 }
 
 impl OperationKey {
-    /// The operation of a record, for a tool that has read its key and its fingerprint from the store.
-    pub fn new(storage_key: String, fingerprint: String) -> OperationKey {
+    pub(crate) fn new(storage_key: String, fingerprint: String) -> OperationKey {
         OperationKey(Arc::new(Parts {
             storage_key,
             fingerprint,
@@ -51,16 +50,16 @@ impl OperationKey {
     ///
     /// Use a different `purpose` for each call in a handler. Do not change it while clients may still retry.
     pub fn derive(&self, purpose: &str) -> String {
-        FieldHash::new()
-            .field(self.0.storage_key.as_bytes())
-            .field(self.0.fingerprint.as_bytes())
-            .field(purpose.as_bytes())
-            .hex()
+        derive(
+            self.storage_key().as_bytes(),
+            self.fingerprint().as_bytes(),
+            purpose,
+        )
     }
 
     /// The value of idem-gateway's header `Idempotency-Operation`. Backends store it, so it must never change.
     pub fn gateway_id(&self) -> String {
-        self.derive("gateway")
+        self.derive(GATEWAY_PURPOSE)
     }
 }
 

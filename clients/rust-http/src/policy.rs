@@ -9,13 +9,13 @@ use std::time::Duration;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
 use idem_client::{RETENTION_CEILING, RETENTION_MAX, Settler};
+use idem_http_format::headers::{can_mark_replay, can_store, is_private};
+use idem_http_format::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 use tokio::sync::Semaphore;
 
 use crate::key::IDEMPOTENCY_KEY;
-use crate::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 use crate::principal::Principal;
 use crate::resolver::Resolver;
-use crate::stored_headers::{can_mark_replay, can_store, is_private};
 
 /// [`Policy::idle`] acquires all permits in one call, which takes a `u32`.
 const PERMITS_MAX: usize = if Semaphore::MAX_PERMITS < u32::MAX as usize {

@@ -1,6 +1,7 @@
 //! The identity of a request's caller.
 
-use crate::limits::FIELD_BYTES_MAX;
+use idem_http_format::hash::FieldHash;
+use idem_http_format::limits::FIELD_BYTES_MAX;
 
 /// The authenticated identity of the caller. Build it only from verified credentials.
 ///
@@ -8,8 +9,8 @@ use crate::limits::FIELD_BYTES_MAX;
 /// different caller.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Principal {
-    pub(crate) authentication_type: String,
-    pub(crate) issuer: String,
+    authentication_type: String,
+    issuer: String,
     pub(crate) subject: String,
 }
 
@@ -40,6 +41,12 @@ impl Principal {
     /// The id of the user or service.
     pub fn subject(&self) -> &str {
         &self.subject
+    }
+
+    pub(crate) fn append_to(&self, hash: FieldHash) -> FieldHash {
+        hash.field(self.authentication_type.as_bytes())
+            .field(self.issuer.as_bytes())
+            .field(self.subject.as_bytes())
     }
 
     pub(crate) fn fits(&self) -> bool {

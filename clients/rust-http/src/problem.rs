@@ -8,13 +8,13 @@
 use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, Response, StatusCode};
+use idem_http_format::envelope::EnvelopeError;
 
 use crate::body::{RequestError, ResponseError};
 use crate::extensions::Unfinished;
 use crate::fingerprint::Field;
 use crate::key::{IDEMPOTENCY_KEY, KeyError};
 use crate::policy::{Profile, Settings};
-use crate::stored_response::EnvelopeError;
 
 /// The value of the `Allow` header.
 const METHODS: &str = "POST, PUT, PATCH, DELETE";
@@ -41,7 +41,7 @@ pub(crate) enum Problem {
     /// The hold of the first attempt has ended, and its effect is unknown.
     Abandoned,
     Reused,
-    Stored(EnvelopeError),
+    Envelope(EnvelopeError),
     /// The handler ran, but its response cannot be stored.
     Unstorable(ResponseError),
     Timeout,
@@ -136,7 +136,7 @@ impl Problem {
             | Problem::InvalidPrincipal
             | Problem::InvalidScope
             | Problem::CallerPanicked
-            | Problem::Stored(_)
+            | Problem::Envelope(_)
             | Problem::Unstorable(_)
             | Problem::Timeout
             | Problem::HoldEnded
@@ -204,11 +204,17 @@ impl Problem {
             Problem::Reused => {
                 "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."
             }
-            Problem::Stored(EnvelopeError::Version(_)) => {
+            Problem::Envelope(EnvelopeError::Version(_)) => {
                 "The stored response was written by another version. The handler did not run."
             }
-            Problem::Stored(EnvelopeError::Malformed) => {
+            Problem::Envelope(EnvelopeError::Malformed) => {
                 "The stored response cannot be read. The handler did not run."
+            }
+            Problem::Envelope(EnvelopeError::Headers) => {
+                "The handler ran, but the headers to store exceed 8192 bytes."
+            }
+            Problem::Envelope(EnvelopeError::HeaderValues) => {
+                "The handler ran, but the headers to store have more than 255 values."
             }
             Problem::Unstorable(error) => unstorable_detail(error),
             Problem::Timeout => "The handler did not finish within the response timeout.",
@@ -237,8 +243,6 @@ fn unstorable_detail(error: ResponseError) -> &'static str {
         ResponseError::Partial => "The handler returned 206 Partial Content, which cannot be replayed.",
         ResponseError::Trailers => "The handler returned trailers, which cannot be replayed.",
         ResponseError::TooLarge => "The handler ran, but its response body is over the limit.",
-        ResponseError::Headers => "The handler ran, but the headers to store exceed 8192 bytes.",
-        ResponseError::HeaderValues => "The handler ran, but the headers to store have more than 255 values.",
         ResponseError::Broken => "The handler ran, but its response body ended in an error.",
     }
 }

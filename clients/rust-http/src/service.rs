@@ -18,6 +18,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response};
 use http_body::Body;
 use idem_client::Store;
+use idem_http_format::limits::FIELD_BYTES_MAX;
 use tower_service::Service;
 use tracing::Instrument;
 
@@ -26,7 +27,6 @@ use crate::body::read_request;
 use crate::fingerprint::{Fingerprint, original_uri, too_long};
 use crate::key;
 use crate::layer_body::LayerBody;
-use crate::limits::FIELD_BYTES_MAX;
 use crate::observe::{Outcome, OutcomeRecorder};
 use crate::operation::OperationKey;
 use crate::policy::Policy;

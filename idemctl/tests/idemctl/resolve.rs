@@ -401,9 +401,11 @@ fn an_http_key_gets_only_a_response_that_the_layer_can_replay() {
         "{shown}"
     );
     let reply = node.client().ask("IDEM idem:http:v1:b BEGIN f o 1");
-    let response =
-        idem_http::decode_response(reply.as_items().unwrap()[1].as_bytes().unwrap().to_vec()).unwrap();
-    let id = idem_http::OperationKey::new("idem:http:v1:b".into(), "f".into()).gateway_id();
+    let response = idem_http_format::envelope::decode_response(
+        reply.as_items().unwrap()[1].as_bytes().unwrap().to_vec(),
+    )
+    .unwrap();
+    let id = idem_http_format::hash::derive(b"idem:http:v1:b", b"f", "gateway");
     assert_eq!(
         (response.status().as_u16(), &response.body()[..]),
         (402, id.as_bytes())

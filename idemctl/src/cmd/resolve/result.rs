@@ -6,6 +6,7 @@ use std::path::Path;
 
 use hyper::Response;
 use hyper::header::CONTENT_TYPE;
+use idem_http_format::envelope::{decode_response, encode_response};
 use idem_protocol::idem::RESULT_BYTES_MAX;
 use serde::de::IgnoredAny;
 
@@ -46,7 +47,7 @@ pub(super) fn encode(
             if let Some(content_type) = content_type {
                 response = response.header(CONTENT_TYPE, content_type);
             }
-            let stored = response.body(bytes.into()).ok().filter(|_| status < 600).and_then(idem_http::encode_response);
+            let stored = response.body(bytes.into()).ok().filter(|_| status < 600).and_then(encode_response);
             stored.ok_or_else(|| "a response needs a status of 200 to 599, a valid content type and a body of at most 1 MiB; 204, 205 and 304 have no body".into())
         }
     }
@@ -60,7 +61,7 @@ pub(super) fn is_missing(bytes: &[u8], status: Option<u16>) -> bool {
 /// Whether the default settings of the packages can replay `result`.
 pub(super) fn is_readable(key: &[u8], result: &[u8]) -> bool {
     if is_http(key) {
-        idem_http::decode_response(result.to_vec()).is_some()
+        decode_response(result.to_vec()).is_some()
     } else {
         str::from_utf8(result).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
     }

@@ -21,26 +21,30 @@ use bytes::{Buf, Bytes};
 use http::header::{CONNECTION, CONTENT_LENGTH, TRAILER, TRANSFER_ENCODING};
 use http::{HeaderName, HeaderValue, Response, StatusCode, response};
 
-use crate::body::{ResponseError, has_no_body};
+use crate::headers::{STORED_HEADERS, can_store, is_private};
 use crate::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
-use crate::stored_headers::{STORED_HEADERS, can_store, is_private};
 
 /// A release that knows only version 1 can replay every response without named headers.
 const VERSION: u8 = 1;
 const VERSION_WITH_NAMES: u8 = 2;
 const NAMED_HEADER: u8 = 5;
 
-/// The reason why an envelope cannot be decoded.
+/// The reason why an envelope cannot be built or decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EnvelopeError {
+pub enum EnvelopeError {
     /// An unknown version, possibly from a newer release.
     Version(u8),
+    /// The bytes do not follow the format.
     Malformed,
+    /// The stored header values exceed 8192 bytes in total.
+    Headers,
+    /// There are more than 255 stored header values.
+    HeaderValues,
 }
 
 /// The stored parts of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StoredResponse {
+pub struct StoredResponse {
     status: StatusCode,
     headers: Vec<(HeaderName, HeaderValue)>,
     body: Bytes,
@@ -49,11 +53,11 @@ pub(crate) struct StoredResponse {
 impl StoredResponse {
     /// Selects the parts to store, with the `named` headers of `replay_headers`. Allows at most 255 header values with 8192
     /// bytes in total, including the stored names.
-    pub(crate) fn new(
+    pub fn new(
         parts: &response::Parts,
         body: Bytes,
         named: &[HeaderName],
-    ) -> Result<StoredResponse, ResponseError> {
+    ) -> Result<StoredResponse, EnvelopeError> {
         let mut headers = Vec::new();
         let mut bytes = 0;
         for name in STORED_HEADERS.iter().chain(named) {
@@ -63,10 +67,10 @@ impl StoredResponse {
             }
         }
         if headers.len() > usize::from(u8::MAX) {
-            return Err(ResponseError::HeaderValues);
+            return Err(EnvelopeError::HeaderValues);
         }
         if bytes > FIELD_BYTES_MAX {
-            return Err(ResponseError::Headers);
+            return Err(EnvelopeError::Headers);
         }
         Ok(StoredResponse {
             status: parts.status,
@@ -82,7 +86,8 @@ impl StoredResponse {
         }
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    /// The envelope.
+    pub fn encode(&self) -> Vec<u8> {
         let entry_bytes = |name: &HeaderName| number(name).map_or(4 + name.as_str().len(), |_| 3);
         let values: usize = self
             .headers
@@ -112,14 +117,14 @@ impl StoredResponse {
     }
 
     /// Returns the envelope, and the body as a slice of it. This avoids holding a second copy during COMPLETE.
-    pub(crate) fn into_envelope(self) -> (Bytes, Bytes) {
+    pub fn into_envelope(self) -> (Bytes, Bytes) {
         let envelope = Bytes::from(self.encode());
         let body = envelope.slice(envelope.len() - self.body.len()..);
         (envelope, body)
     }
 
     /// Accepts only the exact output of [`encode`](Self::encode). Does not copy the body.
-    pub(crate) fn decode(stored: Vec<u8>) -> Result<StoredResponse, EnvelopeError> {
+    pub fn decode(stored: Vec<u8>) -> Result<StoredResponse, EnvelopeError> {
         let mut bytes = Bytes::from(stored);
         let version = bytes.try_get_u8().map_err(malformed)?;
         if !matches!(version, VERSION | VERSION_WITH_NAMES) {
@@ -169,7 +174,7 @@ impl StoredResponse {
     }
 
     /// Builds the response to a retry. `marker` is the replay header.
-    pub(crate) fn into_replay(self, marker: Option<&HeaderName>) -> Response<Bytes> {
+    pub fn into_replay(self, marker: Option<&HeaderName>) -> Response<Bytes> {
         let (mut parts, ()) = Response::new(()).into_parts();
         parts.status = self.status;
         for (name, value) in self.headers.into_iter().filter(|(name, _)| !is_private(name)) {
@@ -193,11 +198,19 @@ pub fn encode_response(response: Response<Bytes>) -> Option<Vec<u8>> {
     StoredResponse::decode(result.clone()).is_ok().then_some(result)
 }
 
-/// The response in the result of a completed operation. Returns `None` if the result is not one of this layer.
+/// The response in the result of a completed operation. Returns `None` if the result is not one of the layer.
 pub fn decode_response(result: Vec<u8>) -> Option<Response<Bytes>> {
     StoredResponse::decode(result)
         .ok()
         .map(|stored| stored.into_replay(None))
+}
+
+/// Whether HTTP forbids a body for this status.
+pub fn has_no_body(status: StatusCode) -> bool {
+    matches!(
+        status,
+        StatusCode::NO_CONTENT | StatusCode::RESET_CONTENT | StatusCode::NOT_MODIFIED
+    )
 }
 
 /// The number of a header that is always stored.
@@ -218,7 +231,7 @@ fn malformed<E>(_: E) -> EnvelopeError {
 }
 
 /// Builds the response to the first request. Replaces the framing headers, because the body is now buffered.
-pub(crate) fn first_response(
+pub fn first_response(
     mut parts: response::Parts,
     body: Bytes,
     marker: Option<&HeaderName>,
@@ -294,11 +307,11 @@ mod tests {
                     ],
                     br#"{"a":1}"#,
                 ),
-                include_str!("../testdata/envelope-full.hex"),
+                include_str!("../../../clients/rust-http/testdata/envelope-full.hex"),
             ),
             (
                 sample(204, &[], b""),
-                include_str!("../testdata/envelope-empty.hex"),
+                include_str!("../../../clients/rust-http/testdata/envelope-empty.hex"),
             ),
             (
                 sample(
@@ -306,7 +319,7 @@ mod tests {
                     &[(CONTENT_TYPE, "text/csv; charset=iso-8859-1")],
                     &[0, 255, 13, 10],
                 ),
-                include_str!("../testdata/envelope-bytes.hex"),
+                include_str!("../../../clients/rust-http/testdata/envelope-bytes.hex"),
             ),
         ]
     }
@@ -346,7 +359,7 @@ mod tests {
                     match StoredResponse::decode(changed.clone()) {
                         Ok(read) => assert_eq!(read.encode(), changed),
                         Err(EnvelopeError::Version(version)) => assert_eq!((at, version), (0, value)),
-                        Err(EnvelopeError::Malformed) => {}
+                        Err(error) => assert_eq!(error, EnvelopeError::Malformed),
                     }
                 }
             }
@@ -364,7 +377,7 @@ mod tests {
         };
         let longest = build(8190, 2).unwrap();
         assert_eq!(StoredResponse::decode(longest.encode()), Ok(longest));
-        assert_eq!(build(8191, 2), Err(ResponseError::Headers));
+        assert_eq!(build(8191, 2), Err(EnvelopeError::Headers));
     }
 
     #[test]
@@ -379,7 +392,7 @@ mod tests {
         };
         let mut longest = build(8184).unwrap();
         assert_eq!(StoredResponse::decode(longest.encode()).as_ref(), Ok(&longest));
-        assert_eq!(build(8185), Err(ResponseError::Headers));
+        assert_eq!(build(8185), Err(EnvelopeError::Headers));
         longest.headers.insert(0, (ETAG, HeaderValue::from_static("e")));
         assert_eq!(
             StoredResponse::decode(longest.encode()),
@@ -399,7 +412,7 @@ mod tests {
         };
         let most = build(255).unwrap();
         assert_eq!(StoredResponse::decode(most.encode()), Ok(most));
-        assert_eq!(build(256), Err(ResponseError::HeaderValues));
+        assert_eq!(build(256), Err(EnvelopeError::HeaderValues));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use http::HeaderName;
 use http::header::{self, CONTENT_LANGUAGE, CONTENT_TYPE, ETAG, LAST_MODIFIED};
 
 /// A header's number in the envelope is its index here plus one.
-pub(crate) const STORED_HEADERS: [HeaderName; 4] = [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED];
+pub const STORED_HEADERS: [HeaderName; 4] = [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED];
 
 /// Storable headers that cannot mark a replay. The layer would set them to `true` on replays and remove them from first
 /// responses.
@@ -38,7 +38,8 @@ const RESERVED_HEADERS: [HeaderName; 27] = [
     HeaderName::from_static("idempotency-key"),
 ];
 
-pub(crate) fn can_mark_replay(name: &HeaderName) -> bool {
+/// Whether the layer may mark a replay with this header.
+pub fn can_mark_replay(name: &HeaderName) -> bool {
     can_store(name) && !RESERVED_HEADERS.contains(name) && !is_private(name)
 }
 
@@ -66,12 +67,12 @@ const UNSTORABLE_HEADERS: [&str; 19] = [
 ];
 
 /// The packages for Python and Node store their own data under these names. It must not reach a client.
-pub(crate) fn is_private(name: &HeaderName) -> bool {
+pub fn is_private(name: &HeaderName) -> bool {
     name.as_str().starts_with("idemd-")
 }
 
 /// Whether an envelope may have this named header. The envelope has one byte for its length.
-pub(crate) fn can_store(name: &HeaderName) -> bool {
+pub fn can_store(name: &HeaderName) -> bool {
     name.as_str().len() <= usize::from(u8::MAX)
         && !STORED_HEADERS.contains(name)
         && !UNSTORABLE_HEADERS.contains(&name.as_str())
