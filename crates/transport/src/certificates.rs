@@ -56,7 +56,6 @@ struct Shared {
 struct Loaded {
     server: Option<Arc<ServerConfig>>,
     /// Like `server`, but it always requires a certificate. It needs a CA file.
-    #[cfg_attr(not(feature = "tokio"), allow(dead_code))]
     peer_server: Option<Arc<ServerConfig>>,
     client: Arc<ClientConfig>,
     expires_at: Option<u64>,
@@ -133,7 +132,6 @@ impl Tls {
         ))
     }
 
-    #[cfg(feature = "tokio")]
     pub(crate) fn server_session(&self, is_peer_port: bool) -> io::Result<Box<Session>> {
         let config = if is_peer_port {
             self.loaded().peer_server.clone()

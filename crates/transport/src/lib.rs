@@ -1,6 +1,6 @@
 //! Byte streams with optional TLS, for clients and for links between nodes.
 //!
-//! [`Tls`] holds the certificates. [`Stream`] serves a thread, and `AsyncStream` serves a tokio task. Each converts into the
+//! [`Tls`] holds the certificates. [`Stream`] serves a thread, and [`AsyncStream`] serves a tokio task. Each converts into the
 //! other in the middle of a TLS session, because `IDEMREPL` moves a connection to another thread. [`Dialer`] opens
 //! such a link from the other side. On a peer port, a [`Handshake`] proves the cluster's secret instead.
 //!
@@ -19,12 +19,10 @@
 #![forbid(unsafe_code)]
 
 mod address;
-#[cfg(feature = "tokio")]
 mod async_stream;
 mod certificates;
 mod connect;
 mod dial;
-#[cfg(feature = "tokio")]
 mod handshake_thread;
 mod names;
 mod peer;
@@ -33,7 +31,6 @@ mod stream;
 mod uses;
 
 pub use address::{Address, NodeAddress};
-#[cfg(feature = "tokio")]
 pub use async_stream::AsyncStream;
 pub use certificates::{ClientAuth, Tls, TlsFiles, read_roots};
 pub use dial::{Dialer, Login};

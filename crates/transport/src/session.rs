@@ -116,7 +116,6 @@ impl Session {
     }
 
     /// Sends `close_notify`, unless a write is incomplete.
-    #[cfg(feature = "tokio")]
     pub(crate) fn close(&mut self, socket: &mut impl Write) -> io::Result<()> {
         if !self.is_closed && self.unreported_bytes == 0 && !self.connection.is_handshaking() {
             self.connection.send_close_notify();
