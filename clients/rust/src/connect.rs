@@ -5,7 +5,6 @@ use std::time::Duration;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, ProtocolVersion, RedisResult};
 
-use crate::classify::NotSent;
 use crate::diagnosis::dial;
 use crate::error::Error;
 use crate::identity::Identity;
@@ -85,13 +84,13 @@ pub(crate) async fn open(
     client: &Client,
     config: &AsyncConnectionConfig,
     options: &Options,
-) -> RedisResult<MultiplexedConnection> {
+) -> Result<MultiplexedConnection, Error> {
     let mut connection = dial(
         &with_user_timeout(client.clone(), options.response_timeout)?,
         config,
     )
     .await?;
-    check_identity(&options.identity, &mut connection, client).await?;
+    options.identity.check(&mut connection).await?;
     if options.replicas > 0 {
         redis::cmd("CLIENT")
             .arg(("DURABILITY", "REPLICAS", u32::from(options.replicas)))
@@ -99,16 +98,6 @@ pub(crate) async fn open(
             .await?;
     }
     Ok(connection)
-}
-
-/// Fails unless a new `connection` of `client` leads to the pinned deployment.
-pub(crate) async fn check_identity(
-    identity: &Identity,
-    connection: &mut MultiplexedConnection,
-    client: &Client,
-) -> RedisResult<()> {
-    let checked = identity.check(connection).await;
-    checked.map_err(|error| NotSent::from_error(&error, address(client)))
 }
 
 /// Without `TCP_NODELAY`, a command waits until the server has acknowledged the previous segment, for up to 40 ms.

@@ -7,19 +7,17 @@
 //! every key again, so each node must report the cluster's name and the pinned id.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
 use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, InfoDict, RedisResult};
+use redis::{AsyncConnectionConfig, Client, ConnectionAddr, InfoDict, RedisResult};
 use tokio::time::{sleep, timeout};
 
-use crate::classify::NotSent;
-use crate::connect::{address, check_identity};
+use crate::connect::address;
 use crate::diagnosis::dial;
-use crate::error::{self, Error};
+use crate::error::{Error, ErrorKind};
 use crate::identity::{Identity, other_deployment};
 use crate::search::{Search, is_working};
 
@@ -46,8 +44,7 @@ pub(crate) async fn find_primary(
     wanted: Wanted<'_>,
     nodes: &[Client],
     limit: Duration,
-    cluster: impl Display,
-) -> RedisResult<Client> {
+) -> Result<Client, Error> {
     let mut failures = vec![None; nodes.len()];
     let searches = nodes
         .iter()
@@ -56,26 +53,28 @@ pub(crate) async fn find_primary(
     if let Ok(found) = timeout(limit, select_ok(searches)).await {
         return found.map(|(primary, _)| primary);
     }
+    let addresses = Vec::from_iter(nodes.iter().map(|node| address(node).to_string()));
     let mut text = format!(
-        "found no primary that accepts commands in {cluster}; check the addresses, and NODES on a node"
+        "found no primary that accepts commands in the cluster `{}` at {}; check the addresses, and NODES on a node",
+        wanted.name,
+        addresses.join(", ")
     );
     // The causes come first. A rejected certificate or password would otherwise look like a slow failover.
     for failure in failures.iter().flatten().collect::<BTreeSet<_>>() {
         text = format!("{failure}; {text}");
     }
-    Err(NotSent::error(error::ErrorKind::Timeout, text))
+    Err(Error::not_sent(ErrorKind::Timeout, text))
 }
 
 /// Ends only with a primary, or with an error that a failover cannot end. Keeps the message of the last error in `failure`.
-async fn poll(wanted: Wanted<'_>, node: &Client, failure: &mut Option<String>) -> RedisResult<Client> {
+async fn poll(wanted: Wanted<'_>, node: &Client, failure: &mut Option<String>) -> Result<Client, Error> {
     loop {
         match resolve(wanted, node).await {
             Ok(Some(primary)) => return Ok(primary),
             Ok(None) => *failure = None,
             Err(error) => {
-                let classified = Error::from(error.clone());
-                *failure = Some(classified.to_string());
-                if !classified.may_end_with_failover() {
+                *failure = Some(error.to_string());
+                if !error.may_end_with_failover() {
                     return Err(error);
                 }
             }
@@ -85,7 +84,7 @@ async fn poll(wanted: Wanted<'_>, node: &Client, failure: &mut Option<String>) -
 }
 
 /// Asks `seed`, and then the primary that it names.
-async fn resolve(wanted: Wanted<'_>, seed: &Client) -> RedisResult<Option<Client>> {
+async fn resolve(wanted: Wanted<'_>, seed: &Client) -> Result<Option<Client>, Error> {
     let mut search = Search::new([address(seed).clone()], |at| probe(wanted, seed, at));
     while let Some((at, view)) = search.fastest().await {
         match view {
@@ -93,16 +92,16 @@ async fn resolve(wanted: Wanted<'_>, seed: &Client) -> RedisResult<Option<Client
             Ok(Primary::At(host, port)) => search.add([address(&with_address(seed, host, port)?).clone()]),
             Ok(Primary::Unknown) => {}
             Err(error) if at == *address(seed) => return Err(error),
-            Err(error) => return Err(NotSent::at_one_node(error)),
+            Err(error) => return Err(error.at_one_node()),
         }
     }
     Ok(None)
 }
 
-async fn probe(wanted: Wanted<'_>, seed: &Client, at: ConnectionAddr) -> RedisResult<Primary> {
+async fn probe(wanted: Wanted<'_>, seed: &Client, at: ConnectionAddr) -> Result<Primary, Error> {
     let node = Client::open(seed.get_connection_info().clone().set_addr(at))?;
     let view = ask(wanted, &node).await;
-    view.map_err(|error| NotSent::wrap(error, address(&node)))
+    view.map_err(|error| error.while_connecting(address(&node)))
 }
 
 /// Connects for a question about the nodes.
@@ -113,7 +112,7 @@ pub(crate) async fn dial_briefly(node: &Client) -> RedisResult<MultiplexedConnec
     dial(node, &config).await
 }
 
-async fn ask(wanted: Wanted<'_>, node: &Client) -> RedisResult<Primary> {
+async fn ask(wanted: Wanted<'_>, node: &Client) -> Result<Primary, Error> {
     let Wanted { name, identity } = wanted;
     let mut connection = dial_briefly(node).await?;
     let info: InfoDict = redis::cmd("INFO")
@@ -127,14 +126,14 @@ async fn ask(wanted: Wanted<'_>, node: &Client) -> RedisResult<Primary> {
     // Independent servers would each admit the same operation.
     let Some(state) = info.get::<String>("cluster_state") else {
         let text = "a listed server is not a cluster node; connect to a single server without a cluster name";
-        return Err((ErrorKind::InvalidClientConfig, text).into());
+        return Err(Error::invalid(text));
     };
     if let Some(other) = info.get::<String>("cluster_name").filter(|other| other != name) {
         let text = format!("the node belongs to the cluster `{other}`, not to `{name}`");
-        return Err(NotSent::from_error(&other_deployment(text), address(node)));
+        return Err(other_deployment(text));
     }
     // The name comes first, so that a node of another cluster is not pinned.
-    check_identity(identity, &mut connection, node).await?;
+    identity.check(&mut connection).await?;
     if info.get::<String>("role").as_deref() == Some("master") {
         return Ok(if is_working(&state) {
             Primary::This(Box::new(node.clone()))

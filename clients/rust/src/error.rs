@@ -10,7 +10,7 @@ use std::borrow::Cow;
 ///
 /// Check [`may_have_run`](Error::may_have_run): a failed BEGIN may still have acquired the record, and a failed
 /// COMPLETE may still have stored the result. A [`Settler`](crate::Settler) settles both cases.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     kind: ErrorKind,

@@ -4,7 +4,6 @@
 //! of another deployment would hide the right nodes, so each read checks the deployment.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,13 +11,12 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
 use idem_protocol::slot::SLOT_COUNT;
-use redis::{Client, ConnectionAddr, ErrorKind, RedisError, RedisResult, Value};
+use redis::{Client, ConnectionAddr, RedisResult, Value};
 use tokio::time::{Instant, sleep};
 
-use crate::classify::NotSent;
-use crate::connect::{address, check_identity};
+use crate::connect::address;
 use crate::discovery::{dial_briefly, with_address};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::identity::Identity;
 
 /// The delay before the next node is asked too. A silent node therefore costs only this long.
@@ -76,11 +74,11 @@ impl Routing {
     }
 
     /// Keeps the refusal of a node only if all nodes refuse.
-    pub(crate) fn judge(&self, error: RedisError) -> RedisError {
+    pub(crate) fn judge(&self, error: Error) -> Error {
         if self.map().is_refused {
             error
         } else {
-            NotSent::at_one_node(error)
+            error.at_one_node()
         }
     }
 
@@ -88,7 +86,7 @@ impl Routing {
     ///
     /// # Errors
     /// No node has ever sent a map. Nothing was sent.
-    pub(crate) async fn primary(&self, slot: u16, identity: &Identity) -> RedisResult<Node> {
+    pub(crate) async fn primary(&self, slot: u16, identity: &Identity) -> Result<Node, Error> {
         let (known, candidates) = {
             let mut map = self.map();
             let known = map.primaries.get(usize::from(slot)).cloned();
@@ -108,12 +106,9 @@ impl Routing {
                 sleep(HEDGE_DELAY * index).await;
                 read(&client, identity)
                     .await
-                    .map_err(|error| NotSent::wrap(error, address(&client)))
+                    .map_err(|error| error.while_connecting(address(&client)))
                     .inspect_err(|error| {
-                        may_recover.fetch_or(
-                            Error::from(error.clone()).may_end_with_failover(),
-                            Ordering::Relaxed,
-                        );
+                        may_recover.fetch_or(error.may_end_with_failover(), Ordering::Relaxed);
                     })
             }
             .boxed()
@@ -152,7 +147,7 @@ pub fn redirect(detail: &str) -> Option<Node> {
 }
 
 /// The primary of each slot and all nodes, according to one node.
-async fn read(client: &Client, identity: &Identity) -> RedisResult<(Vec<Node>, Vec<Node>)> {
+async fn read(client: &Client, identity: &Identity) -> Result<(Vec<Node>, Vec<Node>), Error> {
     let mut connection = dial_briefly(client).await?;
     let ranges: Vec<Value> = match redis::cmd("CLUSTER")
         .arg("SLOTS")
@@ -161,17 +156,13 @@ async fn read(client: &Client, identity: &Identity) -> RedisResult<(Vec<Node>, V
     {
         // Independent servers would each admit the same operation.
         Err(error) if error.code() == Some("ERR") => {
-            return Err((
-                ErrorKind::InvalidClientConfig,
-                "a listed server runs without cluster-enabled",
-            )
-                .into());
+            return Err(Error::invalid("a listed server runs without cluster-enabled"));
         }
         ranges => ranges?,
     };
-    let no_map = || io::Error::other("the node knows no slots; the shards need idemctl shards create").into();
-    let map = parse(&ranges).ok_or_else::<RedisError, _>(no_map)?;
-    check_identity(identity, &mut connection, client).await?;
+    let no_map = "the node knows no slots; the shards need idemctl shards create";
+    let map = parse(&ranges).ok_or(Error::new(ErrorKind::Connection, no_map, false))?;
+    identity.check(&mut connection).await?;
     Ok(map)
 }
 

@@ -1,11 +1,10 @@
 //! Converts errors of the `redis` crate into [`Error`], and decides whether the command may have run.
 //!
 //! * An error reply to a single command means that nothing was written, unless its code is unknown. The text never matters.
-//! * After a socket error, the command may have run, unless connecting failed ([`NotSent`]).
+//! * After a socket error, the command may have run, unless connecting failed ([`Error::while_connecting`]).
 //! * After an error in a pipeline or transaction, some commands may have run. Even a queueing error proves nothing: the
 //!   server may have rejected `MULTI`, and some errors do not abort `EXEC`.
 
-use std::error::Error as _;
 use std::fmt::Display;
 use std::io;
 
@@ -17,72 +16,6 @@ use crate::error::{Error, ErrorKind};
 /// Maximum number of bytes that a message quotes from an error reply.
 const DETAIL_BYTES: usize = 256;
 const USE_TLS: &str = "use rediss://";
-
-/// Marks an I/O error as a failure to connect.
-///
-/// `io::Error::source` skips the error that it wraps. [`ConnectError`] adds one level, so that the marker appears in
-/// the source chain.
-#[derive(Debug, thiserror::Error)]
-#[error("nothing was sent")]
-pub(crate) struct NotSent {
-    kind: ErrorKind,
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("{text}")]
-struct ConnectError {
-    text: String,
-    #[source]
-    marker: NotSent,
-}
-
-impl NotSent {
-    /// Marks an error that occurred while connecting to `address`, unless it has the mark.
-    pub(crate) fn wrap(error: RedisError, address: impl Display) -> RedisError {
-        if NotSent::in_error(&error).is_some() {
-            return error;
-        }
-        let known = match tls_problem(&error, USE_TLS) {
-            Some(problem) => Error::new(ErrorKind::Tls, problem, false),
-            None => Error::from(error),
-        };
-        NotSent::from_error(&known, address)
-    }
-
-    /// Like [`NotSent::wrap`], for an error that is already classified.
-    pub(crate) fn from_error(known: &Error, address: impl Display) -> RedisError {
-        NotSent::error(known.kind(), format!("cannot connect to {address}: {known}"))
-    }
-
-    /// Turns the refusal of one node into a failed connection, because another node may take over. Keeps other errors.
-    pub(crate) fn at_one_node(error: RedisError) -> RedisError {
-        match Error::from(error.clone()) {
-            known if known.is_refusal() => NotSent::error(ErrorKind::Connection, known.to_string()),
-            _ => error,
-        }
-    }
-
-    /// An error with the mark.
-    pub(crate) fn error(kind: ErrorKind, text: String) -> RedisError {
-        let io_kind = match kind {
-            ErrorKind::Timeout => io::ErrorKind::TimedOut,
-            _ => io::ErrorKind::NotConnected,
-        };
-        let marker = NotSent { kind };
-        io::Error::new(io_kind, ConnectError { text, marker }).into()
-    }
-
-    fn in_error(error: &RedisError) -> Option<&NotSent> {
-        let mut next = error.source();
-        while let Some(source) = next {
-            if let Some(marker) = source.downcast_ref::<NotSent>() {
-                return Some(marker);
-            }
-            next = source.source();
-        }
-        None
-    }
-}
 
 /// Adds the server's address to a timeout or a lost connection.
 pub(crate) fn with_address(error: RedisError, address: impl Display) -> RedisError {
@@ -109,6 +42,30 @@ impl Error {
     /// Classifies the error of a single command.
     pub(crate) fn from_command(error: RedisError) -> Error {
         Error::classify(error, true)
+    }
+
+    /// Connecting has failed, so nothing was sent.
+    pub(crate) fn not_sent(kind: ErrorKind, message: impl Into<String>) -> Error {
+        let mut error = Error::new(kind, message.into(), false);
+        error.is_failed_connect = true;
+        error
+    }
+
+    /// Marks an error that occurred while connecting to `address`.
+    pub(crate) fn while_connecting(self, address: impl Display) -> Error {
+        let kind = match &self.source {
+            Some(source) if tls_problem(source, USE_TLS).is_some() => ErrorKind::Tls,
+            _ => self.kind(),
+        };
+        Error::not_sent(kind, format!("cannot connect to {address}: {self}"))
+    }
+
+    /// Turns the refusal of one node into a failed connection, because another node may take over. Keeps other errors.
+    pub(crate) fn at_one_node(self) -> Error {
+        if self.is_refusal() {
+            return Error::not_sent(ErrorKind::Connection, self.to_string());
+        }
+        self
     }
 
     /// Reports an invalid address without quoting it, because it may contain a password.
@@ -143,7 +100,6 @@ impl Error {
             may_have_run,
         );
         classified.is_failed_connect = error.kind() == redis::ErrorKind::AuthenticationFailed
-            || NotSent::in_error(&error).is_some()
             || reply.is_some_and(|(_, reply)| matches!(reply.code(), "NOAUTH" | "WRONGPASS"));
         // Error replies can quote arguments, and unexpected replies can contain user data. Keep both out of logs.
         classified.source = (replies.is_none() && kind != ErrorKind::Protocol).then_some(error);
@@ -153,9 +109,6 @@ impl Error {
 
 /// Classifies an error that is not a reply from the server.
 fn classify_local(error: &RedisError) -> Classification {
-    if let Some(marker) = NotSent::in_error(error) {
-        return (marker.kind, false);
-    }
     match error.kind() {
         // This includes a refused connection: a cluster connection retries, and reports only its last attempt.
         redis::ErrorKind::Io if error.is_timeout() => (ErrorKind::Timeout, true),
@@ -226,10 +179,6 @@ fn classify_redis_text(text: &str) -> ErrorKind {
 }
 
 fn message(kind: ErrorKind, error: &RedisError, reply: Option<&ServerError>) -> String {
-    if NotSent::in_error(error).is_some() {
-        // `NotSent::wrap` has already built and redacted the message.
-        return error.to_string();
-    }
     if let Some(problem) = tls_problem(error, USE_TLS) {
         return problem;
     }

@@ -4,7 +4,6 @@ use std::io;
 
 use redis::{RedisError, Value};
 
-use super::NotSent;
 use crate::error::{Error, ErrorKind};
 
 fn error_reply(line: &str) -> RedisError {
@@ -13,8 +12,8 @@ fn error_reply(line: &str) -> RedisError {
     value.extract_error().unwrap_err()
 }
 
-fn not_sent(error: RedisError) -> RedisError {
-    NotSent::wrap(error, "server:6379")
+fn not_sent(error: RedisError) -> Error {
+    Error::from(error).while_connecting("server:6379")
 }
 
 #[test]
@@ -172,35 +171,36 @@ fn local_errors_are_classified() {
         let text = "Parse error at 8: Unexpected end of input";
         RedisError::from(redis::ParsingError::from(text))
     };
+    for (error, kind) in [
+        (io(io::ErrorKind::ConnectionRefused), Connection),
+        // A Unix socket that does not exist yet.
+        (io(io::ErrorKind::NotFound), Connection),
+        (io(io::ErrorKind::TimedOut), Timeout),
+        (io(io::ErrorKind::ConnectionReset), Connection),
+        (local(redis::ErrorKind::Parse), Protocol),
+        (truncated(), Connection),
+        (refused("Redis is loading the dataset in memory"), Connection),
+        (error_reply("SOMETHINGNEW in a handshake"), Server),
+        (error_reply("NOAUTH"), Denied),
+    ] {
+        let error = not_sent(error);
+        assert_eq!(
+            (error.kind(), error.may_have_run(), error.is_unanswered()),
+            (kind, false, true),
+            "{error}"
+        );
+    }
     for (error, kind, may_have_run) in [
         // A retrying connection may have sent the command in an earlier attempt.
         (io(io::ErrorKind::ConnectionRefused), Connection, true),
-        (not_sent(io(io::ErrorKind::ConnectionRefused)), Connection, false),
-        // A Unix socket that does not exist yet.
-        (not_sent(io(io::ErrorKind::NotFound)), Connection, false),
         (io(io::ErrorKind::BrokenPipe), Connection, true),
         (io(io::ErrorKind::ConnectionReset), Connection, true),
         (io(io::ErrorKind::UnexpectedEof), Connection, true),
         (io(io::ErrorKind::TimedOut), Timeout, true),
         (io(io::ErrorKind::WouldBlock), Timeout, true),
-        (not_sent(io(io::ErrorKind::TimedOut)), Timeout, false),
-        (not_sent(io(io::ErrorKind::ConnectionReset)), Connection, false),
         (local(redis::ErrorKind::Parse), Protocol, true),
-        (not_sent(local(redis::ErrorKind::Parse)), Protocol, false),
         (truncated(), Connection, true),
-        (not_sent(truncated()), Connection, false),
         (refused("DB index is out of range"), Connection, true),
-        (
-            not_sent(refused("Redis is loading the dataset in memory")),
-            Connection,
-            false,
-        ),
-        (
-            not_sent(error_reply("SOMETHINGNEW in a handshake")),
-            Server,
-            false,
-        ),
-        (not_sent(error_reply("NOAUTH")), Denied, false),
         (local(redis::ErrorKind::UnexpectedReturnType), Protocol, true),
         (local(redis::ErrorKind::AuthenticationFailed), Denied, false),
         (
@@ -242,11 +242,10 @@ fn quoted_arguments_are_redacted() {
         "NOPERM No permissions to access the 'secret' key",
         "SOMETHINGNEW 'secret'",
     ] {
-        let wrapped = not_sent(error_reply(line));
         for error in [
             Error::from_command(error_reply(line)),
             Error::from(error_reply(line)),
-            Error::from_command(wrapped),
+            not_sent(error_reply(line)),
         ] {
             let output = format!("{error} {error:?} {:?}", std::error::Error::source(&error));
             assert!(!output.contains("secret"), "{output}");

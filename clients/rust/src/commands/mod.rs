@@ -5,11 +5,13 @@ mod request;
 
 use std::time::Duration;
 
+use redis::{Cmd, Value};
+
 use crate::error::Error;
 use crate::limit::{Limit, LimitMode};
 use crate::outcome::{Begin, BeginOptions, Inspection};
 
-/// The commands of idemd, on any async connection of the `redis` crate.
+/// The commands of idemd, on a [`RedisStore`](crate::RedisStore) and on any async connection of the `redis` crate.
 ///
 /// Each method sends one command and never retries it. Dropping the future does not cancel a command that was
 /// sent. Timeouts and reconnects are those of the connection.
@@ -41,7 +43,10 @@ use crate::outcome::{Begin, BeginOptions, Inspection};
 /// }
 /// # Ok(()) }
 /// ```
-pub trait AsyncIdempotencyCommands: redis::aio::ConnectionLike + Send {
+pub trait AsyncIdempotencyCommands: Send {
+    /// Sends any command. An error reply can arrive as `Value::ServerError`.
+    fn send_command(&mut self, command: &Cmd) -> impl Future<Output = Result<Value, Error>> + Send;
+
     /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold] [RETRYABLE]`: tries to acquire an operation.
     ///
     /// `fingerprint` and `owner` have 1 to 128 bytes. `ttl` is 1 ms to 90 days in whole milliseconds.
@@ -66,7 +71,7 @@ pub trait AsyncIdempotencyCommands: redis::aio::ConnectionLike + Send {
             ttl,
             options.into(),
         );
-        async move { reply::parse(self.req_packed_command(&command?).await) }
+        async move { reply::parse(self.send_command(&command?).await?) }
     }
 
     /// `IDEM key COMPLETE fingerprint owner result`: stores a result of at most 4 MiB.
@@ -85,7 +90,7 @@ pub trait AsyncIdempotencyCommands: redis::aio::ConnectionLike + Send {
             owner.as_ref(),
             result.as_ref(),
         );
-        async move { reply::parse_flag(self.req_packed_command(&command?).await) }
+        async move { reply::parse_flag(self.send_command(&command?).await?) }
     }
 
     /// `IDEM key ABORT fingerprint owner`: the reply is true if the server removed this owner's pending record.
@@ -98,7 +103,7 @@ pub trait AsyncIdempotencyCommands: redis::aio::ConnectionLike + Send {
         owner: impl AsRef<[u8]>,
     ) -> impl Future<Output = Result<bool, Error>> + Send {
         let command = request::abort(key.as_ref(), fingerprint.as_ref(), owner.as_ref());
-        async move { reply::parse_flag(self.req_packed_command(&command?).await) }
+        async move { reply::parse_flag(self.send_command(&command?).await?) }
     }
 
     /// `IDEM key INSPECT`: describes the key's live record, if any, without its result.
@@ -107,7 +112,7 @@ pub trait AsyncIdempotencyCommands: redis::aio::ConnectionLike + Send {
         key: impl AsRef<[u8]>,
     ) -> impl Future<Output = Result<Option<Inspection>, Error>> + Send {
         let command = request::inspect(key.as_ref());
-        async move { reply::parse(self.req_packed_command(&command?).await) }
+        async move { reply::parse(self.send_command(&command?).await?) }
     }
 
     /// `ONCE key ttl`: the reply is true for the first call, and then false for `ttl` (1 ms to 7 days).
@@ -117,7 +122,7 @@ pub trait AsyncIdempotencyCommands: redis::aio::ConnectionLike + Send {
         ttl: Duration,
     ) -> impl Future<Output = Result<bool, Error>> + Send {
         let command = request::once(key.as_ref(), ttl);
-        async move { reply::parse_flag(self.req_packed_command(&command?).await) }
+        async move { reply::parse_flag(self.send_command(&command?).await?) }
     }
 
     /// `LIMIT key max window …`: counts a call if it is within the rate limit.
@@ -131,8 +136,14 @@ pub trait AsyncIdempotencyCommands: redis::aio::ConnectionLike + Send {
         mode: LimitMode,
     ) -> impl Future<Output = Result<Limit, Error>> + Send {
         let command = request::limit(key.as_ref(), max, window, mode);
-        async move { reply::parse(self.req_packed_command(&command?).await) }
+        async move { reply::parse(self.send_command(&command?).await?) }
     }
 }
 
-impl<C: redis::aio::ConnectionLike + Send + ?Sized> AsyncIdempotencyCommands for C {}
+impl<C: redis::aio::ConnectionLike + Send + ?Sized> AsyncIdempotencyCommands for C {
+    async fn send_command(&mut self, command: &Cmd) -> Result<Value, Error> {
+        self.req_packed_command(command)
+            .await
+            .map_err(Error::from_command)
+    }
+}

@@ -5,22 +5,20 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use redis::{FromRedisValue, ParsingError, RedisResult, Value};
+use redis::{FromRedisValue, ParsingError, Value};
 
 use crate::error::Error;
 use crate::limit::Limit;
 use crate::outcome::{Abandoned, Begin, Inspection, State};
 
 /// Parses the reply to a single command, or classifies its error.
-pub(super) fn parse<T: FromRedisValue>(reply: RedisResult<Value>) -> Result<T, Error> {
-    let value = reply
-        .and_then(Value::extract_error)
-        .map_err(Error::from_command)?;
+pub(super) fn parse<T: FromRedisValue>(reply: Value) -> Result<T, Error> {
+    let value = reply.extract_error().map_err(Error::from_command)?;
     T::from_redis_value(value).map_err(|_| Error::unexpected_reply())
 }
 
 /// Accepts only 1 and 0. The `redis` crate's `bool` would also treat replies such as `OK` as success.
-pub(super) fn parse_flag(reply: RedisResult<Value>) -> Result<bool, Error> {
+pub(super) fn parse_flag(reply: Value) -> Result<bool, Error> {
     match parse(reply)? {
         Value::Int(1) => Ok(true),
         Value::Int(0) => Ok(false),
@@ -230,7 +228,7 @@ mod tests {
             ("_\r\n", None),
             ("*0\r\n", None),
         ] {
-            let flag = super::parse_flag(parse_redis_value(wire.as_bytes())).ok();
+            let flag = super::parse_flag(parse_redis_value(wire.as_bytes()).unwrap()).ok();
             assert_eq!(flag, expected, "{wire}");
         }
     }

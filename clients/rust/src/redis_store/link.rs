@@ -2,21 +2,17 @@
 //!
 //! The connection always uses RESP3. With RESP2, the `redis` crate does not report the loss of an idle connection.
 
-use std::fmt;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use redis::aio::MultiplexedConnection;
-use redis::{
-    AsyncConnectionConfig, Client, ErrorKind, PushInfo, PushKind, RedisError, RedisResult, ServerError, Value,
-};
+use redis::{AsyncConnectionConfig, Client, PushInfo, PushKind, RedisError, RedisResult, ServerError, Value};
 
-use crate::classify::NotSent;
 use crate::connect::{Options, address, open};
 use crate::discovery::{Wanted, find_primary};
+use crate::error::{Error, ErrorKind};
 use crate::routing::Routing;
 
 #[derive(Clone)]
@@ -25,19 +21,6 @@ pub(super) enum Target {
     /// The cluster's name, and at least one node.
     Cluster(String, Vec<Client>),
     Shards(Arc<Routing>),
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Target::Server(client) => write!(f, "{}", address(client)),
-            Target::Cluster(name, nodes) => {
-                let nodes = Vec::from_iter(nodes.iter().map(|node| address(node).to_string()));
-                write!(f, "the cluster `{name}` at {}", nodes.join(", "))
-            }
-            Target::Shards(routing) => write!(f, "the shards at {}", address(&routing.seeds[0])),
-        }
-    }
 }
 
 /// Owned by the connection's reader task. Marks the link as lost when that task ends, also on runtime shutdown.
@@ -55,7 +38,7 @@ pub(super) type Connected = (MultiplexedConnection, Arc<str>);
 /// An established connection, or a connection attempt in progress.
 #[derive(Clone)]
 pub(super) struct Link {
-    pub(super) attempt: Shared<BoxFuture<'static, RedisResult<Connected>>>,
+    pub(super) attempt: Shared<BoxFuture<'static, Result<Connected, Error>>>,
     /// Set by the reader task or by a failed command. Never cleared.
     is_lost: Arc<AtomicBool>,
 }
@@ -79,33 +62,24 @@ impl Link {
             let client = match target {
                 Target::Server(client) => *client,
                 Target::Cluster(ref name, ref nodes) => {
-                    find_primary(Wanted { name, identity }, nodes, options.connect_timeout, &target).await?
+                    find_primary(Wanted { name, identity }, nodes, options.connect_timeout).await?
                 }
-                // Single commands use the connection of their node.
-                Target::Shards(_) => {
-                    return Err((
-                        ErrorKind::InvalidClientConfig,
-                        "a connection to shards takes no pipeline",
-                    )
-                        .into());
-                }
+                Target::Shards(_) => unreachable!("each primary has its own link"),
             };
             let address = Arc::from(address(&client).to_string());
             match open(&client, &config, &options).await {
                 Ok(connection) => Ok((connection, address)),
-                Err(error) => Err(NotSent::wrap(error, address)),
+                Err(error) => Err(error.while_connecting(address)),
             }
         });
         let attempt = task.map(|joined| match joined {
             Ok(connected) => connected,
             // Not transient. The only known cause is TLS without a rustls crypto provider.
-            Err(joined) if joined.is_panic() => Err((
-                ErrorKind::InvalidClientConfig,
+            Err(joined) if joined.is_panic() => Err(Error::not_sent(
+                ErrorKind::InvalidArgument,
                 "connecting panicked; for TLS, install a rustls crypto provider (CryptoProvider::install_default)",
-            )
-                .into()),
-            // The runtime has shut down.
-            Err(_) => Err(io::Error::from(io::ErrorKind::NotConnected).into()),
+            )),
+            Err(_) => Err(Error::not_sent(ErrorKind::Connection, "the runtime has shut down")),
         });
         Link {
             attempt: attempt.boxed().shared(),
@@ -123,12 +97,11 @@ impl Link {
 
     /// Marks the link as lost after a connection error. This includes timeouts, because TCP can take 15 minutes to
     /// detect a dead peer.
-    pub(super) fn check_result(&self, result: Result<&[Value], &RedisError>) {
+    pub(super) fn check_result(&self, result: &RedisResult<Value>) {
         let is_lost = match result {
             // The `redis` crate returns most error replies as values.
-            Ok(replies) => replies.iter().any(
-                |reply| matches!(reply, Value::ServerError(error) if needs_reconnect(&error.clone().into())),
-            ),
+            Ok(Value::ServerError(error)) => needs_reconnect(&error.clone().into()),
+            Ok(_) => false,
             Err(error) => needs_reconnect(error),
         };
         if is_lost {

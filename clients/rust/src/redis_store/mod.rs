@@ -40,8 +40,7 @@ const CLUSTER_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// Clones share one multiplexed connection per tokio runtime. Commands need a runtime; construction does not.
 ///
-/// The store is also an async connection of the `redis` crate, for [`AsyncIdempotencyCommands`] and any other command
-/// except Pub/Sub. It never resends a pipeline. With shards, it routes a command by its first argument, and rejects pipelines.
+/// The store also has the [`AsyncIdempotencyCommands`]. With shards, it routes a command by its first argument.
 ///
 /// ```
 /// use std::time::Duration;

@@ -2,16 +2,17 @@
 
 use std::sync::{Arc, PoisonError};
 
-use futures_util::FutureExt;
 use idem_protocol::slot::slot;
 use redis::aio::ConnectionLike;
-use redis::{Arg, Cmd, Pipeline, RedisFuture, RedisResult, Value};
+use redis::{Arg, Cmd, Value};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task;
 
+use super::RedisStore;
 use super::link::{Connected, Link, Target, may_be_demoted};
-use super::{RedisStore, database};
-use crate::classify::{NotSent, with_address};
+use crate::classify::with_address;
+use crate::commands::AsyncIdempotencyCommands;
+use crate::error::Error;
 use crate::routing::{Node, Routing, redirect};
 
 /// A replica redirects to its primary, and a stale hint costs one more redirect.
@@ -35,7 +36,7 @@ impl RedisStore {
         link
     }
 
-    async fn connected(&self) -> RedisResult<(Connected, Link)> {
+    async fn connected(&self) -> Result<(Connected, Link), Error> {
         // Let the reader task run first, so that it can report a closed connection.
         if task::try_id().is_none() && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
             // `block_on` polls this future outside the worker threads, where yielding does not wait for other tasks.
@@ -45,24 +46,19 @@ impl RedisStore {
             yield_to_reader().await;
         }
         let link = self.link();
-        match link.attempt.clone().await {
-            Ok(connection) => Ok((connection, link)),
-            Err(error) => {
-                link.mark_lost();
-                Err(NotSent::wrap(error, &self.shared.target))
-            }
-        }
+        let connection = link.attempt.clone().await.inspect_err(|_| link.mark_lost())?;
+        Ok((connection, link))
     }
 
-    async fn send(&self, cmd: &Cmd) -> RedisResult<Value> {
+    async fn send(&self, cmd: &Cmd) -> Result<Value, Error> {
         let ((mut connection, address), link) = self.connected().await?;
         let result = connection.req_packed_command(cmd).await;
-        link.check_result(result.as_ref().map(std::slice::from_ref));
-        result.map_err(|error| with_address(error, address))
+        link.check_result(&result);
+        result.map_err(|error| Error::from_command(with_address(error, address)))
     }
 
     /// Resends a command only after `MOVED`, which proves that it has not run.
-    async fn send_to_shard(&self, routing: &Routing, cmd: &Cmd) -> RedisResult<Value> {
+    async fn send_to_shard(&self, routing: &Routing, cmd: &Cmd) -> Result<Value, Error> {
         let key = match cmd.args_iter().nth(1) {
             Some(Arg::Simple(key)) => key,
             _ => &[],
@@ -93,7 +89,7 @@ impl RedisStore {
         }
     }
 
-    fn to_node(&self, routing: &Routing, node: &Node) -> RedisResult<RedisStore> {
+    fn to_node(&self, routing: &Routing, node: &Node) -> Result<RedisStore, Error> {
         let mut connections = self.shared.nodes.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(connection) = connections.get(node) {
             return Ok(connection.clone());
@@ -113,44 +109,18 @@ async fn yield_to_reader() {
     }
 }
 
-impl ConnectionLike for RedisStore {
-    fn req_packed_command<'a>(&'a mut self, cmd: &'a Cmd) -> RedisFuture<'a, Value> {
-        async move {
-            if let Target::Shards(routing) = &self.shared.target {
-                return self.send_to_shard(routing, cmd).await;
-            }
-            let reply = self.send(cmd).await?;
-            // Otherwise a planned switchover would reject COMPLETE and leave finished operations pending.
-            if let (Target::Cluster(..), Value::ServerError(error)) = (&self.shared.target, &reply)
-                && may_be_demoted(error)
-            {
-                return self.send(cmd).await;
-            }
-            Ok(reply)
+impl AsyncIdempotencyCommands for RedisStore {
+    async fn send_command(&mut self, cmd: &Cmd) -> Result<Value, Error> {
+        if let Target::Shards(routing) = &self.shared.target {
+            return self.send_to_shard(routing, cmd).await;
         }
-        .boxed()
-    }
-
-    fn req_packed_commands<'a>(
-        &'a mut self,
-        pipeline: &'a Pipeline,
-        offset: usize,
-        count: usize,
-    ) -> RedisFuture<'a, Vec<Value>> {
-        async move {
-            let ((mut connection, address), link) = self.connected().await?;
-            let result = connection.req_packed_commands(pipeline, offset, count).await;
-            link.check_result(result.as_deref());
-            result.map_err(|error| with_address(error, address))
+        let reply = self.send(cmd).await?;
+        // Otherwise a planned switchover would reject COMPLETE and leave finished operations pending.
+        if let (Target::Cluster(..), Value::ServerError(error)) = (&self.shared.target, &reply)
+            && may_be_demoted(error)
+        {
+            return self.send(cmd).await;
         }
-        .boxed()
-    }
-
-    fn get_db(&self) -> i64 {
-        match &self.shared.target {
-            Target::Server(client) => database(client),
-            Target::Cluster(_, nodes) => database(&nodes[0]),
-            Target::Shards(_) => 0,
-        }
+        Ok(reply)
     }
 }

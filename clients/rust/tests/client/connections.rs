@@ -44,7 +44,6 @@ fn every_connection_has_the_commands() {
     let _ = asynchronous::<MultiplexedConnection>;
     let _ = asynchronous::<ConnectionManager>;
     let _ = asynchronous::<redis::cluster_async::ClusterConnection>;
-    let _ = asynchronous::<RedisStore>;
     let _ = pooled;
     is_store::<RedisStore>();
 }

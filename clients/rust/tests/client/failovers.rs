@@ -218,29 +218,13 @@ async fn clients_leave_an_isolated_primary() {
     let cluster = cluster.start();
     let old = cluster.primary();
     let store = store_for(&cluster.addresses());
-    // A clone would share the connection of `store`.
-    let nodes = cluster.addresses().map(|node| format!("redis://{node}"));
-    let mut connection = RedisStore::open_cluster("idem", nodes).unwrap();
-    let mut increment = async || {
-        redis::pipe()
-            .incr("n", 1)
-            .query_async::<(u64,)>(&mut connection)
-            .await
-    };
     assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Acquired));
-    assert_eq!(increment().await, Ok((1,)));
 
     network.isolate(old, Traffic::All);
     cluster.allow_failover(old);
     Timeouts::QUICK.set_on(&cluster[old]);
     cluster[old].wait_for("cluster_state", "noreplicas");
     assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Pending));
-    // A pipeline is not resent, but the next one reaches the new primary.
-    assert_eq!(
-        Error::from(increment().await.unwrap_err()).kind(),
-        ErrorKind::NoReplicas
-    );
-    assert_eq!(increment().await, Ok((2,)));
 }
 
 #[tokio::test]
