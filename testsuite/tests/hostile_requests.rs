@@ -377,7 +377,7 @@ fn variadic_commands() -> Vec<(&'static str, Vec<&'static str>, &'static str)> {
         for sub in spec.subcommands.iter().filter(|sub| sub.arity < 0) {
             let mut words = vec![spec.name];
             words.resize(usize::from(spec.subcommand_at), "a");
-            words.push(sub.name);
+            words.push(sub.name());
             calls.push((sub.full_name, words, "a"));
         }
     }

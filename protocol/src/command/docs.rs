@@ -102,7 +102,7 @@ pub fn help_reply(spec: &'static CommandSpec) -> Reply<'static> {
     let intro = format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
     let mut lines = vec![Reply::Owned(intro.into_bytes())];
     for sub in spec.subcommands {
-        let call = format!("{} {}", sub.name.to_ascii_uppercase(), sub.syntax);
+        let call = format!("{} {}", sub.name().to_ascii_uppercase(), sub.syntax);
         lines.push(Reply::Owned(call.trim_end().as_bytes().to_vec()));
         lines.push(Reply::Owned(format!("    {}", sub.summary).into_bytes()));
     }

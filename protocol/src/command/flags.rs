@@ -31,11 +31,6 @@ macro_rules! bit_set {
                 self.0 & other.0 != 0
             }
 
-            /// Whether the set is empty.
-            pub const fn is_empty(self) -> bool {
-                self.0 == 0
-            }
-
             /// The names of the members, in the order of printing.
             pub fn names(self) -> impl Iterator<Item = &'static str> {
                 $name::ALL.iter().filter(move |(member, _)| self.contains(*member)).map(|(_, name)| *name)
@@ -55,7 +50,7 @@ macro_rules! bit_set {
 }
 
 bit_set! {
-    /// The properties of a command, and the server states in which it may run.
+    /// Those of Redis's flags that this server or a client library acts on.
     Flags(u32) {
         /// May change data.
         WRITE = 0, "write";
@@ -63,28 +58,10 @@ bit_set! {
         READONLY = 1, "readonly";
         /// Can increase memory use, so the server rejects it at the memory limit.
         DENYOOM = 2, "denyoom";
-        /// For operators.
-        ADMIN = 3, "admin";
-        /// Subscribes or unsubscribes.
-        PUBSUB = 4, "pubsub";
-        /// Not allowed in scripts.
-        NOSCRIPT = 5, "noscript";
-        /// Allowed while the server loads its data.
-        LOADING = 7, "loading";
-        /// Allowed on a replica that has lost its primary.
-        STALE = 8, "stale";
-        /// Reported for compatibility. Unlike Redis, this server logs a slow `EXEC` as one entry.
-        SKIP_SLOWLOG = 16, "skip_slowlog";
-        /// Constant or logarithmic time.
-        FAST = 9, "fast";
+        /// Subscribes or unsubscribes. redis-py routes such a command by its channels.
+        PUBSUB = 3, "pubsub";
         /// Allowed before login.
-        NO_AUTH = 10, "no_auth";
-        /// Not allowed while a replica replaces its data.
-        NO_ASYNC_LOADING = 12, "no_async_loading";
-        /// Not allowed in a transaction.
-        NO_MULTI = 13, "no_multi";
-        /// Allowed while a script runs too long.
-        ALLOW_BUSY = 15, "allow_busy";
+        NO_AUTH = 4, "no_auth";
     }
 }
 

@@ -231,7 +231,7 @@ pub struct CommandSpec {
     pub family: &'static str,
     /// The arguments, for help texts: `[a]` is optional, and `<a | b>` is a choice.
     pub syntax: &'static str,
-    /// Redis command tips for clients and proxies.
+    /// Redis's tips for routing the command among shards.
     pub tips: &'static [&'static str],
     /// Whether the command may join an open commit group. Every other command closes the group first.
     ///
@@ -250,9 +250,7 @@ pub struct CommandSpec {
 pub struct SubcommandSpec {
     /// The subcommand's id.
     pub id: SubcommandId,
-    /// Lower case.
-    pub name: &'static str,
-    /// `container|name`, as listings, error texts and ACL rules spell it.
+    /// `container|name` in lower case, as listings, error texts and ACL rules spell it.
     pub full_name: &'static str,
     /// The argument count of the whole command including its name; a negative number is a minimum.
     pub arity: i16,
@@ -291,7 +289,11 @@ impl CommandSpec {
 
     /// Looks up a subcommand by name, ignoring case.
     pub fn subcommand(&self, name: &[u8]) -> Option<&'static SubcommandSpec> {
-        self.subcommands.iter().find(|sub| is_named(sub.name, name))
+        // The container's length gives the offset, so that IDEM's path needs no search for the bar.
+        let start = self.name.len() + 1;
+        self.subcommands
+            .iter()
+            .find(|sub| is_named(&sub.full_name[start..], name))
     }
 
     /// The key positions of this command, or of its subcommand `sub`.
@@ -319,6 +321,11 @@ pub(super) fn is_named(name: &str, word: &[u8]) -> bool {
 }
 
 impl SubcommandSpec {
+    /// The name without the container.
+    pub fn name(&self) -> &'static str {
+        self.full_name.split_once('|').map_or("", |(_, name)| name)
+    }
+
     /// Whether `count` arguments, including the command's name, satisfy the arity.
     pub fn arity_ok(&self, count: usize) -> bool {
         arity_ok(self.arity, count)

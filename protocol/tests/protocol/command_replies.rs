@@ -51,13 +51,13 @@ fn info(words: &[&[u8]], protocol: Protocol) -> String {
 fn an_entry_has_ten_elements() {
     assert_eq!(
         info(&[b"GET"], Resp3),
-        "[[get, 2, {readonly, fast}, 1, 1, 1, {@read, @string, @fast}, {}, \
+        "[[get, 2, {readonly}, 1, 1, 1, {@read, @string, @fast}, {}, \
          {{flags: {RO, access}, begin_search: {type: index, spec: {index: 1}}, \
          find_keys: {type: range, spec: {lastkey: 0, keystep: 1, limit: 0}}}}, []]]"
     );
     assert_eq!(
         info(&[b"get"], Resp2),
-        "[[get, 2, [readonly, fast], 1, 1, 1, [@read, @string, @fast], [], \
+        "[[get, 2, [readonly], 1, 1, 1, [@read, @string, @fast], [], \
          [[flags, [RO, access], begin_search, [type, index, spec, [index, 1]], \
          find_keys, [type, range, spec, [lastkey, 0, keystep, 1, limit, 0]]]], []]]"
     );
@@ -70,7 +70,7 @@ fn an_entry_has_ten_elements() {
     );
     assert_eq!(
         info(&[b"lastsave"], Resp3),
-        "[[lastsave, 1, {loading, stale, fast}, 0, 0, 0, {@admin, @fast, @dangerous}, {nondeterministic_output}, {}, []]]"
+        "[[lastsave, 1, {}, 0, 0, 0, {@admin, @fast, @dangerous}, {}, {}, []]]"
     );
 }
 
@@ -99,7 +99,7 @@ fn info_of_subcommands_and_unknown_names() {
             ],
             Resp3
         ),
-        "[null, [client|setname, 3, {noscript, loading, stale}, 0, 0, 0, {@slow, @connection}, \
+        "[null, [client|setname, 3, {}, 0, 0, 0, {@slow, @connection}, \
          {request_policy:all_nodes, response_policy:all_succeeded}, {}, []], null, null, null, null]"
     );
     let client = info(&[b"client"], Resp3);

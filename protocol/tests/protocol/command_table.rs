@@ -158,9 +158,9 @@ fn rows_are_consistent() {
                 || u16::from(spec.subcommand_at) > spec.keys.first
         );
         for sub in spec.subcommands {
-            assert_eq!(sub.full_name, format!("{name}|{}", sub.name));
+            assert_eq!(sub.full_name, format!("{name}|{}", sub.name()));
             assert_eq!(
-                spec.subcommand(sub.name.to_ascii_uppercase().as_bytes())
+                spec.subcommand(sub.name().to_ascii_uppercase().as_bytes())
                     .map(|s| s.id),
                 Some(sub.id)
             );
@@ -221,16 +221,12 @@ fn check_sets(name: &str, flags: Flags, categories: Categories) {
         "{name}"
     );
     assert!(
-        !flags.contains(Flags::ADMIN) || categories.contains(Categories::ADMIN.with(Categories::DANGEROUS))
+        !categories.contains(Categories::ADMIN) || categories.contains(Categories::DANGEROUS),
+        "{name}"
     );
     if name != "idem" {
-        assert_eq!(
-            flags.contains(Flags::FAST),
-            categories.contains(Categories::FAST),
-            "{name}"
-        );
         assert_ne!(
-            flags.contains(Flags::FAST),
+            categories.contains(Categories::FAST),
             categories.contains(Categories::SLOW),
             "{name}"
         );
@@ -316,9 +312,11 @@ fn idem_and_its_actions() {
 #[test]
 fn sets_print_and_parse() {
     assert_eq!(Flags::NONE.to_string(), "");
-    assert_eq!(Flags::FAST.with(Flags::WRITE).to_string(), "write fast");
-    assert!(Flags::NONE.is_empty() && !Flags::FAST.is_empty());
-    assert!(Flags::FAST.with(Flags::WRITE).intersects(Flags::WRITE) && !Flags::FAST.intersects(Flags::WRITE));
+    assert_eq!(Flags::DENYOOM.with(Flags::WRITE).to_string(), "write denyoom");
+    assert!(
+        Flags::DENYOOM.with(Flags::WRITE).intersects(Flags::WRITE)
+            && !Flags::DENYOOM.intersects(Flags::WRITE)
+    );
     for (category, name) in Categories::ALL {
         for spelled in [name.to_string(), name[1..].to_string(), name.to_uppercase()] {
             assert_eq!(

@@ -161,7 +161,7 @@ fn dispatch<'a>(
         CommandId::Cluster | CommandId::Asking | CommandId::Readonly | CommandId::Readwrite => {
             cluster::execute(request, context, node)
         }
-        _ if request.route.subcommand.is_some_and(|sub| sub.name == "help") => {
+        _ if request.route.subcommand.is_some_and(|sub| sub.name() == "help") => {
             Ok(shorten(docs::help_reply(request.route.spec)))
         }
         CommandId::Acl => acl::execute(request, context),

@@ -303,7 +303,7 @@ fn debug_requires_enable_debug_command() {
 #[test]
 fn every_command_in_the_table_is_implemented() {
     for spec in command::all() {
-        let subcommands = spec.subcommands.iter().map(|sub| (Some(sub.name), sub.arity));
+        let subcommands = spec.subcommands.iter().map(|sub| (Some(sub.name()), sub.arity));
         for (subcommand, arity) in subcommands.chain([(None, spec.arity)]) {
             let mut words = vec![spec.name.as_bytes()];
             words.resize(usize::from(arity.unsigned_abs()), b"1");

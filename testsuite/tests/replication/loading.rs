@@ -98,7 +98,7 @@ fn begin_resync(replica: &Node, primary: &Node) {
 fn send_every_command(node: &Node) -> String {
     let mut running = BTreeSet::new();
     for spec in command::all().iter().filter(|spec| spec.name != "shutdown") {
-        let subcommands = spec.subcommands.iter().map(|sub| (Some(sub.name), sub.arity));
+        let subcommands = spec.subcommands.iter().map(|sub| (Some(sub.name()), sub.arity));
         for (subcommand, arity) in subcommands.chain([(None, spec.arity)]) {
             let mut words = vec!["1"; arity.unsigned_abs().into()];
             words[0] = spec.name;

@@ -4,18 +4,13 @@ use super::defaults::BASE;
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec};
 
-const ANYTIME: Flags = Flags::LOADING.with(Flags::STALE);
 const FAST: Categories = Categories::FAST.with(Categories::CONNECTION);
 
 pub(super) const AUTH: CommandSpec = CommandSpec {
     id: CommandId::Auth,
     name: "auth",
     arity: -2,
-    flags: ANYTIME
-        .with(Flags::FAST)
-        .with(Flags::NOSCRIPT)
-        .with(Flags::NO_AUTH)
-        .with(Flags::ALLOW_BUSY),
+    flags: Flags::NO_AUTH,
     categories: FAST,
     summary: "Logs the connection in.",
     family: "connection",
@@ -27,7 +22,6 @@ pub(super) const DEPLOYMENT: CommandSpec = CommandSpec {
     id: CommandId::Deployment,
     name: "deployment",
     arity: 1,
-    flags: Flags::STALE.with(Flags::FAST),
     categories: FAST,
     summary: "Returns the id that all nodes and shards of this deployment share.",
     family: "connection",
@@ -38,7 +32,6 @@ pub(super) const ECHO: CommandSpec = CommandSpec {
     id: CommandId::Echo,
     name: "echo",
     arity: 2,
-    flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
     summary: "Returns the message.",
     family: "connection",
@@ -50,11 +43,7 @@ pub(super) const HELLO: CommandSpec = CommandSpec {
     id: CommandId::Hello,
     name: "hello",
     arity: -1,
-    flags: ANYTIME
-        .with(Flags::FAST)
-        .with(Flags::NOSCRIPT)
-        .with(Flags::NO_AUTH)
-        .with(Flags::ALLOW_BUSY),
+    flags: Flags::NO_AUTH,
     categories: FAST,
     summary: "Describes the server and chooses the version of the protocol.",
     family: "connection",
@@ -66,7 +55,6 @@ pub(super) const PING: CommandSpec = CommandSpec {
     id: CommandId::Ping,
     name: "ping",
     arity: -1,
-    flags: Flags::FAST,
     categories: FAST,
     summary: "Returns PONG, or the message.",
     family: "connection",
@@ -79,11 +67,7 @@ pub(super) const QUIT: CommandSpec = CommandSpec {
     id: CommandId::Quit,
     name: "quit",
     arity: -1,
-    flags: ANYTIME
-        .with(Flags::FAST)
-        .with(Flags::NOSCRIPT)
-        .with(Flags::NO_AUTH)
-        .with(Flags::ALLOW_BUSY),
+    flags: Flags::NO_AUTH,
     categories: FAST,
     summary: "Closes the connection after sending all outstanding replies.",
     family: "connection",
@@ -94,11 +78,7 @@ pub(super) const RESET: CommandSpec = CommandSpec {
     id: CommandId::Reset,
     name: "reset",
     arity: 1,
-    flags: ANYTIME
-        .with(Flags::FAST)
-        .with(Flags::NOSCRIPT)
-        .with(Flags::NO_AUTH)
-        .with(Flags::ALLOW_BUSY),
+    flags: Flags::NO_AUTH,
     categories: FAST,
     summary: "Resets the connection to RESP2, database 0, no name and the default user.",
     family: "connection",
@@ -109,7 +89,6 @@ pub(super) const SELECT: CommandSpec = CommandSpec {
     id: CommandId::Select,
     name: "select",
     arity: 2,
-    flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
     summary: "Chooses the database of the connection.",
     family: "connection",

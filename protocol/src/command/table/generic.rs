@@ -12,7 +12,7 @@ const SUM_OVER_SHARDS: &[&str] = &["request_policy:multi_shard", "response_polic
 /// Defaults for reads of one key's metadata.
 const LOOKUP: CommandSpec = CommandSpec {
     arity: 2,
-    flags: Flags::READONLY.with(Flags::FAST),
+    flags: Flags::READONLY,
     categories: READ.with(Categories::FAST),
     family: "generic",
     syntax: "key",
@@ -22,7 +22,7 @@ const LOOKUP: CommandSpec = CommandSpec {
 
 /// Defaults for changes of one key's deadline.
 const DEADLINE: CommandSpec = CommandSpec {
-    flags: Flags::WRITE.with(Flags::FAST),
+    flags: Flags::WRITE,
     keys: KeySpec::one(access::UPDATE),
     categories: WRITE.with(Categories::FAST),
     family: "generic",
@@ -48,7 +48,7 @@ pub(super) const EXISTS: CommandSpec = CommandSpec {
     id: CommandId::Exists,
     name: "exists",
     arity: -2,
-    flags: Flags::READONLY.with(Flags::FAST),
+    flags: Flags::READONLY,
     keys: KeySpec::all(access::METADATA),
     categories: READ.with(Categories::FAST),
     summary: "Returns how many of the keys exist; a key named twice counts twice.",
@@ -76,7 +76,7 @@ pub(super) const KEYS: CommandSpec = CommandSpec {
     summary: "Returns all keys that match a pattern. Blocks other clients; prefer SCAN.",
     family: "generic",
     syntax: "pattern",
-    tips: &["request_policy:all_shards", "nondeterministic_output_order"],
+    tips: &["request_policy:all_shards"],
     ..BASE
 };
 
@@ -137,7 +137,6 @@ pub(super) const PTTL: CommandSpec = CommandSpec {
     name: "pttl",
     keys: KeySpec::one(access::READ),
     summary: "Returns the time to live of a key in milliseconds: -1 without one, -2 without a key.",
-    tips: &["nondeterministic_output"],
     ..LOOKUP
 };
 
@@ -150,11 +149,7 @@ pub(super) const SCAN: CommandSpec = CommandSpec {
     summary: "Iterates over the keys of the database.",
     family: "generic",
     syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type]",
-    tips: &[
-        "nondeterministic_output",
-        "request_policy:special",
-        "response_policy:special",
-    ],
+    tips: &["request_policy:special", "response_policy:special"],
     ..BASE
 };
 
@@ -163,7 +158,6 @@ pub(super) const TTL: CommandSpec = CommandSpec {
     name: "ttl",
     keys: KeySpec::one(access::READ),
     summary: "Returns the time to live of a key in seconds: -1 without one, -2 without a key.",
-    tips: &["nondeterministic_output"],
     ..LOOKUP
 };
 
@@ -179,7 +173,6 @@ pub(super) const TYPE: CommandSpec = CommandSpec {
 pub(super) const UNLINK: CommandSpec = CommandSpec {
     id: CommandId::Unlink,
     name: "unlink",
-    flags: Flags::WRITE.with(Flags::FAST),
     categories: WRITE.with(Categories::FAST),
     ..DEL
 };

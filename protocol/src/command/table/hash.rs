@@ -9,7 +9,7 @@ const WRITE: Categories = Categories::WRITE.with(Categories::HASH);
 
 /// Defaults for reads with a small reply.
 const LOOKUP: CommandSpec = CommandSpec {
-    flags: Flags::READONLY.with(Flags::FAST),
+    flags: Flags::READONLY,
     categories: READ.with(Categories::FAST),
     family: "hash",
     joins_group: true,
@@ -18,7 +18,7 @@ const LOOKUP: CommandSpec = CommandSpec {
 
 /// Defaults for writes to a bounded number of fields.
 const CHANGE: CommandSpec = CommandSpec {
-    flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
+    flags: Flags::WRITE.with(Flags::DENYOOM),
     categories: WRITE.with(Categories::FAST),
     family: "hash",
     joins_group: true,
@@ -33,7 +33,6 @@ const READ_ALL: CommandSpec = CommandSpec {
     categories: READ.with(Categories::SLOW),
     family: "hash",
     syntax: "key",
-    tips: &["nondeterministic_output_order"],
     ..BASE
 };
 
@@ -42,7 +41,7 @@ pub(super) const HDEL: CommandSpec = CommandSpec {
     name: "hdel",
     arity: -3,
     // No DENYOOM: the command frees memory.
-    flags: Flags::WRITE.with(Flags::FAST),
+    flags: Flags::WRITE,
     keys: KeySpec::one(access::DELETE),
     summary: "Deletes fields of a hash, and the key with the last of them.",
     syntax: "key field [field ...]",
@@ -129,7 +128,6 @@ pub(super) const HSCAN: CommandSpec = CommandSpec {
     arity: -3,
     summary: "Iterates over the fields and values of a hash.",
     syntax: "key cursor [MATCH pattern] [COUNT count]",
-    tips: &["nondeterministic_output"],
     ..READ_ALL
 };
 

@@ -1,6 +1,6 @@
 //! IDEM, IDEMSCAN, LIMIT and ONCE.
 
-use super::defaults::{BASE, access};
+use super::defaults::{BASE, SUBCOMMAND, access};
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 
@@ -24,48 +24,41 @@ pub(super) const IDEM: CommandSpec = CommandSpec {
 
 const BEGIN: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::IdemBegin,
-    name: "begin",
     full_name: "idem|begin",
     arity: -6,
     flags: Flags::WRITE.with(Flags::DENYOOM),
-    keys: KeySpec::NONE,
     categories: Categories::WRITE,
     summary: "Acquires the operation, or reports that it is pending, abandoned, completed or in conflict.",
     syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [RETRYABLE]",
-    tips: &[],
+    ..SUBCOMMAND
 };
 
 const COMPLETE: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::IdemComplete,
-    name: "complete",
     full_name: "idem|complete",
     arity: 6,
     // No DENYOOM: the work has already run, so the server stores its result even above the memory limit.
     flags: Flags::WRITE,
-    keys: KeySpec::NONE,
     categories: Categories::WRITE,
     summary: "Stores the owner's result until the deadline that BEGIN set.",
     syntax: "fingerprint owner result",
-    tips: &[],
+    ..SUBCOMMAND
 };
 
 const ABORT: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::IdemAbort,
-    name: "abort",
     full_name: "idem|abort",
     arity: 5,
     // No DENYOOM: the action frees memory.
     flags: Flags::WRITE,
-    keys: KeySpec::NONE,
     categories: Categories::WRITE,
     summary: "Removes the owner's pending record, so that another attempt can acquire the operation.",
     syntax: "fingerprint owner",
-    tips: &[],
+    ..SUBCOMMAND
 };
 
 const INSPECT: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::IdemInspect,
-    name: "inspect",
     full_name: "idem|inspect",
     arity: 3,
     flags: Flags::READONLY,
@@ -73,8 +66,7 @@ const INSPECT: SubcommandSpec = SubcommandSpec {
     // Both `+@read` and `+@write` allow the action.
     categories: Categories::READ.with(Categories::WRITE),
     summary: "Shows the key's record without changing it: state, fingerprint, owner, deadline, size of the result, hold.",
-    syntax: "",
-    tips: &["nondeterministic_output"],
+    ..SUBCOMMAND
 };
 
 pub(super) const IDEMSCAN: CommandSpec = CommandSpec {
@@ -95,7 +87,7 @@ pub(super) const LIMIT: CommandSpec = CommandSpec {
     id: CommandId::Limit,
     name: "limit",
     arity: -4,
-    flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
+    flags: Flags::WRITE.with(Flags::DENYOOM),
     keys: KeySpec::one(&["RW", "access", "update"]),
     categories: Categories::WRITE.with(Categories::FAST),
     summary: "Applies a rate limit with a fixed window, a sliding window or a token bucket.",
@@ -110,7 +102,7 @@ pub(super) const ONCE: CommandSpec = CommandSpec {
     id: CommandId::Once,
     name: "once",
     arity: 3,
-    flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
+    flags: Flags::WRITE.with(Flags::DENYOOM),
     keys: KeySpec::one(&["RW", "access", "update"]),
     categories: Categories::WRITE.with(Categories::FAST),
     summary: "Returns 1 to the first caller, and 0 to all later callers until the key expires.",

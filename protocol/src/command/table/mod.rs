@@ -1,6 +1,6 @@
 //! The rows, in one file per command family, and the name index.
 //!
-//! Arity, flags, keys and categories match Redis 7.2, because clients and ACL files depend on them.
+//! Arity, keys and categories match Redis 7.2, because clients and ACL files depend on them.
 
 mod acl;
 mod client;

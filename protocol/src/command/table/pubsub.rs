@@ -4,17 +4,13 @@ use super::defaults::BASE;
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec};
 
-const SUBSCRIPTION: Flags = Flags::PUBSUB
-    .with(Flags::NOSCRIPT)
-    .with(Flags::LOADING)
-    .with(Flags::STALE);
 const SLOW: Categories = Categories::PUBSUB.with(Categories::SLOW);
 
 pub(super) const PSUBSCRIBE: CommandSpec = CommandSpec {
     id: CommandId::Psubscribe,
     name: "psubscribe",
     arity: -2,
-    flags: SUBSCRIPTION,
+    flags: Flags::PUBSUB,
     categories: SLOW,
     summary: "Subscribes the connection to all channels whose names match a pattern.",
     family: "pubsub",
@@ -26,7 +22,7 @@ pub(super) const PUNSUBSCRIBE: CommandSpec = CommandSpec {
     id: CommandId::Punsubscribe,
     name: "punsubscribe",
     arity: -1,
-    flags: SUBSCRIPTION,
+    flags: Flags::PUBSUB,
     categories: SLOW,
     summary: "Unsubscribes the connection from the given patterns, or from all patterns.",
     family: "pubsub",
@@ -38,7 +34,7 @@ pub(super) const SUBSCRIBE: CommandSpec = CommandSpec {
     id: CommandId::Subscribe,
     name: "subscribe",
     arity: -2,
-    flags: SUBSCRIPTION,
+    flags: Flags::PUBSUB,
     categories: SLOW,
     summary: "Subscribes the connection to channels.",
     family: "pubsub",
@@ -50,7 +46,7 @@ pub(super) const UNSUBSCRIBE: CommandSpec = CommandSpec {
     id: CommandId::Unsubscribe,
     name: "unsubscribe",
     arity: -1,
-    flags: SUBSCRIPTION,
+    flags: Flags::PUBSUB,
     categories: SLOW,
     summary: "Unsubscribes the connection from the given channels, or from all channels.",
     family: "pubsub",

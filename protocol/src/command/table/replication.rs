@@ -1,23 +1,13 @@
 //! Replication.
 
-use super::defaults::BASE;
-use crate::command::flags::{Categories, Flags};
+use super::defaults::{ADMIN_BASE, BASE};
+use crate::command::flags::Categories;
 use crate::command::spec::{CommandId, CommandSpec};
-
-pub(super) const ADMIN_BASE: CommandSpec = CommandSpec {
-    flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE),
-    categories: Categories::ADMIN
-        .with(Categories::SLOW)
-        .with(Categories::DANGEROUS),
-    family: "server",
-    ..BASE
-};
 
 pub(super) const IDEMREPL: CommandSpec = CommandSpec {
     id: CommandId::Idemrepl,
     name: "idemrepl",
     arity: 2,
-    flags: ADMIN_BASE.flags.with(Flags::NO_MULTI),
     summary: "Turns the connection into a replication link. Only replicas and walctl send this.",
     syntax: "version",
     ..ADMIN_BASE
@@ -27,7 +17,6 @@ pub(super) const REPLICAOF: CommandSpec = CommandSpec {
     id: CommandId::Replicaof,
     name: "replicaof",
     arity: 3,
-    flags: ADMIN_BASE.flags.with(Flags::NO_ASYNC_LOADING),
     summary: "Makes the server a replica of another one. NO ONE promotes it to a primary.",
     syntax: "host port",
     ..ADMIN_BASE
@@ -64,7 +53,6 @@ pub(super) const WAITAOF: CommandSpec = CommandSpec {
     id: CommandId::Waitaof,
     name: "waitaof",
     arity: 4,
-    flags: Flags::NOSCRIPT,
     summary: "Waits until this server and its replicas have synced the connection's earlier writes.",
     syntax: "numlocal numreplicas timeout",
     ..WAIT

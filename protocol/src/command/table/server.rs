@@ -1,35 +1,28 @@
 //! Server administration and introspection commands.
 
-use super::defaults::BASE;
+use super::defaults::{ADMIN_BASE, ADMIN_SUBCOMMAND, BASE, EVERY_NODE, SUBCOMMAND};
 use crate::command::flags::{Categories, Flags};
-use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
+use crate::command::spec::{CommandId, CommandSpec, SubcommandId, SubcommandSpec};
 
-const ANYTIME: Flags = Flags::LOADING.with(Flags::STALE);
 const EVERY_SHARD: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
-const EVERY_NODE: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 const ADMIN_ONLY: Categories = Categories::ADMIN.with(Categories::DANGEROUS);
 
 pub(super) const BGSAVE: CommandSpec = CommandSpec {
     id: CommandId::Bgsave,
     name: "bgsave",
     arity: -1,
-    flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING),
-    categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Starts a snapshot in the background.",
-    family: "server",
     syntax: "[SCHEDULE]",
-    ..BASE
+    ..ADMIN_BASE
 };
 
 pub(super) const COMMAND: CommandSpec = CommandSpec {
     id: CommandId::Command,
     name: "command",
     arity: -1,
-    flags: ANYTIME,
     categories: Categories::SLOW.with(Categories::CONNECTION),
     summary: "Describes all commands for clients and proxies.",
     family: "server",
-    tips: &["nondeterministic_output_order"],
     subcommand_at: 1,
     subcommands: &[
         COMMAND_COUNT,
@@ -41,60 +34,47 @@ pub(super) const COMMAND: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// Defaults for the COMMAND subcommands.
-const COMMAND_BASE: SubcommandSpec = SubcommandSpec {
+/// Also the defaults for the other COMMAND subcommands.
+const COMMAND_HELP: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::CommandHelp,
-    name: "help",
     full_name: "command|help",
-    arity: 2,
-    flags: ANYTIME,
-    keys: KeySpec::NONE,
     categories: Categories::SLOW.with(Categories::CONNECTION),
     summary: "Lists the subcommands of COMMAND.",
-    syntax: "",
-    tips: &[],
+    ..SUBCOMMAND
 };
-
-const COMMAND_HELP: SubcommandSpec = COMMAND_BASE;
 
 const COMMAND_COUNT: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::CommandCount,
-    name: "count",
     full_name: "command|count",
     summary: "Returns the number of commands.",
-    ..COMMAND_BASE
+    ..COMMAND_HELP
 };
 
 const COMMAND_DOCS: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::CommandDocs,
-    name: "docs",
     full_name: "command|docs",
     arity: -2,
     summary: "Returns the documentation of the given commands, or of all commands.",
     syntax: "[command-name [command-name ...]]",
-    tips: &["nondeterministic_output_order"],
-    ..COMMAND_BASE
+    ..COMMAND_HELP
 };
 
 const COMMAND_GETKEYS: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::CommandGetkeys,
-    name: "getkeys",
     full_name: "command|getkeys",
     arity: -3,
     summary: "Extracts the keys from a full command.",
     syntax: "command [arg [arg ...]]",
-    ..COMMAND_BASE
+    ..COMMAND_HELP
 };
 
 const COMMAND_INFO: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::CommandInfo,
-    name: "info",
     full_name: "command|info",
     arity: -2,
     summary: "Returns the metadata of the given commands, or of all commands.",
     syntax: "[command-name [command-name ...]]",
-    tips: &["nondeterministic_output_order"],
-    ..COMMAND_BASE
+    ..COMMAND_HELP
 };
 
 pub(super) const CONFIG: CommandSpec = CommandSpec {
@@ -109,61 +89,45 @@ pub(super) const CONFIG: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// Defaults for the CONFIG subcommands.
-const CONFIG_BASE: SubcommandSpec = SubcommandSpec {
+const CONFIG_GET: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ConfigGet,
-    name: "get",
     full_name: "config|get",
     arity: -3,
-    flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(ANYTIME),
-    keys: KeySpec::NONE,
-    categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Returns the options that match a pattern, with their values.",
     syntax: "parameter [parameter ...]",
-    tips: &[],
+    ..ADMIN_SUBCOMMAND
 };
-
-const CONFIG_GET: SubcommandSpec = CONFIG_BASE;
 
 const CONFIG_HELP: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ConfigHelp,
-    name: "help",
     full_name: "config|help",
-    arity: 2,
-    flags: ANYTIME,
-    categories: Categories::SLOW,
     summary: "Lists the subcommands of CONFIG.",
-    syntax: "",
-    ..CONFIG_BASE
+    ..SUBCOMMAND
 };
 
 const CONFIG_RESETSTAT: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ConfigResetstat,
-    name: "resetstat",
     full_name: "config|resetstat",
-    arity: 2,
     summary: "Resets the counters of INFO.",
-    syntax: "",
     tips: EVERY_NODE,
-    ..CONFIG_BASE
+    ..ADMIN_SUBCOMMAND
 };
 
 const CONFIG_SET: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ConfigSet,
-    name: "set",
     full_name: "config|set",
     arity: -4,
     summary: "Changes options of the running server atomically.",
     syntax: "parameter value [parameter value ...]",
     tips: EVERY_NODE,
-    ..CONFIG_BASE
+    ..ADMIN_SUBCOMMAND
 };
 
 pub(super) const DBSIZE: CommandSpec = CommandSpec {
     id: CommandId::Dbsize,
     name: "dbsize",
     arity: 1,
-    flags: Flags::READONLY.with(Flags::FAST),
+    flags: Flags::READONLY,
     categories: Categories::KEYSPACE.with(Categories::READ).with(Categories::FAST),
     summary: "Returns the number of keys in the database.",
     family: "server",
@@ -175,12 +139,9 @@ pub(super) const DEBUG: CommandSpec = CommandSpec {
     id: CommandId::Debug,
     name: "debug",
     arity: -2,
-    flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(ANYTIME),
-    categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Blocks the server, for testing clients and monitors. Disabled by default.",
-    family: "server",
     syntax: "<SLEEP seconds | HELP>",
-    ..BASE
+    ..ADMIN_BASE
 };
 
 const FLUSH: CommandSpec = CommandSpec {
@@ -214,16 +175,11 @@ pub(super) const INFO: CommandSpec = CommandSpec {
     id: CommandId::Info,
     name: "info",
     arity: -1,
-    flags: ANYTIME,
     categories: Categories::SLOW.with(Categories::DANGEROUS),
     summary: "Returns the server's state and counters as text.",
     family: "server",
     syntax: "[section [section ...]]",
-    tips: &[
-        "nondeterministic_output",
-        "request_policy:all_shards",
-        "response_policy:special",
-    ],
+    tips: &["request_policy:all_shards", "response_policy:special"],
     ..BASE
 };
 
@@ -231,11 +187,9 @@ pub(super) const LASTSAVE: CommandSpec = CommandSpec {
     id: CommandId::Lastsave,
     name: "lastsave",
     arity: 1,
-    flags: ANYTIME.with(Flags::FAST),
     categories: ADMIN_ONLY.with(Categories::FAST),
     summary: "Returns the time of the last snapshot, in Unix seconds.",
     family: "server",
-    tips: &["nondeterministic_output"],
     ..BASE
 };
 
@@ -243,7 +197,6 @@ pub(super) const ROLE: CommandSpec = CommandSpec {
     id: CommandId::Role,
     name: "role",
     arity: 1,
-    flags: ANYTIME.with(Flags::FAST).with(Flags::NOSCRIPT),
     categories: ADMIN_ONLY.with(Categories::FAST),
     summary: "Returns the role in replication, the offset and the replicas.",
     family: "server",
@@ -254,40 +207,25 @@ pub(super) const SAVE: CommandSpec = CommandSpec {
     id: CommandId::Save,
     name: "save",
     arity: 1,
-    flags: Flags::ADMIN
-        .with(Flags::NOSCRIPT)
-        .with(Flags::NO_ASYNC_LOADING)
-        .with(Flags::NO_MULTI),
-    categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Writes a snapshot and replies when it is on disk.",
-    family: "server",
-    ..BASE
+    ..ADMIN_BASE
 };
 
 pub(super) const SHUTDOWN: CommandSpec = CommandSpec {
     id: CommandId::Shutdown,
     name: "shutdown",
     arity: -1,
-    flags: ANYTIME
-        .with(Flags::ADMIN)
-        .with(Flags::NOSCRIPT)
-        .with(Flags::NO_MULTI)
-        .with(Flags::ALLOW_BUSY),
-    categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Syncs the log and stops the server.",
-    family: "server",
     syntax: "[NOSAVE] [NOW] [FORCE]",
-    ..BASE
+    ..ADMIN_BASE
 };
 
 pub(super) const TIME: CommandSpec = CommandSpec {
     id: CommandId::Time,
     name: "time",
     arity: 1,
-    flags: ANYTIME.with(Flags::FAST),
     categories: Categories::FAST,
     summary: "Returns the server's time: Unix seconds, and microseconds of the second.",
     family: "server",
-    tips: &["nondeterministic_output"],
     ..BASE
 };

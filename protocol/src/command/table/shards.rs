@@ -1,8 +1,7 @@
 //! `SHARDS`: the commands behind `idemctl shards`.
 
-use super::replication::ADMIN_BASE;
-use crate::command::flags::{Categories, Flags};
-use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
+use super::defaults::{ADMIN_BASE, ADMIN_SUBCOMMAND, SUBCOMMAND};
+use crate::command::spec::{CommandId, CommandSpec, SubcommandId, SubcommandSpec};
 
 pub(super) const SHARDS: CommandSpec = CommandSpec {
     id: CommandId::Shards,
@@ -13,7 +12,6 @@ pub(super) const SHARDS: CommandSpec = CommandSpec {
     subcommands: &[
         SubcommandSpec {
             id: SubcommandId::ShardsAdopt,
-            name: "adopt",
             full_name: "shards|adopt",
             summary: "Gives this shard the slots of a replaced shard.",
             syntax: "shard-id",
@@ -23,14 +21,12 @@ pub(super) const SHARDS: CommandSpec = CommandSpec {
         HELP,
         SubcommandSpec {
             id: SubcommandId::ShardsMerge,
-            name: "merge",
             full_name: "shards|merge",
             summary: "Adds, removes or replaces shards. Gives no shard a slot.",
             ..CREATE
         },
         SubcommandSpec {
             id: SubcommandId::ShardsMove,
-            name: "move",
             full_name: "shards|move",
             arity: 4,
             summary: "Begins to move slots, such as 0-99,200, to another shard.",
@@ -39,11 +35,9 @@ pub(super) const SHARDS: CommandSpec = CommandSpec {
         },
         SubcommandSpec {
             id: SubcommandId::ShardsState,
-            name: "state",
             full_name: "shards|state",
             summary: "Returns this node's ownership record, and the progress of its move.",
-            flags: Flags::STALE,
-            ..HELP
+            ..SUBCOMMAND
         },
     ],
     ..ADMIN_BASE
@@ -51,26 +45,16 @@ pub(super) const SHARDS: CommandSpec = CommandSpec {
 
 const HELP: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ShardsHelp,
-    name: "help",
     full_name: "shards|help",
-    arity: 2,
-    flags: Flags::LOADING.with(Flags::STALE),
-    keys: KeySpec::NONE,
-    categories: Categories::SLOW,
     summary: "Lists the subcommands of SHARDS.",
-    syntax: "",
-    tips: &[],
+    ..SUBCOMMAND
 };
 
 const CREATE: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ShardsCreate,
-    name: "create",
     full_name: "shards|create",
     arity: 3,
-    // A transaction cannot wait for a commit.
-    flags: ADMIN_BASE.flags.with(Flags::NO_MULTI),
-    categories: ADMIN_BASE.categories,
     summary: "Gives a new shard its slots in a new deployment.",
     syntax: "layout",
-    ..HELP
+    ..ADMIN_SUBCOMMAND
 };

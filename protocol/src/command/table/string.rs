@@ -9,7 +9,7 @@ const WRITE: Categories = Categories::WRITE.with(Categories::STRING);
 
 /// Defaults for constant-time changes of one string.
 const CHANGE: CommandSpec = CommandSpec {
-    flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
+    flags: Flags::WRITE.with(Flags::DENYOOM),
     categories: WRITE.with(Categories::FAST),
     keys: KeySpec::one(access::READ_UPDATE),
     family: "string",
@@ -49,7 +49,7 @@ pub(super) const GET: CommandSpec = CommandSpec {
     id: CommandId::Get,
     name: "get",
     arity: 2,
-    flags: Flags::READONLY.with(Flags::FAST),
+    flags: Flags::READONLY,
     keys: KeySpec::one(access::READ),
     categories: READ_FAST,
     summary: "Returns the string that a key holds.",
@@ -81,7 +81,7 @@ pub(super) const MGET: CommandSpec = CommandSpec {
     id: CommandId::Mget,
     name: "mget",
     arity: -2,
-    flags: Flags::READONLY.with(Flags::FAST),
+    flags: Flags::READONLY,
     keys: KeySpec::all(access::READ),
     categories: READ_FAST,
     summary: "Returns the strings that keys hold; null for a key that is missing or holds another type.",
@@ -139,7 +139,7 @@ pub(super) const STRLEN: CommandSpec = CommandSpec {
     id: CommandId::Strlen,
     name: "strlen",
     arity: 2,
-    flags: Flags::READONLY.with(Flags::FAST),
+    flags: Flags::READONLY,
     keys: KeySpec::one(access::METADATA),
     categories: READ_FAST,
     summary: "Returns the length of the string that a key holds, in bytes.",

@@ -1,13 +1,8 @@
 //! Transactions.
 
 use super::defaults::BASE;
-use crate::command::flags::{Categories, Flags};
+use crate::command::flags::Categories;
 use crate::command::spec::{CommandId, CommandSpec, KeySpec};
-
-const ANYTIME: Flags = Flags::NOSCRIPT
-    .with(Flags::LOADING)
-    .with(Flags::STALE)
-    .with(Flags::ALLOW_BUSY);
 
 const FAST: Categories = Categories::FAST.with(Categories::TRANSACTION);
 
@@ -15,7 +10,6 @@ pub(super) const DISCARD: CommandSpec = CommandSpec {
     id: CommandId::Discard,
     name: "discard",
     arity: 1,
-    flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
     summary: "Discards the queued commands and unwatches all keys.",
     family: "transactions",
@@ -26,10 +20,6 @@ pub(super) const EXEC: CommandSpec = CommandSpec {
     id: CommandId::Exec,
     name: "exec",
     arity: 1,
-    flags: Flags::NOSCRIPT
-        .with(Flags::LOADING)
-        .with(Flags::STALE)
-        .with(Flags::SKIP_SLOWLOG),
     categories: Categories::SLOW.with(Categories::TRANSACTION),
     summary: "Executes the queued commands and logs their changes as one atomic record.",
     family: "transactions",
@@ -40,7 +30,6 @@ pub(super) const MULTI: CommandSpec = CommandSpec {
     id: CommandId::Multi,
     name: "multi",
     arity: 1,
-    flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
     summary: "Starts a transaction. Later commands are queued until EXEC.",
     family: "transactions",
@@ -51,7 +40,6 @@ pub(super) const UNWATCH: CommandSpec = CommandSpec {
     id: CommandId::Unwatch,
     name: "unwatch",
     arity: 1,
-    flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
     summary: "Unwatches all keys.",
     family: "transactions",
@@ -62,7 +50,6 @@ pub(super) const WATCH: CommandSpec = CommandSpec {
     id: CommandId::Watch,
     name: "watch",
     arity: -2,
-    flags: ANYTIME.with(Flags::FAST),
     keys: KeySpec::all(&["RO"]),
     categories: FAST,
     summary: "Aborts the next EXEC if one of the keys changes first.",

@@ -71,7 +71,7 @@ pub(super) fn every_call(argument: &str) -> Vec<(&'static str, String)> {
         }
         for sub in spec.subcommands {
             let mut words = words(sub.arity);
-            words[usize::from(spec.subcommand_at)] = sub.name;
+            words[usize::from(spec.subcommand_at)] = sub.name();
             calls.push((sub.full_name, words.join(" ")));
         }
     }
