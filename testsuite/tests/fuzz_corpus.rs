@@ -68,11 +68,6 @@ fn resp_command() {
 }
 
 #[test]
-fn resp_value() {
-    run_target("resp_value");
-}
-
-#[test]
 fn wal_records() {
     run_target("wal_records");
 }

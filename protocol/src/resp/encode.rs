@@ -19,7 +19,7 @@ pub enum Protocol {
     /// The default for a new connection.
     #[default]
     Resp2,
-    /// After `HELLO 3`: maps, sets, doubles, booleans, verbatim strings and push messages exist.
+    /// After `HELLO 3`: maps, sets, doubles, verbatim strings and push messages exist.
     Resp3,
 }
 
@@ -66,12 +66,10 @@ pub enum Reply<'a> {
     Push(Vec<Reply<'a>>),
     /// Several consecutive replies to one command, such as one per channel for SUBSCRIBE. Must not be nested.
     Frames(Vec<Reply<'a>>),
-    /// A floating-point number; in RESP2 a bulk string.
+    /// A finite floating-point number; in RESP2 a bulk string.
     Double(f64),
-    /// True or false; in RESP2 the integer 1 or 0.
-    Bool(bool),
-    /// A three-byte format (`txt`, `mkd`) and a text; in RESP2 a bulk string without the format.
-    Verbatim(&'a str, Cow<'a, str>),
+    /// A text for people; in RESP2 a bulk string.
+    Verbatim(String),
 }
 
 impl<'a> Reply<'a> {
@@ -129,30 +127,17 @@ pub fn encode(reply: &Reply<'_>, protocol: Protocol, out: &mut Vec<u8>) {
         }
         Reply::Double(value) if resp3 => {
             out.push(b',');
-            out.extend_from_slice(double_text(*value).as_bytes());
+            out.extend_from_slice(value.to_string().as_bytes());
             out.extend_from_slice(b"\r\n");
         }
-        Reply::Double(value) => bulk(double_text(*value).as_bytes(), out),
-        Reply::Bool(value) => out.extend_from_slice(match (resp3, value) {
-            (true, true) => b"#t\r\n",
-            (true, false) => b"#f\r\n",
-            (false, true) => b":1\r\n",
-            (false, false) => b":0\r\n",
-        }),
-        Reply::Verbatim(format, text) if resp3 => {
-            // Clients skip exactly three format bytes, so another length would corrupt the text.
-            let format = if format.len() == 3 {
-                format.as_bytes()
-            } else {
-                b"txt"
-            };
+        Reply::Double(value) => bulk(value.to_string().as_bytes(), out),
+        Reply::Verbatim(text) if resp3 => {
             header(b'=', text.len() + 4, out);
-            out.extend_from_slice(format);
-            out.push(b':');
+            out.extend_from_slice(b"txt:");
             out.extend_from_slice(text.as_bytes());
             out.extend_from_slice(b"\r\n");
         }
-        Reply::Verbatim(_, text) => bulk(text.as_bytes(), out),
+        Reply::Verbatim(text) => bulk(text.as_bytes(), out),
     }
 }
 
@@ -196,17 +181,4 @@ fn line(kind: u8, text: &str, out: &mut Vec<u8>) {
             .map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }),
     );
     out.extend_from_slice(b"\r\n");
-}
-
-/// The shortest text that reads back as the same number: `3`, `0.1`, `1e300`, `inf`, `-inf`, `nan`.
-fn double_text(value: f64) -> String {
-    let magnitude = value.abs();
-    if value.is_nan() {
-        // Rust writes NaN; Redis and its clients write and expect nan.
-        "nan".to_owned()
-    } else if magnitude != 0.0 && magnitude.is_finite() && !(1e-5..1e17).contains(&magnitude) {
-        format!("{value:e}")
-    } else {
-        format!("{value}")
-    }
 }

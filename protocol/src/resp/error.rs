@@ -33,42 +33,9 @@ pub enum ProtocolError {
     /// One request of 4 GiB or more.
     #[error("Protocol error: too big request")]
     RequestTooLong,
-    /// A reply starts with an unknown type byte.
-    #[error("Protocol error: unexpected reply type '{}'", Escaped(*.0))]
-    UnknownReplyType(u8),
-    /// A reply line is invalid for its type.
-    #[error("Protocol error: malformed reply line")]
+    /// A reply is invalid, or has a type that the server does not send.
+    #[error("Protocol error: malformed reply")]
     MalformedReply,
-    /// A reply exceeds one of the decoder's limits.
-    #[error("Protocol error: reply exceeds the limit on its {0}")]
-    ReplyTooLarge(ReplyBound),
-}
-
-/// Which limit of a reply decoder was exceeded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReplyBound {
-    /// Nesting depth.
-    Depth,
-    /// Elements of one aggregate.
-    Elements,
-    /// Bytes of one string.
-    StringBytes,
-    /// Bytes of one line.
-    LineBytes,
-    /// Bytes of one whole reply.
-    TotalBytes,
-}
-
-impl std::fmt::Display for ReplyBound {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            ReplyBound::Depth => "depth",
-            ReplyBound::Elements => "number of elements",
-            ReplyBound::StringBytes => "length of a string",
-            ReplyBound::LineBytes => "length of a line",
-            ReplyBound::TotalBytes => "total length",
-        })
-    }
 }
 
 /// Escapes a non-printable byte, so that binary input cannot corrupt a reply or a log line.

@@ -5,7 +5,7 @@
 //! * A **request** is an array of bulk strings, or an *inline* command (a line of words). [`decode::Decoder`] finds the
 //!   arguments of an array without copying them.
 //! * [`Args`] is the borrowed argument list of one request. Argument 0 is the command name.
-//! * The server builds a **reply** as an [`encode::Reply`]. Clients and tests decode it into an owned [`value::Value`].
+//! * The server builds a **reply** as an [`encode::Reply`]. Tests decode it into an owned [`value::Value`].
 //! * [`Protocol`] is a connection's version: RESP2 until the client sends `HELLO 3`.
 //!
 //! # Invariants
@@ -16,7 +16,7 @@
 //!
 //! # Deliberately absent
 //!
-//! Sockets, connection buffers, command semantics, and the streamed types of RESP3 (`*?`, `$?`).
+//! Sockets, connection buffers, command semantics, and the types of RESP3 that the server does not send.
 
 mod args;
 pub mod decode;
@@ -29,5 +29,5 @@ pub mod value;
 
 pub use args::Args;
 pub use encode::Protocol;
-pub use error::{ProtocolError, ReplyBound};
+pub use error::ProtocolError;
 pub use queue::{ArgsQueue, QueueFull};

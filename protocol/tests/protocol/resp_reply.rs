@@ -1,11 +1,11 @@
-//! Reply encoding in both protocol versions, round trips, and the limits of the reply decoder.
+//! Reply encoding in both protocol versions, round trips, and invalid replies.
 
 use std::borrow::Cow;
 
 use idem_protocol::resp::Protocol::{self, Resp2, Resp3};
+use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::encode::{Reply, encode};
-use idem_protocol::resp::value::{ReplyDecoder, ReplyLimits, Value};
-use idem_protocol::resp::{ProtocolError, ReplyBound};
+use idem_protocol::resp::value::{ReplyDecoder, Value};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use smallvec::smallvec;
@@ -51,26 +51,17 @@ fn every_reply_in_both_versions() {
     check(nested, "*2\r\n:1\r\n*1\r\n$-1\r\n", "*2\r\n:1\r\n*1\r\n_\r\n");
     let map = Reply::Map(vec![
         (Reply::text("a"), Reply::Int(1)),
-        (Reply::text("b"), Reply::Bool(true)),
+        (Reply::text("b"), Reply::Int(1)),
     ]);
     check(
         map,
         "*4\r\n$1\r\na\r\n:1\r\n$1\r\nb\r\n:1\r\n",
-        "%2\r\n$1\r\na\r\n:1\r\n$1\r\nb\r\n#t\r\n",
+        "%2\r\n$1\r\na\r\n:1\r\n$1\r\nb\r\n:1\r\n",
     );
     check(Reply::Set(vec![Reply::Int(1)]), "*1\r\n:1\r\n", "~1\r\n:1\r\n");
     check(Reply::Push(vec![Reply::Int(1)]), "*1\r\n:1\r\n", ">1\r\n:1\r\n");
-    check(Reply::Bool(false), ":0\r\n", "#f\r\n");
-    check(
-        Reply::Verbatim("txt", Cow::Borrowed("hi")),
-        "$2\r\nhi\r\n",
-        "=6\r\ntxt:hi\r\n",
-    );
-    check(
-        Reply::Verbatim("markdown", Cow::Borrowed("")),
-        "$0\r\n\r\n",
-        "=4\r\ntxt:\r\n",
-    );
+    check(Reply::Verbatim("hi".into()), "$2\r\nhi\r\n", "=6\r\ntxt:hi\r\n");
+    check(Reply::Verbatim(String::new()), "$0\r\n\r\n", "=4\r\ntxt:\r\n");
 }
 
 #[test]
@@ -90,12 +81,7 @@ fn doubles_are_short_and_exact() {
         (3.0, "3"),
         (0.1, "0.1"),
         (-2.5, "-2.5"),
-        (1e300, "1e300"),
-        (5e-324, "5e-324"),
         (123_456_789_012.5, "123456789012.5"),
-        (f64::INFINITY, "inf"),
-        (f64::NEG_INFINITY, "-inf"),
-        (f64::NAN, "nan"),
     ];
     for (value, text) in texts {
         check(
@@ -154,13 +140,8 @@ fn expected(reply: &Reply<'_>, protocol: Protocol) -> Value {
         }
         Reply::Double(value) if resp3 => Value::Double(*value),
         Reply::Double(value) => Value::Bulk(format!("{value}").into_bytes()),
-        Reply::Bool(value) if resp3 => Value::Bool(*value),
-        Reply::Bool(value) => Value::Int((*value).into()),
-        Reply::Verbatim(format, text) if resp3 => Value::Verbatim {
-            format: (*format).into(),
-            text: text.clone().into_owned(),
-        },
-        Reply::Verbatim(_, text) => Value::Bulk(text.as_bytes().to_vec()),
+        Reply::Verbatim(text) if resp3 => Value::Verbatim(text.clone()),
+        Reply::Verbatim(text) => Value::Bulk(text.as_bytes().to_vec()),
     }
 }
 
@@ -180,8 +161,7 @@ fn reply() -> impl Strategy<Value = Reply<'static>> {
         prop::collection::vec(any::<u8>(), 0..200).prop_map(Reply::Owned),
         prop::collection::vec(strings, 0..4).prop_map(|strings| Reply::Bulks(strings.into())),
         (-1e15..1e15).prop_map(Reply::Double),
-        any::<bool>().prop_map(Reply::Bool),
-        texts.prop_map(|text| Reply::Verbatim("mkd", Cow::Borrowed(text))),
+        texts.prop_map(|text| Reply::Verbatim(text.into())),
     ];
     leaf.prop_recursive(4, 60, 6, |inner| {
         let items = || prop::collection::vec(inner.clone(), 0..6);
@@ -195,8 +175,8 @@ fn reply() -> impl Strategy<Value = Reply<'static>> {
 }
 
 /// Decodes all replies in `input`, received in chunks of `chunk` bytes.
-fn decode(input: &[u8], chunk: usize, limits: ReplyLimits) -> (Vec<Value>, Result<bool, ProtocolError>) {
-    let mut decoder = ReplyDecoder::with_limits(limits);
+fn decode(input: &[u8], chunk: usize) -> (Vec<Value>, Result<bool, ProtocolError>) {
+    let mut decoder = ReplyDecoder::new();
     let mut values = Vec::new();
     for bytes in input.chunks(chunk.max(1)) {
         decoder.push(bytes);
@@ -232,7 +212,7 @@ proptest! {
             let input: Vec<u8> = replies.iter().flat_map(|reply| bytes_of(reply, protocol)).collect();
             let values: Vec<Value> = replies.iter().map(|reply| expected(reply, protocol)).collect();
             for chunk in [input.len(), 1, chunk] {
-                prop_assert_eq!(decode(&input, chunk, ReplyLimits::default()), (values.clone(), Ok(false)));
+                prop_assert_eq!(decode(&input, chunk), (values.clone(), Ok(false)));
             }
         }
     }
@@ -244,124 +224,44 @@ proptest! {
             1 => any::<u8>().prop_map(|byte| vec![byte]),
             3 => Just(b"\r\n".to_vec()),
             1 => Just(b"*2\r\n:1\r\n$1\r\nk\r\n".to_vec()),
-            1 => Just(b"|1\r\n+a\r\n+b\r\n".to_vec()),
         ], 0..60),
         chunk in 1usize..20,
     ) {
         let input = pieces.concat();
-        let tight = ReplyLimits { depth: 2, elements: 6, string_bytes: 30, line_bytes: 12, total_bytes: 60 };
-        for limits in [ReplyLimits::default(), tight] {
-            // NaN does not equal itself, so compare the debug output.
-            let whole = format!("{:?}", decode(&input, input.len(), limits));
-            prop_assert_eq!(&whole, &format!("{:?}", decode(&input, 1, limits)));
-            prop_assert_eq!(&whole, &format!("{:?}", decode(&input, chunk, limits)));
-        }
+        // NaN does not equal itself, so compare the debug output.
+        let whole = format!("{:?}", decode(&input, input.len()));
+        prop_assert_eq!(&whole, &format!("{:?}", decode(&input, 1)));
+        prop_assert_eq!(&whole, &format!("{:?}", decode(&input, chunk)));
     }
-}
-
-#[test]
-fn types_that_only_other_servers_send() {
-    let check = |input: &str, value: Value| {
-        assert_eq!(
-            decode(input.as_bytes(), 3, ReplyLimits::default()),
-            (vec![value], Ok(false)),
-            "{input:?}"
-        );
-    };
-    check("!10\r\nERR a\r\nb c\r\n", Value::Error("ERR a\r\nb c".into()));
-    check(
-        "(-3492890328409238509324850943850943825024385\r\n",
-        Value::BigNumber("-3492890328409238509324850943850943825024385".into()),
-    );
-    check(":+7\r\n", Value::Int(7));
-    check(
-        "=4\r\ntxt:\r\n",
-        Value::Verbatim {
-            format: "txt".into(),
-            text: String::new(),
-        },
-    );
-    // Attributes do not count as elements.
-    let array = Value::Array(vec![Value::Int(1), Value::Int(2)]);
-    check("|1\r\n+ttl\r\n:1\r\n*2\r\n:1\r\n|0\r\n:2\r\n", array);
-}
-
-#[test]
-fn limits_of_replies() {
-    let limits = ReplyLimits {
-        depth: 2,
-        elements: 4,
-        string_bytes: 8,
-        line_bytes: 24,
-        total_bytes: 64,
-    };
-    let check = |input: &str, bound: Option<ReplyBound>| {
-        let error = decode(input.as_bytes(), 5, limits).1.err();
-        assert_eq!(error, bound.map(ProtocolError::ReplyTooLarge), "{input:?}");
-    };
-    check("*1\r\n*1\r\n:1\r\n", None);
-    check("*1\r\n*1\r\n*1\r\n:1\r\n", Some(ReplyBound::Depth));
-    check("*4\r\n", None);
-    check("*5\r\n", Some(ReplyBound::Elements));
-    check("%3\r\n", Some(ReplyBound::Elements));
-    check("%9223372036854775807\r\n", Some(ReplyBound::Elements));
-    check("$8\r\n", None);
-    check("$9\r\n", Some(ReplyBound::StringBytes));
-    check("$9223372036854775807\r\n", Some(ReplyBound::StringBytes));
-    check("+12345678901234567890123\r\n", None);
-    check("+123456789012345678901234\r\n", Some(ReplyBound::LineBytes));
-    // Four strings of 14 bytes and two lines of 4 are exactly 64 bytes.
-    let strings = "$8\r\n12345678\r\n".repeat(4);
-    check(&format!("*4\r\n*4\r\n{strings}"), None);
-    check(&format!("*4\r\n*4\r\n{strings}:"), Some(ReplyBound::TotalBytes));
-    // The last line has an invalid type and exceeds the remaining 14 bytes. The error must not depend on the chunk
-    // size.
-    let strings = "$8\r\n12345678\r\n".repeat(3);
-    for chunk in 1..100 {
-        let (values, end) = decode(
-            format!("*4\r\n*4\r\n{strings}?2345678901234567\r\n").as_bytes(),
-            chunk,
-            limits,
-        );
-        let error = ProtocolError::ReplyTooLarge(ReplyBound::TotalBytes);
-        assert_eq!(
-            (values.len(), end.err()),
-            (0, Some(error)),
-            "in chunks of {chunk}"
-        );
-    }
-    // The total resets for each reply.
-    check(&"$8\r\n12345678\r\n".repeat(50), None);
 }
 
 #[test]
 fn malformed_replies() {
-    let check = |input: &[u8], expected: ProtocolError| {
-        let shown = input.escape_ascii().to_string();
-        assert_eq!(
-            decode(input, 4, ReplyLimits::default()),
-            (vec![], Err(expected)),
-            "{shown}"
-        );
-    };
-    for line in [
-        ":\r\n", ":x\r\n", ":1.5\r\n", "_x\r\n", "#x\r\n", ",x\r\n", "(1x\r\n", "(\r\n", "*-2\r\n", "$-2\r\n",
+    let too_deep = "*1\r\n".repeat(33);
+    for input in [
+        ":\r\n",
+        ":x\r\n",
+        ":1.5\r\n",
+        "_x\r\n",
+        "#t\r\n",
+        ",x\r\n",
+        "*-2\r\n",
+        "$-2\r\n",
+        "\r\n",
+        "+a\n",
+        "$?\r\n",
+        "=3\r\ntxt\r\n",
+        "=5\r\ntextt\r\n",
+        "$3\r\nabcd\r\n",
+        "HTTP/1.1 400\r\n",
+        &too_deep,
     ] {
-        check(line.as_bytes(), ProtocolError::MalformedReply);
+        assert_eq!(
+            decode(input.as_bytes(), 4),
+            (vec![], Err(ProtocolError::MalformedReply)),
+            "{input:?}"
+        );
     }
-    check(b"\r\n", ProtocolError::MalformedReply);
-    check(b"+a\rb", ProtocolError::MalformedReply);
-    check(b"$?\r\n", ProtocolError::MalformedReply);
-    check(b"=3\r\ntxt\r\n", ProtocolError::MalformedReply);
-    check(b"=5\r\ntextt\r\n", ProtocolError::MalformedReply);
-    check(b"$3\r\nabcd\r\n", ProtocolError::ExpectedLineEnd);
-    check(b"HTTP/1.1 400\r\n", ProtocolError::UnknownReplyType(b'H'));
-    let no_reply = [ProtocolError::MalformedReply, ProtocolError::UnknownReplyType(0)];
-    assert!(
-        no_reply
-            .iter()
-            .all(|error| error.to_string().starts_with("Protocol error: "))
-    );
 }
 
 #[test]

@@ -49,7 +49,7 @@ impl Kind {
 pub(super) fn info<'a>(request: Request<'a>, client: &Client, session: &Session) -> Reply<'a> {
     let mut text = String::new();
     write_line(&mut text, client, session, Some(request.route.full_name()));
-    Reply::Verbatim("txt", text.into())
+    Reply::Verbatim(text)
 }
 
 /// `CLIENT LIST [TYPE type | ID id …]`. The caller passes its own `session`, because that is already borrowed.
@@ -81,7 +81,7 @@ pub(super) fn list<'a>(request: Request<'a>, context: &Context<'_>, session: &Se
         }
         _ => return Err(errors::syntax()),
     }
-    Ok(Reply::Verbatim("txt", text.into()))
+    Ok(Reply::Verbatim(text))
 }
 
 /// The conditions of `CLIENT KILL`. A client must match all of them.

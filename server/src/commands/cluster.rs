@@ -36,7 +36,7 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &No
                 .map(|record| record.owned.within(&SlotSet::from_iter([slot])));
             int(node.keyspace().keys_in(&owned.unwrap_or_default()))
         }
-        SubcommandId::ClusterInfo => Reply::Verbatim("txt", info(&shard.rows()).into()),
+        SubcommandId::ClusterInfo => Reply::Verbatim(info(&shard.rows())),
         SubcommandId::ClusterKeyslot => int(slot(request.arg(2)).into()),
         SubcommandId::ClusterMyid => text(long_id(shard.hint().node)),
         SubcommandId::ClusterMyshardid => text(shard.hint().shard),
@@ -46,7 +46,7 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &No
         {
             return Err("CLUSTERDOWN This primary is cut off from its cluster; ask another node".into());
         }
-        SubcommandId::ClusterNodes => Reply::Verbatim("txt", nodes(&shard.rows(), is_tls).into()),
+        SubcommandId::ClusterNodes => Reply::Verbatim(nodes(&shard.rows(), is_tls)),
         SubcommandId::ClusterShards => Reply::Array(shard.rows().iter().map(shard_entry).collect()),
         SubcommandId::ClusterSlots => slots(&shard.rows(), is_tls),
         // `ClusterHelp` is the only other subcommand.

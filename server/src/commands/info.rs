@@ -49,5 +49,5 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &No
             text.extend([name, ":", value, "\r\n"]);
         }
     }
-    Ok(Reply::Verbatim("txt", text.into()))
+    Ok(Reply::Verbatim(text))
 }

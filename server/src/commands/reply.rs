@@ -53,7 +53,6 @@ pub(super) fn shorten<'c: 'k, 'k>(reply: Reply<'c>) -> Reply<'k> {
                 .collect(),
         ),
         Reply::Double(value) => Reply::Double(value),
-        Reply::Bool(value) => Reply::Bool(value),
-        Reply::Verbatim(format, text) => Reply::Verbatim(format, text),
+        Reply::Verbatim(text) => Reply::Verbatim(text),
     }
 }

@@ -37,22 +37,6 @@ const REQUESTS: [&[u8]; 12] = [
     b"*00000000000000000000000000000000000000000000000001\r\n",
 ];
 
-/// Replies of every type, flat and nested.
-const REPLIES: [&[u8]; 12] = [
-    b"+OK\r\n-ERR no\r\n:42\r\n$3\r\nabc\r\n$-1\r\n*-1\r\n_\r\n",
-    b"*2\r\n$8\r\nacquired\r\n:1\r\n",
-    b"%1\r\n+state\r\n$7\r\npending\r\n",
-    b"~2\r\n:1\r\n:2\r\n>2\r\n+message\r\n$0\r\n\r\n",
-    b",1.5\r\n,inf\r\n,nan\r\n,-1e300\r\n#t\r\n#f\r\n",
-    b"(12345678901234567890123456789\r\n=7\r\ntxt:abc\r\n!5\r\nERR x\r\n",
-    b"|1\r\n+ttl\r\n:1\r\n$1\r\nx\r\n",
-    b"*1\r\n*1\r\n*1\r\n*1\r\n:1\r\n",
-    b"*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n:1\r\n",
-    b"*4294967296\r\n",
-    b"$-2\r\n",
-    b"*?\r\n",
-];
-
 /// Inputs for the `glob` target: pattern length, pattern, text.
 const PATTERNS: [&[u8]; 8] = [
     b"\x04h*llhello",
@@ -70,7 +54,6 @@ pub fn seeds(target: &Target) -> Vec<(String, Vec<u8>)> {
     let without_plan = |bytes: &[u8]| [&[0], bytes].concat();
     match target.name {
         "resp_command" => numbered("request", &REQUESTS, |bytes| [&[2, 0, 5], bytes].concat()),
-        "resp_value" => numbered("reply", &REPLIES, |bytes| [&[2, 0, 5], bytes].concat()),
         "peer_port" => vec![("greeting".to_owned(), without_plan(&super::peer_port::seed()))],
         "glob" => numbered("pattern", &PATTERNS, <[u8]>::to_vec),
         "wal_records" => records(),

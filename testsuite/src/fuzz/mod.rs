@@ -18,7 +18,6 @@ mod glob;
 mod mutate;
 mod peer_port;
 mod resp_command;
-mod resp_value;
 mod wal_records;
 
 pub use command::command;
@@ -26,7 +25,6 @@ pub use glob::glob;
 pub use mutate::mutate;
 pub use peer_port::peer_port;
 pub use resp_command::resp_command;
-pub use resp_value::resp_value;
 pub use wal_records::wal_records;
 
 /// A target with its name.
@@ -41,15 +39,10 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 6] = [
+pub const TARGETS: [Target; 5] = [
     Target {
         name: "resp_command",
         run: resp_command,
-        bytes_max: 4096,
-    },
-    Target {
-        name: "resp_value",
-        run: resp_value,
         bytes_max: 4096,
     },
     Target {

@@ -333,7 +333,7 @@ fn shape(value: &Value) -> String {
         Value::Simple(text) => format!("+{text}"),
         Value::Error(text) => format!("-{text}"),
         Value::Int(_) => ":".to_owned(),
-        Value::Bulk(_) | Value::Verbatim { .. } => "$".to_owned(),
+        Value::Bulk(_) | Value::Verbatim(_) => "$".to_owned(),
         Value::Null => "_".to_owned(),
         Value::Array(items) => format!("[{}]", all(items)),
         Value::Push(items) => format!(">[{}]", all(items)),
@@ -345,6 +345,6 @@ fn shape(value: &Value) -> String {
             });
             format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
         }
-        Value::Double(_) | Value::Bool(_) | Value::BigNumber(_) => format!("{value:?}"),
+        Value::Double(_) => format!("{value:?}"),
     }
 }

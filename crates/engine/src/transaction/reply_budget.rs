@@ -69,10 +69,11 @@ fn encoded_len_max(reply: &Reply<'_>) -> usize {
     let header = |count: usize| count.max(1).ilog10() as usize + 4;
     let string = |len: usize| header(len) + len + 2;
     match reply {
-        Reply::Ok | Reply::Pong | Reply::Null | Reply::NullArray | Reply::Bool(_) => 7,
+        Reply::Ok | Reply::Pong | Reply::Null | Reply::NullArray => 7,
         Reply::Int(_) | Reply::Double(_) => 32,
         Reply::Simple(text) => string(text.len()),
-        Reply::Error(text) | Reply::Verbatim(_, text) => string(text.len() + 4),
+        Reply::Error(text) => string(text.len() + 4),
+        Reply::Verbatim(text) => string(text.len() + 4),
         Reply::Bulk(bytes) => string(bytes.len()),
         Reply::Owned(bytes) => string(bytes.len()),
         Reply::Bulks(items) => {

@@ -1,7 +1,7 @@
-//! Decoded replies, for clients and tests.
+//! Decoded replies, for tests and the demo. The programs use the `redis` crate instead.
 
 mod decoder;
 mod tree;
 
-pub use decoder::{ReplyDecoder, ReplyLimits};
+pub use decoder::ReplyDecoder;
 pub use tree::Value;

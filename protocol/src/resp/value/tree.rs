@@ -5,7 +5,7 @@
 pub enum Value {
     /// `+…`
     Simple(String),
-    /// `-…` or `!…`: the whole text, code first.
+    /// `-…`: the whole text, code first.
     Error(String),
     /// `:…`
     Int(i64),
@@ -23,17 +23,8 @@ pub enum Value {
     Push(Vec<Value>),
     /// `,…`
     Double(f64),
-    /// `#…`
-    Bool(bool),
-    /// `(…`: the digits as received.
-    BigNumber(String),
-    /// `=…`
-    Verbatim {
-        /// Three bytes, such as `txt`.
-        format: String,
-        /// The text after the colon.
-        text: String,
-    },
+    /// `=…`: the text after `txt:`.
+    Verbatim(String),
 }
 
 impl Value {
@@ -41,7 +32,7 @@ impl Value {
     pub fn as_bytes(&self) -> Option<&[u8]> {
         match self {
             Value::Bulk(bytes) => Some(bytes),
-            Value::Simple(text) | Value::Verbatim { text, .. } => Some(text.as_bytes()),
+            Value::Simple(text) | Value::Verbatim(text) => Some(text.as_bytes()),
             _ => None,
         }
     }

@@ -147,7 +147,7 @@ impl Pattern {
             (Pattern::Simple(expected), Value::Simple(found)) => expected == found,
             (Pattern::Int(low, high), Value::Int(found)) => (low..=high).contains(&found),
             (Pattern::Bulk(expected) | Pattern::Verbatim(expected), Value::Bulk(found)) => expected == found,
-            (Pattern::Verbatim(expected), Value::Verbatim { text, .. }) => expected == text.as_bytes(),
+            (Pattern::Verbatim(expected), Value::Verbatim(text)) => expected == text.as_bytes(),
             (Pattern::Error(pieces), Value::Error(found)) => has_pieces(found, pieces),
             (Pattern::WholeError(expected), Value::Error(found)) => expected == found,
             (Pattern::Array(patterns), Value::Array(values)) => all_match(patterns.iter(), values),
