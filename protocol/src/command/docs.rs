@@ -12,13 +12,13 @@ use crate::resp::Args;
 use crate::resp::encode::Reply;
 
 /// `COMMAND`: the entries of all commands.
-pub fn command_reply() -> Reply<'static> {
+pub fn command_reply<'a>() -> Reply<'a> {
     Reply::Array(all().iter().map(entry).collect())
 }
 
 /// `COMMAND INFO [name …]`: one entry per name, or null for an unknown name. Without names, lists all commands.
 /// `container|subcommand` selects a subcommand.
-pub fn command_info_reply(names: Args<'_>) -> Reply<'static> {
+pub fn command_info_reply<'a>(names: Args<'_>) -> Reply<'a> {
     if names.is_empty() {
         return command_reply();
     }
@@ -41,7 +41,7 @@ pub fn command_info_reply(names: Args<'_>) -> Reply<'static> {
 }
 
 /// `COMMAND DOCS [name …]`: a map from names to descriptions. Unknown names are omitted.
-pub fn command_docs_reply(names: Args<'_>) -> Reply<'static> {
+pub fn command_docs_reply<'a>(names: Args<'_>) -> Reply<'a> {
     if names.is_empty() {
         return Reply::Map(
             all()
@@ -61,7 +61,7 @@ pub fn command_docs_reply(names: Args<'_>) -> Reply<'static> {
 }
 
 /// `COMMAND COUNT`: subcommands do not count.
-pub fn command_count() -> Reply<'static> {
+pub fn command_count<'a>() -> Reply<'a> {
     Reply::Int(i64::try_from(all().len()).unwrap_or(i64::MAX))
 }
 
@@ -97,7 +97,7 @@ fn resolve_for_getkeys(call: Args<'_>) -> Result<&'static CommandSpec, Text> {
 }
 
 /// `CONTAINER HELP`: a syntax line and a summary line for each subcommand.
-pub fn help_reply(spec: &'static CommandSpec) -> Reply<'static> {
+pub fn help_reply<'a>(spec: &'static CommandSpec) -> Reply<'a> {
     let name = spec.name.to_ascii_uppercase();
     let intro = format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
     let mut lines = vec![Reply::Owned(intro.into_bytes())];
@@ -125,7 +125,7 @@ fn by_full_name(name: &[u8]) -> Option<Route> {
     })
 }
 
-fn entry(spec: &CommandSpec) -> Reply<'static> {
+fn entry<'a>(spec: &CommandSpec) -> Reply<'a> {
     // Clients expect subcommands in argument 1, so IDEM's actions are hidden.
     let shown = if spec.subcommand_at == 1 {
         spec.subcommands
@@ -140,7 +140,7 @@ fn entry(spec: &CommandSpec) -> Reply<'static> {
     )
 }
 
-fn sub_entry(spec: &CommandSpec, sub: &'static SubcommandSpec) -> Reply<'static> {
+fn sub_entry<'a>(spec: &CommandSpec, sub: &'static SubcommandSpec) -> Reply<'a> {
     entry_array(
         (sub.full_name, sub.arity, sub.flags, sub.categories),
         sub.tips,
@@ -151,12 +151,12 @@ fn sub_entry(spec: &CommandSpec, sub: &'static SubcommandSpec) -> Reply<'static>
 
 /// The ten elements of an entry: name, arity, flags, first key, last key, step, categories, tips, key specifications,
 /// subcommands.
-fn entry_array(
+fn entry_array<'a>(
     (name, arity, flags, categories): (&'static str, i16, Flags, Categories),
     tips: &'static [&'static str],
     keys: &KeySpec,
-    subcommands: Vec<Reply<'static>>,
-) -> Reply<'static> {
+    subcommands: Vec<Reply<'a>>,
+) -> Reply<'a> {
     Reply::Array(vec![
         Reply::text(name),
         Reply::Int(arity.into()),
@@ -172,30 +172,22 @@ fn entry_array(
 }
 
 /// The key specifications of Redis 7. `lastkey` is relative to the first key.
-fn key_specifications(keys: &KeySpec) -> Vec<Reply<'static>> {
+fn key_specifications<'a>(keys: &KeySpec) -> Vec<Reply<'a>> {
     if keys.first == 0 {
         return Vec::new();
     }
     let first = i64::from(keys.first);
     let last = i64::from(keys.last);
-    let map = |entries: Vec<(&'static str, Reply<'static>)>| {
-        Reply::Map(
-            entries
-                .into_iter()
-                .map(|(name, value)| (Reply::text(name), value))
-                .collect(),
-        )
-    };
-    let begin = map(vec![
+    let begin = Reply::fields([
         ("type", Reply::text("index")),
-        ("spec", map(vec![("index", Reply::Int(first))])),
+        ("spec", Reply::fields([("index", Reply::Int(first))])),
     ]);
-    let range = map(vec![
+    let range = Reply::fields([
         ("lastkey", Reply::Int(if last < 0 { last } else { last - first })),
         ("keystep", Reply::Int(1)),
         ("limit", Reply::Int(0)),
     ]);
-    vec![map(vec![
+    vec![Reply::fields([
         (
             "flags",
             Reply::Set(keys.access.iter().map(|name| Reply::Simple(name)).collect()),
@@ -203,12 +195,12 @@ fn key_specifications(keys: &KeySpec) -> Vec<Reply<'static>> {
         ("begin_search", begin),
         (
             "find_keys",
-            map(vec![("type", Reply::text("range")), ("spec", range)]),
+            Reply::fields([("type", Reply::text("range")), ("spec", range)]),
         ),
     ])]
 }
 
-fn docs(spec: &CommandSpec) -> Reply<'static> {
+fn docs<'a>(spec: &CommandSpec) -> Reply<'a> {
     let mut entries = description(spec.summary, spec.family, spec.syntax);
     if spec.is_container() {
         let subs = spec
@@ -220,16 +212,16 @@ fn docs(spec: &CommandSpec) -> Reply<'static> {
     Reply::Map(entries)
 }
 
-fn sub_docs(spec: &CommandSpec, sub: &SubcommandSpec) -> Reply<'static> {
+fn sub_docs<'a>(spec: &CommandSpec, sub: &SubcommandSpec) -> Reply<'a> {
     Reply::Map(description(sub.summary, spec.family, sub.syntax))
 }
 
 /// Redis nests the arguments in a tree. One argument with the whole syntax as its name gives redis-cli the same hint.
-fn description(
+fn description<'a>(
     summary: &'static str,
     family: &'static str,
     syntax: &'static str,
-) -> Vec<(Reply<'static>, Reply<'static>)> {
+) -> Vec<(Reply<'a>, Reply<'a>)> {
     let field = |name, text| (Reply::text(name), Reply::text(text));
     let mut entries = vec![field("summary", summary), field("group", family)];
     if !syntax.is_empty() {

@@ -32,7 +32,7 @@ macro_rules! bit_set {
             }
 
             /// The names of the members, in the order of printing.
-            pub fn names(self) -> impl Iterator<Item = &'static str> {
+            pub fn names<'a>(self) -> impl Iterator<Item = &'a str> {
                 $name::ALL.iter().filter(move |(member, _)| self.contains(*member)).map(|(_, name)| *name)
             }
         }

@@ -84,6 +84,12 @@ impl<'a> Reply<'a> {
         Reply::Bulks(SmallVec::from_slice(strings))
     }
 
+    /// A map with fixed names.
+    pub fn fields(fields: impl IntoIterator<Item = (&'static str, Reply<'a>)>) -> Reply<'a> {
+        let pairs = fields.into_iter().map(|(name, value)| (Reply::text(name), value));
+        Reply::Map(pairs.collect())
+    }
+
     /// A bulk string from text.
     pub const fn text(text: &'a str) -> Reply<'a> {
         Reply::Bulk(text.as_bytes())

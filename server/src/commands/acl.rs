@@ -99,13 +99,9 @@ fn users_file(context: &Context<'_>) -> Result<PathBuf, Text> {
     path.ok_or("ERR This instance is not configured to use an ACL file. Start it with --users-file".into())
 }
 
-fn map<'a, const N: usize>(fields: [(&'static str, Reply<'a>); N]) -> Reply<'a> {
-    Reply::Map(fields.map(|(name, value)| (Reply::text(name), value)).into())
-}
-
 fn describe<'a>(user: &User) -> Reply<'a> {
     let [commands, keys, channels] = user.permissions().map(text);
-    map([
+    Reply::fields([
         ("flags", Reply::Set(user.flags().map(text).collect())),
         (
             "passwords",
@@ -159,7 +155,7 @@ fn log<'a>(request: Request<'_>, denials: &mut DenialLog) -> CommandResult<'a> {
     let entries = denials.entries.iter().take(usize::try_from(wanted).unwrap_or(0));
     let replies = entries.map(|entry| {
         let age_ms = request.now.get().saturating_sub(entry.updated.get());
-        map([
+        Reply::fields([
             ("count", int(entry.count)),
             ("reason", text(entry.reason.name())),
             (

@@ -47,20 +47,19 @@ impl Kind {
 }
 
 pub(super) fn info<'a>(request: Request<'a>, client: &Client, session: &Session) -> Reply<'a> {
-    let mut text = String::new();
-    write_line(&mut text, client, session, Some(request.route.full_name()));
-    Reply::Verbatim(text)
+    Reply::Verbatim(describe(client, session, Some(request.route.full_name())) + "\n")
 }
 
 /// `CLIENT LIST [TYPE type | ID id …]`. The caller passes its own `session`, because that is already borrowed.
 pub(super) fn list<'a>(request: Request<'a>, context: &Context<'_>, session: &Session) -> CommandResult<'a> {
     let mut text = String::new();
     let mut add = |client: &Client| {
-        if client.id == context.client.id {
-            write_line(&mut text, client, session, Some(request.route.full_name()));
+        let line = if client.id == context.client.id {
+            describe(client, session, Some(request.route.full_name()))
         } else {
-            write_line(&mut text, client, &client.session.borrow(), None);
-        }
+            describe(client, &client.session.borrow(), None)
+        };
+        text.extend([&line, "\n"]);
     };
     let clients = &context.state.clients;
     match request.args.len() {
@@ -217,16 +216,9 @@ fn flags(client: &Client, session: &Session) -> String {
     if set.is_empty() { "N".to_owned() } else { set }
 }
 
-/// The line of one client, without its line end.
+/// The line of one client, without its line end. `running` is its current command, if any.
 pub(super) fn describe(client: &Client, session: &Session, running: Option<&'static str>) -> String {
     let mut text = String::new();
-    write_line(&mut text, client, session, running);
-    text.pop();
-    text
-}
-
-/// Appends the line for one client. `running` is its current command, if any.
-fn write_line(text: &mut String, client: &Client, session: &Session, running: Option<&'static str>) {
     let mut put = |name: &str, value: &dyn Display| {
         let gap = if name == "id" { "" } else { " " };
         write!(text, "{gap}{name}={value}").expect("writing to a String cannot fail");
@@ -270,5 +262,5 @@ fn write_line(text: &mut String, client: &Client, session: &Session, running: Op
     put("resp", &session.protocol.number());
     put("lib-name", &state.library_name);
     put("lib-ver", &state.library_version);
-    text.push('\n');
+    text
 }

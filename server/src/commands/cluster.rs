@@ -12,7 +12,7 @@ use idem_protocol::slot::{SLOT_COUNT, slot};
 use idem_shard::{NodeRow, ShardRow};
 
 use super::context::Context;
-use super::reply::{CommandResult, int, shorten, text};
+use super::reply::{CommandResult, int, text};
 use super::routing::is_tls;
 
 pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &Node) -> CommandResult<'a> {
@@ -50,7 +50,7 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &No
         SubcommandId::ClusterShards => Reply::Array(shard.rows().iter().map(shard_entry).collect()),
         SubcommandId::ClusterSlots => slots(&shard.rows(), is_tls),
         // `ClusterHelp` is the only other subcommand.
-        _ => shorten(docs::help_reply(request.route.spec)),
+        _ => docs::help_reply(request.route.spec),
     })
 }
 
@@ -158,12 +158,9 @@ fn shard_entry<'a>(row: &ShardRow) -> Reply<'a> {
         .iter()
         .enumerate()
         .map(|(index, node)| node_entry(node, index == 0));
-    Reply::Map(vec![
-        (
-            text("slots"),
-            Reply::Array(ends.map(|slot| int(slot.into())).collect()),
-        ),
-        (text("nodes"), Reply::Array(nodes.collect())),
+    Reply::fields([
+        ("slots", Reply::Array(ends.map(|slot| int(slot.into())).collect())),
+        ("nodes", Reply::Array(nodes.collect())),
     ])
 }
 
@@ -190,10 +187,5 @@ fn node_entry<'a>(node: &NodeRow, is_primary: bool) -> Reply<'a> {
             text(if node.failure.is_none() { "online" } else { "fail" }),
         ),
     ]);
-    Reply::Map(
-        fields
-            .into_iter()
-            .map(|(name, value)| (text(name), value))
-            .collect(),
-    )
+    Reply::fields(fields)
 }

@@ -116,9 +116,5 @@ pub(super) fn hello<'a>(
         ("role", Reply::text(if is_replica { "replica" } else { "master" })),
         ("modules", Reply::Array(Vec::new())),
     ];
-    let map = fields
-        .into_iter()
-        .map(|(field, value)| (Reply::text(field), value))
-        .collect();
-    Ok(Reply::Map(map))
+    Ok(Reply::fields(fields))
 }

@@ -5,18 +5,17 @@ use idem_protocol::UnixMs;
 use idem_protocol::command::{SubcommandId, docs};
 use idem_protocol::resp::encode::Reply;
 
-use super::reply::{CommandResult, shorten};
+use super::reply::CommandResult;
 
 pub(super) fn command<'a>(request: Request<'a>) -> CommandResult<'a> {
     let rest = request.args.tail(2);
-    let reply = match request.subcommand() {
-        Some(SubcommandId::CommandGetkeys) => return Ok(docs::command_getkeys(rest)),
+    Ok(match request.subcommand() {
+        Some(SubcommandId::CommandGetkeys) => docs::command_getkeys(rest),
         Some(SubcommandId::CommandCount) => docs::command_count(),
         Some(SubcommandId::CommandDocs) => docs::command_docs_reply(limits::names(rest)?),
         Some(SubcommandId::CommandInfo) => docs::command_info_reply(limits::names(rest)?),
         _ => docs::command_reply(),
-    };
-    Ok(shorten(reply))
+    })
 }
 
 /// The server's clock as Unix seconds and microseconds, with millisecond resolution.

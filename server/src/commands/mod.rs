@@ -44,7 +44,7 @@ use idem_protocol::{Lsn, UnixMs};
 use self::access::Moment;
 use self::admission::refusal;
 pub use self::context::Context;
-use self::reply::{CommandResult, int, shorten};
+use self::reply::{CommandResult, int};
 use self::timing::Sample;
 pub(crate) use self::wait::check_wait;
 use crate::clients::{DropReason, Wait};
@@ -162,7 +162,7 @@ fn dispatch<'a>(
             cluster::execute(request, context, node)
         }
         _ if request.route.subcommand.is_some_and(|sub| sub.name() == "help") => {
-            Ok(shorten(docs::help_reply(request.route.spec)))
+            Ok(docs::help_reply(request.route.spec))
         }
         CommandId::Acl => acl::execute(request, context),
         CommandId::Auth => connection::auth(request, context, session),

@@ -87,21 +87,18 @@ fn defer<'a>(change: Change, context: &mut Context<'_>) -> Reply<'a> {
 
 fn entry<'a>(row: &NodeRow, register: &Register) -> Reply<'a> {
     let silent_ms = row.silent_for.and_then(|age| i64::try_from(age.as_millis()).ok());
-    Reply::Map(vec![
-        (text("id"), text(row.id)),
-        (text("address"), text(&row.address)),
+    Reply::fields([
+        ("id", text(row.id)),
+        ("address", text(&row.address)),
+        ("kind", text(if row.is_witness { "witness" } else { "data" })),
+        ("state", text(row.state.name())),
+        ("durable_lsn", int(row.durable.get())),
+        ("last_contact_ms", Reply::Int(silent_ms.unwrap_or(-1))),
+        ("member", int(register.members.contains(&row.id).into())),
+        ("epoch", int(register.epoch)),
+        ("version", int(register.version)),
         (
-            text("kind"),
-            text(if row.is_witness { "witness" } else { "data" }),
-        ),
-        (text("state"), text(row.state.name())),
-        (text("durable_lsn"), int(row.durable.get())),
-        (text("last_contact_ms"), Reply::Int(silent_ms.unwrap_or(-1))),
-        (text("member"), int(register.members.contains(&row.id).into())),
-        (text("epoch"), int(register.epoch)),
-        (text("version"), int(register.version)),
-        (
-            text("health"),
+            "health",
             text(row.status.map_or("unknown", |status| status.health())),
         ),
     ])

@@ -95,19 +95,16 @@ pub(super) fn replicas<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
     let entry = |replica: &ConnectedReplica| {
         let silent_ms =
             u64::try_from(boot_time().saturating_sub(replica.last_contact).as_millis()).unwrap_or(u64::MAX);
-        Reply::Map(vec![
-            (text("id"), text(replica.node)),
-            (text("address"), text(&replica.address)),
+        Reply::fields([
+            ("id", text(replica.node)),
+            ("address", text(&replica.address)),
             (
-                text("state"),
+                "state",
                 text(if replica.is_copying { "copying" } else { "online" }),
             ),
-            (text("durable_lsn"), int(replica.durable.get())),
-            (
-                text("lag_bytes"),
-                int(node.appended().bytes_since(replica.durable)),
-            ),
-            (text("last_contact_ms"), int(silent_ms)),
+            ("durable_lsn", int(replica.durable.get())),
+            ("lag_bytes", int(node.appended().bytes_since(replica.durable))),
+            ("last_contact_ms", int(silent_ms)),
         ])
     };
     Reply::Array(context.state.role.replicas().map(entry).collect())

@@ -27,32 +27,3 @@ pub(super) fn unknown_arguments(request: Request<'_>) -> Text {
     format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {command} HELP.")
         .into()
 }
-
-/// Shortens a reply's lifetime. The compiler cannot, because the `SmallVec` inside makes `Reply` invariant.
-pub(super) fn shorten<'c: 'k, 'k>(reply: Reply<'c>) -> Reply<'k> {
-    let all = |items: Vec<Reply<'c>>| items.into_iter().map(shorten).collect::<Vec<Reply<'k>>>();
-    match reply {
-        Reply::Ok => Reply::Ok,
-        Reply::Pong => Reply::Pong,
-        Reply::Simple(text) => Reply::Simple(text),
-        Reply::Error(text) => Reply::Error(text),
-        Reply::Int(value) => Reply::Int(value),
-        Reply::Bulk(bytes) => Reply::Bulk(bytes),
-        Reply::Owned(bytes) => Reply::Owned(bytes),
-        Reply::Null => Reply::Null,
-        Reply::NullArray => Reply::NullArray,
-        Reply::Bulks(strings) => Reply::Bulks(strings.iter().map(|string| -> &'k [u8] { string }).collect()),
-        Reply::Array(items) => Reply::Array(all(items)),
-        Reply::Set(items) => Reply::Set(all(items)),
-        Reply::Push(items) => Reply::Push(all(items)),
-        Reply::Frames(items) => Reply::Frames(all(items)),
-        Reply::Map(pairs) => Reply::Map(
-            pairs
-                .into_iter()
-                .map(|(key, value)| (shorten(key), shorten(value)))
-                .collect(),
-        ),
-        Reply::Double(value) => Reply::Double(value),
-        Reply::Verbatim(text) => Reply::Verbatim(text),
-    }
-}

@@ -110,7 +110,12 @@ fn replica<'a>(row: &NodeRow, primary: &NodeRow, node: &Node) -> Reply<'a> {
 }
 
 /// As in Sentinel, all values are strings.
-fn instance<'a>(name: Reply<'a>, row: &NodeRow, kind: &str, details: Vec<(&str, Reply<'a>)>) -> Reply<'a> {
+fn instance<'a>(
+    name: Reply<'a>,
+    row: &NodeRow,
+    kind: &str,
+    details: Vec<(&'static str, Reply<'a>)>,
+) -> Reply<'a> {
     let flags = match row.state {
         NodeState::Down => format!("s_down,{kind},disconnected"),
         _ => kind.to_owned(),
@@ -123,11 +128,5 @@ fn instance<'a>(name: Reply<'a>, row: &NodeRow, kind: &str, details: Vec<(&str, 
         ("runid", text(format_args!("{}00000000", row.id))),
         ("flags", text(flags)),
     ];
-    Reply::Map(
-        common
-            .into_iter()
-            .chain(details)
-            .map(|(field, value)| (text(field), value))
-            .collect(),
-    )
+    Reply::fields(common.into_iter().chain(details))
 }

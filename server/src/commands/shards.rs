@@ -74,10 +74,5 @@ fn state<'a>(sharding: &Sharding, node: &Node) -> Reply<'a> {
         ),
         ("unreachable", Reply::Map(unreachable.collect())),
     ];
-    Reply::Map(
-        fields
-            .into_iter()
-            .map(|(name, value)| (text(name), value))
-            .collect(),
-    )
+    Reply::fields(fields)
 }
