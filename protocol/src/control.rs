@@ -20,7 +20,7 @@
 //! | 8 | committed floor of a cluster node; absent if it is 0 |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
 
-use crate::cursor::{Cursor, put_string, u32_at};
+use crate::cursor::{Cursor, put_epoch, put_string, u32_at};
 use crate::snapshot::{put_history, read_history};
 use crate::wal::{BodyError, FORMAT_VERSION, HeaderError};
 use crate::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId};
@@ -35,16 +35,16 @@ const PREFIX_BYTES: usize = 16;
 /// The pending change of a cluster node that is truncating a diverged tail. The next start completes the truncation.
 pub const PENDING_REWIND: u8 = 4;
 
-/// The replication role of a node.
+/// The replication role of a node. The numbers are the bytes on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Role {
     /// Accepts writes.
     #[default]
-    Primary,
+    Primary = 0,
     /// Replicates the log of a primary.
-    Replica,
+    Replica = 1,
     /// Belongs to a cluster that elects its primary.
-    ClusterNode,
+    ClusterNode = 2,
 }
 
 /// The state that the control file stores.
@@ -129,14 +129,9 @@ impl ControlCopy {
         let mut body = self.sequence.to_le_bytes().to_vec();
         body.extend_from_slice(&control.node.0);
         body.extend_from_slice(&control.cluster.0);
-        body.push(match control.role {
-            Role::Primary => 0,
-            Role::Replica => 1,
-            Role::ClusterNode => 2,
-        });
+        body.push(control.role as u8);
         put_string(&mut body, control.primary_address.as_bytes());
-        body.extend_from_slice(&control.newest_epoch.number.to_le_bytes());
-        body.extend_from_slice(&control.newest_epoch.nonce.to_le_bytes());
+        put_epoch(&mut body, control.newest_epoch);
         body.extend_from_slice(&control.clock_offset_ms.to_le_bytes());
         put_history(&mut body, &control.history);
         put_lsn(&mut body, control.newest_snapshot);
@@ -189,10 +184,7 @@ impl ControlCopy {
                 other => return Err(BodyError::Reason(other)),
             },
             primary_address: read_text(&mut cursor)?,
-            newest_epoch: Epoch {
-                number: cursor.u64()?,
-                nonce: cursor.u64()?,
-            },
+            newest_epoch: cursor.epoch()?,
             clock_offset_ms: i64::from_le_bytes(cursor.array()?),
             history: read_history(&mut cursor)?,
             newest_snapshot: read_lsn(&mut cursor)?,

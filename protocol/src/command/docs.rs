@@ -2,7 +2,6 @@
 //!
 //! The replies are not cached, because a client asks only once per connection. Lists are in table order.
 
-use super::errors::{self, Text};
 use super::flags::{Categories, Flags};
 use super::keys;
 use super::route::Route;
@@ -71,27 +70,28 @@ pub fn command_count<'a>() -> Reply<'a> {
 pub fn command_getkeys(call: Args<'_>) -> Reply<'_> {
     match resolve_for_getkeys(call) {
         Ok(spec) => Reply::Bulks(keys::keys(spec, call).collect()),
-        Err(text) => Reply::Error(text),
+        Err(text) => Reply::error(text),
     }
 }
 
 /// Resolves a call with the error texts of `COMMAND GETKEYS`.
-fn resolve_for_getkeys(call: Args<'_>) -> Result<&'static CommandSpec, Text> {
-    let spec = lookup(call.name()).ok_or_else(errors::getkeys_unknown)?;
+fn resolve_for_getkeys(call: Args<'_>) -> Result<&'static CommandSpec, &'static str> {
+    const UNKNOWN: &str = "ERR Invalid command specified";
+    let spec = lookup(call.name()).ok_or(UNKNOWN)?;
     let sub = match spec.subcommand_word(call) {
         Some(word) => match spec.subcommand(word) {
             // IDEM's key position does not depend on the action.
-            None if spec.subcommand_at == 1 => return Err(errors::getkeys_unknown()),
+            None if spec.subcommand_at == 1 => return Err(UNKNOWN),
             sub => sub,
         },
         None => None,
     };
     if spec.keys_of(sub).first == 0 {
-        return Err(errors::getkeys_without_keys());
+        return Err("ERR The command has no key arguments");
     }
     let arity_ok = sub.map_or_else(|| spec.arity_ok(call.len()), |sub| sub.arity_ok(call.len()));
     if !arity_ok {
-        return Err(errors::getkeys_arity());
+        return Err("ERR Invalid number of arguments specified for command");
     }
     Ok(spec)
 }

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use super::removed::removed;
 use super::spec::CommandSpec;
-use crate::resp::{Args, ProtocolError};
+use crate::resp::Args;
 
 /// The text of one error.
 pub type Text = Cow<'static, str>;
@@ -58,11 +58,6 @@ pub fn unknown_subcommand(container: &CommandSpec, word: &[u8]) -> Text {
     format!("ERR unknown subcommand '{word}'. {advice}").into()
 }
 
-/// An unknown action of IDEM.
-pub const fn unknown_idem_action() -> Text {
-    Cow::Borrowed("ERR syntax error: the action must be BEGIN, COMPLETE, ABORT or INSPECT")
-}
-
 /// An invalid order or combination of arguments.
 pub const fn syntax() -> Text {
     Cow::Borrowed("ERR syntax error")
@@ -96,31 +91,6 @@ pub const fn database_out_of_range() -> Text {
 /// A scan cursor that cannot be parsed.
 pub const fn invalid_cursor() -> Text {
     Cow::Borrowed("ERR invalid cursor")
-}
-
-/// `HELLO` with a version other than 2 and 3.
-pub const fn unsupported_protocol() -> Text {
-    Cow::Borrowed("NOPROTO unsupported protocol version")
-}
-
-/// `COMMAND GETKEYS` of an unknown command.
-pub const fn getkeys_unknown() -> Text {
-    Cow::Borrowed("ERR Invalid command specified")
-}
-
-/// `COMMAND GETKEYS` of a command that has no keys.
-pub const fn getkeys_without_keys() -> Text {
-    Cow::Borrowed("ERR The command has no key arguments")
-}
-
-/// `COMMAND GETKEYS` of too few or too many arguments.
-pub const fn getkeys_arity() -> Text {
-    Cow::Borrowed("ERR Invalid number of arguments specified for command")
-}
-
-/// Invalid RESP. The server closes the connection after this error.
-pub fn protocol(error: ProtocolError) -> Text {
-    format!("ERR {error}").into()
 }
 
 /// Sanitizes at most `limit` bytes of client input. Line ends become spaces, as in Redis. Other control characters and

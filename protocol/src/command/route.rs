@@ -6,6 +6,8 @@ use super::spec::{CommandId, CommandSpec, SubcommandSpec};
 use super::table::lookup;
 use crate::resp::Args;
 
+const UNKNOWN_ACTION: &str = "ERR syntax error: the action must be BEGIN, COMPLETE, ABORT or INSPECT";
+
 /// Whether the name indicates an HTTP request: `POST` or `Host:`, ignoring case, as in Redis.
 ///
 /// An attacker can make a browser send a request whose body contains commands. The server therefore closes the
@@ -65,7 +67,7 @@ pub fn resolve(args: Args<'_>) -> Result<Route, errors::Text> {
                 subcommand: Some(sub),
             },
             // "Try IDEM HELP" would be wrong advice: HELP would be the key.
-            None if spec.id == CommandId::Idem => return Err(errors::unknown_idem_action()),
+            None if spec.id == CommandId::Idem => return Err(UNKNOWN_ACTION.into()),
             None => return Err(errors::unknown_subcommand(spec, word)),
         },
     };

@@ -31,26 +31,15 @@ pub const BUCKET_MAX: u32 = 1_000_000;
 /// A bucket's level counts this many units per token.
 pub const TOKEN_PARTS: u64 = 1 << 20;
 
-/// How calls are counted.
+/// How calls are counted. The numbers are the bytes on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// A window that the first call opens.
-    Fixed,
+    Fixed = 0,
     /// A sliding window: the previous window is weighted by its overlap.
-    Sliding,
+    Sliding = 1,
     /// A bucket that refills.
-    Tokens,
-}
-
-impl Mode {
-    /// The byte on disk.
-    pub const fn to_byte(self) -> u8 {
-        match self {
-            Mode::Fixed => 0,
-            Mode::Sliding => 1,
-            Mode::Tokens => 2,
-        }
-    }
+    Tokens = 2,
 }
 
 /// The mode-specific counters.
@@ -115,7 +104,7 @@ impl LimitRecord {
         };
         out[..3].copy_from_slice(&MAGIC);
         out[3] = FORMAT_VERSION;
-        out[4] = self.mode().to_byte();
+        out[4] = self.mode() as u8;
         out[5..9].copy_from_slice(&self.max.to_le_bytes());
         out[9..13].copy_from_slice(&self.window_ms.to_le_bytes());
         out[13..21].copy_from_slice(&self.start_ms.to_le_bytes());

@@ -113,13 +113,7 @@ fn put_hello(out: &mut Vec<u8>, hello: &Hello) {
     out.extend_from_slice(&hello.node.0);
     out.extend_from_slice(&hello.cluster.0);
     put_string(out, hello.address.as_bytes());
-    out.push(match hello.kind {
-        LinkKind::Replica => 0,
-        LinkKind::Observer => 1,
-        LinkKind::Voter => 2,
-        LinkKind::Repair => 3,
-        LinkKind::Shard => 4,
-    });
+    out.push(hello.kind as u8);
     out.extend_from_slice(&hello.format.to_le_bytes());
     let count = u32::try_from(hello.history.len()).expect("a history has fewer than 2^32 epochs");
     out.extend_from_slice(&count.to_le_bytes());

@@ -3,19 +3,19 @@
 use crate::results::FileId;
 use crate::{ClusterId, Epoch, Lsn, NodeId, UnixMs};
 
-/// The purpose of a link.
+/// The purpose of a link. The numbers are the bytes in a hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LinkKind {
     /// A node copies the log.
-    Replica,
+    Replica = 0,
     /// A tool reads the log. The primary never waits for its acknowledgements.
-    Observer,
+    Observer = 1,
     /// A cluster node exchanges [`Message::Cluster`] with another one.
-    Voter,
+    Voter = 2,
     /// A cluster node asks another one for results that it has lost.
-    Repair,
+    Repair = 3,
     /// A node of a shard exchanges [`ShardMessage`](crate::shard::ShardMessage)s with another one.
-    Shard,
+    Shard = 4,
 }
 
 /// One entry of the epoch history in a [`Hello`].

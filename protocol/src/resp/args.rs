@@ -1,7 +1,5 @@
 //! The borrowed argument list of one request.
 
-use std::ops::Index;
-
 /// The byte range of one argument. 32-bit offsets halve the memory; the decoder rejects requests of 4 GiB or more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Range {
@@ -91,30 +89,6 @@ impl<'a, const N: usize> From<&'a [&'a [u8]; N]> for Args<'a> {
         Args::from(slices.as_slice())
     }
 }
-
-impl Index<usize> for Args<'_> {
-    type Output = [u8];
-
-    /// Panics if `index` is out of bounds. Use it only for indices that the arity check covers.
-    fn index(&self, index: usize) -> &[u8] {
-        match self.get(index) {
-            Some(argument) => argument,
-            None => panic!(
-                "argument {index} of {}: the arity was not checked before",
-                self.len()
-            ),
-        }
-    }
-}
-
-/// Compares the argument bytes, regardless of their source.
-impl PartialEq for Args<'_> {
-    fn eq(&self, other: &Self) -> bool {
-        self.iter().eq(other.iter())
-    }
-}
-
-impl Eq for Args<'_> {}
 
 /// For test failures only. Do not log arguments: they contain client data.
 impl std::fmt::Debug for Args<'_> {

@@ -103,15 +103,8 @@ enum State {
 
 impl Decoder {
     /// Creates a decoder without allocating.
-    pub const fn new() -> Decoder {
-        Decoder {
-            state: State::Start,
-            position: 0,
-            missing: 0,
-            ranges: Vec::new(),
-            text: Vec::new(),
-            inline: false,
-        }
+    pub fn new() -> Decoder {
+        Decoder::default()
     }
 
     /// Continues decoding. `input` must hold all bytes received since the start of the current command.
@@ -323,7 +316,7 @@ impl Decoder {
         let last = start.saturating_add(limits.inline_bytes);
         let window_end = input.len().min(last.saturating_add(1));
         let window = input.get(self.position..window_end).unwrap_or_default();
-        if let Some(offset) = find_near(byte, window) {
+        if let Some(offset) = memchr::memchr(byte, window) {
             self.position += offset;
             return Ok(Some(self.position));
         }
@@ -347,13 +340,4 @@ fn short_header(kind: u8, input: &[u8]) -> Option<(usize, &[u8])> {
         [a, b, c, b'\r', b'\n', rest @ ..] => Some((digit(a)? * 100 + digit(b)? * 10 + digit(c)?, rest)),
         _ => None,
     }
-}
-
-/// `memchr` with a fast path for short distances: a count line has four or five bytes.
-fn find_near(byte: u8, window: &[u8]) -> Option<usize> {
-    let (near, far) = window.split_at(window.len().min(8));
-    if let Some(at) = near.iter().position(|&candidate| candidate == byte) {
-        return Some(at);
-    }
-    memchr::memchr(byte, far).map(|at| near.len() + at)
 }

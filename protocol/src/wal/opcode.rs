@@ -96,21 +96,17 @@ impl Opcode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DeleteReason {
     /// A command deleted the key.
-    Command,
+    Command = 0,
     /// The server evicted the key at the memory limit.
-    Evicted,
+    Evicted = 1,
     /// A shard removed the key during a move of its slot.
-    Moved,
+    Moved = 2,
 }
 
 impl DeleteReason {
     /// The byte on disk.
     pub const fn to_byte(self) -> u8 {
-        match self {
-            DeleteReason::Command => 0,
-            DeleteReason::Evicted => 1,
-            DeleteReason::Moved => 2,
-        }
+        self as u8
     }
 
     /// Returns `None` for an unknown reason.
@@ -128,21 +124,17 @@ impl DeleteReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EpochReason {
     /// A primary started.
-    Start,
+    Start = 0,
     /// A replica was promoted.
-    Promotion,
+    Promotion = 1,
     /// A log was restored into a new directory.
-    Restore,
+    Restore = 2,
 }
 
 impl EpochReason {
     /// The byte on disk.
     pub const fn to_byte(self) -> u8 {
-        match self {
-            EpochReason::Start => 0,
-            EpochReason::Promotion => 1,
-            EpochReason::Restore => 2,
-        }
+        self as u8
     }
 
     /// Returns `None` for an unknown reason.

@@ -2,7 +2,7 @@
 
 use idem_protocol::command::args::{Glob, is, parse_i64, parse_i64_in, parse_u64};
 use idem_protocol::command::{self, Flags, SubcommandId, errors};
-use idem_protocol::resp::{Args, ProtocolError};
+use idem_protocol::resp::Args;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 
@@ -165,14 +165,6 @@ fn fixed_texts() {
         ),
         (errors::database_out_of_range(), "ERR DB index is out of range"),
         (errors::invalid_cursor(), "ERR invalid cursor"),
-        (
-            errors::unsupported_protocol(),
-            "NOPROTO unsupported protocol version",
-        ),
-        (
-            errors::protocol(ProtocolError::InvalidBulkLength),
-            "ERR Protocol error: invalid bulk length",
-        ),
     ];
     for (found, expected) in texts {
         assert_eq!(found, expected);

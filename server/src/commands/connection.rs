@@ -79,7 +79,7 @@ pub(super) fn hello<'a>(
         protocol = match parse_i64(version) {
             Some(2) => Protocol::Resp2,
             Some(3) => Protocol::Resp3,
-            Some(_) => return Err(errors::unsupported_protocol()),
+            Some(_) => return Err("NOPROTO unsupported protocol version".into()),
             None => return Err("ERR Protocol version is not an integer or out of range".into()),
         };
     }
