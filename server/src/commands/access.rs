@@ -107,7 +107,7 @@ pub(super) fn log_in(
 }
 
 /// Gives every client the current version of its user. `change` is the line for the server's log.
-pub(super) fn users_changed(context: &mut Context<'_>, change: String) {
+pub(super) fn users_changed(context: &mut Context<'_>, change: &str) {
     let users = &context.state.acl.users;
     let outdated = context.state.clients.active(None).filter_map(|client| {
         let old = client.login.user()?;
@@ -120,7 +120,8 @@ pub(super) fn users_changed(context: &mut Context<'_>, change: String) {
     for (client, user) in outdated.collect::<Vec<_>>() {
         assign(&client, user, context);
     }
-    context.defer(ServerAction::UsersChanged(change));
+    context.state.client_log.users_changed(context.client, change);
+    context.defer(ServerAction::CloseLinks(None));
 }
 
 /// Sets a client's user. Closes the connection if the user was deleted or may not hold the client's subscriptions.

@@ -63,7 +63,7 @@ fn set_user<'a>(request: Request<'_>, context: &mut Context<'_>) -> CommandResul
     users
         .insert(user, context.state.config.options())
         .map_err(|error| format!("ERR {error}"))?;
-    users_changed(context, format!("ACL SETUSER {}", excerpt(name)));
+    users_changed(context, &format!("ACL SETUSER {}", excerpt(name)));
     Ok(Reply::Ok)
 }
 
@@ -75,7 +75,7 @@ fn delete_users<'a>(request: Request<'_>, context: &mut Context<'_>) -> CommandR
     let users = &mut context.state.acl.users;
     let deleted: Vec<_> = names.iter().filter(|name| users.remove(name)).collect();
     if !deleted.is_empty() {
-        users_changed(context, format!("ACL DELUSER {}", excerpt(&deleted.join(&b' '))));
+        users_changed(context, &format!("ACL DELUSER {}", excerpt(&deleted.join(&b' '))));
     }
     Ok(Reply::Int(count(deleted.len())))
 }
@@ -84,7 +84,7 @@ fn load<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     context.state.acl.users = acl::load(&users_file(context)?, context.state.config.options()).map_err(|error| {
         format!("ERR {error}. WARNING: ACL errors detected, no change to the previously active ACL rules was performed")
     })?;
-    users_changed(context, "ACL LOAD".to_owned());
+    users_changed(context, "ACL LOAD");
     Ok(Reply::Ok)
 }
 

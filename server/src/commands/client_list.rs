@@ -133,9 +133,8 @@ pub(super) fn kill<'a>(request: Request<'a>, context: &mut Context<'_>) -> Comma
         ..
     } = filter
     {
-        context.defer(ServerAction::CloseLinks(
-            String::from_utf8_lossy(name).into_owned(),
-        ));
+        let user = String::from_utf8_lossy(name).into_owned();
+        context.defer(ServerAction::CloseLinks(Some(user)));
     }
     match (is_old_form, killed) {
         (true, 0) => Err("ERR No such client".into()),

@@ -1,5 +1,8 @@
 //! `CONFIG GET`, `SET` and `RESETSTAT`. SET lasts until the process exits.
 
+use std::rc::Rc;
+use std::time::Instant;
+
 use idem_engine::{Request, limits};
 use idem_protocol::command::SubcommandId;
 use idem_protocol::command::args::Glob;
@@ -9,15 +12,15 @@ use idem_protocol::resp::encode::Reply;
 
 use super::access::users_changed;
 use super::context::Context;
-use super::reply::CommandResult;
-use crate::clients::clients_possible;
-use crate::config::Configuration;
+use super::reply::{CommandResult, text};
+use crate::clients::{ClientLine, clients_possible};
+use crate::config::{Options, settings};
 use crate::core::ServerAction;
 
-pub(super) fn execute<'a>(request: Request<'a>, context: &'a mut Context<'_>) -> CommandResult<'a> {
+pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
     let args = limits::names(request.args.tail(2))?;
     match request.subcommand() {
-        Some(SubcommandId::ConfigGet) => return Ok(get(args, &context.state.config)),
+        Some(SubcommandId::ConfigGet) => return Ok(get(args, context.state.config.options())),
         Some(SubcommandId::ConfigSet) => set(args, context)?,
         Some(SubcommandId::ConfigResetstat) => context.defer(ServerAction::ResetStats),
         _ => return Err(errors::syntax()),
@@ -31,34 +34,37 @@ fn set(args: Args<'_>, context: &mut Context<'_>) -> Result<(), Text> {
         return Err(errors::syntax());
     }
     let pairs: Vec<_> = args.iter().zip(args.iter().skip(1)).step_by(2).collect();
-    let maxclients = context.state.config.options().maxclients;
-    let changes = context.state.config.check(&pairs, &|options| {
+    let old = Rc::clone(context.state.config.options());
+    let rows = context.state.config.set(&pairs, &|options| {
         let possible = clients_possible(options);
-        (options.maxclients > possible.max(maxclients)).then(|| {
+        (options.maxclients > possible.max(old.maxclients)).then(|| {
             format!("maxclients: this process may open files for {possible} clients at most (ulimit -n)")
         })
     })?;
-    if !changes.is_empty() {
-        context.state.config.apply(&changes);
-        if changes.iter().any(|(name, _)| name == "requirepass")
-            && context.state.config.options().users_file.is_none()
-        {
-            let password = context.state.config.options().requirepass.expose();
-            context.state.acl.users.set_default_password(password);
-            users_changed(
-                context,
-                "requirepass has replaced the default user's passwords".to_owned(),
-            );
-        }
-        context.defer(ServerAction::Configure(changes));
+    let new = Rc::clone(context.state.config.options());
+    for row in &rows {
+        let line = || tracing::info!("CONFIG SET {} {}", row.name, row.shown(&(row.get)(&new)));
+        context
+            .state
+            .client_log
+            .write(ClientLine::Configured, Instant::now(), line);
     }
+    if rows.iter().any(|row| row.name == "requirepass") && new.users_file.is_none() {
+        context
+            .state
+            .acl
+            .users
+            .set_default_password(new.requirepass.expose());
+        users_changed(context, "requirepass has replaced the default user's passwords");
+    }
+    context.defer(ServerAction::Configure(old));
     Ok(())
 }
 
 /// Lists each matching option once. As in Redis, a name without wildcards is echoed as typed, because clients look the
 /// value up under that spelling.
-fn get<'a>(patterns: Args<'a>, config: &'a Configuration) -> Reply<'a> {
-    let mut left: Vec<_> = config.shown().iter().collect();
+fn get<'a>(patterns: Args<'a>, options: &Options) -> Reply<'a> {
+    let mut left = settings(options);
     let mut found = Vec::new();
     for pattern in patterns.iter() {
         let exact = !pattern.iter().any(|byte| b"*?[".contains(byte));
@@ -71,9 +77,9 @@ fn get<'a>(patterns: Args<'a>, config: &'a Configuration) -> Reply<'a> {
             if matches {
                 // redis_exporter sends `CONFIG GET *`, and crashes unless this value has Redis's four words.
                 let value = if !exact && *name == "client-output-buffer-limit" {
-                    Reply::Owned(format!("normal {value} 0 0").into_bytes())
+                    text(format_args!("normal {value} 0 0"))
                 } else {
-                    Reply::text(value)
+                    text(value)
                 };
                 let name = if exact { pattern } else { name.as_bytes() };
                 found.push((Reply::Bulk(name), value));

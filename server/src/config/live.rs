@@ -1,10 +1,8 @@
 //! The options of a running server, for `CONFIG GET` and `SET`.
 //!
 //! `CONFIG SET` validates a copy of the options with the same checks as startup, so a rejected command changes nothing.
-//! Components either read an option on each use ([`SharedOptions`]) or receive the new value from
-//! `Serving::configure`.
+//! Components either read an option on each use or receive the new value from `Serving::configure`.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -13,10 +11,9 @@ use idem_protocol::command::errors::Text;
 use idem_transport::{Dialer, Tls};
 
 use super::Options;
-use super::changes::Changes;
 use super::cluster::check_cluster_node;
 use super::error::ConfigError;
-use super::settings::{fixed_option, settings};
+use super::settings::fixed_option;
 use super::table::{OptionRow, option, suggestion};
 use super::validate::check;
 
@@ -26,37 +23,10 @@ const VALUE_BYTES_MAX: usize = 4096;
 /// Error messages echo at most this many bytes of an option name.
 const NAME_BYTES_SHOWN: usize = 128;
 
-/// A shared handle to the current options.
-#[derive(Clone, Debug)]
-pub struct SharedOptions(Rc<RefCell<Rc<Options>>>);
-
-impl SharedOptions {
-    fn new(options: Rc<Options>) -> SharedOptions {
-        SharedOptions(Rc::new(RefCell::new(options)))
-    }
-
-    /// The current options.
-    pub fn get(&self) -> Rc<Options> {
-        Rc::clone(&self.0.borrow())
-    }
-
-    /// Whether `options` is still current. This is cheap enough to call for every command.
-    pub fn is_current(&self, options: &Rc<Options>) -> bool {
-        Rc::ptr_eq(&self.0.borrow(), options)
-    }
-
-    fn replace(&self, options: Rc<Options>) {
-        *self.0.borrow_mut() = options;
-    }
-}
-
 /// The current options and their source file.
 #[derive(Clone, Debug)]
 pub struct Configuration {
     options: Rc<Options>,
-    shared: SharedOptions,
-    /// The names and values for CONFIG GET.
-    shown: Vec<(&'static str, String)>,
     /// The file of `--config`.
     file: Option<PathBuf>,
     is_cluster_node: bool,
@@ -67,12 +37,9 @@ pub struct Configuration {
 impl Configuration {
     /// Takes the startup options and the path of the configuration file, if any.
     pub fn new(options: Options, file: Option<PathBuf>) -> Configuration {
-        let options = Rc::new(options);
         Configuration {
             dialer: Dialer::new(None, options.link_login()),
-            shown: settings(&options),
-            shared: SharedOptions::new(Rc::clone(&options)),
-            options,
+            options: Rc::new(options),
             file,
             is_cluster_node: false,
             tls: None,
@@ -112,32 +79,22 @@ impl Configuration {
         &self.options
     }
 
-    /// A handle for tasks that do not borrow the core.
-    pub fn shared(&self) -> SharedOptions {
-        self.shared.clone()
-    }
-
-    /// Names and values as CONFIG GET shows them.
-    pub fn shown(&self) -> &[(&'static str, String)] {
-        &self.shown
-    }
-
     /// The configuration file, empty for none.
     pub fn file_name(&self) -> String {
         let path = self.file.as_ref().map(|path| path.display().to_string());
         path.unwrap_or_default()
     }
 
-    /// Validates the arguments of CONFIG SET without applying them. `machine` returns an error message for options that
-    /// exceed this machine's limits.
+    /// Applies all arguments of CONFIG SET or none, and returns their options. `machine` returns an error message for
+    /// options that exceed this machine's limits.
     ///
     /// # Errors
     /// The error reply, which names the offending option.
-    pub fn check(
-        &self,
+    pub fn set(
+        &mut self,
         pairs: &[(&[u8], &[u8])],
         machine: &dyn Fn(&Options) -> Option<String>,
-    ) -> Result<Changes, Text> {
+    ) -> Result<Vec<&'static OptionRow>, Text> {
         let mut rows: Vec<(&OptionRow, &[u8])> = Vec::new();
         let mut fixed = BTreeSet::new();
         for (name, value) in pairs {
@@ -187,27 +144,9 @@ impl Configuration {
             let named = rows.iter().find(|(row, _)| reason.contains(row.name));
             return Err(failed(named.map_or(first.name, |(row, _)| row.name), &reason));
         }
-        Ok(Changes::new(
-            rows.iter()
-                .map(|(row, _)| (row.name, (row.get)(&options)))
-                .collect(),
-        ))
-    }
-
-    /// Stores the new values.
-    ///
-    /// # Panics
-    /// If `changes` did not come from [`Configuration::check`].
-    pub fn apply(&mut self, changes: &Changes) {
-        let mut options = Options::clone(&self.options);
-        for (name, value) in changes.iter() {
-            let row = option(name).expect("the name was validated");
-            (row.set)(&mut options, value).expect("the value was validated");
-        }
         self.dialer.set_login(options.link_login());
-        self.shown = settings(&options);
         self.options = Rc::new(options);
-        self.shared.replace(Rc::clone(&self.options));
+        Ok(rows.into_iter().map(|(row, _)| row).collect())
     }
 }
 

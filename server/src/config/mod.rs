@@ -4,7 +4,6 @@
 //! [`table`] declares each option once. [`live`] uses the same declarations and checks for CONFIG SET. Validation opens
 //! no directory or socket.
 
-mod changes;
 pub mod cli;
 mod cluster;
 mod error;
@@ -21,12 +20,11 @@ mod validate;
 mod validate_tls;
 mod values;
 
-pub use changes::Changes;
 pub use cli::Flags;
 pub use cluster::check_cluster_node;
 pub(crate) use cluster::is_loopback;
 pub use error::ConfigError;
-pub use live::{Configuration, SharedOptions};
+pub use live::Configuration;
 pub use secret::Secret;
 pub use settings::settings;
 pub use table::Options;

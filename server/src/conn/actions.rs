@@ -19,12 +19,8 @@ impl Connection {
                     self.lingers = true;
                     result = Err(Stopped::Closing);
                 }
-                ServerAction::Configure(changes) => core.serving().configure(&changes),
-                ServerAction::UsersChanged(change) => {
-                    core.state.client_log.users_changed(&self.client, &change);
-                    core.serving().close_revoked_links(None);
-                }
-                ServerAction::CloseLinks(user) => core.serving().close_revoked_links(Some(&user)),
+                ServerAction::Configure(old) => core.serving().configure(&old),
+                ServerAction::CloseLinks(user) => core.serving().close_revoked_links(user.as_deref()),
                 ServerAction::ResetStats => core.serving().reset_statistics(),
                 ServerAction::StartPauseTimer => core.start_pause_timer(),
                 ServerAction::Save => {

@@ -70,8 +70,11 @@ impl Connection {
         }
         loop {
             // The previous command may have changed the limits.
-            self.limits
-                .refresh(&self.shared.options, &self.client.login, self.input_needed <= 1);
+            self.limits.refresh(
+                core.state.config.options(),
+                &self.client.login,
+                self.input_needed <= 1,
+            );
             if !self.has_room() {
                 return Err(Stopped::Backpressure);
             }

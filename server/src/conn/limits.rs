@@ -6,7 +6,7 @@ use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::decode::Limits;
 
 use crate::clients::Login;
-use crate::config::{Options, SharedOptions};
+use crate::config::Options;
 
 /// Redis's limits before login. The longest HELLO has seven arguments.
 pub(super) const BEFORE_LOGIN: Limits = Limits {
@@ -81,14 +81,14 @@ impl ClientLimits {
     /// Picks up a login and changes from CONFIG SET. A partly received command keeps its input limits, so an accepted
     /// length stays valid.
     #[inline(always)]
-    pub(super) fn refresh(&mut self, options: &SharedOptions, login: &Login, between_commands: bool) {
-        if options.is_current(&self.options) && self.is_before_login == login.is_pending() {
+    pub(super) fn refresh(&mut self, options: &Rc<Options>, login: &Login, between_commands: bool) {
+        if Rc::ptr_eq(options, &self.options) && self.is_before_login == login.is_pending() {
             return;
         }
         if between_commands {
-            *self = ClientLimits::new(options.get(), login.is_pending());
+            *self = ClientLimits::new(Rc::clone(options), login.is_pending());
         } else if !self.is_before_login {
-            self.output_bytes = options.get().client_output_buffer_limit;
+            self.output_bytes = options.client_output_buffer_limit;
         }
     }
 }
@@ -98,12 +98,11 @@ mod tests {
     use std::rc::Rc;
 
     use super::{ClientLimits, Login};
-    use crate::config::{Changes, Configuration, Options};
+    use crate::config::{Configuration, Options};
 
     #[test]
     fn a_partial_command_keeps_its_limits() {
         let mut config = Configuration::new(Options::default(), None);
-        let shared = config.shared();
         let mut limits = ClientLimits::new(Rc::clone(config.options()), false);
         let check = |limits: &ClientLimits, query: usize, output: usize| {
             assert_eq!((limits.query_bytes, limits.output_bytes), (query, output));
@@ -114,12 +113,11 @@ mod tests {
             ("client-query-buffer-limit", "2097152"),
             ("client-output-buffer-limit", "3145728"),
         ];
-        config.apply(&Changes::new(
-            changes.map(|(name, value)| (name, value.to_owned())).into(),
-        ));
-        limits.refresh(&shared, &Login::default(), false);
+        let pairs = changes.map(|(name, value)| (name.as_bytes(), value.as_bytes()));
+        config.set(&pairs, &|_| None).unwrap();
+        limits.refresh(config.options(), &Login::default(), false);
         check(&limits, 32 << 20, 3 << 20);
-        limits.refresh(&shared, &Login::default(), true);
+        limits.refresh(config.options(), &Login::default(), true);
         check(&limits, 2 << 20, 3 << 20);
     }
 }

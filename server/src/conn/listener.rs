@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, UnixListener};
 use super::{socket, tls};
 use crate::clients;
 use crate::clients::{Endpoint, UNIX_ADDRESS};
-use crate::core::Shared;
+use crate::core::{Shared, State};
 use crate::os::tcp::BACKLOG;
 use crate::os::unix_socket::SocketFile;
 
@@ -105,13 +105,8 @@ pub(crate) async fn accept(shared: Rc<Shared>, listeners: Rc<[Listener]>) {
 
 /// Closes a client that has not logged in. Such clients must not lock the users out at `maxclients`.
 async fn make_room(shared: &Shared) {
-    let Some(id) = shared
-        .core
-        .borrow()
-        .state
-        .clients
-        .displace(shared.options.get().maxclients)
-    else {
+    let displace = |state: &State| state.clients.displace(state.config.options().maxclients);
+    let Some(id) = displace(&shared.core.borrow().state) else {
         return;
     };
     // The client's task releases the permit when it next runs. Meanwhile, newer clients can log in.
@@ -124,7 +119,9 @@ async fn make_room(shared: &Shared) {
 fn refuse(shared: &Shared, stream: AsyncStream, address: SocketAddr) {
     let state = &mut shared.core.borrow_mut().state;
     state.stats.count_rejected();
-    state.client_log.refused(address, shared.options.get().maxclients);
+    state
+        .client_log
+        .refused(address, state.config.options().maxclients);
     if let Some(socket) = shared.permits.refuse(stream) {
         shared.tasks.spawn(socket::refuse(socket));
     }

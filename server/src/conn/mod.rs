@@ -91,7 +91,8 @@ struct Connection {
 
 /// Serves one connection until it ends.
 async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
-    let limits = ClientLimits::new(shared.options.get(), client.login.is_pending());
+    let options = Rc::clone(shared.core.borrow().state.config.options());
+    let limits = ClientLimits::new(options, client.login.is_pending());
     let mut connection = Connection {
         shared,
         socket,
@@ -187,8 +188,11 @@ impl Connection {
                 self.yield_now().await;
                 continue;
             }
-            self.limits
-                .refresh(&self.shared.options, &self.client.login, self.input_needed <= 1);
+            self.limits.refresh(
+                self.shared.core.borrow().state.config.options(),
+                &self.client.login,
+                self.input_needed <= 1,
+            );
             if self.has_input_in_flight() {
                 self.read_in_flight().await?;
             }

@@ -1,24 +1,23 @@
 //! The effects of server commands that need more than the state: the socket, the threads or the data.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use idem_cluster::role::Change;
 use idem_replica::Address;
 
 use crate::clients::Quorum;
-use crate::config::Changes;
+use crate::config::Options;
 
 /// Work that the connection performs before any other command runs. An action cannot fail: its command has validated it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerAction {
     /// Close this connection after its replies are sent.
     Close,
-    /// Put changed options into effect.
-    Configure(Changes),
-    /// Log this change of users, and close the links that have lost their permission.
-    UsersChanged(String),
-    /// Close the links of this user.
-    CloseLinks(String),
+    /// Put the current options into effect. They have replaced these.
+    Configure(Rc<Options>),
+    /// Close the links that have lost their permission, and those of this user.
+    CloseLinks(Option<String>),
     /// Reset the INFO counters.
     ResetStats,
     /// Schedule the end of the current pause.

@@ -15,7 +15,7 @@
 //! | `snapshot-wal-bytes`, `result-memory-bytes` | with the next core event |
 //! | `log-level`, `slowlog-*` | immediately |
 //!
-//! Nothing here can fail, because [`Configuration::check`](crate::config::Configuration::check) has validated the
+//! Nothing here can fail, because [`Configuration::set`](crate::config::Configuration::set) has validated the
 //! values.
 
 use std::time::Instant;
@@ -27,19 +27,13 @@ use idem_wal::housekeeping::Task;
 
 use super::serving::Serving;
 use crate::clients::{ClientLine, Wait, client_bounds, clients_allowed};
-use crate::config::{Changes, Options, warnings};
+use crate::config::{Options, warnings};
 
 impl Serving<'_> {
-    /// Puts the current options into effect and logs `changes`. The caller must wake the core loop afterwards.
-    pub(crate) fn configure(&mut self, changes: &Changes) {
+    /// Puts the current options into effect, in place of `old`. The caller must wake the core loop afterwards.
+    pub(crate) fn configure(&mut self, old: &Options) {
         let (now, new) = (Instant::now(), self.state.config.options().clone());
-        let old = std::mem::replace(self.applied_options, new.clone());
-        for (name, value) in changes.shown() {
-            self.state.client_log.write(ClientLine::Configured, now, || {
-                tracing::info!("CONFIG SET {name} {value}");
-            });
-        }
-        let warned = warnings(&old);
+        let warned = warnings(old);
         for warning in warnings(&new)
             .into_iter()
             .filter(|warning| !warned.contains(warning))
@@ -87,7 +81,7 @@ impl Serving<'_> {
         }
         self.state.slowlog.limit(new.slowlog_max_len);
         self.state.levels.set(new.log_level.into());
-        if client_limits(&new) != client_limits(&old) {
+        if client_limits(&new) != client_limits(old) {
             self.state.clients.wake_all();
         }
     }

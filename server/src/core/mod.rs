@@ -40,7 +40,6 @@ mod space;
 mod state;
 mod timers;
 
-use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use idem_cluster::role::Event as RoleEvent;
@@ -60,7 +59,6 @@ pub use self::shutdown::ShutdownState;
 pub use self::state::{Phase, State};
 use self::timers::Timers;
 use crate::clients::Wait;
-use crate::config::Options;
 
 /// The mutable state of a run.
 pub(crate) struct Core {
@@ -73,8 +71,6 @@ pub(crate) struct Core {
     backend: Option<Backend>,
     timers: Timers,
     ending: Option<Ending>,
-    /// The options as of the last [`Serving::configure`]. They lag behind the state only until a command has committed.
-    applied_options: Rc<Options>,
 }
 
 impl Core {
@@ -84,7 +80,6 @@ impl Core {
         Core {
             node,
             log: ServerLog::unopened(),
-            applied_options: Rc::clone(state.config.options()),
             state,
             backend: None,
             timers: Timers::new(),
@@ -118,7 +113,6 @@ impl Core {
             state: &mut self.state,
             backend: self.backend.as_mut().expect("the log is open"),
             timers: &mut self.timers,
-            applied_options: &mut self.applied_options,
             ending: &mut self.ending,
         }
     }

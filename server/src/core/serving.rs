@@ -3,7 +3,6 @@
 //! Connections borrow the core and run their commands directly. All other changes go through [`Serving::handle`], which
 //! never waits.
 
-use std::rc::Rc;
 use std::time::Instant;
 
 use idem_cluster::role::{Event as RoleEvent, LinkId, Overview};
@@ -23,7 +22,6 @@ use super::shards;
 use super::state::State;
 use super::timers::Timers;
 use crate::clients::{ClientLine, Wait};
-use crate::config::Options;
 use crate::replication::Report;
 
 /// A replica takes a snapshot only after its log has grown. An idle primary appends a Clock record at this interval, so
@@ -48,7 +46,6 @@ pub(crate) struct Serving<'a> {
     pub(super) state: &'a mut State,
     pub(super) backend: &'a mut Backend,
     pub(super) timers: &'a mut Timers,
-    pub(super) applied_options: &'a mut Rc<Options>,
     pub(super) ending: &'a mut Option<Ending>,
 }
 

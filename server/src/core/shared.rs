@@ -8,7 +8,6 @@ use tokio::sync::Notify;
 
 use super::Core;
 use crate::clients::Permits;
-use crate::config::SharedOptions;
 use crate::os::tasks::Tasks;
 use crate::stats::Traffic;
 use crate::stats::stopwatch::tick_length;
@@ -17,7 +16,6 @@ use crate::stats::stopwatch::tick_length;
 pub(crate) struct Shared {
     /// Never borrowed across an await.
     pub(crate) core: RefCell<Core>,
-    pub(crate) options: SharedOptions,
     pub(crate) permits: Rc<Permits>,
     pub(crate) traffic: Rc<Traffic>,
     /// The resolution of the kernel's coarse clock.
@@ -33,7 +31,6 @@ impl Shared {
     /// Wraps `core`.
     pub(crate) fn new(core: Core) -> Rc<Shared> {
         Rc::new(Shared {
-            options: core.state.config.shared(),
             permits: Rc::clone(&core.state.permits),
             traffic: core.state.stats.traffic(),
             core: RefCell::new(core),

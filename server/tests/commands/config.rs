@@ -1,15 +1,9 @@
 //! `CONFIG`.
 
 use idem_engine::Counters;
-use idem_server::config::Changes;
 use idem_server::core::ServerAction;
 
 use crate::commands::support::{World, check, check_in};
-
-fn configure(pairs: &[(&'static str, &str)]) -> ServerAction {
-    let pairs = pairs.iter().map(|(name, value)| (*name, value.to_string()));
-    ServerAction::Configure(Changes::new(pairs.collect()))
-}
 
 #[test]
 fn get_lists_each_matching_option_once() {
@@ -41,10 +35,12 @@ fn only_a_valid_command_creates_an_action() {
         );
     }
     check_in(&mut world, r#"CONFIG GET timeout => ["timeout" "0"]"#);
+    let old = world.state.config.options().clone();
     let result = world.line("CONFIG SET timeout 60 maxclients 30");
-    assert_eq!(
-        result.actions,
-        [configure(&[("timeout", "60"), ("maxclients", "30")])]
+    assert_eq!(result.actions, [ServerAction::Configure(old)]);
+    check_in(
+        &mut world,
+        r#"CONFIG GET timeout maxclients => ["timeout" "60" "maxclients" "30"]"#,
     );
     assert_eq!(world.line("CONFIG RESETSTAT").actions, [ServerAction::ResetStats]);
     assert!(world.node.counters().commands > 0);
