@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use idem_engine::Durability;
-use idem_server::config::{self, Flags, LogFormat, LogLevel, Options, file};
+use idem_server::config::{self, Flags, LogFormat, Options, file};
 
 /// Loads the options from the contents of a file and from flags.
 fn load(file: Option<&str>, flags: &[&str]) -> Result<Options, String> {
@@ -92,7 +92,7 @@ fn flags() {
         o.snapshot_wal_bytes = 4096
     });
     check(None, &["--log-level", "debug", "--log-format", "json"], |o| {
-        o.log_level = LogLevel::Debug;
+        o.log_level = tracing::level_filters::LevelFilter::DEBUG;
         o.log_format = LogFormat::Json;
     });
     check(None, &["--slowlog-log-slower-than", "-1"], |o| {

@@ -30,7 +30,7 @@ pub use settings::settings;
 pub use table::Options;
 pub use validate::{check, warnings};
 pub(crate) use values::sync_policy;
-pub use values::{Announced, DebugAccess, LogFormat, LogLevel};
+pub use values::{Announced, DebugAccess, LogFormat};
 
 /// Builds the options from the flags and the `--config` file.
 ///

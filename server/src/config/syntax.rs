@@ -11,17 +11,13 @@ use idem_replica::Address;
 use super::secret::Secret;
 use super::size::{format_size, parse_size};
 
-/// The type of an option's value.
+/// The types of values that the flags, CONFIG GET and the slow log treat differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A string: a path, an address or one of a few choices.
+    /// Any other value, such as a number, a size, a path or one of a few choices.
     Text,
     /// A password, which is never shown.
     Secret,
-    /// An integer.
-    Number,
-    /// A number of bytes, with an optional unit.
-    Size,
     /// Yes or no. The flag alone means yes; the file uses `true` or `false`.
     Switch,
 }
@@ -90,8 +86,6 @@ impl<T: Copy + PartialEq> Syntax<T> for Choice<T> {
 pub(super) struct Number<T>(pub(super) T, pub(super) T);
 
 impl<T: FromStr + PartialOrd + Display> Syntax<T> for Number<T> {
-    const KIND: Kind = Kind::Number;
-
     fn parse(&self, text: &str) -> Result<T, String> {
         let Number(min, max) = self;
         // `parse` alone would accept a leading plus sign.
@@ -111,8 +105,6 @@ impl<T: FromStr + PartialOrd + Display> Syntax<T> for Number<T> {
 pub(super) struct Size(pub(super) u64, pub(super) u64);
 
 impl<T: TryFrom<u64> + Display> Syntax<T> for Size {
-    const KIND: Kind = Kind::Size;
-
     fn parse(&self, text: &str) -> Result<T, String> {
         let bytes = parse_size(text)?;
         if !(self.0..=self.1).contains(&bytes) {
@@ -131,8 +123,6 @@ impl<T: TryFrom<u64> + Display> Syntax<T> for Size {
 pub(super) struct NormalClass(pub(super) Size);
 
 impl Syntax<usize> for NormalClass {
-    const KIND: Kind = Kind::Size;
-
     fn parse(&self, text: &str) -> Result<usize, String> {
         let size = text
             .strip_prefix("normal ")
@@ -149,8 +139,6 @@ impl Syntax<usize> for NormalClass {
 pub(super) struct Seconds;
 
 impl Syntax<Duration> for Seconds {
-    const KIND: Kind = Kind::Number;
-
     fn parse(&self, text: &str) -> Result<Duration, String> {
         Number(0, u32::MAX.into()).parse(text).map(Duration::from_secs)
     }
@@ -164,8 +152,6 @@ impl Syntax<Duration> for Seconds {
 pub(super) struct Permissions;
 
 impl Syntax<u32> for Permissions {
-    const KIND: Kind = Kind::Number;
-
     fn parse(&self, text: &str) -> Result<u32, String> {
         u32::from_str_radix(text, 8)
             .ok()

@@ -17,6 +17,7 @@ use std::time::Duration;
 use idem_engine::{Durability, EvictionPolicy};
 use idem_protocol::idem::TTL_MS_CEILING;
 use idem_transport::{Address, ClientAuth, NodeAddress, TlsFiles};
+use tracing::level_filters::LevelFilter;
 
 use super::row::{IMMUTABLE, MUTABLE, Row, choices, kind, options};
 use super::secret::Secret;
@@ -26,7 +27,7 @@ use super::syntax::{
     address, host, ip_address, not_empty, printable, user_name,
 };
 use super::values::{
-    Announced, CLIENT_AUTHS, DURABILITIES, DebugAccess, LogFormat, LogLevel, parse_name, parse_nodes,
+    Announced, CLIENT_AUTHS, DURABILITIES, DebugAccess, LOG_LEVELS, LogFormat, parse_name, parse_nodes,
 };
 
 const KB: u64 = 1 << 10;
@@ -255,7 +256,7 @@ options! {
 
     /// Lowest severity to log
     "log-level" "LEVEL", default "info", MUTABLE
-        => log_level: LogLevel as Choice(LogLevel::ALL);
+        => log_level: LevelFilter as Choice(LOG_LEVELS);
 
     /// Format of log lines on stderr
     "log-format" "FORMAT", default "text", IMMUTABLE

@@ -45,42 +45,14 @@ impl DebugAccess {
     }
 }
 
-impl From<LogLevel> for LevelFilter {
-    fn from(level: LogLevel) -> LevelFilter {
-        match level {
-            LogLevel::Error => LevelFilter::ERROR,
-            LogLevel::Warn => LevelFilter::WARN,
-            LogLevel::Info => LevelFilter::INFO,
-            LogLevel::Debug => LevelFilter::DEBUG,
-            LogLevel::Trace => LevelFilter::TRACE,
-        }
-    }
-}
-
-/// The lowest severity that is logged to stderr.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogLevel {
-    /// Failures that need an operator.
-    Error,
-    /// Also conditions that may lead to failures.
-    Warn,
-    /// Also starts, stops, snapshots, dropped clients.
-    Info,
-    /// Also each connection.
-    Debug,
-    /// Everything.
-    Trace,
-}
-
-impl LogLevel {
-    pub(super) const ALL: &[(&str, Self)] = &[
-        ("error", Self::Error),
-        ("warn", Self::Warn),
-        ("info", Self::Info),
-        ("debug", Self::Debug),
-        ("trace", Self::Trace),
-    ];
-}
+/// The lowest severity that is logged to stderr. `debug` adds each connection.
+pub(super) const LOG_LEVELS: &[(&str, LevelFilter)] = &[
+    ("error", LevelFilter::ERROR),
+    ("warn", LevelFilter::WARN),
+    ("info", LevelFilter::INFO),
+    ("debug", LevelFilter::DEBUG),
+    ("trace", LevelFilter::TRACE),
+];
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -80,7 +80,7 @@ impl Serving<'_> {
             self.drive(RoleEvent::LoginChanged);
         }
         self.state.slowlog.limit(new.slowlog_max_len);
-        self.state.levels.set(new.log_level.into());
+        self.state.levels.set(new.log_level);
         if client_limits(&new) != client_limits(old) {
             self.state.clients.wake_all();
         }

@@ -39,7 +39,7 @@ pub fn main(mut settings: Settings) -> Exit {
         Ok(options) => options,
         Err(error) => return fail(Exit::Usage, &error.to_string()),
     };
-    let levels = logging::install(options.log_level.into(), options.log_format == LogFormat::Json);
+    let levels = logging::install(options.log_level, options.log_format == LogFormat::Json);
     for warning in config::warnings(&options) {
         tracing::warn!("{warning}");
     }
