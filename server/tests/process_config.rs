@@ -80,7 +80,7 @@ fn debug_is_refused_by_default() {
 fn debug_sleep_blocks_all_clients() {
     const SLEEP: Duration = Duration::from_millis(1000);
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &["--enable-debug-command", "local"]);
+    let server = Server::start(dir.path(), &["--enable-debug-command", "yes"]);
     let (mut sleeper, mut other) = (server.connect(), server.connect());
     other.check("SET k v", "+OK\r\n");
     let began = Instant::now();

@@ -16,9 +16,8 @@ use crate::core::ServerAction;
 /// Half of the 60-second client timeouts, so that one sleep drops no client.
 const SLEEP_SECONDS_MAX: f64 = 30.0;
 
-const REFUSED: &str = "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run \
-                       it from a local connection, otherwise you need to set this option in the configuration file, and \
-                       then restart the server.";
+const REFUSED: &str =
+    "ERR DEBUG command not allowed. Restart the server with the option enable-debug-command.";
 
 const HELP: [&str; 5] = [
     "DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -29,8 +28,7 @@ const HELP: [&str; 5] = [
 ];
 
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
-    let access = context.state.config.options().enable_debug_command;
-    if !access.allows(context.client.address.ip()) {
+    if !context.state.config.options().enable_debug_command {
         return Err(REFUSED.into());
     }
     match (request.args.len(), request.arg(1)) {

@@ -30,7 +30,7 @@ pub use settings::settings;
 pub use table::Options;
 pub use validate::{check, warnings};
 pub(crate) use values::sync_policy;
-pub use values::{Announced, DebugAccess, LogFormat};
+pub use values::{Announced, LogFormat};
 
 /// Builds the options from the flags and the `--config` file.
 ///

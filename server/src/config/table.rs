@@ -26,9 +26,7 @@ use super::syntax::{
     Choice, List, NormalClass, Number, Or, Password, Path, Permissions, Seconds, Size, Switch, Syntax, Text,
     address, host, ip_address, not_empty, printable, user_name,
 };
-use super::values::{
-    Announced, CLIENT_AUTHS, DURABILITIES, DebugAccess, LOG_LEVELS, LogFormat, parse_name, parse_nodes,
-};
+use super::values::{Announced, CLIENT_AUTHS, DURABILITIES, LOG_LEVELS, LogFormat, parse_name, parse_nodes};
 
 const KB: u64 = 1 << 10;
 const MB: u64 = 1 << 20;
@@ -292,9 +290,9 @@ options! {
     "protected-mode" "YES|NO", default "yes", IMMUTABLE
         => protected_mode: bool as Switch;
 
-    /// Allow DEBUG, which can block the server for 30 s; local allows only clients on this machine
-    "enable-debug-command" "NO|LOCAL|YES", default "no", IMMUTABLE
-        => enable_debug_command: DebugAccess as Choice(DebugAccess::ALL);
+    /// Allow DEBUG, which can block the server for 30 s
+    "enable-debug-command" "YES|NO", default "no", IMMUTABLE
+        => enable_debug_command: bool as Switch;
 }
 
 /// The row of the option called `name`.
@@ -346,7 +344,6 @@ mod tests {
                 row.default,
                 "yes",
                 "no",
-                "local",
                 "everysec",
                 "debug",
                 "json",

@@ -1,7 +1,6 @@
 //! The types of option values.
 
 use std::fmt;
-use std::net::IpAddr;
 
 use idem_engine::Durability;
 use idem_transport::{Address, ClientAuth, NodeAddress};
@@ -17,31 +16,6 @@ pub(crate) fn sync_policy(appendfsync: Durability) -> Policy {
     match appendfsync {
         Durability::Always => Policy::Always,
         Durability::Everysec => Policy::Everysec,
-    }
-}
-
-/// Which clients may use DEBUG.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DebugAccess {
-    /// No client.
-    No,
-    /// Clients on a loopback address.
-    Local,
-    /// All clients.
-    Yes,
-}
-
-impl DebugAccess {
-    pub(super) const ALL: &[(&str, Self)] = &[("no", Self::No), ("local", Self::Local), ("yes", Self::Yes)];
-
-    /// Whether a client at `address` may use DEBUG.
-    pub fn allows(self, address: IpAddr) -> bool {
-        match self {
-            DebugAccess::No => false,
-            // A local client can have an IPv4-mapped IPv6 address.
-            DebugAccess::Local => address.to_canonical().is_loopback(),
-            DebugAccess::Yes => true,
-        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use idem_protocol::resp::Protocol;
 use idem_protocol::{Lsn, command};
-use idem_server::config::{Configuration, DebugAccess, Options};
+use idem_server::config::{Configuration, Options};
 use idem_server::core::ServerAction;
 
 use crate::commands::support::{World, check, check_in};
@@ -266,12 +266,12 @@ fn debug_requires_enable_debug_command() {
     check_in(
         &mut world,
         r#"
-        DEBUG SLEEP 1 => -ERR DEBUG command not allowed. If the enable-debug-command option is set to "local"
+        DEBUG SLEEP 1 => -ERR DEBUG command not allowed. Restart the server with the option enable-debug-command.
         DEBUG HELP => -ERR DEBUG command not allowed.
         "#,
     );
     let options = Options {
-        enable_debug_command: DebugAccess::Yes,
+        enable_debug_command: true,
         ..Options::default()
     };
     world.state.config = Configuration::new(options, None);
