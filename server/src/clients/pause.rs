@@ -1,7 +1,7 @@
 //! The state of `CLIENT PAUSE`, which holds back writes.
 //!
-//! A paused command has no effect yet. It stays in the query buffer and runs when the pause ends. Keys still expire
-//! during a pause.
+//! A paused command has no effect yet. It stays in the query buffer and runs at the first tick after the pause. Keys
+//! still expire during a pause.
 
 use idem_engine::Session;
 use idem_protocol::UnixMs;
@@ -13,8 +13,8 @@ pub struct Pause(Option<UnixMs>);
 
 impl Pause {
     /// Starts or extends a pause. As in Redis, overlapping pauses last until the later end.
-    pub fn begin(&mut self, until: UnixMs, now: UnixMs) {
-        self.0 = self.0.max(Some(until)).filter(|end| now < *end);
+    pub fn begin(&mut self, until: UnixMs) {
+        self.0 = self.0.max(Some(until));
     }
 
     /// Ends the pause.
@@ -22,9 +22,9 @@ impl Pause {
         self.0 = None;
     }
 
-    /// The end of the pause, which may be in the past.
-    pub fn until(&self) -> Option<UnixMs> {
-        self.0
+    /// Whether the time is over, but the paused commands still wait.
+    pub fn has_expired(&self, now: UnixMs) -> bool {
+        self.0.is_some_and(|end| now >= end)
     }
 
     /// The milliseconds left, or 0 without a pause.
@@ -60,12 +60,12 @@ mod tests {
             (20, 30, Some(30)),
             (30, 20, Some(30)),
             (12, 15, Some(15)),
-            (12, 13, None),
+            (12, 13, Some(13)),
         ] {
             let mut pause = Pause::default();
-            pause.begin(UnixMs::new(first), UnixMs::new(10));
-            pause.begin(UnixMs::new(second), UnixMs::new(13));
-            assert_eq!(pause.until(), until.map(UnixMs::new), "{first}, {second}");
+            pause.begin(UnixMs::new(first));
+            pause.begin(UnixMs::new(second));
+            assert_eq!(pause.0, until.map(UnixMs::new), "{first}, {second}");
         }
     }
 }

@@ -13,7 +13,6 @@ use super::context::Context;
 use super::reply::{CommandResult, int};
 use super::wait::parse_durability;
 use crate::clients::{ClientState, Wait};
-use crate::core::ServerAction;
 
 /// Maximum length of a client name, library name or library version. Unlike in Redis, their memory is bounded.
 const NAME_BYTES_MAX: usize = 1024;
@@ -87,8 +86,6 @@ fn pause(request: Request<'_>, context: &mut Context<'_>) -> Result<(), Text> {
     }
     // Add a millisecond, because the current one may be almost over.
     let until = if ms == 0 { until } else { until + 1 };
-    let until = UnixMs::new(until.min(UnixMs::MAX.get()));
-    context.state.pause.begin(until, request.now);
-    context.defer(ServerAction::StartPauseTimer);
+    context.state.pause.begin(UnixMs::new(until));
     Ok(())
 }

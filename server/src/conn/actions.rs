@@ -22,7 +22,6 @@ impl Connection {
                 ServerAction::Configure(old) => core.serving().configure(&old),
                 ServerAction::CloseLinks(user) => core.serving().close_revoked_links(user.as_deref()),
                 ServerAction::ResetStats => core.serving().reset_statistics(),
-                ServerAction::StartPauseTimer => core.start_pause_timer(),
                 ServerAction::Save => {
                     core.state.snapshots.request(Some(self.client.id));
                     result = Err(self.block(core, Wait::Background, false));

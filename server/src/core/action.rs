@@ -20,8 +20,6 @@ pub enum ServerAction {
     CloseLinks(Option<String>),
     /// Reset the INFO counters.
     ResetStats,
-    /// Schedule the end of the current pause.
-    StartPauseTimer,
     /// Start a snapshot, and reply when it is done.
     Save,
     /// Start a snapshot, or schedule one after the running one.

@@ -40,7 +40,7 @@ mod space;
 mod state;
 mod timers;
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use idem_cluster::role::Event as RoleEvent;
 use idem_engine::Node;
@@ -129,12 +129,7 @@ impl Core {
     }
 
     fn check_timeouts(&mut self, now: Instant) {
-        if self
-            .state
-            .pause
-            .until()
-            .is_some_and(|until| self.state.clock.now() >= until)
-        {
+        if self.state.pause.has_expired(self.state.clock.now()) {
             self.end_pause();
         }
         if self.timers.take_sweep(now) {
@@ -163,20 +158,8 @@ impl Core {
                 .is_some_and(|backend| backend.commit.is_free())
     }
 
-    /// Schedules a timer for the end of the current pause.
-    pub(crate) fn start_pause_timer(&mut self) {
-        let left = self.state.pause.until().map(|until| {
-            let ms = until.get().saturating_sub(self.state.clock.now().get());
-            // Add a millisecond, because the clock rounds down.
-            Duration::from_millis(ms.saturating_add(1))
-        });
-        self.timers
-            .set_pause_end(left.and_then(|left| Instant::now().checked_add(left)));
-    }
-
     fn end_pause(&mut self) {
         self.state.pause.end();
-        self.timers.set_pause_end(None);
         self.state.clients.waits.wake(Wait::Pause);
     }
 

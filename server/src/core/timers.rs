@@ -14,7 +14,6 @@ pub(super) struct Timers {
     sweep_at: Instant,
     /// Present on a cluster node.
     role_tick_at: Option<Instant>,
-    pause_ends: Option<Instant>,
     shutdown_deadline: Option<Instant>,
 }
 
@@ -24,7 +23,6 @@ impl Timers {
             tick_at: None,
             sweep_at: Instant::now() + SWEEP_EVERY,
             role_tick_at: None,
-            pause_ends: None,
             shutdown_deadline: None,
         }
     }
@@ -67,10 +65,6 @@ impl Timers {
         is_due
     }
 
-    pub(super) fn set_pause_end(&mut self, at: Option<Instant>) {
-        self.pause_ends = at;
-    }
-
     pub(super) fn set_shutdown_deadline(&mut self, at: Instant) {
         self.shutdown_deadline = Some(at);
     }
@@ -78,9 +72,7 @@ impl Timers {
     /// The earliest deadline, including `others`.
     pub(super) fn next(&self, others: [Option<Instant>; 2], now: Instant) -> Instant {
         // Overdue work waits for another event. Using its deadline would make the loop spin.
-        let later = others
-            .into_iter()
-            .chain([self.shutdown_deadline, self.pause_ends]);
+        let later = others.into_iter().chain([self.shutdown_deadline]);
         let later = later.flatten().filter(|at| *at > now);
         let repeating = self.tick_at.into_iter().chain(self.role_tick_at);
         repeating.chain(later).fold(self.sweep_at, Instant::min)
