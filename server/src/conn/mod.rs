@@ -27,7 +27,6 @@ mod stopped;
 mod time_slice;
 mod tls;
 
-use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
@@ -297,7 +296,7 @@ impl Connection {
             .send(&mut self.socket.stream, &mut self.output, &self.limits)?;
         if sent > 0 {
             self.client.note_stuck(false);
-            add(&self.shared.traffic.output, sent);
+            self.shared.core.borrow_mut().state.stats.count_traffic(0, sent);
         }
         self.client.note_stuck(!self.output.sendable().is_empty());
         self.client
@@ -390,15 +389,11 @@ impl Connection {
             Ok(count) => {
                 self.slice.note_read(count);
                 self.client.note_input();
-                add(&self.shared.traffic.input, count);
+                self.shared.core.borrow_mut().state.stats.count_traffic(count, 0);
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }
         Ok(())
     }
-}
-
-fn add(total: &Cell<u64>, bytes: usize) {
-    total.set(total.get() + u64::try_from(bytes).unwrap_or(0));
 }

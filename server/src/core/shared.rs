@@ -9,7 +9,6 @@ use tokio::sync::Notify;
 use super::Core;
 use crate::clients::Permits;
 use crate::os::tasks::Tasks;
-use crate::stats::Traffic;
 use crate::stats::stopwatch::tick_length;
 
 /// The core, and the few things that a task uses without borrowing it.
@@ -17,7 +16,6 @@ pub(crate) struct Shared {
     /// Never borrowed across an await.
     pub(crate) core: RefCell<Core>,
     pub(crate) permits: Rc<Permits>,
-    pub(crate) traffic: Rc<Traffic>,
     /// The resolution of the kernel's coarse clock.
     pub(crate) tick_length: Duration,
     /// Every task that holds this handle.
@@ -32,7 +30,6 @@ impl Shared {
     pub(crate) fn new(core: Core) -> Rc<Shared> {
         Rc::new(Shared {
             permits: Rc::clone(&core.state.permits),
-            traffic: core.state.stats.traffic(),
             core: RefCell::new(core),
             tick_length: tick_length(),
             tasks: Tasks::default(),

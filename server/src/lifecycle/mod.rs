@@ -40,7 +40,7 @@ pub use self::ready::Ready;
 pub use self::settings::Sabotage;
 pub use self::settings::Settings;
 use self::sockets::Sockets;
-use crate::acl::Acl;
+use crate::acl::{Acl, hex};
 use crate::clients::clients_allowed;
 use crate::config::{Configuration, Options};
 use crate::core::{Phase, State};
@@ -50,7 +50,7 @@ use crate::os::exit::Exit;
 use crate::os::liveness::Liveness;
 use crate::os::signals::Signals;
 use crate::os::systemd;
-use crate::stats::{Identity, run_id};
+use crate::stats::Identity;
 
 /// Runs the server until a signal or SHUTDOWN, inside a local runtime. Calls `on_ready` when the log is first open.
 ///
@@ -85,7 +85,7 @@ pub async fn run(
 
     let addresses = bound.addresses();
     let identity = Identity {
-        run_id: run_id(&random()),
+        run_id: hex(&random::<20>()),
         tcp_port: addresses.for_links(&options).port(),
         ..Identity::default()
     };

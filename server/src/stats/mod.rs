@@ -7,10 +7,8 @@ mod result_reads;
 pub mod slowlog;
 pub(crate) mod stopwatch;
 
-use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,7 +20,7 @@ pub(crate) use self::histograms::Histograms;
 pub(crate) use self::page::{Metric, Page, approximate};
 use self::result_reads::ResultReads;
 
-/// Samples kept for the rates. At one per tick they cover about 1.6 seconds, as in Redis.
+/// Samples kept for the command rate. At one per tick they cover about 1.6 seconds, as in Redis.
 const RATE_SAMPLES: usize = 16;
 
 const SAMPLE_GAP_MIN: Duration = Duration::from_millis(50);
@@ -41,32 +39,15 @@ pub struct Identity {
     pub cluster: ClusterId,
 }
 
-/// Network byte counters.
+/// The counters that `CONFIG RESETSTAT` resets.
 #[derive(Debug, Default)]
-pub struct Traffic {
-    /// Bytes received from clients.
-    pub input: Cell<u64>,
-    /// Bytes sent to clients.
-    pub output: Cell<u64>,
-}
-
-/// The totals at one instant.
-#[derive(Clone, Copy, Debug)]
-struct Sample {
-    at: Instant,
-    commands: u64,
-    input: u64,
-    output: u64,
-}
-
-/// The server's statistics.
-pub struct Stats {
-    pub(crate) result_reads: ResultReads,
-    identity: Identity,
-    traffic: Rc<Traffic>,
-    started: Instant,
+struct Totals {
     accepted: u64,
     rejected: u64,
+    /// Bytes received from clients.
+    input_bytes: u64,
+    /// Bytes sent to clients.
+    output_bytes: u64,
     query_limit_drops: u64,
     output_limit_drops: u64,
     syncs: u64,
@@ -74,15 +55,24 @@ pub struct Stats {
     sync_full: u64,
     sync_partial_ok: u64,
     sync_partial_err: u64,
+    groups: u64,
+    /// The records of these groups.
+    group_records: u64,
+}
+
+/// The server's statistics.
+pub struct Stats {
+    pub(crate) result_reads: ResultReads,
+    identity: Identity,
+    started: Instant,
+    totals: Totals,
     elections_won: u64,
     /// Present if the server has a metrics port.
     histograms: Option<Arc<Histograms>>,
-    groups: u64,
     records: u64,
-    /// The value of `records` at the last reset.
-    records_before: u64,
     sync_usec: Histogram<u64>,
-    samples: VecDeque<Sample>,
+    /// The number of commands at recent instants.
+    samples: VecDeque<(Instant, u64)>,
     log_segments: u64,
     log_bytes: u64,
     log_stalled: bool,
@@ -97,22 +87,11 @@ impl Stats {
         Stats {
             result_reads: ResultReads::new(),
             identity,
-            traffic: Rc::new(Traffic::default()),
             started: Instant::now(),
-            accepted: 0,
-            rejected: 0,
-            query_limit_drops: 0,
-            output_limit_drops: 0,
-            syncs: 0,
-            sync_usec_total: 0,
-            sync_full: 0,
-            sync_partial_ok: 0,
-            sync_partial_err: 0,
+            totals: Totals::default(),
             elections_won: 0,
             histograms: None,
-            groups: 0,
             records: 0,
-            records_before: 0,
             sync_usec: Histogram::new_with_bounds(1, SYNC_USEC_MAX, 2)
                 .expect("the bounds and the precision are valid"),
             samples: VecDeque::with_capacity(RATE_SAMPLES),
@@ -139,9 +118,10 @@ impl Stats {
         self.started.elapsed()
     }
 
-    /// The counters that the connections update.
-    pub fn traffic(&self) -> Rc<Traffic> {
-        Rc::clone(&self.traffic)
+    /// Counts the bytes received from a client and sent to it.
+    pub fn count_traffic(&mut self, input_bytes: usize, output_bytes: usize) {
+        self.totals.input_bytes += input_bytes as u64;
+        self.totals.output_bytes += output_bytes as u64;
     }
 
     /// Also records syncs and groups in `histograms` from now on.
@@ -151,22 +131,22 @@ impl Stats {
 
     /// Counts an accepted connection.
     pub fn count_accepted(&mut self) {
-        self.accepted += 1;
+        self.totals.accepted += 1;
     }
 
     /// Counts a connection rejected by `maxclients`.
     pub fn count_rejected(&mut self) {
-        self.rejected += 1;
+        self.totals.rejected += 1;
     }
 
     /// Counts a connection closed by `client-query-buffer-limit`.
     pub fn count_query_limit(&mut self) {
-        self.query_limit_drops += 1;
+        self.totals.query_limit_drops += 1;
     }
 
     /// Counts a connection closed by `client-output-buffer-limit`.
     pub fn count_output_limit(&mut self) {
-        self.output_limit_drops += 1;
+        self.totals.output_limit_drops += 1;
     }
 
     /// Counts an epoch that this cluster node began.
@@ -176,8 +156,8 @@ impl Stats {
 
     /// Counts a sync that took `usec` microseconds.
     pub fn count_sync(&mut self, usec: u64) {
-        self.syncs += 1;
-        self.sync_usec_total += usec;
+        self.totals.syncs += 1;
+        self.totals.sync_usec_total += usec;
         self.sync_usec.saturating_record(usec.max(1));
         if let Some(histograms) = &self.histograms {
             histograms.sync_seconds.observe(approximate(usec) / 1e6);
@@ -186,14 +166,15 @@ impl Stats {
 
     /// Counts a replica that has joined.
     pub fn count_replica(&mut self, is_copying: bool, had_log: bool) {
-        self.sync_full += u64::from(is_copying);
-        self.sync_partial_ok += u64::from(!is_copying);
-        self.sync_partial_err += u64::from(is_copying && had_log);
+        self.totals.sync_full += u64::from(is_copying);
+        self.totals.sync_partial_ok += u64::from(!is_copying);
+        self.totals.sync_partial_err += u64::from(is_copying && had_log);
     }
 
     /// Counts a written group and its records.
     pub fn count_group(&mut self, records: u64) {
-        self.groups += 1;
+        self.totals.groups += 1;
+        self.totals.group_records += records;
         self.records += records;
         if let Some(histograms) = &self.histograms {
             histograms.group_records.observe(approximate(records));
@@ -202,16 +183,10 @@ impl Stats {
 
     /// Resets totals, averages and rates for `CONFIG RESETSTAT`. Gauges are not reset.
     pub fn reset_totals(&mut self) {
-        (self.accepted, self.rejected) = (0, 0);
-        (self.query_limit_drops, self.output_limit_drops) = (0, 0);
-        (self.syncs, self.sync_usec_total, self.groups) = (0, 0, 0);
-        (self.sync_full, self.sync_partial_ok, self.sync_partial_err) = (0, 0, 0);
-        self.records_before = self.records;
+        self.totals = Totals::default();
         self.sync_usec.reset();
         self.result_reads = ResultReads::new();
         self.samples.clear();
-        self.traffic.input.set(0);
-        self.traffic.output.set(0);
     }
 
     /// Records written by this process.
@@ -250,43 +225,30 @@ impl Stats {
         (self.log_segments, self.log_bytes) = (segments, bytes);
     }
 
-    /// Samples the totals for the rates. The core calls this at least ten times a second.
+    /// Samples the total of commands for their rate. The core calls this at least ten times a second.
     pub fn sample(&mut self, at: Instant, commands: u64) {
         // Background work ticks the core more often, which would shorten the window.
         if self
             .samples
             .back()
-            .is_some_and(|last| at < last.at + SAMPLE_GAP_MIN)
+            .is_some_and(|(last, _)| at < *last + SAMPLE_GAP_MIN)
         {
             return;
         }
         if self.samples.len() == RATE_SAMPLES {
             self.samples.pop_front();
         }
-        let (input, output) = (self.traffic.input.get(), self.traffic.output.get());
-        self.samples.push_back(Sample {
-            at,
-            commands,
-            input,
-            output,
-        });
+        self.samples.push_back((at, commands));
     }
 
-    /// Commands, input bytes and output bytes per second.
-    fn rates(&self) -> (f64, f64, f64) {
-        let (Some(first), Some(last)) = (self.samples.front(), self.samples.back()) else {
-            return (0.0, 0.0, 0.0);
-        };
-        let seconds = last.at.saturating_duration_since(first.at).as_secs_f64();
-        if seconds <= 0.0 {
-            return (0.0, 0.0, 0.0);
+    /// Commands per second.
+    fn command_rate(&self) -> f64 {
+        match (self.samples.front(), self.samples.back()) {
+            (Some((began, first)), Some((ended, last))) if began < ended => {
+                approximate(last.saturating_sub(*first)) / ended.duration_since(*began).as_secs_f64()
+            }
+            _ => 0.0,
         }
-        let rate = |now: u64, then: u64| approximate(now.saturating_sub(then)) / seconds;
-        (
-            rate(last.commands, first.commands),
-            rate(last.input, first.input),
-            rate(last.output, first.output),
-        )
     }
 }
 
@@ -305,18 +267,9 @@ pub fn log_size<S: Storage>(storage: &S) -> io::Result<(u64, u64)> {
     Ok((segments, bytes))
 }
 
-/// 40 hex digits from random bytes: Redis's run id.
-pub fn run_id(random: &[u8; 20]) -> String {
-    use std::fmt::Write;
-    random.iter().fold(String::with_capacity(40), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("writing to a String cannot fail");
-        text
-    })
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Identity, Stats, approximate, run_id};
+    use super::{Identity, Stats, approximate};
     use std::time::{Duration, Instant};
 
     #[test]
@@ -324,11 +277,9 @@ mod tests {
         let mut stats = Stats::new(Identity::default());
         let start = Instant::now();
         for tick in 0..100_u32 {
-            stats.traffic.input.set(u64::from(tick) * 100);
             stats.sample(start + Duration::from_millis(100) * tick, u64::from(tick) * 50);
         }
-        let (commands, input, output) = stats.rates();
-        assert_eq!([commands, input, output].map(f64::round), [500.0, 1000.0, 0.0]);
+        assert_eq!(stats.command_rate().round(), 500.0);
         assert_eq!(approximate(3), 3.0);
     }
 
@@ -338,10 +289,14 @@ mod tests {
         stats.count_accepted();
         stats.count_sync(70);
         stats.count_group(10);
-        stats.traffic.input.set(5);
+        stats.count_traffic(5, 0);
         stats.reset_totals();
         assert_eq!(
-            (stats.accepted, stats.syncs, stats.traffic.input.get()),
+            (
+                stats.totals.accepted,
+                stats.totals.syncs,
+                stats.totals.input_bytes
+            ),
             (0, 0, 0)
         );
         assert_eq!(stats.sync_usec.max(), 0);
@@ -351,11 +306,6 @@ mod tests {
             "changes since the last snapshot are not reset"
         );
         stats.count_group(3);
-        assert_eq!((stats.records - stats.records_before, stats.groups), (3, 1));
-    }
-
-    #[test]
-    fn a_run_id_is_forty_hex_digits() {
-        assert_eq!(run_id(&[0xab; 20]), "ab".repeat(20));
+        assert_eq!((stats.totals.group_records, stats.totals.groups), (3, 1));
     }
 }
