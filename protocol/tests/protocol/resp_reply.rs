@@ -249,6 +249,7 @@ fn malformed_replies() {
         "$-2\r\n",
         "\r\n",
         "+a\n",
+        "+a\rb\r\n",
         "$?\r\n",
         "=3\r\ntxt\r\n",
         "=5\r\ntextt\r\n",

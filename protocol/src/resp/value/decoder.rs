@@ -94,6 +94,7 @@ impl ReplyDecoder {
         };
         let mut used = newline + 1;
         let element = match kind {
+            _ if line.contains(&b'\r') => return Err(malformed),
             b'+' => Element::Scalar(Value::Simple(text(line))),
             b'-' => Element::Scalar(Value::Error(text(line))),
             b':' => Element::Scalar(Value::Int(parse_i64(line).ok_or(malformed)?)),
