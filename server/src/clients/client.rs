@@ -163,16 +163,11 @@ pub struct Client {
 impl Client {
     /// A connection that has just been accepted.
     pub fn new(id: u64, endpoint: Endpoint, now: Instant) -> Client {
-        let Endpoint {
-            address,
-            local,
-            descriptor,
-        } = endpoint;
         Client {
             id,
-            address,
-            local,
-            descriptor,
+            address: endpoint.address,
+            local: endpoint.local,
+            descriptor: endpoint.descriptor,
             accepted: now,
             session: RefCell::default(),
             state: RefCell::default(),
@@ -290,11 +285,6 @@ impl Client {
         (self.query_bytes.get(), self.unsent_bytes.get())
     }
 
-    /// Whether the recorded buffer sizes equal these.
-    pub fn has_buffers(&self, input_bytes: usize, output_bytes: usize) -> bool {
-        self.input_bytes.get() == input_bytes && self.output_bytes.get() == output_bytes
-    }
-
     /// Records the buffer sizes and returns the previous total.
     pub(super) fn set_buffers(&self, input_bytes: usize, output_bytes: usize) -> usize {
         self.input_bytes.replace(input_bytes) + self.output_bytes.replace(output_bytes)
@@ -313,11 +303,6 @@ impl Client {
         } else {
             self.last_input.get().elapsed().as_secs()
         }
-    }
-
-    /// Memory of both buffers, in bytes.
-    pub fn buffers_bytes(&self) -> usize {
-        self.input_bytes.get() + self.output_bytes.get()
     }
 
     /// Checks the timeouts. An `idle_after` of zero disables the idle timeout. As in Redis, subscribers are never idle.

@@ -10,11 +10,16 @@ use idem_protocol::lsn::Lsn;
 use proptest::collection::vec;
 use proptest::{prop_assert_eq, proptest};
 
-use super::{Clients, DropReason, Wait};
+use super::{Client, Clients, DropReason, Wait};
 use crate::clients::{PARTIAL_AFTER, STUCK_AFTER};
 
 fn address() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 9))
+}
+
+fn bytes_of(client: &Client) -> usize {
+    let (input, output) = client.buffers();
+    input + output
 }
 
 #[test]
@@ -159,19 +164,19 @@ fn size_index_agrees_with_a_linear_search() {
     for _ in 0..4000 {
         let index = random(all.len());
         let (input, output) = (random(300), random(300));
-        let before = all[index].buffers_bytes();
+        let before = bytes_of(&all[index]);
         clients.set_buffers(&all[index], input, output);
-        let sum: usize = all.iter().map(|client| client.buffers_bytes()).sum();
+        let sum: usize = all.iter().map(|client| bytes_of(client)).sum();
         assert_eq!(clients.buffers_bytes(), sum);
         let retained = all.iter().filter(|client| client.dropped().is_none());
         let (retained, largest) = retained.fold((0, 0), |(sum, largest), client| {
-            (sum + client.buffers_bytes(), largest.max(client.buffers_bytes()))
+            (sum + bytes_of(client), largest.max(bytes_of(client)))
         });
         assert!(retained <= LIMIT || input + output <= before);
         // Replace the evicted clients. Each was at least as large as every remaining client.
         for client in &mut all {
             if client.dropped() == Some(DropReason::BuffersTotal) {
-                assert!(client.buffers_bytes() >= largest);
+                assert!(bytes_of(client) >= largest);
                 clients.remove(client);
                 *client = clients.add(address(), Instant::now());
                 marked += 1;

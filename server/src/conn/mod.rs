@@ -323,7 +323,7 @@ impl Connection {
     }
 
     fn record_buffers(&self, input_bytes: usize, output_bytes: usize) {
-        if self.client.has_buffers(input_bytes, output_bytes) {
+        if self.client.buffers() == (input_bytes, output_bytes) {
             return;
         }
         self.shared

@@ -51,11 +51,6 @@ impl ReplicaWaits {
         self.holds.is_empty() && self.command.is_none() && self.read_indexes.is_empty()
     }
 
-    /// Whether a WAIT or WAITAOF blocks the next command.
-    fn blocks(&self) -> bool {
-        self.command.is_some()
-    }
-
     /// The next timeout.
     pub(super) fn deadline(&self) -> Option<Instant> {
         if self.is_empty() {
@@ -72,7 +67,7 @@ impl ReplicaWaits {
             // The failover timeout already bounds the wait for a read index.
             .chain(
                 self.abandon_at
-                    .filter(|_| self.blocks() || !self.holds.is_empty()),
+                    .filter(|_| self.command.is_some() || !self.holds.is_empty()),
             )
             .min()
     }

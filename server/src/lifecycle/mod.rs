@@ -35,7 +35,6 @@ use idem_wal::lock::DirLock;
 pub use self::error::StartError;
 use self::load::Loader;
 use self::process::Process;
-pub use self::ready::Ready;
 #[cfg(feature = "sabotage")]
 pub use self::settings::Sabotage;
 pub use self::settings::Settings;
@@ -52,15 +51,11 @@ use crate::os::signals::Signals;
 use crate::os::systemd;
 use crate::stats::Identity;
 
-/// Runs the server until a signal or SHUTDOWN, inside a local runtime. Calls `on_ready` when the log is first open.
+/// Runs the server until a signal or SHUTDOWN, inside a local runtime. Prints the ready line when the log is first open.
 ///
 /// # Errors
 /// Returns the error of the first start step that fails.
-pub async fn run(
-    mut options: Options,
-    settings: Settings,
-    on_ready: impl FnOnce(&Ready),
-) -> Result<Exit, StartError> {
+pub async fn run(mut options: Options, settings: Settings) -> Result<Exit, StartError> {
     let acl = Acl::at_start(&options).map_err(StartError::usage)?;
     options.maxclients = clients_allowed(&options);
     let tls = sockets::load_tls(&options)?;
@@ -94,8 +89,14 @@ pub async fn run(
     let mut state = State::new(Phase::Loading, config, acl, identity);
     state.levels = settings.levels.clone();
     let loader = Loader::new(lock, existed, &state, settings.clone());
-    let process = Process::new(settings, addresses, listeners, metrics);
-    process.serve(state, loader, signals, liveness, on_ready).await
+    let process = Process {
+        #[cfg(feature = "sabotage")]
+        sabotage: settings.sabotage,
+        addresses,
+        listeners: listeners.into(),
+        metrics,
+    };
+    process.serve(state, loader, signals, liveness).await
 }
 
 /// Locks the data directory and binds the port. The flag is true if the directory already existed.

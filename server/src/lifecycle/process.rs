@@ -13,7 +13,6 @@ use tokio::sync::oneshot;
 use super::error::StartError;
 use super::load::{Loaded, Loader, Recovery, node_config};
 use super::ready::Ready;
-use super::settings::Settings;
 use super::sockets::Addresses;
 use super::{copy, shutdown};
 use crate::config::Options;
@@ -30,27 +29,14 @@ use crate::snapshot::Snapshots;
 
 /// The state that outlives a restart inside the process, besides the [`Loader`].
 pub(super) struct Process {
-    settings: Settings,
-    addresses: Addresses,
-    listeners: Rc<[Listener]>,
-    metrics: Option<MetricsPort>,
+    #[cfg(feature = "sabotage")]
+    pub(super) sabotage: super::settings::Sabotage,
+    pub(super) addresses: Addresses,
+    pub(super) listeners: Rc<[Listener]>,
+    pub(super) metrics: Option<MetricsPort>,
 }
 
 impl Process {
-    pub(super) fn new(
-        settings: Settings,
-        addresses: Addresses,
-        listeners: Vec<Listener>,
-        metrics: Option<MetricsPort>,
-    ) -> Process {
-        Process {
-            settings,
-            addresses,
-            listeners: listeners.into(),
-            metrics,
-        }
-    }
-
     /// Runs until the process must exit.
     pub(super) async fn serve(
         mut self,
@@ -58,9 +44,8 @@ impl Process {
         mut loader: Loader,
         signals: Signals,
         liveness: Liveness,
-        on_ready: impl FnOnce(&Ready),
     ) -> Result<Exit, StartError> {
-        let mut on_ready = Some(on_ready);
+        let mut is_announced = false;
         let mut core_loop = CoreLoop::new(self.begin_run(state, loader.stored_control()), signals, liveness);
         loop {
             let began = Instant::now();
@@ -71,7 +56,9 @@ impl Process {
             loader = returned;
             let ready = self.open(&core_loop, &loader, loaded, began)?;
             if !core_loop.is_shutting_down() {
-                on_ready.take().into_iter().for_each(|announce| announce(&ready));
+                if !std::mem::replace(&mut is_announced, true) {
+                    ready.print();
+                }
                 tracing::info!("{ready}");
                 systemd::ready(ready.address);
             }
@@ -182,13 +169,13 @@ impl Process {
             )?;
         #[cfg(feature = "sabotage")]
         {
-            backend.ignores_epochs = self.settings.sabotage.follower_ignores_epoch;
-            backend.removes_listed_results = self.settings.sabotage.removes_listed_results;
+            backend.ignores_epochs = self.sabotage.follower_ignores_epoch;
+            backend.removes_listed_results = self.sabotage.removes_listed_results;
         }
         let path = backend.path();
         core.open(node, log, backend);
         #[cfg(feature = "sabotage")]
-        core.node.set_sabotage(self.settings.sabotage.node);
+        core.node.set_sabotage(self.sabotage.node);
         drop(core);
         if let Some(own) = own.filter(|_| options.cluster_enabled) {
             Moves::start(shared, self.ports(own, &options));

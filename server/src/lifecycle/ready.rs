@@ -1,5 +1,6 @@
 //! The ready line.
 
+use std::io::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,27 +9,35 @@ use idem_protocol::{Epoch, Lsn};
 
 /// The line that the server prints on stdout when its log is open.
 #[derive(Clone, Debug)]
-pub struct Ready {
+pub(super) struct Ready {
     /// The plaintext address, or the TLS address with `port off`. Without either, its port is 0.
-    pub address: SocketAddr,
+    pub(super) address: SocketAddr,
     /// The TLS address.
-    pub tls: Option<SocketAddr>,
+    pub(super) tls: Option<SocketAddr>,
     /// The path of the Unix socket.
-    pub unixsocket: Option<PathBuf>,
+    pub(super) unixsocket: Option<PathBuf>,
     /// `primary`, `replica` or `witness`. A data node of a cluster always starts as a replica.
-    pub role: &'static str,
+    pub(super) role: &'static str,
     /// The epoch of the last EpochStart.
-    pub epoch: Epoch,
+    pub(super) epoch: Epoch,
     /// The end of the log.
-    pub lsn: Lsn,
+    pub(super) lsn: Lsn,
     /// Records recovered.
-    pub records: u64,
+    pub(super) records: u64,
     /// The duration of the start.
-    pub took: Duration,
+    pub(super) took: Duration,
     /// The address of the metrics port.
-    pub metrics: Option<SocketAddr>,
+    pub(super) metrics: Option<SocketAddr>,
     /// The data directory.
-    pub dir: String,
+    pub(super) dir: String,
+}
+
+impl Ready {
+    /// A closed stdout does not stop the server.
+    pub(super) fn print(&self) {
+        let mut out = std::io::stdout();
+        let _ = writeln!(out, "{self}").and_then(|()| out.flush());
+    }
 }
 
 impl std::fmt::Display for Ready {

@@ -7,33 +7,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// The server shut down on request and wrote the clean mark.
-    Clean,
+    Clean = 0,
     /// A failure at run time: port in use, directory not writable, no space at the start, a failed sync.
-    Failure,
+    Failure = 1,
     /// A usage or configuration error. This includes a `dir` that is a file and a log that needs more databases.
-    Usage,
+    Usage = 2,
     /// Recovery refused the data directory; the verdict has been printed.
-    Refused,
+    Refused = 3,
     /// Another process holds the lock of the data directory.
-    Locked,
-}
-
-impl Exit {
-    /// The exit code.
-    pub const fn code(self) -> u8 {
-        match self {
-            Exit::Clean => 0,
-            Exit::Failure => 1,
-            Exit::Usage => 2,
-            Exit::Refused => 3,
-            Exit::Locked => 4,
-        }
-    }
+    Locked = 4,
 }
 
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> ExitCode {
-        ExitCode::from(exit.code())
+        ExitCode::from(exit as u8)
     }
 }
 
@@ -53,7 +40,7 @@ pub fn end_at_once(reason: &str) -> ! {
         std::io::stderr(),
         "FATAL {reason}; the server exits without sending further replies"
     );
-    std::process::exit(i32::from(Exit::Failure.code()))
+    std::process::exit(Exit::Failure as i32)
 }
 
 /// Makes every panic end the process before it unwinds. After a panic of the wal thread, the server would serve reads

@@ -5,7 +5,7 @@ use std::io::Write;
 use tokio::runtime::LocalOptions;
 
 use crate::config::{self, Flags, LogFormat};
-use crate::lifecycle::{Ready, Settings, run};
+use crate::lifecycle::{Settings, run};
 use crate::os::exit::{Exit, exit_on_panic};
 use crate::os::{logging, reload};
 
@@ -52,7 +52,7 @@ pub fn main(mut settings: Settings) -> Exit {
     };
     // The core loop runs as a task because waking the `block_on` future costs a system call.
     let serving = runtime.spawn_local(async move {
-        let result = run(options, settings, announce).await;
+        let result = run(options, settings).await;
         result.unwrap_or_else(|error| fail(error.exit, &error.message))
     });
     let exit = match runtime.block_on(serving) {
@@ -76,10 +76,4 @@ fn use_small_pages() {
 fn fail(exit: Exit, message: &str) -> Exit {
     let _ = writeln!(std::io::stderr(), "idemd: {message}");
     exit
-}
-
-/// Prints the ready line. A closed stdout does not stop the server.
-fn announce(ready: &Ready) {
-    let mut out = std::io::stdout();
-    let _ = writeln!(out, "{ready}").and_then(|()| out.flush());
 }
