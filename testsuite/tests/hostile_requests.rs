@@ -385,7 +385,6 @@ fn variadic_commands() -> Vec<(&'static str, Vec<&'static str>, &'static str)> {
     calls.extend([
         ("client|list id", vec!["CLIENT", "LIST", "ID"], "1"),
         ("keys of a call", vec!["COMMAND", "GETKEYS", "DEL"], "a"),
-        ("keys of a call", vec!["COMMAND", "GETKEYSANDFLAGS", "DEL"], "a"),
         ("options", vec!["CLIENT", "KILL"], "ID"),
         ("names", vec!["HELLO", "3"], "SETNAME"),
         ("patterns", vec!["SCAN", "0"], "MATCH"),

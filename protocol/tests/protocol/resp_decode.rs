@@ -282,7 +282,7 @@ fn releases_memory_after_a_large_command() {
         }
     );
     assert_eq!(decoder.args(&large).len(), 100_000);
-    assert_eq!(&decoder.args(&large)[99_999], b"x");
+    assert_eq!(decoder.args(&large).get(99_999).unwrap(), b"x");
     assert!(decoder.held_bytes() >= 800_000);
     let ping = b"*1\r\n$4\r\nPING\r\n";
     assert_eq!(

@@ -105,12 +105,12 @@ fn no_state_leaks_between_inline_and_array_commands() {
                 consumed: array.len()
             }
         );
-        assert_eq!(&decoder.args(array)[1], b"hi");
+        assert_eq!(decoder.args(array).get(1).unwrap(), b"hi");
         assert_eq!(
             decoder.step(line, &LIMITS),
             Step::Command { consumed: line.len() }
         );
-        assert_eq!(&decoder.args(line)[1], b"a b");
+        assert_eq!(decoder.args(line).get(1).unwrap(), b"a b");
         assert_eq!(decoder.step(b"\r\n", &LIMITS), Step::Empty { consumed: 2 });
         assert!(decoder.args(b"\r\n").is_empty());
     }
