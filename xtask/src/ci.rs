@@ -17,7 +17,7 @@ pub(crate) enum Tier {
     Long,
 }
 
-/// The iteration counts of the long tier. A variable that is already set keeps its value.
+/// The settings of the long tier. A variable that is already set keeps its value.
 const LONG: &[(&str, &str)] = &[
     // Starts of the real server after a SIGKILL.
     ("IDEM_KILL_CYCLES", "300"),
@@ -30,6 +30,8 @@ const LONG: &[(&str, &str)] = &[
     ("IDEM_LONG", "1"),
     // The default profile ends a test after six minutes.
     ("NEXTEST_PROFILE", "long"),
+    // The checks of the chart and the packages fail instead of skipping themselves.
+    ("IDEM_REQUIRE_ALL", "1"),
 ];
 
 /// Runs the checks of `tier` and waits for them.
@@ -37,13 +39,21 @@ pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
     if tier == Tier::Quick {
         return run_script(".ci/run", |command| command);
     }
-    let unset = LONG.iter().filter(|(name, _)| std::env::var_os(name).is_none());
-    run_script(".ci/run", |command| command.envs(unset.copied()))?;
+    let unset = || {
+        LONG.iter()
+            .copied()
+            .filter(|(name, _)| std::env::var_os(name).is_none())
+    };
+    run_script(".ci/run", |command| command.envs(unset()))?;
     let [idemd, ..] = build(&[], &[], ["idemd", "idemctl", "idem-gateway"])?;
     let programs = idemd.parent().expect("a program is in a directory");
-    run_script("packaging/helm/check", |command| command.arg(programs))?;
+    run_script("packaging/helm/check", |command| {
+        command.arg(programs).envs(unset())
+    })?;
     let artifacts = package::run(&package::Options::default())?;
-    run_script("packaging/check/run", |command| command.args(artifacts))
+    run_script("packaging/check/run", |command| {
+        command.args(artifacts).envs(unset())
+    })
 }
 
 fn run_script(script: &str, configure: impl FnOnce(&mut Command) -> &mut Command) -> Result<(), Failure> {
