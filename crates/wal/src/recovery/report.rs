@@ -82,9 +82,6 @@ pub enum FindingKind {
     Warning,
 }
 
-/// The warning that [`LogReport::is_truncated`] looks for.
-pub(super) const TRUNCATED_SEGMENT: &str = "the newest segment is truncated; later records may be missing";
-
 /// A position in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Location {
@@ -111,6 +108,8 @@ pub struct Finding {
     pub known_durable_lsn: Option<Lsn>,
     /// The stored CRC, and the CRC computed from the data.
     pub crcs: Option<(u32, u32)>,
+    /// See [`LogReport::is_truncated`].
+    pub(super) is_truncation: bool,
 }
 
 impl Finding {
@@ -122,6 +121,7 @@ impl Finding {
             lsn: None,
             known_durable_lsn: None,
             crcs: None,
+            is_truncation: false,
         }
     }
 
@@ -240,9 +240,7 @@ pub struct LogReport {
 impl LogReport {
     /// Whether the newest segment file was truncated. The true end of the log is then unknown.
     pub fn is_truncated(&self) -> bool {
-        self.findings
-            .iter()
-            .any(|finding| finding.message == TRUNCATED_SEGMENT)
+        self.findings.iter().any(|finding| finding.is_truncation)
     }
 
     /// The letter of the row.

@@ -10,7 +10,7 @@ use crate::reader::{FrameError, SegmentReader};
 use crate::recovery::cases::{CleanMark, Row};
 use crate::recovery::evidence::{self, AfterEnd};
 use crate::recovery::inventory::Snapshots;
-use crate::recovery::report::{Finding, FindingKind, LogEnd, TRUNCATED_SEGMENT};
+use crate::recovery::report::{Finding, FindingKind, LogEnd};
 use crate::recovery::tail::TailImage;
 use crate::storage::{Dir, Storage};
 
@@ -24,7 +24,9 @@ impl<S: Storage> Scan<'_, S> {
         let left = reader.file_bytes().saturating_sub(reached.offset);
         let no_room = !reached.last_seal && left < FRAME_HEADER_BYTES as u64;
         if no_room || matches!(reached.stop, Some(FrameError::PayloadOutsideFile(_))) {
-            let finding = Finding::new(FindingKind::Warning, TRUNCATED_SEGMENT);
+            let message = "the newest segment is truncated; later records may be missing";
+            let mut finding = Finding::new(FindingKind::Warning, message);
+            finding.is_truncation = true;
             self.findings.push(
                 finding
                     .at(Dir::Wal, &reached.segment.name, reader.file_bytes())
