@@ -33,7 +33,7 @@ const COMMAND_LINES: &str = "get K, set K V, set K V O?, set K V O T, setnx K V,
     ttl K, pttl K, expiretime K, pexpiretime K, hset K F V, \
     hset K F V F V, hset K F*, hmset K F V, hmset K F V F, hsetnx K F V, hincrby K F I, hget K F, hmget K F*, \
     hlen K, hexists K F, hstrlen K F, hkeys K, hvals K, hgetall K, hdel K F*, hscan K C S*, hlen K*, hget K, \
-    hsetnx K F, select D, select 0, select 0, flushdb O?, ping V?, echo V?, config get Q*, time V, debug O, \
+    hsetnx K F, select D, select 0, select 0, flushdb O?, ping V?, echo V?, config get Q*, time V, \
     client getname O?, client O, command O V";
 
 /// The expansions of each letter. `T` is far in the future both as a relative and as an absolute time, because Redis
@@ -237,10 +237,10 @@ fn random_commands_are_counted_as_redis_counts_them() {
     let (mut ours, mut theirs) = (server.connect(), redis.connect());
     let seed = seed(20_261_225);
     let mut rng = Rng::new(seed);
-    // Redis refuses a disabled DEBUG before it runs or queues the command. SCAN looks up keys in some versions.
+    // SCAN looks up keys in some versions.
     let lines: Vec<&str> = COMMAND_LINES
         .split(", ")
-        .filter(|line| !line.starts_with("debug") && !line.starts_with("scan"))
+        .filter(|line| !line.starts_with("scan"))
         .collect();
     for round in 0..400 {
         let mut commands = vec![vec!["config", "resetstat"]];

@@ -2,6 +2,7 @@
 //!
 //! A search asks all known nodes at the same time, so that a silent node delays no other. It also asks the nodes that they
 //! name, because the primary may have joined later. The caller supplies the question and judges the answers.
+//! `walctl fetch` has no RESP client, and finds the primary through the refusals of the replication link.
 
 use std::collections::BTreeMap;
 

@@ -46,7 +46,6 @@ pub enum ErrorCode {
     NoPerm,
     NoProto,
     NoReplicas,
-    NotBusy,
     Oom,
     ReadOnly,
     WrongPass,
@@ -54,7 +53,7 @@ pub enum ErrorCode {
 }
 
 /// Each code with its word.
-pub const ERROR_CODES: [(ErrorCode, &str); 17] = [
+pub const ERROR_CODES: [(ErrorCode, &str); 16] = [
     (ErrorCode::ClusterDown, "CLUSTERDOWN"),
     (ErrorCode::CrossSlot, "CROSSSLOT"),
     (ErrorCode::Err, "ERR"),
@@ -67,7 +66,6 @@ pub const ERROR_CODES: [(ErrorCode, &str); 17] = [
     (ErrorCode::NoPerm, "NOPERM"),
     (ErrorCode::NoProto, "NOPROTO"),
     (ErrorCode::NoReplicas, "NOREPLICAS"),
-    (ErrorCode::NotBusy, "NOTBUSY"),
     (ErrorCode::Oom, "OOM"),
     (ErrorCode::ReadOnly, "READONLY"),
     (ErrorCode::WrongPass, "WRONGPASS"),

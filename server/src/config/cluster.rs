@@ -122,7 +122,7 @@ pub(super) fn check_node_list(options: &Options) -> Result<(), ConfigError> {
 /// Every node of a shard has a peer port and never undoes a commit, like a cluster node.
 pub(super) fn check_shard(options: &Options) -> Result<(), ConfigError> {
     let problem = if options.appendfsync != Durability::Always {
-        "appendfsync must be always on a shard, because other values can undo the move of a slot"
+        "appendfsync must be always on a shard, because everysec can undo the move of a slot"
     } else if options.replicaof.is_some() {
         "replicaof is not allowed on a shard; use cluster-nodes for replicas"
     } else if !options.has_tcp_port() {
@@ -143,7 +143,7 @@ pub(super) fn check_shard(options: &Options) -> Result<(), ConfigError> {
 /// The message names the option that a cluster does not allow.
 pub fn check_cluster_node(options: &Options) -> Result<(), ConfigError> {
     let problem = if options.appendfsync != Durability::Always {
-        "appendfsync must be always on a cluster node, because other values can lose acknowledged writes"
+        "appendfsync must be always on a cluster node, because everysec can lose acknowledged writes"
     } else if options.replicaof.is_some() {
         "replicaof is not allowed on a cluster node, because the cluster chooses the primary; remove the option"
     } else if options.port.is_none() && !options.tls_replication {

@@ -187,7 +187,7 @@ options! {
     "maxmemory-policy" "POLICY", default "noeviction", MUTABLE
         => maxmemory_policy: EvictionPolicy as Choice(&EvictionPolicy::ALL);
 
-    /// Number of keys to sample per eviction (1 to 64)
+    /// Number of keys that volatile-ttl compares per eviction (1 to 64)
     "maxmemory-samples" "COUNT", default "5", MUTABLE
         => maxmemory_samples: usize as Number(1, 64);
 

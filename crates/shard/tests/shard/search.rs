@@ -106,13 +106,15 @@ impl<T: Eq + Hash> Numbers<T> {
 
     fn of(&mut self, value: T) -> u32 {
         let hash = FastHash::default().hash_one(&value);
-        let is_equal = |&(other, number): &(u64, u32)| other == hash && *self.values[number as usize] == value;
+        let is_equal =
+            |&(other, number): &(u64, u32)| other == hash && *self.values[number as usize] == value;
         if let Some(&(_, number)) = self.numbers.find(hash, is_equal) {
             return number;
         }
         let number = u32::try_from(self.values.len()).unwrap();
         self.values.push(Rc::new(value));
-        self.numbers.insert_unique(hash, (hash, number), |&(hash, _)| hash);
+        self.numbers
+            .insert_unique(hash, (hash, number), |&(hash, _)| hash);
         number
     }
 
@@ -584,15 +586,3 @@ fn no_random_order_of_several_moves_and_failovers_loses_a_write_or_a_slot() {
         assert!(returns > 0);
     }
 }
-
-#[test]
-#[ignore]
-#[allow(clippy::all)]
-fn xp() {
-    for (fault, bounds) in [(Fault::TrustsInheritedLog, [1, 0, 2]),(Fault::TrustsInheritedLog, [1, 1, 2]),(Fault::KeysOfAnyMove, [2, 1, 0])] {
-        let t = rustix_free_cpu();
-        let r = search(Some(fault), bounds);
-        println!("{fault:?} {bounds:?} {r:?} {}ms", rustix_free_cpu() - t);
-    }
-}
-fn rustix_free_cpu() -> u64 { std::fs::read_to_string("/proc/thread-self/schedstat").unwrap().split(' ').next().unwrap().parse::<u64>().unwrap() / 1000000 }

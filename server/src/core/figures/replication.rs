@@ -136,7 +136,6 @@ fn replica(page: &mut Page, state: &State, offset: u64) {
     let priority = state.config.options().replica_priority;
     page.field("slave_priority", if is_candidate { priority } else { 0 });
     page.field("slave_read_only", 1);
-    page.field("replica_announced", 1);
 }
 
 fn replicas(page: &mut Page, machine: &RoleMachine, node: &Node) {

@@ -61,9 +61,10 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     if args.dir.is_file() {
-        return Err(Error::usage(
-            "a verdict needs the whole directory; for one file, use walctl dump or walctl snapshot",
-        ));
+        return Err(Error::usage(format!(
+            "{} is a file, and a verdict needs the whole directory; for one file, use walctl dump or walctl snapshot",
+            args.dir.display()
+        )));
     }
     let source = Source::directory(&args.dir)?;
     // The age comes first, because the check of a large backup takes long.
