@@ -33,7 +33,6 @@ mod replication;
 mod restore;
 mod results;
 mod sabotage;
-mod sentinel_writers;
 mod shards;
 mod sim;
 mod smoke;

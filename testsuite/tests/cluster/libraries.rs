@@ -7,7 +7,7 @@ use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::options;
 use idem_testsuite::require::skip;
 
-use crate::sentinel_writers::{NAMES, Writers};
+use crate::cluster::sentinel_writers::{NAMES, Writers};
 
 #[test]
 fn libraries_continue_with_default_settings() {

@@ -17,6 +17,7 @@ mod random;
 mod rejoining;
 mod restarts;
 mod rules;
+mod sentinel_writers;
 mod start;
 mod support;
 mod timing;

@@ -1,6 +1,6 @@
-//! Client libraries that find the primary through Sentinel. Each keeps one client object across the failover.
+//! Client libraries that use the nodes as their Sentinels. Each keeps one client object across the failover.
 //!
-//! The `replication` and `cluster` tests use this module. It is not in the library, because `redis` is a dev-dependency.
+//! This module is not in the harness, because `redis` is a dev-dependency.
 
 use std::io::Write;
 use std::path::Path;
@@ -15,7 +15,7 @@ use redis::AsyncConnectionConfig;
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use tokio::runtime::{Builder, Runtime};
 
-/// Sentinel may need several elections on a busy machine.
+/// On a busy machine, a library may run into several of its own timeouts before it finds the new primary.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Drives the connections that redis-rs keeps to the Sentinels.
@@ -41,7 +41,7 @@ enum Writer {
 }
 
 impl Writers {
-    /// Connects to the Sentinels on these local ports. The scripts log their errors into `dir`.
+    /// Connects to the nodes on these local ports. The scripts log their errors into `dir`.
     pub(super) fn start(ports: &[u16], settings: Settings, dir: &Path) -> Writers {
         let mut writers = Vec::from([Library::RedisPy, Library::Ioredis, Library::NodeRedis].map(
             |library| {
