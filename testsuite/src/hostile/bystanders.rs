@@ -96,6 +96,14 @@ impl Bystanders {
     }
 
     /// Stops the clients. Panics if one of them received a wrong reply or none.
+    pub(super) fn stop(self) {
+        self.stop.store(true, Ordering::Relaxed);
+        for thread in self.threads {
+            thread.join().expect("every bystander received correct replies");
+        }
+    }
+
+    /// Like [`Bystanders::stop`], and returns the p99 of each window.
     pub(super) fn finish(self) -> Measurement {
         self.stop.store(true, Ordering::Relaxed);
         let mut latencies: Vec<Vec<Duration>> = vec![Vec::new(); self.windows.len()];

@@ -1,4 +1,4 @@
-//! Runs an attack against one server and compares the bystanders' latency with a baseline.
+//! Runs an attack against one server and checks the bystanders' replies. The long tier also bounds their latency.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ const FLOOR: Duration = Duration::from_millis(5);
 /// The limit for waits after an attack.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Pairs of windows per measurement. An attack runs once per pair.
+/// Pairs of windows per measurement. An attack runs once per pair, and as often in the quick tier, which has no windows.
 pub fn window_pairs() -> usize {
     quick_or_long(3, 5)
 }
@@ -38,7 +38,7 @@ pub struct Scenario {
     server: Idemd,
     _dir: TestDir,
     probe: Probe,
-    measurements: usize,
+    bystander_groups: usize,
 }
 
 impl Scenario {
@@ -53,7 +53,7 @@ impl Scenario {
             probe: Probe::new(server.pid()),
             server,
             _dir: dir,
-            measurements: 0,
+            bystander_groups: 0,
         }
     }
 
@@ -72,7 +72,7 @@ impl Scenario {
         self.server.client()
     }
 
-    /// Asserts that the server answers the bystanders during `attack`.
+    /// Asserts that the bystanders get correct replies during `attack`. The quick tier checks nothing else.
     ///
     /// With `IDEM_LONG=1`, their p99 must also stay within twice the baseline. That needs an idle machine: beside other
     /// load, the attackers take the bystanders' CPU time. A failed measurement is retried.
@@ -81,8 +81,9 @@ impl Scenario {
     /// When all attempts fail, or a bystander receives a wrong reply or none.
     pub fn attack(&mut self, mut attack: impl FnMut()) {
         if !is_long() {
-            let _ = self.measure(window_pairs(), &mut attack);
-            return;
+            let bystanders = self.start_bystanders();
+            (0..window_pairs()).for_each(|_| attack());
+            return bystanders.stop();
         }
         for _ in 0..5 {
             let summary: Vec<String> = (0..ATTEMPTS)
@@ -98,10 +99,14 @@ impl Scenario {
         }
     }
 
+    fn start_bystanders(&mut self) -> Bystanders {
+        self.bystander_groups += 1;
+        Bystanders::start(self.server.address(), &format!("by{}", self.bystander_groups))
+    }
+
     /// Takes one measurement. Both variants of the result contain a summary line.
     pub fn measure(&mut self, pairs: usize, attack: &mut impl FnMut()) -> Result<String, String> {
-        self.measurements += 1;
-        let mut bystanders = Bystanders::start(self.server.address(), &format!("by{}", self.measurements));
+        let mut bystanders = self.start_bystanders();
         for _ in 0..pairs {
             bystanders.baseline(BASELINE_WINDOW);
             bystanders.attacked(&mut *attack);
