@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::process::Output;
 use std::time::Duration;
 
-use crate::support::model::{Rng, random_log, records};
+use crate::support::model::{random_log, records};
 use crate::support::snapshots::{cluster_of, write_snapshot};
 use crate::support::*;
+use idem_harness::rng::Rng;
 use idem_protocol::idem::IdemState;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{DeleteReason, Record, SubRecords};
@@ -131,18 +132,18 @@ fn valid_random_logs_pass_and_a_missing_begin_is_found() {
     let keys: [&[u8]; 4] = [b"a", b"b", b"order:1", BINARY_KEY];
     let mut found = 0;
     for seed in seeds(10) {
-        let (mut rng, mut generator, mut ms) = (Rng(seed), Generator::default(), 1);
+        let (mut rng, mut generator, mut ms) = (Rng::new(seed), Generator::default(), 1);
         let mut all: Vec<(u64, u8, Record<'_>)> = Vec::new();
         for _ in 0..150 {
             ms += rng.below(40);
-            let key = keys[usize::try_from(rng.below(4)).unwrap()];
+            let key = keys[rng.index(4)];
             let record = generator.next(&mut rng, key, ms);
             all.push((ms, 0, record));
         }
         let mut log = TestLog::new(0);
         let mut rest = &all[..];
         while !rest.is_empty() {
-            let size = rest.len().min(1 + usize::try_from(rng.below(5)).unwrap());
+            let size = rest.len().min(1 + rng.index(5));
             let group = &rest[..size];
             // Records with the same time can form a Transaction.
             let parts: Vec<_> = group.iter().map(|(_, db, record)| (*db, *record)).collect();

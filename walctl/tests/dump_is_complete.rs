@@ -2,8 +2,8 @@
 //!
 //! The test writes random logs and builds the expected lines while writing, without using a reader.
 
-use crate::support::model::Rng;
 use crate::support::*;
+use idem_harness::rng::Rng;
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemState;
 use idem_protocol::wal::{DeleteReason, Pairs, Record, Strings, SubRecords};
@@ -61,7 +61,7 @@ impl Generator {
 
     fn value(&self, rng: &mut Rng) -> &[u8] {
         // Large values are rare, to keep the logs small.
-        let index = [0, 0, 0, 1, 1, 1, 1, 2, 2, 3][usize::try_from(rng.below(10)).unwrap()];
+        let index = [0, 0, 0, 1, 1, 1, 1, 2, 2, 3][rng.index(10)];
         &self.values[index]
     }
 
@@ -79,7 +79,7 @@ impl Generator {
     fn part(&self, rng: &mut Rng, ms: u64) -> Record<'_> {
         const PAIRS: [(&[u8], &[u8]); 2] = [(b"f", b"1"), (b"g", b"")];
         const FIELDS: [&[u8]; 2] = [b"f", b"nope"];
-        let key = KEYS[usize::try_from(rng.below(4)).unwrap()].0;
+        let key = KEYS[rng.index(4)].0;
         let deadline_ms = ms + 1 + rng.below(500);
         let deadline = Deadline::at(START_MS + deadline_ms);
         match rng.below(8) {
@@ -121,7 +121,7 @@ impl Generator {
 
 /// A log, and all lines of its dump.
 fn random(seed: u64) -> (TestLog, Vec<Row>) {
-    let (generator, mut rng) = (Generator::new(), Rng(seed));
+    let (generator, mut rng) = (Generator::new(), Rng::new(seed));
     let mut log = TestLog::new(0);
     // Each start writes an EpochStart.
     let epoch = |lsn: u64, ms: u64| Row {

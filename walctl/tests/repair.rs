@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 
+use idem_harness::rng::Rng;
 use idem_protocol::wal::{RawRecord, Record};
 use serde_json::Value;
 
-use crate::support::model::{Logged, Model, Rng, random_log, records};
+use crate::support::model::{Logged, Model, random_log, records};
 use crate::support::*;
 
 /// Repairs `data` into `new`. With `loss`, checks that the report contains this text and that `--yes` is required.
@@ -171,7 +172,7 @@ fn random_damage_keeps_everything_before_it_and_every_idem_record_after_it() {
         log.shut_down();
         let (sandbox, all) = (Sandbox::copy_of(&log), records(log.path()));
         let lines = objects(&sandbox.run("dump data --frames --json", 0));
-        let victim = &lines[usize::try_from(Rng(seed).below(lines.len() as u64)).unwrap()];
+        let victim = &lines[Rng::new(seed).index(lines.len())];
         let from = victim["lsn"].as_u64().unwrap();
         let lost = match victim["record_bytes"].as_u64() {
             Some(bytes) => from..from + bytes,

@@ -6,6 +6,7 @@ use std::path::Path;
 use idem_engine::Keyspace;
 use idem_engine::digest::digest;
 use idem_engine::snapshot::SnapshotCursor;
+use idem_harness::rng::Rng;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{DeleteReason, Pairs, RawRecord, Record, Strings, SubRecords, snapshot_name};
@@ -16,27 +17,6 @@ use idem_wal::storage::{Dir, DiskStorage, Storage};
 
 use super::snapshots::cluster_of;
 use super::{BINARY_KEY, START_MS, TestLog};
-
-/// A seeded random number generator (splitmix64).
-pub struct Rng(pub u64);
-
-impl Rng {
-    pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut bits = self.0;
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        bits ^ (bits >> 31)
-    }
-
-    pub fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
-    }
-
-    fn pick<'a, T: ?Sized>(&mut self, from: &[&'a T]) -> &'a T {
-        from[usize::try_from(self.below(from.len() as u64)).unwrap()]
-    }
-}
 
 /// An owned copy of a log record.
 #[derive(Clone)]
@@ -209,7 +189,7 @@ struct PartialSnapshot {
 
 /// An open log of `groups` random groups, with restarts and fuzzy snapshots.
 pub fn random_log(seed: u64, groups: u64) -> TestLog {
-    let mut rng = Rng(seed);
+    let mut rng = Rng::new(seed);
     let mut log = TestLog::new(0);
     let mut state = Keyspace::new(256, [seed; 4]);
     let (mut ms, mut in_progress): (u64, Option<PartialSnapshot>) = (1, None);
@@ -217,7 +197,7 @@ pub fn random_log(seed: u64, groups: u64) -> TestLog {
     for _ in 0..groups {
         let mut group: Vec<(u64, u8, Vec<u8>)> = Vec::new();
         for _ in 0..1 + rng.below(3) {
-            ms += [0, 0, 1, 3, 40, 300][usize::try_from(rng.below(6)).unwrap()];
+            ms += [0, 0, 1, 3, 40, 300][rng.index(6)];
             let db = u8::try_from(rng.below(3)).unwrap();
             let mut bytes = Vec::new();
             random_record(&mut rng, ms, &value, &mut |record| {
@@ -304,8 +284,7 @@ fn random_record(rng: &mut Rng, ms: u64, long: &[u8], take: &mut dyn FnMut(&Reco
         (rng.pick(&fields), &b"2"[..]),
     ];
     let idem = IdemRecord {
-        state: [IdemState::Pending, IdemState::Completed, IdemState::Aborted]
-            [usize::try_from(rng.below(3)).unwrap()],
+        state: [IdemState::Pending, IdemState::Completed, IdemState::Aborted][rng.index(3)],
         fingerprint: b"fp",
         owner: b"worker",
         result: b"",
