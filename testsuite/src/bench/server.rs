@@ -5,9 +5,9 @@
 //! `setpriv` is installed.
 
 use std::ffi::OsString;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
@@ -19,10 +19,10 @@ use super::scripts::Scripts;
 use super::wire::Dialect;
 use crate::process::kill::Process;
 use crate::process::namespace::SmallDisk;
-use crate::process::{Client, Idemd, IdemdOptions, Policy};
+use crate::process::{Client, Idemd, IdemdOptions, Policy, Redis};
 use crate::require::is_installed;
 
-/// The limit for a start, a reply, and the creation of spare segments.
+/// The limit for a reply, and for the creation of spare segments.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A server under test.
@@ -325,73 +325,25 @@ fn start_redis(
     dir: &Path,
     primary: Option<SocketAddr>,
 ) -> Result<(Running, SocketAddr), Failure> {
-    // Redis cannot pick a free port itself. Retry if another process takes the chosen port first.
-    let mut tries = 3;
-    loop {
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
-            .and_then(|listener| listener.local_addr())
-            .map_err(Failure::io("looking for a free port"))?;
-        match try_redis(testbed, policy, dir, port, primary) {
-            Ok(process) => return Ok((Running::Redis(process), port)),
-            Err(failure) if tries == 0 => return Err(failure),
-            Err(_) => tries -= 1,
+    let command = || {
+        let mut words = kill_with_parent();
+        words.push(testbed.redis.clone().into());
+        let mut command = Command::new(&words[0]);
+        command
+            .args(&words[1..])
+            .args(["--appendonly", "yes", "--appendfsync", policy.word()])
+            .args(["--save", "", "--auto-aof-rewrite-percentage", "0"])
+            // By default, Redis waits five seconds for more replicas before it starts a full copy.
+            .args(["--repl-diskless-sync-delay", "0"]);
+        if let Some(primary) = primary {
+            command.args([
+                "--replicaof",
+                &primary.ip().to_string(),
+                &primary.port().to_string(),
+            ]);
         }
-    }
-}
-
-fn try_redis(
-    testbed: &Testbed,
-    policy: Policy,
-    dir: &Path,
-    address: SocketAddr,
-    primary: Option<SocketAddr>,
-) -> Result<Process, Failure> {
-    let mut words = kill_with_parent();
-    words.push(testbed.redis.clone().into());
-    let mut command = Command::new(&words[0]);
-    command
-        .args(&words[1..])
-        .args(["--bind", "127.0.0.1", "--port", &address.port().to_string()])
-        .arg("--dir")
-        .arg(dir)
-        .args(["--appendonly", "yes", "--appendfsync", policy.word()])
-        .args(["--save", "", "--auto-aof-rewrite-percentage", "0"])
-        // By default, Redis waits five seconds for more replicas before it starts a full copy.
-        .args(["--repl-diskless-sync-delay", "0"])
-        .arg("--logfile")
-        .arg(dir.join("redis.log"))
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
-    if let Some(primary) = primary {
-        command.args([
-            "--replicaof",
-            &primary.ip().to_string(),
-            &primary.port().to_string(),
-        ]);
-    }
-    let child = command
-        .spawn()
-        .map_err(Failure::io(format_args!("starting {}", testbed.redis.display())))?;
-    let process = Process::new(child);
-    let end = Instant::now() + TIMEOUT;
-    while Instant::now() < end {
-        if let Some(status) = process.wait_exit(Duration::from_millis(2)) {
-            let log = std::fs::read_to_string(dir.join("redis.log")).unwrap_or_default();
-            let last = log.lines().last().unwrap_or_default();
-            return Err(Failure::new(format!("redis-server exited ({status}): {last}")));
-        }
-        let Ok(mut client) = Client::connect(address) else {
-            continue;
-        };
-        // Redis answers PING with an error while it loads its data.
-        if let Ok(Value::Simple(_)) = client.call(&[b"PING"]) {
-            // The reply may come from another process that took the port.
-            if info_text(&mut client, "process_id")? == process.pid().to_string() {
-                return Ok(process);
-            }
-            return Err(Failure::new(format!("another server listens on {address}")));
-        }
-    }
-    Err(Failure::new("timed out waiting for redis-server to start"))
+        command
+    };
+    let redis = Redis::start(dir, command).map_err(Failure::new)?;
+    Ok((Running::Redis(redis.process), redis.address))
 }

@@ -9,6 +9,7 @@ pub mod namespace;
 mod probe;
 pub mod program;
 pub mod ready;
+mod redis;
 pub mod spawn;
 pub mod strace;
 
@@ -16,5 +17,6 @@ pub use client::{Client, ClientError};
 pub use daemon::Daemon;
 pub use probe::{Probe, raise_open_files_limit};
 pub use ready::Ready;
+pub use redis::Redis;
 pub use spawn::{Idemd, IdemdOptions, Policy};
 pub use strace::Strace;
