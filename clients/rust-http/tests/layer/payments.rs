@@ -9,11 +9,12 @@ use http::Request;
 use http_body_util::Full;
 use hyper_util::rt::TokioIo;
 use idem_harness::process::{Daemon, binaries};
+use idem_harness::test_server::TestServer;
 use idem_http::{Principal, storage_key};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::server::{Server, namespace};
+use crate::server::namespace;
 use crate::support::{TestResponse, collect, with_timeout};
 
 pub(crate) const PAYMENT: &str = r#"{"amount":5}"#;
@@ -132,17 +133,18 @@ impl Payments {
     }
 
     /// Registers these keys for cleanup.
-    fn track_keys(&self, server: &Server, keys: &[&str]) {
+    fn track_keys(&self, server: &TestServer, keys: &[&str]) {
         let principal = Principal::new("Bearer", "demonstration", "ada");
         for key in keys {
-            server.track(storage_key(&self.namespace, &principal, "acme", key));
+            let key = storage_key(&self.namespace, &principal, "acme", key);
+            server.other_keys.lock().unwrap().insert(key.into());
         }
     }
 }
 
 #[tokio::test]
 async fn marked_routes_run_once() {
-    let server = Server::find("marked_routes_run_once");
+    let server = TestServer::find("marked_routes_run_once");
     let payments = Payments::start(&server.address().to_string(), &[]);
     let keys = [
         "create", "put", "delete", "slow", "status", "empty", "big", "panic", "big2", "status2",
@@ -207,7 +209,7 @@ async fn marked_routes_run_once() {
 
 #[tokio::test]
 async fn requests_are_validated_in_order() {
-    let server = Server::find("requests_are_validated_in_order");
+    let server = TestServer::find("requests_are_validated_in_order");
     let payments = Payments::start(&server.address().to_string(), &["--max-request", "10"]);
     let method = payments.call("GET", "/payments", &[], "").await;
     assert_eq!((method.status, method.header("allow")), (405, Some("POST")));
@@ -233,7 +235,7 @@ async fn requests_are_validated_in_order() {
 
 #[tokio::test]
 async fn flags_configure_the_layer() {
-    let server = Server::find("flags_configure_the_layer");
+    let server = TestServer::find("flags_configure_the_layer");
     let flags = [
         "--profile",
         "ietf",
@@ -270,7 +272,7 @@ async fn flags_configure_the_layer() {
 /// The signal arrives during two handlers. One client waits for its response, and the other has disconnected.
 #[tokio::test]
 async fn shutdown_finishes_attempts_in_flight() {
-    let server = Server::find("shutdown_finishes_attempts_in_flight");
+    let server = TestServer::find("shutdown_finishes_attempts_in_flight");
     let address = server.address().to_string();
     for signal in ["TERM", "INT"] {
         let mut payments = Payments::start(&address, &[]);
@@ -296,15 +298,15 @@ async fn shutdown_finishes_attempts_in_flight() {
 
 #[tokio::test]
 async fn starts_while_the_store_is_down() {
-    let mut server = Server::start("starts_while_the_store_is_down");
-    server.kill();
+    let mut server = TestServer::start("starts_while_the_store_is_down");
+    server.node().kill();
     let payments = Payments::start(&server.address().to_string(), &[]);
     let body = r#"{"amount":5}"#;
     assert_eq!(payments.keyed("POST", "/payments", "k", body).await.status, 503);
     assert_eq!(payments.runs("POST /payments").await, 0);
     server.restart();
     assert_eq!(payments.keyed("POST", "/payments", "k", body).await.status, 201);
-    server.kill();
+    server.node().kill();
     assert_eq!(payments.keyed("POST", "/payments", "k", body).await.status, 503);
     server.restart();
     assert!(payments.keyed("POST", "/payments", "k", body).await.is_replay());

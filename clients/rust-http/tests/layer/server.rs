@@ -1,8 +1,7 @@
 //! The layer with a real idemd, including crashes of the server.
 
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,107 +9,13 @@ use http::Response;
 use http_body_util::Full;
 use idem_client::{Begin, BeginOptions, Error, OwnerToken, RedisStore, Store};
 use idem_harness::nodes::{Node, text};
-use idem_harness::process::{Client, Idemd, IdemdOptions, Policy};
-use idem_harness::testdir::TestDir;
+use idem_harness::test_server::{TestServer, options};
 use idem_http::ConfigError;
 
 use crate::support::{builder, builder_in, marked, numbered, numbered_service, post, send, with_timeout};
 
-/// The server under test: an external server, or a process that the test started.
-pub(crate) struct Server {
-    address: SocketAddr,
-    /// Keys to remove from an external server after the test.
-    keys: Arc<Mutex<BTreeSet<Vec<u8>>>>,
-    /// The process is dropped before its directory.
-    process: Option<(Idemd, TestDir)>,
-}
-
-/// Names an external server as `host:port`.
-const ADDRESS_VARIABLE: &str = "IDEM_TEST_ADDR";
-
-impl Server {
-    /// Uses the external server or starts one.
-    pub(crate) fn find(test: &str) -> Server {
-        let Ok(named) = std::env::var(ADDRESS_VARIABLE) else {
-            return Server::start(test);
-        };
-        let cannot = |error: &dyn std::fmt::Display| -> ! {
-            panic!("{ADDRESS_VARIABLE}={named} cannot be tested: {error}")
-        };
-        let mut addresses = named.to_socket_addrs().unwrap_or_else(|error| cannot(&error));
-        let address = addresses.next().unwrap_or_else(|| cannot(&"no address"));
-        if let Err(error) = call(address, &[b"PING"]) {
-            cannot(&error);
-        }
-        Server {
-            address,
-            keys: Arc::default(),
-            process: None,
-        }
-    }
-
-    pub(crate) fn start(test: &str) -> Server {
-        let dir = TestDir::new(test, 1);
-        let idemd = Idemd::start(&dir.data(), &options());
-        Server {
-            address: idemd.address(),
-            keys: Arc::default(),
-            process: Some((idemd, dir)),
-        }
-    }
-
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.address
-    }
-
-    fn store(&self) -> RedisStore {
-        RedisStore::open(format!("redis://{}/", self.address)).unwrap()
-    }
-
-    /// Sends SIGKILL.
-    pub(crate) fn kill(&self) {
-        self.process.as_ref().unwrap().0.sigkill();
-    }
-
-    /// Restarts with the same address and data directory.
-    pub(crate) fn restart(&mut self) {
-        let (idemd, dir) = self.process.take().unwrap();
-        drop(idemd);
-        let idemd = Idemd::start(&dir.data(), &options().port(self.address.port()));
-        self.process = Some((idemd, dir));
-    }
-
-    /// Registers a key for cleanup, which also runs if the test fails.
-    pub(crate) fn track(&self, key: impl Into<Vec<u8>>) {
-        self.keys.lock().unwrap().insert(key.into());
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let keys = std::mem::take(&mut *self.keys.lock().unwrap_or_else(PoisonError::into_inner));
-        if self.process.is_some() || keys.is_empty() {
-            return;
-        }
-        let delete = [b"DEL".as_slice()];
-        let arguments = delete.into_iter().chain(keys.iter().map(Vec::as_slice));
-        if let Err(error) = call(self.address, &arguments.collect::<Vec<_>>()) {
-            eprintln!("{} keys may be left on {}: {error}", keys.len(), self.address);
-        }
-    }
-}
-
-fn call(address: SocketAddr, arguments: &[&[u8]]) -> Result<(), String> {
-    let mut client = Client::connect(address).map_err(|error| error.to_string())?;
-    match client.call(arguments) {
-        Ok(reply) if format!("{reply:?}").starts_with("Error") => Err(format!("{reply:?}")),
-        Ok(_) => Ok(()),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-fn options() -> IdemdOptions {
-    IdemdOptions::default().policy(Policy::Everysec).small_files()
+fn store_on(server: &TestServer) -> RedisStore {
+    RedisStore::open(format!("redis://{}/", server.address())).unwrap()
 }
 
 /// The number of pending records on the node.
@@ -138,10 +43,10 @@ struct RecordingStore {
 }
 
 impl RecordingStore {
-    fn on(server: &Server) -> RecordingStore {
+    fn on(server: &TestServer) -> RecordingStore {
         RecordingStore {
-            store: server.store(),
-            keys: Arc::clone(&server.keys),
+            store: store_on(server),
+            keys: Arc::clone(&server.other_keys),
             commands: Arc::default(),
         }
     }
@@ -189,7 +94,7 @@ impl Store for RecordingStore {
 
 #[tokio::test]
 async fn runs_replays_and_conflicts() {
-    let server = Server::find("runs_replays_and_conflicts");
+    let server = TestServer::find("runs_replays_and_conflicts");
     let store = RecordingStore::on(&server);
     let (service, runs) = numbered_service(builder_in(store.clone(), namespace()));
     let first = send(&service, post("/payments", "k", "{}")).await;
@@ -210,7 +115,7 @@ async fn runs_replays_and_conflicts() {
 
 #[tokio::test]
 async fn a_large_binary_body_round_trips() {
-    let server = Server::find("a_large_binary_body_round_trips");
+    let server = TestServer::find("a_large_binary_body_round_trips");
     let store = RecordingStore::on(&server);
     let bytes: Vec<u8> = (0..=255).cycle().take(1 << 20).collect();
     let body = Bytes::from(bytes);
@@ -230,7 +135,7 @@ async fn a_large_binary_body_round_trips() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_duplicates_run_once() {
-    let server = Server::find("concurrent_duplicates_run_once");
+    let server = TestServer::find("concurrent_duplicates_run_once");
     let store = RecordingStore::on(&server);
     let (service, runs) = numbered_service(builder_in(store.clone(), namespace()));
     let mut requests = tokio::task::JoinSet::new();
@@ -254,7 +159,7 @@ async fn concurrent_duplicates_run_once() {
 
 #[tokio::test]
 async fn a_response_is_replayed_after_an_outage_longer_than_the_timeout() {
-    let server = Server::start("crash_before_complete");
+    let server = TestServer::start("crash_before_complete");
     let store = RecordingStore::on(&server);
     let server = Arc::new(Mutex::new(server));
     let runs = crate::support::Runs::default();
@@ -264,7 +169,7 @@ async fn a_response_is_replayed_after_an_outage_longer_than_the_timeout() {
         move |_| {
             let response = numbered(&counter);
             if counter.count() == 1 {
-                killing.lock().unwrap().kill();
+                killing.lock().unwrap().node().kill();
             }
             async move { response }
         },
@@ -286,10 +191,9 @@ async fn a_response_is_replayed_after_an_outage_longer_than_the_timeout() {
 
 #[tokio::test]
 async fn a_response_survives_a_crash() {
-    let mut server = Server::start("a_response_survives_a_crash");
-    let (service, runs) = numbered_service(builder(server.store()));
+    let mut server = TestServer::start("a_response_survives_a_crash");
+    let (service, runs) = numbered_service(builder(store_on(&server)));
     assert_eq!(send(&service, post("/", "k", "")).await.status, 201);
-    server.kill();
     server.restart();
     let again = send(&service, post("/", "k", "")).await;
     assert_eq!((again.is_replay(), runs.count()), (true, 1), "{again:?}");

@@ -40,7 +40,7 @@ fn forward(mut client: TcpStream, server: SocketAddr, drops_acquired: bool) {
 #[tokio::test]
 async fn a_retry_runs_after_a_disconnect_during_begin() {
     let server = Server::start("disconnect_during_begin");
-    let once = executor(&store_at(proxy_dropping_reply(server.idemd().address())));
+    let once = executor(&store_at(proxy_dropping_reply(server.address())));
     once.run_once("k", None, None, never_run).await.unwrap_err();
     assert_eq!(once.run_once("k", None, None, succeed).await.unwrap(), 42);
 }
@@ -48,7 +48,7 @@ async fn a_retry_runs_after_a_disconnect_during_begin() {
 #[tokio::test]
 async fn a_command_with_a_lost_reply_may_have_run() {
     let server = Server::find("lost_reply");
-    let address = server.address().parse().unwrap();
+    let address = server.address();
     let key = server.key("k");
     let error = store_at(proxy_dropping_reply(address))
         .begin(key.as_bytes(), b"f", b"o", TTL, BeginOptions::default())
@@ -102,7 +102,7 @@ fn proxy_closing_after(bytes: usize, server: SocketAddr) -> SocketAddr {
 #[tokio::test]
 async fn a_disconnect_at_any_byte_is_a_transient_error() {
     let server = Server::find("disconnect_at_any_byte");
-    let address = server.address().parse().unwrap();
+    let address = server.address();
     let (mut unsent, mut lost, mut bytes) = (0, 0, 0);
     loop {
         let key = server.key(&format!("cut {bytes}"));

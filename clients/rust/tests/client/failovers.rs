@@ -54,7 +54,7 @@ async fn a_loading_node_causes_a_transient_error() {
     let server = Server::start("loading_node");
     server.stop(Signal::KILL);
     let _loading = server.start_loading();
-    let store = store_for(&[server.idemd().address()]);
+    let store = store_for(&[server.address()]);
     let store = store.with_connect_timeout(Duration::from_millis(500)).unwrap();
     let error = begin(&store, "k").await.unwrap().unwrap_err();
     assert!(error.is_transient() && !error.may_have_run(), "{error}");
@@ -241,7 +241,7 @@ async fn wrong_nodes_are_errors_before_any_command() {
         .unwrap();
     assert_eq!(outcome(begin(&down, "k")).await, Err((ErrorKind::Timeout, false)));
     let server = Server::start("wrong_nodes_are_errors_before_any_command");
-    let single = store_for(&[server.idemd().address()]);
+    let single = store_for(&[server.address()]);
     assert_eq!(
         outcome(begin(&single, "k")).await,
         Err((ErrorKind::InvalidArgument, false))

@@ -166,7 +166,7 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
     // A busy machine can miss the short timeout.
     while store.inspect(b"k").await.is_err() {}
 
-    server.freeze();
+    server.node().pause();
     let error = store
         .begin(b"slow", b"f", b"o", TTL, BeginOptions::default())
         .await

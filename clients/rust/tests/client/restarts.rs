@@ -28,7 +28,7 @@ async fn a_retry_runs_immediately_after_a_frozen_server_resumes() {
             .unwrap(),
     );
     once.run_once("warm", None, None, succeed).await.unwrap();
-    server.freeze();
+    server.node().pause();
     let lost = once.execute_once("k", None, None, never_run).await;
     assert!(matches!(lost, Err(ExecuteError::Begin(error)) if error.may_have_run()));
     server.idemd().signal(Signal::CONT);
@@ -47,7 +47,7 @@ async fn a_result_is_stored_after_a_restart_during_the_work() {
         };
         let error = once.run_once(key, None, None, work).await.unwrap_err();
         assert_eq!(error.into_value(), Some(42));
-        server.start_again();
+        server.restart();
         timeout(TIMEOUT, once.idle()).await.unwrap();
         let other = executor(&server.store());
         assert_eq!(other.run_once(key, None, None, never_run).await.unwrap(), 42);
@@ -71,12 +71,12 @@ async fn complete_and_abort_are_repeated_while_the_server_loads() {
         assert!(
             matches!(refused, Err(ExecuteError::Begin(error)) if error.is_transient() && !error.may_have_run())
         );
-        let mut probe = Client::connect(server.idemd().address()).unwrap();
+        let mut probe = Client::connect(server.address()).unwrap();
         while probe.info("total_error_replies") < 4 {
             assert!(timeout(PAUSE, once.idle()).await.is_err(), "the repeats ended");
         }
         drop(loading);
-        server.start_again();
+        server.restart();
         timeout(TIMEOUT, once.idle()).await.unwrap();
         let (other, work) = (executor(&server.store()), async || Ok::<_, OutOfStock>(7));
         let value = other.run_once(key, None, None, work).await.unwrap();
@@ -103,12 +103,12 @@ async fn forty_clients_leave_no_key_pending_across_restarts() {
     for signal in [Signal::TERM, Signal::KILL, Signal::STOP].repeat(restarts) {
         load.wait_for_progress();
         if signal == Signal::STOP {
-            server.freeze();
+            server.node().pause();
             sleep(Duration::from_millis(freeze_ms)).await;
             server.idemd().signal(Signal::CONT);
         } else {
             server.stop(signal);
-            server.start_again();
+            server.restart();
         }
     }
     load.check(&server.store()).await;

@@ -240,7 +240,7 @@ async fn fifty_duplicates_that_wait_get_the_value_of_one_run() {
     let server = Server::start("fifty_duplicates");
     let once = IdempotentExecutor::builder(server.store(), "test:").wait(Duration::MAX);
     let (once, runs) = (once.build().unwrap(), AtomicU64::new(0));
-    let mut probe = idem_harness::process::Client::connect(server.idemd().address()).unwrap();
+    let mut probe = idem_harness::process::Client::connect(server.address()).unwrap();
     let finish = tokio::sync::Notify::new();
     let work = || async {
         let run = runs.fetch_add(1, SeqCst);

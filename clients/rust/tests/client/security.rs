@@ -132,7 +132,7 @@ async fn no_error_contains_a_password() {
 #[tokio::test]
 async fn errors_about_connections_name_the_address() {
     let server = Server::start("addresses");
-    let address = server.idemd().address().to_string();
+    let address = server.address().to_string();
     let check = async |store: &RedisStore, kind| {
         let error = store.inspect(b"k").await.unwrap_err();
         assert!(
@@ -159,7 +159,7 @@ async fn errors_about_connections_name_the_address() {
         .with_response_timeout(Duration::from_millis(500))
         .unwrap();
     while store.inspect(b"k").await.is_err() {}
-    server.freeze();
+    server.node().pause();
     check(&store, ErrorKind::Timeout).await;
     let cluster = RedisStore::open_cluster("idem", [&plain]).unwrap();
     check(
