@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use idem_harness::cluster::Cluster;
 use idem_harness::env::quick_or_long;
 use idem_harness::nodes::reserve_port;
+use idem_harness::progress::Progress;
 use idem_harness::wait::wait_until;
 
 use crate::backend::Backend;
@@ -18,16 +19,7 @@ use crate::wire::{Connection, Message};
 #[derive(Default)]
 struct Load {
     begun: AtomicU64,
-    paid: AtomicU64,
-    is_stopping: AtomicBool,
-}
-
-struct StopOnDrop<'a>(&'a Load);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.is_stopping.store(true, SeqCst);
-    }
+    paid: Progress,
 }
 
 fn payment(number: u64) -> Message {
@@ -37,15 +29,15 @@ fn payment(number: u64) -> Message {
 impl Load {
     /// Retries a payment at once while it was certainly not sent. Leaves the others to the final check.
     fn run(&self, gateway: SocketAddr) {
-        while !self.is_stopping.load(SeqCst) {
+        while self.paid.is_running() {
             let request = payment(self.begun.fetch_add(1, SeqCst));
-            while !self.is_stopping.load(SeqCst) {
+            while self.paid.is_running() {
                 std::thread::sleep(Duration::from_millis(10));
                 let Ok(mut connection) = Connection::open(gateway) else {
                     continue;
                 };
                 match connection.call(&request) {
-                    Ok(response) if response.status() == 201 => _ = self.paid.fetch_add(1, SeqCst),
+                    Ok(response) if response.status() == 201 => self.paid.add_one(),
                     Ok(response) if response.body.contains("was not sent") => continue,
                     // A machine that stalls for the whole hold causes the last two.
                     Ok(response) => assert!(
@@ -62,8 +54,7 @@ impl Load {
     }
 
     fn wait_for_progress(&self) {
-        let goal = self.paid.load(SeqCst) + 20;
-        wait_until("the clients pay", || self.paid.load(SeqCst) >= goal);
+        self.paid.wait_for_more(20);
     }
 }
 
@@ -84,7 +75,7 @@ fn no_request_runs_twice_and_every_unknown_outcome_is_resolved() {
     let mut gateway = Gateway::with_flags(&flags);
     let mut interrupted = Vec::new();
     std::thread::scope(|scope| {
-        let _stop = StopOnDrop(&load);
+        let _stop = load.paid.stop_on_drop();
         (0..8).for_each(|_| _ = scope.spawn(|| load.run(address)));
         for round in 0..quick_or_long(3, 12) {
             load.wait_for_progress();

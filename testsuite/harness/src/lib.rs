@@ -24,6 +24,7 @@ pub mod files;
 pub mod ledger;
 pub mod nodes;
 pub mod process;
+pub mod progress;
 pub mod require;
 pub mod rng;
 pub mod shards;

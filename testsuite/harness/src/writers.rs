@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use crate::ledger::{Action, Call, Ledger, Outcome};
 use crate::nodes::redirect;
 use crate::process::{Client, IdemdOptions};
+use crate::progress::{Progress, StopOnDrop};
 use crate::rng::Rng;
-use crate::wait::wait_until;
 
 /// The pause after a failure.
 const RETRY_DELAY: Duration = Duration::from_millis(40);
@@ -42,6 +42,7 @@ pub(crate) struct Role {
 /// The running writers of one test.
 pub struct Writers {
     shared: Arc<Shared>,
+    running: StopOnDrop,
     threads: Vec<JoinHandle<()>>,
     /// The completions that [`Writers::advance`] waits for.
     stride: u64,
@@ -55,8 +56,7 @@ struct Shared {
     attempts: AtomicU64,
     /// The keys and owners of the attempts that have no reply to BEGIN. Any writer repeats them.
     unanswered: Mutex<Vec<(u64, u64)>>,
-    completions: AtomicU64,
-    is_stopped: AtomicBool,
+    completions: Progress,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -80,6 +80,7 @@ impl Writers {
         };
         let threads = (0..).zip(roles).map(spawn).collect();
         let writers = Writers {
+            running: shared.completions.stop_on_drop(),
             shared,
             threads,
             stride,
@@ -91,10 +92,7 @@ impl Writers {
     /// Waits for more completed operations than the writers can have in flight.
     #[track_caller]
     pub fn advance(&self) {
-        let target = self.shared.completions.load(Relaxed) + self.stride;
-        wait_until("the writers complete more operations", || {
-            self.shared.completions.load(Relaxed) >= target
-        });
+        self.shared.completions.wait_for_more(self.stride);
     }
 
     /// The calls that have ended since `time`.
@@ -107,18 +105,12 @@ impl Writers {
     }
 
     /// Waits for the calls in flight and returns all calls.
-    pub fn stop(mut self) -> Ledger {
-        self.shared.is_stopped.store(true, Relaxed);
-        for thread in self.threads.drain(..) {
+    pub fn stop(self) -> Ledger {
+        drop(self.running);
+        for thread in self.threads {
             thread.join().expect("no node redirects to itself");
         }
         std::mem::take(&mut lock(&self.shared.ledger))
-    }
-}
-
-impl Drop for Writers {
-    fn drop(&mut self) {
-        self.shared.is_stopped.store(true, Relaxed);
     }
 }
 
@@ -133,7 +125,7 @@ struct Writer {
 
 impl Writer {
     fn run(mut self) {
-        while !self.shared.is_stopped.load(Relaxed) {
+        while self.shared.completions.is_running() {
             let is_served = self.begin().and_then(|()| self.complete()).is_some();
             sleep(if is_served { self.role.pause } else { RETRY_DELAY });
         }
@@ -181,7 +173,7 @@ impl Writer {
             self.succeeds(key, owner, Action::Complete(RESULT_BYTES))
                 .then_some(())?;
             self.pending.swap_remove(index);
-            self.shared.completions.fetch_add(1, Relaxed);
+            self.shared.completions.add_one();
         }
         Some(())
     }

@@ -1,13 +1,13 @@
 //! The executor leaves no key pending when a real server stops, crashes or freezes.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_client::{ExecuteError, IdempotentExecutor, NotCompleted, RedisStore, State};
 use idem_harness::process::Client;
-use idem_harness::wait::{TIMEOUT, wait_until};
+use idem_harness::progress::{Progress, StopOnDrop};
+use idem_harness::wait::TIMEOUT;
 use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -117,14 +117,14 @@ async fn forty_clients_leave_no_key_pending_across_restarts() {
 /// Clients that run one operation after another. They need a worker thread, because the test's thread blocks.
 pub(crate) struct Load {
     ledger: Arc<Ledger>,
+    running: StopOnDrop,
     clients: JoinSet<()>,
 }
 
 #[derive(Default)]
 struct Ledger {
     runs_by_key: Mutex<HashMap<String, u32>>,
-    completed: AtomicUsize,
-    is_stopping: AtomicBool,
+    completed: Progress,
 }
 
 impl Load {
@@ -134,20 +134,21 @@ impl Load {
         let clients = (0..CLIENTS)
             .map(|id| run_client(id, executors.clone(), Arc::clone(&ledger)))
             .collect();
-        Load { ledger, clients }
+        Load {
+            running: ledger.completed.stop_on_drop(),
+            ledger,
+            clients,
+        }
     }
 
     pub(crate) fn wait_for_progress(&self) {
-        let goal = self.ledger.completed.load(SeqCst) + 2 * CLIENTS;
-        wait_until("the clients complete operations", || {
-            self.ledger.completed.load(SeqCst) >= goal
-        });
+        self.ledger.completed.wait_for_more(2 * CLIENTS as u64);
     }
 
     /// Each operation ran once and is completed, or never ran and has no record.
     pub(crate) async fn check(self, store: &RedisStore) {
         self.wait_for_progress();
-        self.ledger.is_stopping.store(true, SeqCst);
+        drop(self.running);
         timeout(TIMEOUT, self.clients.join_all())
             .await
             .expect("no client is stuck on a key");
@@ -173,7 +174,7 @@ impl Load {
 
 /// A retry uses the second executor, which cannot settle the commands of the first. Every fourth key gets no retry.
 async fn run_client(id: usize, executors: [IdempotentExecutor<RedisStore>; 2], ledger: Arc<Ledger>) {
-    for number in (id..).take_while(|_| !ledger.is_stopping.load(SeqCst)) {
+    for number in (id..).take_while(|_| ledger.completed.is_running()) {
         let key = format!("{id}:{number}");
         ledger.runs_by_key.lock().unwrap().insert(key.clone(), 0);
         let work = || async {
@@ -185,7 +186,7 @@ async fn run_client(id: usize, executors: [IdempotentExecutor<RedisStore>; 2], l
             match executors[retry.min(1)].run_once(&key, None, None, work).await {
                 Ok(value) => {
                     assert_eq!(value, number);
-                    ledger.completed.fetch_add(1, SeqCst);
+                    ledger.completed.add_one();
                     break;
                 }
                 Err(NotCompleted::Pending | NotCompleted::Failed(_)) => sleep(PAUSE).await,
