@@ -38,7 +38,10 @@ impl Load {
                 };
                 match connection.call(&request) {
                     Ok(response) if response.status() == 201 => self.paid.add_one(),
-                    Ok(response) if response.body.contains("was not sent") => continue,
+                    // A 502 has this header only if the backend was unreachable.
+                    Ok(response) if response.status() == 502 && response.header("retry-after").is_some() => {
+                        continue;
+                    }
                     // A machine that stalls for the whole hold causes the last two.
                     Ok(response) => assert!(
                         ["outcome unknown", "The handler"]
