@@ -7,7 +7,7 @@ use idem_testsuite::process::{Client, Idemd, IdemdOptions};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::TIMEOUT;
 
-use super::support::{LONG_PAUSE_MS, id, is_closed, is_silent, ok, options, send, text, wait_for_info};
+use super::support::{LONG_PAUSE_MS, id, is_closed, ok, options, send, text, wait_for_info};
 
 #[test]
 fn paused_commands_resume_in_arrival_order() {
@@ -33,7 +33,6 @@ fn paused_commands_resume_in_arrival_order() {
     );
     let flags = text(operator.ask("CLIENT LIST"));
     assert_eq!(flags.matches(" flags=b ").count(), 20);
-    assert!(clients.iter_mut().take(2).all(is_silent));
     assert_eq!(operator.ask("CLIENT UNPAUSE"), ok());
     for (index, client) in clients.iter_mut().enumerate() {
         let length = i64::try_from(index).unwrap() + 1;
@@ -111,7 +110,8 @@ fn a_shutdown_ends_a_pause() {
     client.ask("PING");
     assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS} WRITE")), ok());
     send(&mut client, "SET k v");
-    assert!(is_silent(&mut client));
+    wait_for_info(&mut operator, "blocked_clients", 1);
+    assert_eq!(operator.ask("GET k"), Value::Null);
     server.sigterm();
     // A server that waited for the pause would drop this client without a reply.
     assert_eq!(client.receive().unwrap(), ok());

@@ -1,14 +1,10 @@
 //! Helpers for the CLIENT tests.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::{Client, ClientError, IdemdOptions};
-use idem_testsuite::wait::{TIMEOUT, wait_until};
-
-/// A reply that has not arrived after this long counts as withheld.
-const SILENCE: Duration = Duration::from_millis(150);
+use idem_testsuite::wait::wait_until;
 
 /// A pause that outlasts every test.
 pub(crate) const LONG_PAUSE_MS: &str = "600000";
@@ -64,13 +60,6 @@ pub(crate) fn wait_for_info(client: &mut Client, field: &str, expected: u64) {
 pub(crate) fn send(client: &mut Client, words: &str) {
     let args: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
     client.send(&args).unwrap();
-}
-
-pub(crate) fn is_silent(client: &mut Client) -> bool {
-    client.set_timeout(SILENCE);
-    let silent = matches!(client.receive(), Err(ClientError::Timeout));
-    client.set_timeout(TIMEOUT);
-    silent
 }
 
 pub(crate) fn is_closed(client: &mut Client) -> bool {

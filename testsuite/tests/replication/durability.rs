@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use idem_testsuite::ledger::Ledger;
 use idem_testsuite::process::{Client, ClientError, Policy, Strace};
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
 
 use crate::replication::fixture::{
-    Node, assert_waits, has_strace, options, pair, proxied_pair, receive, send, stop_and_compare, text,
+    Node, has_strace, options, pair, proxied_pair, receive, send, stop_and_compare, text,
 };
 
 fn durable_client(node: &Node, arguments: &str) -> Client {
@@ -17,6 +17,20 @@ fn durable_client(node: &Node, arguments: &str) -> Client {
         "OK"
     );
     client
+}
+
+/// Waits until `client` has become the last of `blocked` clients, and asserts that it has no reply.
+#[track_caller]
+fn assert_blocked(primary: &Node, client: &mut Client, blocked: usize) {
+    primary.wait_for("blocked_clients", &blocked.to_string());
+    // The server would have sent an early reply before it answered INFO.
+    client.set_timeout(Duration::from_millis(5));
+    let reply = client.receive();
+    assert!(
+        matches!(reply, Err(ClientError::Timeout)),
+        "the reply did not wait: {reply:?}"
+    );
+    client.set_timeout(TIMEOUT);
 }
 
 #[test]
@@ -34,7 +48,7 @@ fn wait_and_waitaof_count_the_replicas_that_have_the_write() {
     assert!(begun.elapsed() >= Duration::from_millis(98));
 
     send(&mut client, "WAIT 2 0; SET after 1");
-    assert_waits(&mut client);
+    assert_blocked(&primary, &mut client, 1);
     assert_eq!(primary.ask("GET after"), "nil");
     proxy.resume();
     assert_eq!(receive(&mut client, 2), ":2; OK");
@@ -88,6 +102,7 @@ fn client_durability_holds_every_reply_that_reveals_an_unreplicated_write() {
         primary.ask("SET k v; DEL deleted; IDEM op COMPLETE f o r"),
         "OK; :1; :1"
     );
+    let mut blocked = 0;
     let waiting = [
         ("INCR n; PING; INCR n; GET n", ":1; PONG; :2; 2"),
         ("GET k", "v"),
@@ -102,7 +117,8 @@ fn client_durability_holds_every_reply_that_reveals_an_unreplicated_write() {
         println!("{commands}");
         let mut client = durable_client(&primary, "1");
         let count = send(&mut client, commands);
-        assert_waits(&mut client);
+        blocked += 1;
+        assert_blocked(&primary, &mut client, blocked);
         (client, count, replies)
     });
     let mut client = durable_client(&primary, "1");
@@ -118,7 +134,7 @@ fn client_durability_holds_every_reply_that_reveals_an_unreplicated_write() {
         assert_eq!(client.ask(command).as_error(), None, "{command} reveals no data");
     }
     send(&mut client, "EXEC");
-    assert_waits(&mut client);
+    assert_blocked(&primary, &mut client, blocked + 1);
     proxy.resume();
     assert_eq!(receive(&mut client, 1), "[OK]");
     for (mut client, count, replies) in waiting {
@@ -157,10 +173,12 @@ fn client_durability_times_out_and_can_be_turned_off() {
 fn waiting_clients_neither_leak_nor_block_a_shutdown() {
     let primary = Node::primary(options());
     let start_waiting = || {
+        let mut blocked = 0;
         [("1", "SET k v"), ("0", "WAIT 1 0"), ("1", "SET k v; QUIT")].map(|(replicas, command)| {
             let mut client = durable_client(&primary, replicas);
             send(&mut client, command);
-            assert_waits(&mut client);
+            blocked += 1;
+            assert_blocked(&primary, &mut client, blocked);
             client
         })
     };
