@@ -1,7 +1,5 @@
 //! Promotions and changes of role keep deadlines and records.
 
-use std::time::Duration;
-
 use idem_testsuite::ledger::Ledger;
 use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
@@ -66,8 +64,8 @@ fn swapping_roles_needs_no_full_copy() {
         ledger.steps(&mut primary.client(), 100, 3).unwrap();
         replica.catch_up(&primary);
         if swap == 0 {
-            // Heartbeats must not advance the log.
-            std::thread::sleep(Duration::from_millis(quick_or_long(300, 60_000)));
+            // Heartbeats must not advance the log. An idle replica acknowledges at their interval.
+            primary.wait_for_contacts("REPLICAS", &replica, quick_or_long(3, 600));
         }
         let offset = primary.number("master_repl_offset");
         replica.promote();
