@@ -7,7 +7,7 @@ use idem_testsuite::nodes::Node;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::{quick, wait_for_floor};
+use crate::cluster::support::{quick, wait_for_floor, wait_for_log};
 
 const A: usize = 0;
 const B: usize = 1;
@@ -31,10 +31,12 @@ fn the_only_member_heals_when_its_volume_is_mounted_again() {
     cluster[A].kill();
     let volume = cluster[A].dir.path().join("volume");
     fs::rename(&cluster[A].data, &volume).unwrap();
-    cluster[A].start();
+    // B and the witness form a majority, which could replace A.
     cluster[B].start();
-    // Nothing must happen, so no event ends this wait. A replacement takes half a second.
-    std::thread::sleep(std::time::Duration::from_secs(2));
+    cluster[B].wait_for("cluster_members", "1");
+    cluster[A].start();
+    // A node logs only a condition that has lasted for half a second, which is the time that a replacement takes.
+    wait_for_log(&cluster[A], "this directory is empty, but the node at");
     assert!(cluster.nodes.iter().all(|node| begin(node, "k").starts_with('-')));
     cluster[A].kill();
     cluster[A].wipe();

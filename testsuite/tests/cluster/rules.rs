@@ -1,27 +1,28 @@
 //! One scenario for each rule that a sabotage build violates. The normal build must pass it, and the broken one must not.
 
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use idem_testsuite::cluster::{Cluster, Timeouts, Traffic};
-use idem_testsuite::nodes::{Node, text};
+use idem_testsuite::nodes::Node;
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::process::binaries::sabotaged_idemd;
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_testsuite::wait::wait_until;
 
 use crate::cluster::support::{REMOVALS_ONLY, patient, proxied};
 
 struct Build {
     options: IdemdOptions,
-    /// The time for which a scenario watches for the violation. A slow machine cannot fail either build.
-    watch_for: Duration,
+    /// The primary's timeouts while a node is late. The normal build gives up at the failover timeout, after it has asked
+    /// for the removal. The broken one never gives up, so that a slow machine cannot hide its bug.
+    timeouts: Timeouts,
 }
 
 impl Build {
     fn normal() -> Build {
         Build {
             options: patient(),
-            watch_for: Duration::from_millis(1500),
+            timeouts: Timeouts::QUICK,
         }
     }
 
@@ -31,23 +32,28 @@ impl Build {
             .env("IDEM_SABOTAGE", bug);
         Build {
             options: Timeouts::PATIENT.add_to(options),
-            watch_for: TIMEOUT,
+            timeouts: REMOVALS_ONLY,
         }
     }
 
-    fn acknowledges_a_write(&self, node: &Node) -> bool {
-        let (mut client, end) = (node.client(), Instant::now() + self.watch_for);
-        client.set_timeout(self.watch_for);
-        while Instant::now() < end
-            && let Ok(reply) = client.call(&[b"SET", b"probe", b"1"])
-        {
-            if text(&reply) == "OK" {
-                return true;
-            }
-            sleep(Duration::from_millis(30));
-        }
-        false
+    /// Writes until `primary` acknowledges, or reports that it has given up on a late node.
+    fn acknowledges_a_write(&self, primary: &Node) -> bool {
+        self.timeouts.set_on(primary);
+        let mut is_acknowledged = false;
+        wait_until("the primary acknowledges a write or gives up", || {
+            is_acknowledged = accepts_a_write(primary);
+            is_acknowledged
+                || primary
+                    .server()
+                    .stderr()
+                    .contains("has not acknowledged within failover-timeout-ms")
+        });
+        is_acknowledged
     }
+}
+
+fn accepts_a_write(node: &Node) -> bool {
+    node.try_ask("SET probe 1").as_deref() == Some("OK")
 }
 
 /// Rule 5. A member is late, and the primary cannot reach the register to remove it.
@@ -56,7 +62,6 @@ fn replies_without_a_late_member(build: &Build) -> bool {
     let primary = cluster.primary();
     network.isolate(primary, Traffic::Votes);
     network.cut(primary, cluster.others(primary)[0], Traffic::Data);
-    REMOVALS_ONLY.set_on(&cluster[primary]);
     build.acknowledges_a_write(&cluster[primary])
 }
 
@@ -80,7 +85,6 @@ fn replies_without_a_joining_node(build: &Build) -> bool {
         sleep(Duration::from_millis(60));
     }
     network.cut(primary, joining, Traffic::Data);
-    REMOVALS_ONLY.set_on(&cluster[primary]);
     build.acknowledges_a_write(&cluster[primary])
 }
 
@@ -98,7 +102,9 @@ fn promotes_an_outdated_node(build: &Build) -> bool {
     wait_until("the node knows the witness's register", || {
         cluster[1].number("cluster_version") >= cluster[2].number("cluster_version")
     });
-    if build.acknowledges_a_write(&cluster[1]) {
+    // The node reconsiders after each report of the witness. This many reports outlast its failover timeout.
+    cluster[1].wait_for_contacts("NODES", &cluster[2], 20);
+    if accepts_a_write(&cluster[1]) {
         return true;
     }
     cluster[0].start();
