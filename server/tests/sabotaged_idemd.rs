@@ -17,7 +17,6 @@ fn main() -> ExitCode {
         "follower-ignores-epoch" => sabotage.follower_ignores_epoch = true,
         "member-removed-early" => sabotage.cluster = Some(Fault::RemoveEarly),
         "member-added-late" => sabotage.cluster = Some(Fault::AddLate),
-        "non-member-promoted" => sabotage.cluster = Some(Fault::PromoteNonMember),
         "epoch-reused" => sabotage.cluster = Some(Fault::ReuseEpoch),
         "no-directory-sync" => sabotage.no_directory_sync = true,
         "no-result-sync" => sabotage.no_result_sync = true,

@@ -89,14 +89,14 @@ fn replies_without_a_joining_node(build: &Build) -> bool {
 }
 
 /// Rule 7. The only member is down. The witness and a node with an outdated log form a majority.
-fn promotes_an_outdated_node(build: &Build) -> bool {
-    // A broken node would take the lead while the cluster forms, so the build applies only from the restart on.
+///
+/// Several checks prevent this, so no single bug breaks it. The simulator and the tests of `idem-raft` check each one.
+fn promotes_an_outdated_node() -> bool {
     let mut cluster = Cluster::with_witness(&patient());
     cluster[1].kill();
     REMOVALS_ONLY.set_on(&cluster[0]);
     assert_eq!(cluster[0].ask("IDEM op BEGIN f o 600000"), "[acquired]");
     cluster[0].kill();
-    cluster[1].options = build.options.clone().port(cluster[1].address.port());
     cluster[1].start();
     cluster.set_timeouts(Timeouts::QUICK);
     wait_until("the node knows the witness's register", || {
@@ -143,7 +143,7 @@ fn replies_wait_for_a_node_that_the_register_may_have_added() {
 
 #[test]
 fn a_node_that_is_not_a_member_is_never_promoted() {
-    assert!(!promotes_an_outdated_node(&Build::normal()));
+    assert!(!promotes_an_outdated_node());
 }
 
 #[test]
@@ -163,11 +163,6 @@ fn sabotage_member_added_late_is_caught() {
     assert!(replies_without_a_joining_node(&Build::broken(
         "member-added-late"
     )));
-}
-
-#[test]
-fn sabotage_non_member_promoted_is_rejected_by_the_register() {
-    assert!(!promotes_an_outdated_node(&Build::broken("non-member-promoted")));
 }
 
 #[test]
