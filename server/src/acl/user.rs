@@ -114,12 +114,18 @@ impl User {
         Ok(())
     }
 
-    /// Logs the rules that name a removed command.
+    /// Logs one line for all rules that name a removed command.
     pub(crate) fn warn_about_removed_commands(&self) {
-        for (target, advice) in self.commands.removed() {
+        let rules = Vec::from_iter(
+            self.commands
+                .removed()
+                .map(|(target, advice)| format!("`{target}`: {advice}")),
+        );
+        if !rules.is_empty() {
             tracing::warn!(
-                "the rule for `{target}` of the user `{}` has no effect, because the command was removed. {advice}",
-                self.name
+                "the user `{}` has rules without effect, because their commands were removed. {}",
+                self.name,
+                rules.join(" ")
             );
         }
     }

@@ -2,6 +2,8 @@
 //!
 //! A command sends one confirmation per name, or a single error if it is rejected.
 
+use std::collections::BTreeSet;
+
 use idem_engine::request::count;
 use idem_engine::{Request, Session};
 use idem_protocol::command::errors::Text;
@@ -33,7 +35,9 @@ pub(super) fn check_allowed(route: Route, session: &Session) -> Result<(), Text>
 
 pub(super) fn subscribe<'a>(request: Request<'a>, client: &Client, topic: Topic) -> CommandResult<'a> {
     let (names, subscriber) = (request.args.tail(1), &mut client.state.borrow_mut().subscriber);
-    check_count(subscriber.len() + names.len())?;
+    check_count(names.len())?;
+    let all = BTreeSet::from_iter(subscriber.names(topic).chain(names.iter()));
+    check_count(subscriber.len() - subscriber.names(topic).count() + all.len())?;
     if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
         return Err(format!("ERR a channel or pattern can have at most {NAME_BYTES_MAX} bytes").into());
     }

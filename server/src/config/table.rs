@@ -306,6 +306,17 @@ pub(super) fn removed_option(name: &str) -> Option<&'static str> {
         .then_some("; it was removed with LATENCY, use slowlog-log-slower-than")
 }
 
+/// The advice for a value of an earlier version.
+fn removed_value(name: &str, value: &str) -> Option<&'static str> {
+    Some(match (name, value) {
+        ("appendfsync", "no") => "use everysec, whose replies also do not wait for a sync",
+        ("maxmemory-policy", "allkeys-lru") => "use allkeys-random",
+        ("maxmemory-policy", "volatile-lru") => "use volatile-ttl or volatile-random",
+        ("enable-debug-command", "local") => "use no, or yes if only trusted clients can reach the server",
+        _ => return None,
+    })
+}
+
 /// The option that the unknown `name` probably means, as the end of an error message.
 pub(super) fn suggestion(name: &str) -> Option<String> {
     let name = name.to_ascii_lowercase().replace('_', "-");

@@ -82,6 +82,7 @@ fn subscriptions_are_bounded() {
         &mut world,
         "
         PSUBSCRIBE new => -ERR a connection can have at most 128 subscriptions
+        SUBSCRIBE 7 => [\"subscribe\" \"7\" 128]
         UNSUBSCRIBE 7 => [\"unsubscribe\" \"7\" 127]
         PSUBSCRIBE new => [\"psubscribe\" \"new\" 128]
         ",
