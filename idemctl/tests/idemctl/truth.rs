@@ -122,10 +122,7 @@ fn a_stalled_spill_is_critical() {
         return skip("status-stalled-spill", "strace is missing or not permitted");
     }
     let node = Node::primary(options().option("result-memory-bytes", "1"));
-    let (log, stall) = (
-        node.dir.path().join("strace"),
-        "pwrite64,write:delay_enter=60000000",
-    );
+    let (log, stall) = (node.dir.path().join("strace"), "pwrite64:delay_enter=60000000");
     let _stall = Strace::attach_thread(node.server().pid(), "idem-spill", &log, &[stall]);
     let mut client = node.client();
     complete_large_results(&mut client);
@@ -138,7 +135,7 @@ fn results_that_cannot_be_written_are_critical() {
         return skip("status-failed-spill", "strace is missing or not permitted");
     }
     let node = Node::primary(options().option("result-memory-bytes", "1"));
-    let (log, fault) = (node.dir.path().join("strace"), "pwrite64,write:error=ENOSPC");
+    let (log, fault) = (node.dir.path().join("strace"), "pwrite64:error=ENOSPC");
     let _fault = Strace::attach_thread(node.server().pid(), "idem-spill", &log, &[fault]);
     let mut client = node.client();
     complete_large_results(&mut client);
