@@ -1,6 +1,9 @@
-//! Commands that an earlier version had. A call gets an error with advice, and an ACL rule only causes a warning.
+//! Commands that an earlier version had, or that Redis users expect. A call gets an error with advice, and an ACL rule
+//! only causes a warning.
 
 const NO_SLOT_COMMANDS: &str = "Use `idemctl shards` to manage the shards.";
+
+const NO_SCRIPTS: &str = "This server runs no scripts; use IDEM, ONCE, LIMIT or MULTI.";
 
 const NO_CACHING: &str = "Turn off client-side caching in the client library.";
 
@@ -36,10 +39,9 @@ const REMOVED: &[(&str, &str)] = &[
     ("cluster|set-config-epoch", NO_SLOT_COMMANDS),
     ("cluster|setslot", NO_SLOT_COMMANDS),
     ("cluster|slaves", "Use CLUSTER SHARDS."),
-    (
-        "script",
-        "This server runs no scripts; use IDEM, ONCE, LIMIT or MULTI.",
-    ),
+    ("script", NO_SCRIPTS),
+    ("eval", NO_SCRIPTS),
+    ("evalsha", NO_SCRIPTS),
     (
         "config|rewrite",
         "Edit the configuration file, which is the only lasting configuration.",
