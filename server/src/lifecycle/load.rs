@@ -39,6 +39,7 @@ pub(super) struct Loader {
     /// The data directory existed before this process.
     existed: bool,
     options: Options,
+    #[cfg_attr(not(feature = "sabotage"), allow(dead_code))]
     settings: Settings,
     tls: Option<Tls>,
     dialer: Dialer,
