@@ -99,6 +99,16 @@ impl Store for ReloadableStore {
         self.note(self.current().complete(key, fingerprint, owner, result).await)
     }
 
+    async fn extend(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        hold: Duration,
+    ) -> Result<bool, Error> {
+        self.note(self.current().extend(key, fingerprint, owner, hold).await)
+    }
+
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
         self.note(self.current().abort(key, fingerprint, owner).await)
     }

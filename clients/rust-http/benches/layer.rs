@@ -42,12 +42,19 @@ impl Store for StubStore {
         _: BeginOptions,
     ) -> Result<Begin, Error> {
         self.commands.fetch_add(1, Ordering::Relaxed);
-        Ok(self.replay.clone().map_or(Begin::Acquired, Begin::Completed))
+        Ok(self
+            .replay
+            .clone()
+            .map_or(Begin::Acquired { fence: None }, Begin::Completed))
     }
 
     async fn complete(&self, _: &[u8], _: &[u8], _: &[u8], _: &[u8]) -> Result<bool, Error> {
         self.commands.fetch_add(1, Ordering::Relaxed);
         Ok(true)
+    }
+
+    async fn extend(&self, _: &[u8], _: &[u8], _: &[u8], _: Duration) -> Result<bool, Error> {
+        unreachable!("the layer does not renew")
     }
 
     async fn abort(&self, _: &[u8], _: &[u8], _: &[u8]) -> Result<bool, Error> {
@@ -173,7 +180,7 @@ fn server(criterion: &mut Criterion) {
                 let key = fresh();
                 assert_eq!(
                     begin(&key).await.expect("the server is reachable"),
-                    Begin::Acquired
+                    Begin::Acquired { fence: None }
                 );
                 let done = store
                     .complete(key.as_bytes(), &fingerprint, token.as_bytes(), b"1024")

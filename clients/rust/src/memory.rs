@@ -8,8 +8,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use idem_protocol::idem::transition::{self, Abort, BeginFlags, Complete, Pending};
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::transition::{self, Abort, BeginFlags, Complete, Extend, Extension, Pending};
+use idem_protocol::idem::{IdemRecord, IdemState, fencing_token};
 
 use crate::error::Error;
 use crate::outcome::{Abandoned, Begin, BeginOptions, Inspection, State};
@@ -145,8 +145,14 @@ impl Store for MemoryStore {
             .hold
             .map(|hold| validate::hold_ms(hold, ttl))
             .transpose()?;
-        let now = (self.shared.clock)();
         let mut records = self.lock();
+        // Read under the lock, so that tokens never fall and an ended hold stays ended.
+        let now = (self.shared.clock)();
+        let acquired = || {
+            let fence = options.fence.then(|| fencing_token(0, now)).transpose();
+            let fence = fence.map_err(|error| Error::invalid(error.to_string()));
+            fence.map(|fence| Begin::Acquired { fence })
+        };
         let live = records.live(key, now).map(|entry| entry.record());
         Ok(match transition::begin(live, fingerprint) {
             transition::Begin::Pending => {
@@ -156,7 +162,7 @@ impl Store for MemoryStore {
                     is_retryable: options.retryable,
                 };
                 match transition::pending(record, owner, flags, now) {
-                    Pending::Reacquired => Begin::Acquired,
+                    Pending::Reacquired => acquired()?,
                     Pending::Running | Pending::TooLate { .. } => Begin::Pending,
                     Pending::Abandoned { since_ms } => Abandoned::new(record.owner.to_vec(), since_ms)
                         .map_or(Begin::Pending, Begin::Abandoned),
@@ -165,6 +171,7 @@ impl Store for MemoryStore {
             transition::Begin::Conflict => Begin::Conflict,
             transition::Begin::Completed { result } => Begin::Completed(result.to_vec()),
             transition::Begin::Acquire => {
+                let reply = acquired()?;
                 let entry = Entry {
                     fingerprint: fingerprint.to_vec(),
                     owner: owner.to_vec(),
@@ -176,7 +183,7 @@ impl Store for MemoryStore {
                 };
                 records.sweep(now);
                 records.by_key.insert(key.to_vec(), entry);
-                Begin::Acquired
+                reply
             }
         })
     }
@@ -204,6 +211,34 @@ impl Store for MemoryStore {
                 }
                 Complete::AlreadyStored => true,
                 Complete::Refused => false,
+            },
+        )
+    }
+
+    async fn extend(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        hold: Duration,
+    ) -> Result<bool, Error> {
+        validate::attempt(key, fingerprint, owner)?;
+        let hold_ms = validate::hold_ms(hold, self.max_retention)?;
+        let mut records = self.lock();
+        let now = (self.shared.clock)();
+        let Some(entry) = records.live(key, now) else {
+            return Ok(false);
+        };
+        let live = Some((entry.record(), entry.deadline_ms));
+        let extension = Extension::HoldUntil(now.saturating_add(hold_ms));
+        Ok(
+            match transition::extend(live, fingerprint, owner, extension, now) {
+                Extend::Store { state, .. } => {
+                    entry.state = state;
+                    true
+                }
+                Extend::Unchanged => true,
+                Extend::HoldEnded { .. } | Extend::Refused => false,
             },
         )
     }
@@ -270,7 +305,7 @@ mod tests {
                 .await
                 .unwrap()
         };
-        assert_eq!(begin(b"a").await, Begin::Acquired);
+        assert_eq!(begin(b"a").await, Begin::Acquired { fence: None });
         now.store(1_049, Ordering::SeqCst);
         assert_eq!(begin(b"b").await, Begin::Pending);
         assert_eq!(store.inspect(b"k").unwrap().ttl, Duration::from_millis(1));
@@ -278,7 +313,7 @@ mod tests {
         assert_eq!(store.inspect(b"k"), None);
         // The first owner loses the record in the same millisecond in which the second can acquire it.
         assert!(!store.complete(b"k", b"f", b"a", b"late").await.unwrap());
-        assert_eq!(begin(b"b").await, Begin::Acquired);
+        assert_eq!(begin(b"b").await, Begin::Acquired { fence: None });
         assert!(!store.abort(b"k", b"f", b"a").await.unwrap());
         assert!(store.complete(b"k", b"f", b"b", b"").await.unwrap());
         assert_eq!(begin(b"c").await, Begin::Completed(Vec::new()));
@@ -298,7 +333,7 @@ mod tests {
                     BeginOptions::default(),
                 )
                 .await;
-            assert_eq!(reply.unwrap(), Begin::Acquired);
+            assert_eq!(reply.unwrap(), Begin::Acquired { fence: None });
             now.fetch_add(1, Ordering::SeqCst);
         }
         assert!(store.lock().by_key.len() <= 2 * super::SWEEP_RECORDS);

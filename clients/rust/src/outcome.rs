@@ -11,6 +11,8 @@ pub struct BeginOptions {
     /// `RETRYABLE`: the record's owner gets [`Begin::Acquired`] again until its hold ends. Set it only before the work
     /// has begun, and never after ABORT with the same owner.
     pub retryable: bool,
+    /// `FENCE`: [`Begin::Acquired`] has a fencing token.
+    pub fence: bool,
 }
 
 impl From<Option<Duration>> for BeginOptions {
@@ -18,7 +20,7 @@ impl From<Option<Duration>> for BeginOptions {
     fn from(hold: Option<Duration>) -> BeginOptions {
         BeginOptions {
             hold,
-            retryable: false,
+            ..BeginOptions::default()
         }
     }
 }
@@ -28,7 +30,11 @@ impl From<Option<Duration>> for BeginOptions {
 #[must_use = "the work may run only after `Acquired`"]
 pub enum Begin {
     /// The caller owns the record. It should run the work and then send COMPLETE.
-    Acquired,
+    Acquired {
+        /// With [`BeginOptions::fence`], the fencing token: below 2^63, and never lower than an earlier one of this key. It
+        /// is higher if the earlier attempt's hold or record had ended.
+        fence: Option<u64>,
+    },
     /// An earlier attempt has not completed. The caller must not run the work.
     Pending,
     /// An earlier attempt did not complete within its hold. Only a BEGIN with HOLD gets this reply.

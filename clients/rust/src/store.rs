@@ -17,8 +17,8 @@ pub trait Store: Clone + Send + Sync + 'static {
         false
     }
 
-    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold] [RETRYABLE]`. Fingerprint and owner have 1 to 128 bytes. `ttl`
-    /// is 1 ms to the server's `idem-max-ttl-ms` (default: 7 days).
+    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold] [RETRYABLE] [FENCE]`. Fingerprint and owner have 1 to 128 bytes.
+    /// `ttl` is 1 ms to the server's `idem-max-ttl-ms` (default: 7 days).
     fn begin(
         &self,
         key: &[u8],
@@ -36,6 +36,16 @@ pub trait Store: Clone + Send + Sync + 'static {
         fingerprint: &[u8],
         owner: &[u8],
         result: &[u8],
+    ) -> impl Future<Output = Result<bool, Error>> + Send;
+
+    /// `IDEM key EXTEND fingerprint owner HOLD hold`. `hold` has the range of `ttl`. Returns false if this owner has no
+    /// pending record, its hold has ended, or the new hold would outlast the record.
+    fn extend(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        hold: Duration,
     ) -> impl Future<Output = Result<bool, Error>> + Send;
 
     /// `IDEM key ABORT fingerprint owner`. Returns true if it removed this owner's pending record.

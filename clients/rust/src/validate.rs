@@ -20,7 +20,7 @@ pub const RETENTION_MAX: Duration = Duration::from_millis(TTL_MS_MAX);
 /// The highest value of `max_retention` and of the server's `idem-max-ttl-ms`: 90 days.
 pub const RETENTION_CEILING: Duration = Duration::from_millis(TTL_MS_CEILING);
 
-/// Checks the arguments that BEGIN, COMPLETE and ABORT share.
+/// Checks the arguments that BEGIN, EXTEND, COMPLETE and ABORT share.
 pub(crate) fn attempt(key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<(), Error> {
     key_length(key.len())?;
     token("fingerprint", fingerprint)?;

@@ -137,6 +137,10 @@ pub enum IdemMetric {
     Completed,
     /// ABORT removed a record.
     Aborted,
+    /// EXTEND replied `1`.
+    Extended,
+    /// EXTEND replied `0`.
+    RefusedExtend,
     /// COMPLETE replied `0`. This variant stays the last one.
     RefusedComplete,
 }

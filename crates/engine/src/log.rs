@@ -17,6 +17,17 @@ pub enum Reservation {
     NoSpace,
 }
 
+/// How much of a full log a write may use, in ascending order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Priority {
+    /// [`Log::reserve`]
+    Ordinary,
+    /// [`Log::reserve_extension`]
+    Extension,
+    /// [`Log::reserve_completion`]
+    Completion,
+}
+
 /// The appending side of a log, as the node sees it.
 pub trait Log {
     /// Reserves `record_bytes`, including record headers, in the open commit group. The node may append less. A new
@@ -26,6 +37,12 @@ pub trait Log {
     /// Like [`Log::reserve`], but may use the space that the log keeps for COMPLETE and ABORT. The Clock record
     /// that ends a hold may use it too, because completions depend on it.
     fn reserve_completion(&mut self, record_bytes: u64) -> Reservation {
+        self.reserve(record_bytes)
+    }
+
+    /// Like [`Log::reserve_completion`], but only while more than half of that space is left. Workers renew their holds again
+    /// and again, and would otherwise leave no room for their results.
+    fn reserve_extension(&mut self, record_bytes: u64) -> Reservation {
         self.reserve(record_bytes)
     }
 

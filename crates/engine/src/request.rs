@@ -5,6 +5,8 @@ use idem_protocol::command::errors::Text;
 use idem_protocol::command::{self, CommandId, Flags, Route, SubcommandId};
 use idem_protocol::resp::Args;
 
+use crate::log::Priority;
+
 /// A command whose name, subcommand and arity match the command table.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
@@ -53,12 +55,13 @@ impl<'a> Request<'a> {
         self.route.flags().contains(Flags::DENYOOM)
     }
 
-    /// Whether the command ends an acquired operation.
-    pub(crate) fn is_completion(&self) -> bool {
-        matches!(
-            self.subcommand(),
-            Some(SubcommandId::IdemComplete | SubcommandId::IdemAbort)
-        )
+    /// The command's claim to the space that a full log keeps for acquired operations.
+    pub(crate) fn priority(&self) -> Priority {
+        match self.subcommand() {
+            Some(SubcommandId::IdemComplete | SubcommandId::IdemAbort) => Priority::Completion,
+            Some(SubcommandId::IdemExtend) => Priority::Extension,
+            _ => Priority::Ordinary,
+        }
     }
 
     /// The subcommand or IDEM action, if any.

@@ -6,6 +6,7 @@
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::results::Reference;
+use idem_protocol::slot::slot;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use crate::barrier::Barrier;
@@ -49,6 +50,8 @@ impl Dependency {
 pub(crate) struct View<'k> {
     state: State<'k>,
     now: UnixMs,
+    /// An earlier command of the same transaction has written, so the log will reach `now`.
+    follows_write: bool,
     dependency: Dependency,
     /// `None` while lookups are not counted.
     lookups: Option<Lookups>,
@@ -59,6 +62,7 @@ impl<'k> View<'k> {
         View {
             state,
             now,
+            follows_write: false,
             dependency: Dependency::default(),
             lookups: None,
         }
@@ -67,6 +71,27 @@ impl<'k> View<'k> {
     /// The decision's time, which its record carries. It is never before the log time.
     pub(crate) const fn now(&self) -> UnixMs {
         self.now
+    }
+
+    /// Tells the view whether the running transaction has applied a record, which the log does not have yet.
+    pub(crate) fn set_follows_write(&mut self, follows_write: bool) {
+        self.follows_write = follows_write;
+    }
+
+    /// The time of the newest record. The reply waits for that record.
+    pub(crate) fn log_time(&mut self) -> UnixMs {
+        self.depend_on_everything();
+        if self.follows_write {
+            self.now
+        } else {
+            self.state.barrier.log_time()
+        }
+    }
+
+    /// The version of the key's slot, or 0 without shards.
+    pub(crate) fn slot_version(&self, key: &[u8]) -> u64 {
+        let ownership = self.state.keyspace.ownership();
+        ownership.map_or(0, |ownership| ownership.layout.slots.get(slot(key)).version)
     }
 
     pub(crate) const fn session(&self) -> &'k Session {

@@ -5,7 +5,7 @@
 use super::flags::{Categories, Flags};
 use super::keys;
 use super::route::Route;
-use super::spec::{CommandSpec, KeySpec, SubcommandSpec};
+use super::spec::{CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 use super::table::{all, lookup};
 use crate::resp::Args;
 use crate::resp::encode::Reply;
@@ -86,7 +86,7 @@ fn resolve_for_getkeys(call: Args<'_>) -> Result<&'static CommandSpec, &'static 
         },
         None => None,
     };
-    if spec.keys_of(sub).first == 0 {
+    if spec.keys_of(sub).first == 0 || sub.is_some_and(|sub| sub.id == SubcommandId::IdemHelp) {
         return Err("ERR The command has no key arguments");
     }
     let arity_ok = sub.map_or_else(|| spec.arity_ok(call.len()), |sub| sub.arity_ok(call.len()));
@@ -99,7 +99,10 @@ fn resolve_for_getkeys(call: Args<'_>) -> Result<&'static CommandSpec, &'static 
 /// `CONTAINER HELP`: a syntax line and a summary line for each subcommand.
 pub fn help_reply<'a>(spec: &'static CommandSpec) -> Reply<'a> {
     let name = spec.name.to_ascii_uppercase();
-    let intro = format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
+    let intro = match spec.subcommand_at {
+        1 => format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"),
+        _ => format!("{name} key <action> [<arg> ...]. Actions are:"),
+    };
     let mut lines = vec![Reply::Owned(intro.into_bytes())];
     for sub in spec.subcommands {
         let call = format!("{} {}", sub.name().to_ascii_uppercase(), sub.syntax);

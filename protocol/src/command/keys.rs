@@ -9,6 +9,8 @@ pub fn keys<'a>(spec: &CommandSpec, args: Args<'a>) -> impl Iterator<Item = &'a 
     // One past the last key.
     let end = match usize::try_from(last) {
         _ if first == 0 => 0,
+        // IDEM has a key only before an action, so `IDEM HELP` has none.
+        _ if args.len() <= usize::from(spec.subcommand_at) => 0,
         Ok(last) => args.len().min(last + 1),
         Err(_) => (args.len() + 1).saturating_sub(usize::from(last.unsigned_abs())),
     };

@@ -13,7 +13,7 @@
 //!
 //! `IDEM key ACTION …` has its key in argument 1, so that clients and proxies can route it without knowing the command.
 //! Clients assume that subcommands are in argument 1, so `COMMAND` shows IDEM as a plain single-key command. `COMMAND
-//! DOCS` lists the actions as subcommands. Errors and ACL rules use names such as `idem|begin`.
+//! DOCS` lists the actions as subcommands. Errors and ACL rules use names such as `idem|begin`. Only `IDEM HELP` has no key.
 
 pub mod args;
 pub mod docs;

@@ -6,7 +6,7 @@ use super::spec::{CommandId, CommandSpec, SubcommandSpec};
 use super::table::lookup;
 use crate::resp::Args;
 
-const UNKNOWN_ACTION: &str = "ERR syntax error: the action must be BEGIN, COMPLETE, ABORT or INSPECT";
+const UNKNOWN_ACTION: &str = "ERR syntax error: the action must be BEGIN, COMPLETE, ABORT, EXTEND or INSPECT";
 
 /// Whether the name indicates an HTTP request: `POST` or `Host:`, ignoring case, as in Redis.
 ///
@@ -66,7 +66,6 @@ pub fn resolve(args: Args<'_>) -> Result<Route, errors::Text> {
                 spec,
                 subcommand: Some(sub),
             },
-            // "Try IDEM HELP" would be wrong advice: HELP would be the key.
             None if spec.id == CommandId::Idem => return Err(UNKNOWN_ACTION.into()),
             None => return Err(errors::unknown_subcommand(spec, word)),
         },

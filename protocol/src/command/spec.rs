@@ -108,6 +108,8 @@ pub enum SubcommandId {
     IdemBegin,
     IdemComplete,
     IdemAbort,
+    IdemExtend,
+    IdemHelp,
     IdemInspect,
     ClientDurability,
     ClientGetname,
@@ -307,7 +309,9 @@ impl CommandSpec {
     /// The subcommand argument of `args`, if this is a container and the argument exists.
     pub fn subcommand_word<'a>(&self, args: Args<'a>) -> Option<&'a [u8]> {
         if self.is_container() {
-            args.get(usize::from(self.subcommand_at))
+            // `IDEM HELP` has no key before its action.
+            let help = || args.get(1).filter(|word| is_named("help", word));
+            args.get(usize::from(self.subcommand_at)).or_else(help)
         } else {
             None
         }

@@ -3,8 +3,8 @@
 //! The server, the in-memory test doubles and the log checker share these functions. The caller handles time: it passes
 //! the *live* record, or `None` for a missing or expired key.
 //!
-//! There is no takeover, renewal or overwrite. A second BEGIN gets `pending` even with the same owner, because the
-//! first one may already have started the work. Only RETRYABLE says that it has not.
+//! There is no takeover or overwrite. A second BEGIN gets `pending` even with the same owner, because the first
+//! one may already have started the work. Only RETRYABLE says that it has not.
 
 use super::{IdemRecord, IdemState};
 
@@ -127,5 +127,63 @@ pub fn abort(live: Option<IdemRecord<'_>>, fingerprint: &[u8], owner: &[u8]) -> 
             Abort::Remove
         }
         _ => Abort::Refused,
+    }
+}
+
+/// The time that EXTEND asks for, in Unix ms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extension {
+    /// `HOLD`: the end of the hold.
+    HoldUntil(u64),
+    /// `TTL`: the record's deadline.
+    Deadline(u64),
+}
+
+/// The outcome of EXTEND.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extend {
+    /// Write the pending record again, and reply `1`. One of its two times has grown.
+    Store {
+        /// The state, with the end of the hold.
+        state: IdemState,
+        /// The deadline, in Unix ms.
+        deadline_ms: u64,
+    },
+    /// The record already lasts that long, or it has no hold to renew: reply `1` and write nothing.
+    Unchanged,
+    /// Reply `0` and write nothing. The hold stays ended, because `abandoned` may have revealed the owner to a resolver.
+    HoldEnded {
+        /// The end of the hold, in Unix ms.
+        since_ms: u64,
+    },
+    /// The attempt has no pending record, or the hold would outlast the record: reply `0` and write nothing.
+    Refused,
+}
+
+/// Decides EXTEND from the key's live record and its deadline, at the time `now_ms`. All times are Unix ms.
+pub fn extend(
+    live: Option<(IdemRecord<'_>, u64)>,
+    fingerprint: &[u8],
+    owner: &[u8],
+    extension: Extension,
+    now_ms: u64,
+) -> Extend {
+    let Some((IdemRecord { state, .. }, deadline_ms)) = live.filter(|(record, _)| {
+        record.state.is_pending() && record.fingerprint == fingerprint && record.owner == owner
+    }) else {
+        return Extend::Refused;
+    };
+    match (extension, state.hold_until_ms()) {
+        (Extension::HoldUntil(_), Some(since_ms)) if now_ms >= since_ms => Extend::HoldEnded { since_ms },
+        (Extension::HoldUntil(until_ms), _) if until_ms > deadline_ms => Extend::Refused,
+        (Extension::HoldUntil(until_ms), Some(old_ms)) if until_ms > old_ms => Extend::Store {
+            state: IdemState::Held { until_ms },
+            deadline_ms,
+        },
+        (Extension::Deadline(new_ms), _) if new_ms > deadline_ms => Extend::Store {
+            state,
+            deadline_ms: new_ms,
+        },
+        _ => Extend::Unchanged,
     }
 }

@@ -59,6 +59,12 @@ fn resolves_idem_actions() {
     check(&["idem", "begin", "COMPLETE", "f", "o", ""], "idem|complete");
     check(&["idem", "k", "Abort", "f", "o"], "idem|abort");
     check(&["idem", "k", "INSPECT"], "idem|inspect");
+    check(&["idem", "help", "INSPECT"], "idem|inspect");
+    check(&["idem", "Help"], "idem|help");
+    check(
+        &["idem", "k", "help"],
+        "ERR wrong number of arguments for 'idem|help' command",
+    );
     check(&["idem"], "ERR wrong number of arguments for 'idem' command");
     check(&["idem", "k"], "ERR wrong number of arguments for 'idem' command");
     check(
@@ -81,7 +87,7 @@ fn resolves_idem_actions() {
         &["idem", "k", "inspect", "x"],
         "ERR wrong number of arguments for 'idem|inspect' command",
     );
-    let unknown = "ERR syntax error: the action must be BEGIN, COMPLETE, ABORT or INSPECT";
+    let unknown = "ERR syntax error: the action must be BEGIN, COMPLETE, ABORT, EXTEND or INSPECT";
     check(&["idem", "k", "renew", "f", "o"], unknown);
     check(&["idem", "k", ""], unknown);
 }

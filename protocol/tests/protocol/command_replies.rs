@@ -153,7 +153,14 @@ fn docs_list_subcommands_and_actions() {
     };
     assert_eq!(
         subs(b"idem"),
-        ["idem|abort", "idem|begin", "idem|complete", "idem|inspect"]
+        [
+            "idem|abort",
+            "idem|begin",
+            "idem|complete",
+            "idem|extend",
+            "idem|help",
+            "idem|inspect"
+        ]
     );
     assert_eq!(subs(b"command").len(), 5);
     let begin = described(&[b"idem|begin"]);
@@ -180,6 +187,7 @@ fn getkeys() {
     check(&["DEL", "a", "b"], "[a, b]");
     check(&["idem", "k", "begin", "f", "o", "1"], "[k]");
     check(&["idem", "k", "whatever"], "[k]");
+    check(&["idem", "help"], "-ERR The command has no key arguments");
     check(&["config"], "-ERR The command has no key arguments");
     check(&["config", "nothing", "k"], "-ERR Invalid command specified");
     check(

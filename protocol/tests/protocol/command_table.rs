@@ -186,7 +186,8 @@ fn rows_are_consistent() {
             }
             let bound = i16::from(spec.subcommand_at) + 1;
             assert!(
-                i16::try_from(sub.arity.unsigned_abs()).is_ok_and(|a| a >= bound),
+                i16::try_from(sub.arity.unsigned_abs()).is_ok_and(|a| a >= bound)
+                    || sub.id == SubcommandId::IdemHelp,
                 "{}",
                 sub.full_name
             );
@@ -343,6 +344,8 @@ fn keys_of_calls() {
     };
     check(&["IDEM", "k", "BEGIN", "f", "o", "1"], &["k"]);
     check(&["IDEM", "begin", "INSPECT"], &["begin"]);
+    check(&["IDEM", "help", "INSPECT"], &["help"]);
+    check(&["IDEM", "HELP"], &[]);
     check(&["GET", "k"], &["k"]);
     check(&["SET", "k", "v", "EX", "1"], &["k"]);
     check(&["DEL", "a", "b", "a"], &["a", "b", "a"]);

@@ -308,7 +308,9 @@ fn every_command_in_the_table_is_implemented() {
             let mut words = vec![spec.name.as_bytes()];
             words.resize(usize::from(arity.unsigned_abs()), b"1");
             if let Some(name) = subcommand {
-                words[usize::from(spec.subcommand_at)] = name.as_bytes();
+                // `IDEM HELP` has no key before its action.
+                let at = usize::from(spec.subcommand_at).min(words.len() - 1);
+                words[at] = name.as_bytes();
             }
             let reply = World::new().run(&words).text();
             assert!(!reply.starts_with("-ERR unknown command"), "{reply}");

@@ -103,7 +103,9 @@ fn send_every_command(node: &Node) -> String {
             let mut words = vec!["1"; arity.unsigned_abs().into()];
             words[0] = spec.name;
             if let Some(name) = subcommand {
-                words[usize::from(spec.subcommand_at)] = name;
+                // `IDEM HELP` has no key before its action.
+                let at = usize::from(spec.subcommand_at).min(words.len() - 1);
+                words[at] = name;
             }
             let args: Vec<_> = words.iter().map(|word| word.as_bytes()).collect();
             let reply = node.client().call(&args);

@@ -86,6 +86,10 @@ impl Store for RecordingStore {
         self.store.complete(key, fingerprint, owner, result).await
     }
 
+    async fn extend(&self, _: &[u8], _: &[u8], _: &[u8], _: Duration) -> Result<bool, Error> {
+        unreachable!("the layer does not renew")
+    }
+
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
         self.track("ABORT", key);
         self.store.abort(key, fingerprint, owner).await

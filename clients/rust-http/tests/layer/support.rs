@@ -178,6 +178,10 @@ impl Store for TestStore {
             .await
     }
 
+    async fn extend(&self, _: &[u8], _: &[u8], _: &[u8], _: Duration) -> Result<bool, Error> {
+        unreachable!("the layer does not renew")
+    }
+
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
         let run = self.memory.abort(key, fingerprint, owner);
         self.intercept("ABORT", &self.script.abort, false, run).await

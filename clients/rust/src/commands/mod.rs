@@ -33,7 +33,7 @@ use crate::outcome::{Begin, BeginOptions, Inspection};
 /// let (key, fingerprint, owner) = ("order:17", "sha256:9f86d081", OwnerToken::random()?);
 /// let (ttl, hold) = (Duration::from_secs(86_400), Some(Duration::from_secs(60)));
 /// match connection.idempotency_begin(key, fingerprint, &owner, ttl, hold).await? {
-///     Begin::Acquired => {
+///     Begin::Acquired { .. } => {
 ///         let stored = connection.idempotency_complete(key, fingerprint, &owner, "receipt 42").await?;
 ///         assert!(stored, "the record expired before the work finished");
 ///     }
@@ -47,7 +47,7 @@ pub trait AsyncIdempotencyCommands: Send {
     /// Sends any command. An error reply can arrive as `Value::ServerError`.
     fn send_command(&mut self, command: &Cmd) -> impl Future<Output = Result<Value, Error>> + Send;
 
-    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold] [RETRYABLE]`: tries to acquire an operation.
+    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold] [RETRYABLE] [FENCE]`: tries to acquire an operation.
     ///
     /// `fingerprint` and `owner` have 1 to 128 bytes. `ttl` is 1 ms to 90 days in whole milliseconds.
     /// The server rejects a `ttl` above its `idem-max-ttl-ms` (default: 7 days).
@@ -103,6 +103,35 @@ pub trait AsyncIdempotencyCommands: Send {
         owner: impl AsRef<[u8]>,
     ) -> impl Future<Output = Result<bool, Error>> + Send {
         let command = request::abort(key.as_ref(), fingerprint.as_ref(), owner.as_ref());
+        async move { reply::parse_flag(self.send_command(&command?).await?) }
+    }
+
+    /// `IDEM key EXTEND fingerprint owner HOLD hold`: renews a hold, so that it lasts at least `hold` from now.
+    ///
+    /// `hold` has the range of BEGIN's `ttl`. The reply is false if this owner has no pending record, its hold has ended,
+    /// or the new hold would outlast the record. A repeat is safe.
+    fn idempotency_extend_hold(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        fingerprint: impl AsRef<[u8]>,
+        owner: impl AsRef<[u8]>,
+        hold: Duration,
+    ) -> impl Future<Output = Result<bool, Error>> + Send {
+        let command = request::extend_hold(key.as_ref(), fingerprint.as_ref(), owner.as_ref(), hold);
+        async move { reply::parse_flag(self.send_command(&command?).await?) }
+    }
+
+    /// `IDEM key EXTEND fingerprint owner TTL ttl`: keeps a pending record for at least `ttl` from now. Its hold stays.
+    ///
+    /// `ttl` has the range of BEGIN's `ttl`. The reply is false if this owner has no pending record. A repeat is safe.
+    fn idempotency_extend_ttl(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        fingerprint: impl AsRef<[u8]>,
+        owner: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> impl Future<Output = Result<bool, Error>> + Send {
+        let command = request::extend_ttl(key.as_ref(), fingerprint.as_ref(), owner.as_ref(), ttl);
         async move { reply::parse_flag(self.send_command(&command?).await?) }
     }
 

@@ -35,7 +35,11 @@ impl FromRedisValue for Begin {
         let mut items = items.into_iter();
         let word = items.next().and_then(into_bytes).ok_or_else(unexpected)?;
         match (word.as_slice(), items.next(), items.next()) {
-            (b"acquired", None, None) => Ok(Begin::Acquired),
+            (b"acquired", None, None) => Ok(Begin::Acquired { fence: None }),
+            (b"acquired", Some(token), None) => {
+                let token = into_decimal(token).ok_or_else(unexpected)?;
+                Ok(Begin::Acquired { fence: Some(token) })
+            }
             (b"pending", None, None) => Ok(Begin::Pending),
             (b"conflict", None, None) => Ok(Begin::Conflict),
             (b"completed", Some(result), None) => {
@@ -98,8 +102,11 @@ impl FromRedisValue for Limit {
 }
 
 fn into_abandoned(owner: Value, hold_until_ms: Value) -> Option<Abandoned> {
-    let hold_until_ms = String::from_utf8(into_bytes(hold_until_ms)?).ok()?.parse().ok()?;
-    Abandoned::new(into_bytes(owner)?, hold_until_ms)
+    Abandoned::new(into_bytes(owner)?, into_decimal(hold_until_ms)?)
+}
+
+fn into_decimal(value: Value) -> Option<u64> {
+    String::from_utf8(into_bytes(value)?).ok()?.parse().ok()
 }
 
 fn into_bytes(value: Value) -> Option<Vec<u8>> {
@@ -133,7 +140,11 @@ mod tests {
     #[test]
     fn begin_replies() {
         for (wire, expected) in [
-            ("*1\r\n$8\r\nacquired\r\n", Some(Begin::Acquired)),
+            ("*1\r\n$8\r\nacquired\r\n", Some(Begin::Acquired { fence: None })),
+            (
+                "*2\r\n+acquired\r\n$2\r\n17\r\n",
+                Some(Begin::Acquired { fence: Some(17) }),
+            ),
             ("*1\r\n$7\r\npending\r\n", Some(Begin::Pending)),
             ("*1\r\n$8\r\nconflict\r\n", Some(Begin::Conflict)),
             (

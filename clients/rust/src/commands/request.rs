@@ -33,6 +33,9 @@ pub(super) fn begin(
     if options.retryable {
         cmd.arg("RETRYABLE");
     }
+    if options.fence {
+        cmd.arg("FENCE");
+    }
     Ok(cmd)
 }
 
@@ -47,6 +50,30 @@ pub(super) fn complete(key: &[u8], fingerprint: &[u8], owner: &[u8], result: &[u
 pub(super) fn abort(key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<Cmd, Error> {
     validate::attempt(key, fingerprint, owner)?;
     let mut cmd = idem(key, "ABORT");
+    cmd.arg(fingerprint).arg(owner);
+    Ok(cmd)
+}
+
+pub(super) fn extend_hold(
+    key: &[u8],
+    fingerprint: &[u8],
+    owner: &[u8],
+    hold: Duration,
+) -> Result<Cmd, Error> {
+    let mut cmd = extend(key, fingerprint, owner)?;
+    cmd.arg("HOLD").arg(validate::hold_ms(hold, RETENTION_CEILING)?);
+    Ok(cmd)
+}
+
+pub(super) fn extend_ttl(key: &[u8], fingerprint: &[u8], owner: &[u8], ttl: Duration) -> Result<Cmd, Error> {
+    let mut cmd = extend(key, fingerprint, owner)?;
+    cmd.arg("TTL").arg(validate::ttl_ms(ttl, RETENTION_CEILING)?);
+    Ok(cmd)
+}
+
+fn extend(key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<Cmd, Error> {
+    validate::attempt(key, fingerprint, owner)?;
+    let mut cmd = idem(key, "EXTEND");
     cmd.arg(fingerprint).arg(owner);
     Ok(cmd)
 }

@@ -252,6 +252,18 @@ impl Store for RedisStore {
             .await
     }
 
+    async fn extend(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        hold: Duration,
+    ) -> Result<bool, Error> {
+        self.clone()
+            .idempotency_extend_hold(key, fingerprint, owner, hold)
+            .await
+    }
+
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
         self.clone().idempotency_abort(key, fingerprint, owner).await
     }

@@ -115,7 +115,7 @@ impl<S: Store> Attempt<S> {
             }
             let error = match self.send_begin(options).await {
                 Ok(reply) => {
-                    self.on_drop.take_if(|_| reply == Begin::Acquired);
+                    self.on_drop.take_if(|_| matches!(reply, Begin::Acquired { .. }));
                     return Ok(reply);
                 }
                 Err(error) => error,

@@ -224,6 +224,7 @@ impl<S: Store> Settler<S> {
         let options = BeginOptions {
             hold: operation.hold.map(|hold| hold.min(operation.retention)),
             retryable: !self.retry_for.is_zero(),
+            fence: false,
         };
         let mut pauses = Pauses::within(self.retry_for);
         loop {
@@ -231,9 +232,9 @@ impl<S: Store> Settler<S> {
             let mut attempt = self.attempt(operation, owner.as_bytes())?;
             match attempt.begin(options, &mut pauses).await? {
                 // The hold has ended. Another caller may already have resolved the record and run the work.
-                Begin::Acquired if attempt.has_hold_ended() => {}
+                Begin::Acquired { .. } if attempt.has_hold_ended() => {}
                 Begin::Abandoned(abandoned) if abandoned.owner == owner.as_bytes() => {}
-                Begin::Acquired => return Ok(Admission::Acquired(attempt)),
+                Begin::Acquired { .. } => return Ok(Admission::Acquired(attempt)),
                 Begin::Pending => return Ok(Admission::Pending),
                 Begin::Abandoned(abandoned) => return Ok(Admission::Abandoned(abandoned)),
                 Begin::Conflict => return Ok(Admission::Conflict),

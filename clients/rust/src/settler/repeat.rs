@@ -80,7 +80,7 @@ impl<S: Store> Repeater<S> {
             None => matches!(slot.command.action, Action::UndoBegin),
             Some(begin) => match begin.await {
                 Err(error) if error.may_have_run() => true,
-                Ok(Begin::Acquired) => false,
+                Ok(Begin::Acquired { .. }) => false,
                 _ if has_copies => true,
                 _ => return Ok(false),
             },

@@ -20,7 +20,7 @@ async fn check_all_commands(connection: &mut impl AsyncIdempotencyCommands, serv
             .idempotency_begin(&key, b"f\x00", "a", TTL, None)
             .await
             .unwrap(),
-        Begin::Acquired
+        Begin::Acquired { fence: None }
     );
     assert_eq!(
         connection
@@ -70,7 +70,7 @@ async fn check_all_commands(connection: &mut impl AsyncIdempotencyCommands, serv
             .idempotency_begin(&key, "f", "a", TTL, None)
             .await
             .unwrap(),
-        Begin::Acquired
+        Begin::Acquired { fence: None }
     );
     assert!(connection.idempotency_abort(&key, "f", "a").await.unwrap());
 

@@ -14,11 +14,13 @@ use idem_protocol::resp::value::Value;
 
 use crate::support::Server;
 
-const FILES: [&str; 8] = [
+const FILES: [&str; 10] = [
     "abort.case",
     "begin.case",
     "complete.case",
     "errors.case",
+    "extend.case",
+    "fence.case",
     "hold.case",
     "inspect.case",
     "results.case",
@@ -167,7 +169,8 @@ fn millis(text: &[u8]) -> Option<Duration> {
 
 fn begin_reply(begin: Begin) -> Value {
     Value::Array(match begin {
-        Begin::Acquired => vec![word("acquired")],
+        Begin::Acquired { fence: None } => vec![word("acquired")],
+        Begin::Acquired { fence: Some(token) } => vec![word("acquired"), word(&token.to_string())],
         Begin::Pending => vec![word("pending")],
         Begin::Abandoned(abandoned) => {
             let since_ms = abandoned.since.duration_since(UNIX_EPOCH).unwrap().as_millis();
@@ -205,17 +208,16 @@ fn inspect_reply(found: Inspection) -> Value {
 
 /// Returns `None` for options that the typed interface cannot express.
 fn begin_options(words: &[Vec<u8>]) -> Option<BeginOptions> {
-    let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    let (retryable, rest) = match words {
-        [word, rest @ ..] | [rest @ .., word] if is(word, "RETRYABLE") => (true, rest),
-        rest => (false, rest),
-    };
-    let hold = match rest {
-        [] => None,
-        [word, hold] if is(word, "HOLD") => Some(millis(hold)?),
-        _ => return None,
-    };
-    Some(BeginOptions { hold, retryable })
+    let (mut options, mut words) = (BeginOptions::default(), words.iter());
+    while let Some(word) = words.next() {
+        match word.to_ascii_uppercase().as_slice() {
+            b"HOLD" if options.hold.is_none() => options.hold = Some(millis(words.next()?)?),
+            b"RETRYABLE" if !options.retryable => options.retryable = true,
+            b"FENCE" if !options.fence => options.fence = true,
+            _ => return None,
+        }
+    }
+    Some(options)
 }
 
 async fn send(
@@ -243,6 +245,14 @@ async fn send(
             let stored = store.complete(&key, &args[3], &args[4], &args[5]).await;
             stored.map(|stored| int(u64::from(stored)))
         }
+        (b"IDEM", b"EXTEND", 7) => match (args[5].to_ascii_uppercase().as_slice(), millis(&args[6])) {
+            (b"HOLD", Some(hold)) if hold <= idem_client::RETENTION_MAX => {
+                let is_held = store.extend(&key, &args[3], &args[4], hold).await;
+                is_held.map(|is_held| int(u64::from(is_held)))
+            }
+            (b"TTL", Some(_)) => return StepResult::Unsupported,
+            _ => return StepResult::Skipped,
+        },
         (b"IDEM", b"ABORT", 5) => {
             let removed = store.abort(&key, &args[3], &args[4]).await;
             removed.map(|removed| int(u64::from(removed)))
@@ -292,7 +302,9 @@ pub(crate) async fn check_concurrent(store: impl Store, key: Vec<u8>) {
         let mut acquired = None;
         for task in tasks {
             match task.await.unwrap() {
-                (owner, Begin::Acquired) => assert_eq!(acquired.replace(owner), None, "acquired twice"),
+                (owner, Begin::Acquired { .. }) => {
+                    assert_eq!(acquired.replace(owner), None, "acquired twice")
+                }
                 (_, other) => assert_eq!(other, expected),
             }
         }

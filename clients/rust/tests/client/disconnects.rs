@@ -111,7 +111,7 @@ async fn a_disconnect_at_any_byte_is_a_transient_error() {
             .begin(key.as_bytes(), b"f", b"o", TTL, BeginOptions::default())
             .await
         {
-            Ok(begun) => break assert_eq!(begun, Begin::Acquired),
+            Ok(begun) => break assert_eq!(begun, Begin::Acquired { fence: None }),
             Err(error) => error,
         };
         assert_eq!(

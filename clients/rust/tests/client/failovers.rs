@@ -178,7 +178,10 @@ async fn a_begin_with_a_lost_reply_is_not_resent() {
     let [paused, running] = cluster.others(old);
     // The store learns the other addresses from this node.
     let store = store_for(&[cluster[running].address]);
-    assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Acquired));
+    assert_eq!(
+        outcome(begin(&store, "before")).await,
+        Ok(Begin::Acquired { fence: None })
+    );
 
     cluster.pause(paused);
     let lsn = cluster[old].number("wal_lsn");
@@ -202,7 +205,10 @@ async fn the_store_leaves_a_frozen_primary_after_a_timeout() {
     let store = store_for(&cluster.addresses())
         .with_response_timeout(Duration::from_secs(3))
         .unwrap();
-    assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Acquired));
+    assert_eq!(
+        outcome(begin(&store, "before")).await,
+        Ok(Begin::Acquired { fence: None })
+    );
 
     cluster.pause(old);
     let lost = begin(&store, "lost");
@@ -218,7 +224,10 @@ async fn clients_leave_an_isolated_primary() {
     let cluster = cluster.start();
     let old = cluster.primary();
     let store = store_for(&cluster.addresses());
-    assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Acquired));
+    assert_eq!(
+        outcome(begin(&store, "before")).await,
+        Ok(Begin::Acquired { fence: None })
+    );
 
     network.isolate(old, Traffic::All);
     cluster.allow_failover(old);

@@ -53,7 +53,7 @@ fn assert_got_no_idem(node: &Node) {
 async fn a_store_accepts_only_its_first_or_its_configured_deployment() {
     let mut node = Node::primary(options());
     let (store, first) = (RedisStore::open(url(&node)).unwrap(), node.ask("DEPLOYMENT"));
-    assert_eq!(begin(&store, "k").await, Ok(Begin::Acquired));
+    assert_eq!(begin(&store, "k").await, Ok(Begin::Acquired { fence: None }));
     node.kill_and_start();
     assert_eq!(begin(&store, "k").await, Ok(Begin::Pending));
 
@@ -72,7 +72,10 @@ async fn a_store_accepts_only_its_first_or_its_configured_deployment() {
     );
     assert_fails_at_once(store.clone(), "the node belongs to the deployment").await;
     assert_got_no_idem(&node);
-    assert_eq!(begin(&configured(&second), "k").await, Ok(Begin::Acquired));
+    assert_eq!(
+        begin(&configured(&second), "k").await,
+        Ok(Begin::Acquired { fence: None })
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -101,7 +104,7 @@ async fn a_new_cluster_with_the_same_name_and_addresses_is_refused() {
     let ids = cluster.nodes.iter().map(|node| node.ask("DEPLOYMENT"));
     assert_eq!(std::collections::BTreeSet::from_iter(ids).len(), 1);
     let store = RedisStore::open_cluster("idem", cluster.nodes.iter().map(url)).unwrap();
-    assert_eq!(begin(&store, "k").await, Ok(Begin::Acquired));
+    assert_eq!(begin(&store, "k").await, Ok(Begin::Acquired { fence: None }));
     cluster.kill_together(0..3);
     cluster.nodes.iter().for_each(Node::wipe);
     cluster[0].start();
@@ -134,7 +137,7 @@ async fn a_new_deployment_at_the_address_of_a_removed_shard_gets_no_command() {
     let store = RedisStore::open_shards([1, 0].map(|index| url(shards[index].primary()))).unwrap();
     let keys = Vec::from_iter((0..40).map(|number| format!("op:{number}")));
     for key in &keys {
-        assert_eq!(begin(&store, key).await, Ok(Begin::Acquired));
+        assert_eq!(begin(&store, key).await, Ok(Begin::Acquired { fence: None }));
     }
     shards.rebalance(&[1]);
     shards.run("shards remove @0 @1");
@@ -175,7 +178,7 @@ async fn a_connection_to_the_wrong_shard_is_replaced_at_once() {
     name.point_to(shards[1].primary().address);
     assert_eq!(begin(&store, &key).await, Err(ErrorKind::NotWritable));
     name.point_to(own);
-    assert_eq!(begin(&store, &key).await, Ok(Begin::Acquired));
+    assert_eq!(begin(&store, &key).await, Ok(Begin::Acquired { fence: None }));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -145,6 +145,17 @@ impl Store for RecordingStore {
         reply(fault, self.memory.complete(key, fingerprint, owner, result)).await
     }
 
+    async fn extend(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        hold: Duration,
+    ) -> Result<bool, Error> {
+        let fault = self.record("extend", key, fingerprint, owner);
+        reply(fault, self.memory.extend(key, fingerprint, owner, hold)).await
+    }
+
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
         let fault = self.record("abort", key, fingerprint, owner);
         reply(fault, self.memory.abort(key, fingerprint, owner)).await

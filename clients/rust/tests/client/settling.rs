@@ -36,7 +36,7 @@ pub(crate) async fn deliver_late_begin(store: &RecordingStore) {
             BeginOptions::default(),
         )
         .await;
-    assert_eq!(reply.unwrap(), Begin::Acquired);
+    assert_eq!(reply.unwrap(), Begin::Acquired { fence: None });
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use idem_protocol::UnixMs;
 use idem_protocol::command::args::parse_i64;
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::command::{Route, SubcommandId};
@@ -14,12 +15,14 @@ use crate::results::Stop;
 /// A decision, an error reply without effects, or the need for a load.
 pub(crate) type Decided<'c, 'k> = Result<Decision<'c, 'k>, Stop>;
 
-/// A request bound to a database. It has no clock: commands must use the view's time, which stops while the log is stalled.
+/// A request bound to a database.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Call<'c> {
     pub(crate) route: Route,
     pub(crate) args: Args<'c>,
     pub(crate) db: u8,
+    /// The server's clock. Commands must decide at the view's time, which stops while the log is stalled.
+    pub(crate) clock: UnixMs,
     pub(crate) scratch: &'c Scratch<'c>,
 }
 
@@ -29,6 +32,7 @@ impl<'c> Call<'c> {
             route: request.route,
             args: request.args,
             db,
+            clock: request.now,
             scratch,
         }
     }

@@ -1,12 +1,14 @@
-//! `IDEM key BEGIN | COMPLETE | ABORT | INSPECT`.
+//! `IDEM key BEGIN | COMPLETE | ABORT | EXTEND | INSPECT`.
 //!
 //! [`transition`] defines the legal transitions. This module validates the arguments, reads the key and builds one
 //! record with both value and deadline. A stored result is copied only into the reply.
 
 use idem_protocol::command::SubcommandId;
 use idem_protocol::command::errors::{self, Text};
-use idem_protocol::idem::transition::{self, Abort, Begin, BeginFlags, Complete, Pending};
-use idem_protocol::idem::{HEADER_BYTES, IdemRecord, IdemState, RESULT_BYTES_MAX, TOKEN_BYTES_MAX};
+use idem_protocol::idem::transition::{self, Abort, Begin, BeginFlags, Complete, Extend, Extension, Pending};
+use idem_protocol::idem::{
+    HEADER_BYTES, IdemRecord, IdemState, RESULT_BYTES_MAX, TOKEN_BYTES_MAX, fencing_token,
+};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
@@ -21,18 +23,17 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
         Some(SubcommandId::IdemBegin) => begin(call, view),
         Some(SubcommandId::IdemComplete) => complete(call, view),
         Some(SubcommandId::IdemAbort) => abort(call, view),
+        Some(SubcommandId::IdemExtend) => extend(call, view),
         Some(SubcommandId::IdemInspect) => inspect(call, view),
-        // The command table has no other IDEM action.
+        // The server answers HELP.
         _ => Err(errors::syntax().into()),
     }
 }
 
 fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let (key, fingerprint, owner) = tokens(call)?;
-    let ttl_ms = call
-        .positive(5, "ttl_ms", view.ttl_ms_max())
-        .map_err(|error| format!("{error}; the option idem-max-ttl-ms sets the maximum"))?;
-    let (hold_ms, flags) = begin_options(call, ttl_ms)?;
+    let ttl_ms = duration_ms(call, 5, "ttl_ms", view)?;
+    let (hold_ms, flags, has_fence) = begin_options(call, ttl_ms)?;
     let now_ms = view.now().get();
     let live = view.idem(call.db, key)?.map(|(record, _)| record);
     Ok(match transition::begin(live, fingerprint) {
@@ -49,7 +50,12 @@ fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
                 deadline,
                 record,
             };
-            Decision::record(call.db, record, word("acquired")).counted(IdemMetric::Acquired)
+            let reply = if has_fence {
+                fenced(call, view, view.now())?
+            } else {
+                word("acquired")
+            };
+            Decision::record(call.db, record, reply).counted(IdemMetric::Acquired)
         }
         Begin::Conflict => Decision::reply(word("conflict")).counted(IdemMetric::Conflict),
         Begin::Pending => {
@@ -57,6 +63,11 @@ fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
             match transition::pending(record, owner, flags, now_ms) {
                 Pending::Running => Decision::reply(word("pending")).counted(IdemMetric::Pending),
                 // Like a repeated COMPLETE, this is not a new operation, so no counter changes.
+                Pending::Reacquired if has_fence => {
+                    // No record carries the present time, so a restart could grant the key at an earlier one.
+                    let time = view.log_time();
+                    Decision::reply(fenced(call, view, time)?)
+                }
                 Pending::Reacquired => Decision::reply(word("acquired")),
                 Pending::TooLate { since_ms } => {
                     view.depend_on_hold_end(since_ms);
@@ -76,12 +87,22 @@ fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     })
 }
 
-/// Parses `[HOLD hold_ms] [RETRYABLE]` in either order. Returns `hold_ms` and the flags.
+/// The reply `acquired` with the fencing token of `time`.
+fn fenced<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>, time: UnixMs) -> Result<Reply<'k>, Text> {
+    let token = fencing_token(view.slot_version(call.arg(1)), time.get());
+    let token = token.map_err(|error| format!("ERR {error}"))?;
+    Ok(Reply::bulks(&[
+        b"acquired",
+        call.scratch.digits(token.cast_signed()),
+    ]))
+}
+
+/// Parses `[HOLD hold_ms] [RETRYABLE] [FENCE]` in any order. Returns `hold_ms`, the flags, and whether FENCE is given.
 #[inline(always)]
-fn begin_options(call: Call<'_>, ttl_ms: u64) -> Result<(Option<u64>, BeginFlags), Text> {
-    let (mut hold_ms, mut flags, mut at) = (None, BeginFlags::default(), 6);
+fn begin_options(call: Call<'_>, ttl_ms: u64) -> Result<(Option<u64>, BeginFlags, bool), Text> {
+    let (mut hold_ms, mut flags, mut has_fence, mut at) = (None, BeginFlags::default(), false, 6);
     let count = call.args.len();
-    if count > 9 {
+    if count > 10 {
         return Err(errors::wrong_arguments(call.name()));
     }
     while at < count {
@@ -93,13 +114,16 @@ fn begin_options(call: Call<'_>, ttl_ms: u64) -> Result<(Option<u64>, BeginFlags
             (flags.has_hold, at) = (true, at + 2);
         } else if !flags.is_retryable && call.arg(at).eq_ignore_ascii_case(b"retryable") {
             (flags.is_retryable, at) = (true, at + 1);
+        } else if !has_fence && call.arg(at).eq_ignore_ascii_case(b"fence") {
+            (has_fence, at) = (true, at + 1);
         } else {
             return Err(
-                "ERR syntax error: only HOLD hold_ms and RETRYABLE may follow ttl_ms, each once".into(),
+                "ERR syntax error: only HOLD hold_ms, RETRYABLE and FENCE may follow ttl_ms, each once"
+                    .into(),
             );
         }
     }
-    Ok((hold_ms, flags))
+    Ok((hold_ms, flags, has_fence))
 }
 
 fn complete<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
@@ -126,7 +150,7 @@ fn complete<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> 
             transition::complete(found.map(|(record, _)| record), fingerprint, owner, result),
             found,
         ) {
-            // The deadline is the one that BEGIN set: a completion never extends retention.
+            // A completion never extends retention.
             (Complete::Store, Some((pending, deadline))) => {
                 let record = Record::IdempotencyPut {
                     key,
@@ -166,6 +190,45 @@ fn abort<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
                 end(call.db, record, pending, view.now()).counted(IdemMetric::Aborted)
             }
             (Abort::Remove | Abort::Refused, _) => Decision::reply(Reply::Int(0)),
+        },
+    )
+}
+
+fn extend<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
+    let (key, fingerprint, owner) = tokens(call)?;
+    // The view's time stops while the log is full. Counting from it would confirm a hold that the record does not have.
+    let from_ms = call.clock.max(view.now()).get();
+    let extension = if call.arg(5).eq_ignore_ascii_case(b"hold") {
+        Extension::HoldUntil(from_ms + duration_ms(call, 6, "hold_ms", view)?)
+    } else if call.arg(5).eq_ignore_ascii_case(b"ttl") {
+        Extension::Deadline(from_ms + duration_ms(call, 6, "ttl_ms", view)?)
+    } else {
+        return Err(Text::from("ERR syntax error: HOLD hold_ms or TTL ttl_ms must follow the owner").into());
+    };
+    let found = view.idem_in_memory(call.db, key)?;
+    let live = found.map(|(record, deadline)| (record, deadline.get()));
+    let refused = || Decision::reply(Reply::Int(0)).counted(IdemMetric::RefusedExtend);
+    Ok(
+        match transition::extend(live, fingerprint, owner, extension, view.now().get()) {
+            Extend::Store { state, deadline_ms } => {
+                let record = Record::IdempotencyPut {
+                    key,
+                    deadline: Deadline::at(deadline_ms),
+                    record: IdemRecord {
+                        state,
+                        fingerprint,
+                        owner,
+                        result: &[],
+                    },
+                };
+                Decision::record(call.db, record, Reply::Int(1)).counted(IdemMetric::Extended)
+            }
+            Extend::Unchanged => Decision::reply(Reply::Int(1)).counted(IdemMetric::Extended),
+            Extend::HoldEnded { since_ms } => {
+                view.depend_on_hold_end(since_ms);
+                refused()
+            }
+            Extend::Refused => refused(),
         },
     )
 }
@@ -227,6 +290,13 @@ fn tokens<'c>(call: Call<'c>) -> Result<Tokens<'c>, Text> {
         }
     }
     Ok((call.arg(1), call.arg(3), call.arg(4)))
+}
+
+/// Argument `index` as a duration of 1 ms to `idem-max-ttl-ms`.
+#[inline(always)]
+fn duration_ms(call: Call<'_>, index: usize, name: &str, view: &View<'_>) -> Result<u64, Text> {
+    call.positive(index, name, view.ttl_ms_max())
+        .map_err(|error| format!("{error}; the option idem-max-ttl-ms sets the maximum").into())
 }
 
 fn word<'k>(word: &'static str) -> Reply<'k> {

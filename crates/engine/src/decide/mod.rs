@@ -113,7 +113,10 @@ pub(crate) fn reads_strings(request: Request<'_>) -> bool {
     use CommandId::{Get, Idem, Mget, Set};
     match request.route.spec.id {
         Get | Mget => true,
-        Idem => request.subcommand() != Some(SubcommandId::IdemAbort),
+        Idem => !matches!(
+            request.subcommand(),
+            Some(SubcommandId::IdemAbort | SubcommandId::IdemExtend)
+        ),
         Set => request
             .args
             .tail(3)

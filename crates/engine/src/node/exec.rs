@@ -23,7 +23,7 @@ use crate::counters::ErrorCode;
 use crate::decide::call::Call;
 use crate::decide::decide;
 use crate::decision::{Decision, Scratch};
-use crate::log::Log;
+use crate::log::{Log, Priority};
 use crate::request::Request;
 use crate::session::Session;
 use crate::transaction::Transaction;
@@ -37,10 +37,13 @@ pub(super) fn aborted(reason: &str) -> Text {
     format!("EXECABORT Transaction discarded because of: {reason}").into()
 }
 
-/// Whether the transaction has write commands, and each one is a COMPLETE or an ABORT.
-fn only_completes(transaction: &Transaction, now: UnixMs) -> bool {
-    let mut writes = transaction.requests(now).filter(Request::may_write).peekable();
-    writes.peek().is_some() && writes.all(|request| request.is_completion())
+/// The lowest priority among the transaction's write commands.
+fn priority(transaction: &Transaction, now: UnixMs) -> Priority {
+    let writes = transaction.requests(now).filter(Request::may_write);
+    writes
+        .map(|write| write.priority())
+        .min()
+        .unwrap_or(Priority::Ordinary)
 }
 
 /// The reason why EXEC runs none of its commands.
@@ -88,7 +91,7 @@ impl Node {
         }
         let transaction = session.transaction.as_deref().expect("the session is in MULTI");
         let mut view = self.view(session, attempt.now);
-        let is_completion = only_completes(transaction, request.now);
+        let mut priority = priority(transaction, request.now);
         let abort = if transaction.has_failed() {
             Abort::QueueingFailed
         } else if self.is_replica && transaction.requests(request.now).any(|queued| queued.may_write()) {
@@ -103,7 +106,7 @@ impl Node {
             view.depend_on_everything();
             Abort::WatchedKeyChanged
         } else {
-            let bound = log_bound(transaction, &mut view);
+            let bound = log_bound(transaction, request.now, &mut view);
             if bound.bytes > RECORD_BYTES_MAX {
                 Abort::Refused(TOO_LARGE)
             } else if bound.bytes > 0
@@ -113,14 +116,16 @@ impl Node {
             } else {
                 // Any read may find an expired key. Only a transaction that writes starts its own commit group.
                 let may_need_clock = attempt.now > self.barrier.log_time();
-                let is_completion = is_completion || (bound.bytes == 0 && view.dependency().ends_hold);
-                reserve(log, bound.bytes, may_need_clock, bound.bytes == 0, is_completion)?;
+                if bound.bytes == 0 && view.dependency().ends_hold {
+                    priority = Priority::Completion;
+                }
+                reserve(log, bound.bytes, may_need_clock, bound.bytes == 0, priority)?;
                 return Ok(self.run_transaction(session, request, attempt.now, log, host, out));
             }
         };
         // An abort reveals the state that caused it, so its reply waits like a read.
         let dependency = view.dependency();
-        reserve(log, 0, dependency.needs_clock, false, is_completion)?;
+        reserve(log, 0, dependency.needs_clock, false, priority)?;
         self.abort(session, request, abort, out);
         Ok(self.commit_read(log, attempt.now, dependency))
     }
@@ -180,6 +185,7 @@ impl Node {
             let scratch = Scratch::default();
             let call = Call::new(request, session.db, &scratch);
             let mut view = self.view(session, now);
+            view.set_follows_write(!records.is_empty());
             let decided = decide(call, &mut view, &|key| host.may_read(key));
             let lookups = view.lookups();
             dependency.merge(view.dependency());

@@ -29,7 +29,7 @@ use crate::decide::call::Call;
 use crate::decide::decide;
 use crate::decision::{Decision, Effects, Scratch};
 use crate::group;
-use crate::log::Log;
+use crate::log::{Log, Priority};
 use crate::request::Request;
 use crate::session::{Session, SessionChange};
 use crate::transaction::bypasses_queue;
@@ -167,7 +167,11 @@ impl Node {
             bytes,
             dependency.needs_clock,
             group::eligible(session, request.route.spec),
-            request.is_completion() || dependency.ends_hold,
+            if dependency.ends_hold {
+                Priority::Completion
+            } else {
+                request.priority()
+            },
         )?;
 
         // The reply borrows from the keyspace, so it is encoded before the record is applied.

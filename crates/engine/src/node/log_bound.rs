@@ -6,6 +6,7 @@
 //! A bound that is too small ends the process, because the log asserts its reservation. `tests/node/log_bound.rs` checks
 //! every write command in the table.
 
+use idem_protocol::UnixMs;
 use idem_protocol::command::{self, CommandId, Flags};
 use idem_protocol::wal::RECORD_HEADER_BYTES;
 
@@ -31,11 +32,11 @@ pub(super) struct LogBound {
     pub(super) needs_memory: bool,
 }
 
-/// Bounds the record that `transaction` writes if it runs on the state of `view`.
-pub(super) fn log_bound(transaction: &Transaction, view: &mut View<'_>) -> LogBound {
+/// Bounds the record that `transaction` writes if it runs on the state of `view`. `clock` is that of EXEC.
+pub(super) fn log_bound(transaction: &Transaction, clock: UnixMs, view: &mut View<'_>) -> LogBound {
     let mut bound = LogBound::default();
     let mut db = view.session().db;
-    for request in transaction.requests(view.now()) {
+    for request in transaction.requests(clock) {
         let is_select = request.route.spec.id == CommandId::Select;
         if !is_select && !request.route.flags().contains(Flags::WRITE) {
             continue;

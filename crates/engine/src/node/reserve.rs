@@ -4,7 +4,7 @@ use idem_protocol::UnixMs;
 use idem_protocol::wal::RECORD_HEADER_BYTES;
 
 use super::Node;
-use crate::log::{Log, Reservation};
+use crate::log::{Log, Priority, Reservation};
 
 pub(super) const NO_SPACE: &str = "MISCONF Log disk is full; the command was not executed. Reads still work.";
 
@@ -68,7 +68,7 @@ pub(super) fn reserve<L: Log>(
     record_bytes: u64,
     needs_clock: bool,
     joins_group: bool,
-    is_completion: bool,
+    priority: Priority,
 ) -> Result<(), Shortage> {
     if record_bytes == 0 && !needs_clock {
         return Ok(());
@@ -77,10 +77,10 @@ pub(super) fn reserve<L: Log>(
         return Err(Shortage::LogBusy);
     }
     let bytes = record_bytes.max(RECORD_HEADER_BYTES as u64);
-    let reservation = if is_completion {
-        log.reserve_completion(bytes)
-    } else {
-        log.reserve(bytes)
+    let reservation = match priority {
+        Priority::Ordinary => log.reserve(bytes),
+        Priority::Extension => log.reserve_extension(bytes),
+        Priority::Completion => log.reserve_completion(bytes),
     };
     match reservation {
         Reservation::Granted => Ok(()),

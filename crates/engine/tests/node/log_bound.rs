@@ -33,6 +33,8 @@ const WRITES: &[&str] = &[
     "IDEM $k BEGIN $t $t 30",
     "IDEM $k BEGIN $t $t 30 HOLD 1",
     "IDEM $k COMPLETE $t $t $v",
+    "IDEM $k EXTEND $t $t HOLD 50",
+    "IDEM $k EXTEND $t $t TTL 500",
     "INCR $k",
     "INCRBY $k 1",
     "LIMIT $k 9 9",

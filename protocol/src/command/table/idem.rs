@@ -13,12 +13,12 @@ pub(super) const IDEM: CommandSpec = CommandSpec {
     keys: KeySpec::one(&["RW", "access", "update"]),
     // Neither @fast nor @slow, so that an ACL rule about speed cannot disable IDEM.
     categories: Categories::WRITE,
-    summary: "Runs an operation at most once: begins, completes, aborts or inspects its record.",
+    summary: "Runs an operation at most once: begins, extends, completes, aborts or inspects its record.",
     family: "idempotency",
-    syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] [RETRYABLE] | COMPLETE fingerprint owner result | ABORT fingerprint owner | INSPECT>",
+    syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] [RETRYABLE] [FENCE] | COMPLETE fingerprint owner result | ABORT fingerprint owner | EXTEND fingerprint owner <HOLD hold-ms | TTL ttl-ms> | INSPECT>",
     joins_group: true,
     subcommand_at: 2,
-    subcommands: &[ABORT, BEGIN, COMPLETE, INSPECT],
+    subcommands: &[ABORT, BEGIN, COMPLETE, EXTEND, HELP, INSPECT],
     ..BASE
 };
 
@@ -29,7 +29,7 @@ const BEGIN: SubcommandSpec = SubcommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM),
     categories: Categories::WRITE,
     summary: "Acquires the operation, or reports that it is pending, abandoned, completed or in conflict.",
-    syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [RETRYABLE]",
+    syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [RETRYABLE] [FENCE]",
     ..SUBCOMMAND
 };
 
@@ -40,7 +40,7 @@ const COMPLETE: SubcommandSpec = SubcommandSpec {
     // No DENYOOM: the work has already run, so the server stores its result even above the memory limit.
     flags: Flags::WRITE,
     categories: Categories::WRITE,
-    summary: "Stores the owner's result until the deadline that BEGIN set.",
+    summary: "Stores the owner's result until the record's deadline.",
     syntax: "fingerprint owner result",
     ..SUBCOMMAND
 };
@@ -54,6 +54,28 @@ const ABORT: SubcommandSpec = SubcommandSpec {
     categories: Categories::WRITE,
     summary: "Removes the owner's pending record, so that another attempt can acquire the operation.",
     syntax: "fingerprint owner",
+    ..SUBCOMMAND
+};
+
+const EXTEND: SubcommandSpec = SubcommandSpec {
+    id: SubcommandId::IdemExtend,
+    full_name: "idem|extend",
+    arity: 7,
+    // No DENYOOM: the record keeps its size, and a refusal would make running work look abandoned.
+    flags: Flags::WRITE,
+    categories: Categories::WRITE,
+    summary: "Renews the hold of the owner's pending record, or keeps that record longer. Times only grow.",
+    syntax: "fingerprint owner <HOLD hold-ms | TTL ttl-ms>",
+    ..SUBCOMMAND
+};
+
+const HELP: SubcommandSpec = SubcommandSpec {
+    id: SubcommandId::IdemHelp,
+    full_name: "idem|help",
+    arity: 2,
+    // The category of the other actions, so that a rule that allows them also allows their help.
+    categories: Categories::WRITE,
+    summary: "Prints this help. Send it without a key.",
     ..SUBCOMMAND
 };
 

@@ -125,6 +125,11 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
         counters.idem(IdemMetric::RefusedComplete),
     )
     .series(completes, "refused");
+    let extends = Metric::counter("idem_extends_total", "Replies to EXTEND.").by("outcome");
+    page.field("idem_extended", counters.idem(IdemMetric::Extended))
+        .series(extends, "extended");
+    page.field("idem_refused_extend", counters.idem(IdemMetric::RefusedExtend))
+        .series(extends, "refused");
     page.field("idem_records", keyspace.idem_records())
         .gauge("idem_records", "IDEM records in memory.");
     page.field("idem_pending_records", keyspace.idem_pending_records())

@@ -108,7 +108,9 @@ fn the_application_can_run_no_other_command_and_use_no_other_key() {
     check(&mut app, "IDEM payments:1 BEGIN f o 600000", "[acquired");
     let before = ask(&mut admin, "GET payments:1; PEXPIRETIME payments:1; DBSIZE");
     for (name, call) in every_call("payments:1") {
-        if name.starts_with("idem|") {
+        if name == "idem|help" {
+            check(&mut app, "IDEM HELP", "[IDEM key <action>");
+        } else if name.starts_with("idem|") {
             check(
                 &mut app,
                 &call.replacen("payments:1", "refunds:1", 1),

@@ -71,7 +71,9 @@ pub(super) fn every_call(argument: &str) -> Vec<(&'static str, String)> {
         }
         for sub in spec.subcommands {
             let mut words = words(sub.arity);
-            words[usize::from(spec.subcommand_at)] = sub.name();
+            // `IDEM HELP` has no key before its action.
+            let at = usize::from(spec.subcommand_at).min(words.len() - 1);
+            words[at] = sub.name();
             calls.push((sub.full_name, words.join(" ")));
         }
     }
