@@ -63,6 +63,7 @@ mod diagnosis;
 mod discovery;
 mod error;
 mod executor;
+mod fingerprint;
 mod identity;
 mod limit;
 mod memory;
@@ -85,8 +86,9 @@ pub use commands::AsyncIdempotencyCommands;
 pub use connect::ServerAddress;
 pub use error::{Error, ErrorKind};
 pub use executor::{
-    AbandonedOperation, ExecuteError, ExecutorBuilder, Fingerprint, IdempotentExecutor, NotCompleted, Outcome,
+    AbandonedOperation, ExecuteError, ExecutorBuilder, IdempotentExecutor, NotCompleted, Outcome,
 };
+pub use fingerprint::Fingerprint;
 pub use identity::Identity;
 pub use limit::{Limit, LimitMode};
 pub use memory::MemoryStore;

@@ -20,7 +20,6 @@
 
 mod builder;
 mod error;
-mod fingerprint;
 mod settings;
 
 use std::future::poll_fn;
@@ -39,7 +38,7 @@ use tracing::Instrument;
 
 pub use builder::ExecutorBuilder;
 pub use error::{ExecuteError, NotCompleted};
-pub use fingerprint::Fingerprint;
+use crate::fingerprint::Fingerprint;
 pub use settings::AbandonedOperation;
 
 use crate::codec::{Codec, CodecError, Json};
