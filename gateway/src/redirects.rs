@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use http::header::LOCATION;
 use http::{Response, StatusCode};
-use idem_client::{Admission, Error, Operation, Settler, SettlerOptions};
+use idem_client::{Admission, Error, Settler, SettlerOptions};
 use idem_http::{OperationKey, Reused};
 
 use crate::config::Options;
@@ -33,6 +33,7 @@ impl Redirects {
             retry_for: options.retry_for,
             wait: Duration::ZERO,
             instrumented: false,
+            encryption: None,
         };
         Redirects {
             settler: Settler::new(store.clone(), settling),
@@ -80,13 +81,11 @@ impl Redirects {
     }
 
     async fn begin(&self, key: &str) -> Result<Admission<ReloadableStore>, Error> {
-        let operation = Operation {
-            key: key.as_bytes(),
-            fingerprint: b"-",
-            retention: self.retention,
-            hold: None,
-        };
-        self.settler.begin(operation).await
+        let mut claim = self
+            .settler
+            .claim(key.as_bytes(), b"-", self.retention, None)
+            .await?;
+        self.settler.begin(&mut claim).await
     }
 }
 

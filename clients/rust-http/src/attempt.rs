@@ -28,7 +28,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response, response};
 use http_body::Body;
-use idem_client::{Admission, Attempt, Error, Operation, Resolution, Store};
+use idem_client::{Admission, Attempt, Error, Resolution, Store};
 use idem_http_format::envelope::{StoredResponse, first_response};
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
@@ -111,17 +111,19 @@ async fn admit<S: Store>(
     request: &Request<Bytes>,
 ) -> Result<Admission<S>, (Outcome, Problem)> {
     let settings = &policy.settings;
-    let operation = Operation {
-        key: key.storage_key().as_bytes(),
-        fingerprint: key.fingerprint().as_bytes(),
-        retention: settings.retention,
-        hold: Some(settings.effective_hold()),
-    };
     let unavailable = |command, error| {
         log_store_error(settings, command, &error);
         (Outcome::Unavailable, Problem::StoreUnavailable)
     };
-    let admission = policy.settler.begin(operation).await;
+    let (storage_key, fingerprint) = (key.storage_key().as_bytes(), key.fingerprint().as_bytes());
+    let claim = policy.settler.claim(
+        storage_key,
+        fingerprint,
+        settings.retention,
+        Some(settings.effective_hold()),
+    );
+    let mut claim = claim.await.map_err(|error| unavailable("BEGIN", error))?;
+    let admission = policy.settler.begin(&mut claim).await;
     let admission = admission.map_err(|error| unavailable("BEGIN", error))?;
     let (Admission::Abandoned(abandoned), Some(resolver)) = (&admission, &settings.resolver) else {
         return Ok(admission);
@@ -142,7 +144,7 @@ async fn admit<S: Store>(
         Ok(Ok(Resolution::Unknown)) | Err(_) => Resolution::Unknown,
         Ok(Err(error)) => return Err((Outcome::Failed, Problem::Unstorable(error))),
     };
-    let admission = policy.settler.resolve(operation, abandoned, resolution).await;
+    let admission = policy.settler.resolve(&mut claim, abandoned, resolution).await;
     admission.map_err(|error| unavailable("resolve", error))
 }
 

@@ -307,6 +307,7 @@ impl<S: Store> Builder<S> {
             retry_for: settings.retry_for,
             wait: settings.wait,
             instrumented: settings.instrumented,
+            encryption: None,
         };
         let policy = Policy {
             settler: Settler::new(self.store, settling),

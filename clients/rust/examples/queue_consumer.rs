@@ -94,7 +94,10 @@ async fn handle(once: &IdempotentExecutor<RedisStore>, id: &str, order: &str) ->
         Err(NotCompleted::Abandoned { .. }) => ("abandoned", Disposition::DeadLetter),
         Err(NotCompleted::Conflict) => ("conflict", Disposition::DeadLetter),
         Err(NotCompleted::Failed(error)) => match error {
-            ExecuteError::Work(_) | ExecuteError::HoldExpired => ("failed", Disposition::Retry),
+            ExecuteError::Work(_)
+            | ExecuteError::NoEffect(_)
+            | ExecuteError::Step { .. }
+            | ExecuteError::HoldExpired { .. } => ("failed", Disposition::Retry),
             ExecuteError::Complete { .. } => ("completion unknown", Disposition::Retry),
             ExecuteError::Begin(error) if error.is_transient() => ("store unavailable", Disposition::Retry),
             ExecuteError::Begin(_) => ("store error", Disposition::DeadLetter),

@@ -9,9 +9,6 @@ use crate::diagnosis::dial;
 use crate::error::Error;
 use crate::identity::Identity;
 
-/// Long enough for a slow sync.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
-
 /// The address of a server: a URL (`redis://user:password@host:port/database`) or a
 /// `redis::ConnectionInfo`. A URL's user and password must be percent-encoded.
 pub trait ServerAddress {
@@ -69,10 +66,10 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    pub(crate) fn new(connect_timeout: Duration) -> Options {
+    pub(crate) fn new(connect_timeout: Duration, response_timeout: Duration) -> Options {
         Options {
             connect_timeout,
-            response_timeout: RESPONSE_TIMEOUT,
+            response_timeout,
             replicas: 0,
             identity: Identity::default(),
         }

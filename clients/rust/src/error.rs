@@ -50,7 +50,7 @@ pub enum ErrorKind {
     Protocol,
     /// Any other error reply.
     Server,
-    /// The operating system could not supply random bytes for an owner token. Nothing was sent.
+    /// The operating system could not supply random bytes for an owner token or a salt. Nothing was sent.
     Randomness,
     /// Too many operations with lost replies wait for the store. Nothing was sent. Transient.
     Overloaded,
@@ -60,6 +60,12 @@ pub enum ErrorKind {
     OtherDeployment,
     /// TLS failed at the store's addresses. Nothing was sent. Transient, because certificates are renewed.
     Tls,
+    /// The stored result is damaged, or is not encrypted as this client expects. The work does not run again.
+    Undecryptable,
+    /// The key ring reports that the encryption key no longer exists. The work does not run.
+    KeyDestroyed,
+    /// The key ring has failed, or does not know the encryption key yet. The work does not run. Transient.
+    KeyUnavailable,
 }
 
 impl Error {
@@ -83,6 +89,11 @@ impl Error {
     /// failed connect can end: an address leads elsewhere, or a promoted node lacks the user until the operator adds it.
     pub(crate) fn is_unanswered(&self) -> bool {
         self.is_transient() || self.may_have_run || self.is_failed_connect
+    }
+
+    /// Whether the server has refused the command for good. An earlier copy of it may still have run.
+    pub(crate) fn is_rejection(&self) -> bool {
+        !(self.is_transient() || self.is_failed_connect || self.kind == ErrorKind::Protocol)
     }
 
     /// Whether `retry_for` repeats a BEGIN with this error. Another node would be out of memory too.
@@ -116,7 +127,10 @@ impl Error {
             || self.is_refusal()
             || matches!(
                 self.kind,
-                ErrorKind::NoMemory | ErrorKind::Overloaded | ErrorKind::Unreadable
+                ErrorKind::NoMemory
+                    | ErrorKind::Overloaded
+                    | ErrorKind::Unreadable
+                    | ErrorKind::KeyUnavailable
             )
     }
 

@@ -34,6 +34,8 @@
 //!
 //! # Main types
 //! * [`IdempotentExecutor`] runs work, stores its result and replays it.
+//! * [`Operation`] gives the work a fencing token and steps.
+//! * [`Encryption`] keeps results unreadable outside the application.
 //! * [`Settler`] settles lost replies for the executor and the HTTP layer.
 //! * [`AsyncIdempotencyCommands`] has one method per command.
 //! * [`Error`] reports whether a command may have run, and whether a retry can succeed.
@@ -46,7 +48,7 @@
 //! * Logs, metrics and errors contain no keys, values or tokens.
 //!
 //! # Deliberately absent
-//! A RESP implementation, a connection pool, retries of the work, deletion of results, and lease renewal.
+//! A RESP implementation, a connection pool, retries of the work, and deletion of results.
 //!
 //! # Features
 //! An idemd cluster and shards need no feature; see [`RedisStore::open_cluster`] and [`RedisStore::open_shards`].
@@ -61,6 +63,7 @@ mod commands;
 mod connect;
 mod diagnosis;
 mod discovery;
+mod encryption;
 mod error;
 mod executor;
 mod fingerprint;
@@ -84,18 +87,20 @@ pub use idem_protocol::DeploymentId;
 pub use codec::{Codec, CodecError, Json};
 pub use commands::AsyncIdempotencyCommands;
 pub use connect::ServerAddress;
+pub use encryption::{Encryption, Key, KeyError, KeyFile, KeyRing, Secret};
 pub use error::{Error, ErrorKind};
 pub use executor::{
-    AbandonedOperation, ExecuteError, ExecutorBuilder, IdempotentExecutor, NotCompleted, Outcome,
+    AbandonedOperation, ExecuteError, ExecutorBuilder, IdempotentExecutor, NotCompleted, Operation, Outcome,
+    SharedError, StepError, WorkError,
 };
-pub use fingerprint::Fingerprint;
+pub use fingerprint::{Fingerprint, digest};
 pub use identity::Identity;
 pub use limit::{Limit, LimitMode};
 pub use memory::MemoryStore;
 pub use outcome::{Abandoned, Begin, BeginOptions, Inspection, State};
 pub use owner::OwnerToken;
 pub use redis_store::RedisStore;
-pub use settler::{Admission, Attempt, Operation, Resolution, Settler, SettlerOptions};
+pub use settler::{Admission, Attempt, Claim, Resolution, Settler, SettlerOptions};
 pub use store::Store;
 pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_CEILING, RETENTION_MAX, TOKEN_BYTES};
 

@@ -110,6 +110,17 @@ pub(crate) fn hold_ms(hold: Duration, ttl: Duration) -> Result<u64, Error> {
     })
 }
 
+/// Checks the name of a step or of a derived key.
+pub(crate) fn name(name: &str) -> Result<(), Error> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.:-".contains(&byte);
+    if (1..=64).contains(&name.len()) && name.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(Error::invalid(
+        "the name must have 1 to 64 characters of A-Za-z0-9_.:-",
+    ))
+}
+
 /// Checks the arguments of LIMIT and returns the window in milliseconds.
 pub(crate) fn limit(max: u32, window: Duration, mode: LimitMode) -> Result<u64, Error> {
     let upper_bound = match mode {

@@ -7,8 +7,10 @@ use futures_util::FutureExt;
 use serde::Serialize;
 
 use super::IdempotentExecutor;
+use super::runner::Runner;
 use super::settings::{AbandonedOperation, Options, Resolver, Settings};
 use crate::codec::{Codec, Json};
+use crate::encryption::Encryption;
 use crate::error::Error;
 use crate::settler::{Resolution, Settler, SettlerOptions};
 use crate::store::Store;
@@ -42,13 +44,16 @@ impl<S: Store> IdempotentExecutor<S> {
                 retention: DEFAULT_RETENTION,
                 max_retention: validate::RETENTION_MAX,
                 hold: Some(DEFAULT_HOLD),
+                renew_for: Duration::ZERO,
                 abort_on_error: false,
+                resumable: false,
                 is_hold_default: true,
                 settler: SettlerOptions {
                     settle_for: DEFAULT_SETTLE_FOR,
                     retry_for: None,
                     wait: Duration::ZERO,
                     instrumented: true,
+                    encryption: None,
                 },
             },
         }
@@ -81,6 +86,30 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
         self
     }
 
+    /// Renews the hold three times per hold, until the work ends or has run this long. Default: zero.
+    ///
+    /// The hold then only sets how soon a dead worker is noticed. A hung worker loses its key after `renew_for` and one
+    /// hold. Both together must not exceed the retention. Work that blocks its task also blocks its renewal.
+    pub fn renew_for(mut self, renew_for: Duration) -> Self {
+        self.options.renew_for = renew_for;
+        self
+    }
+
+    /// Promises that all effects of the work are in steps. A call then takes an abandoned operation over: the work runs
+    /// again, and its finished steps replay. Default: off.
+    ///
+    /// Such an executor refuses work that takes no [`Operation`](crate::Operation).
+    pub fn resumable(mut self, resumable: bool) -> Self {
+        self.options.resumable = resumable;
+        self
+    }
+
+    /// Encrypts results and fingerprints. Default: off.
+    pub fn encryption(mut self, encryption: Encryption) -> Self {
+        self.options.settler.encryption = Some(encryption);
+        self
+    }
+
     /// Sets how long a call waits for the server to accept COMPLETE: more than zero. Default: 30 s. The executor keeps
     /// repeating COMPLETE in the background after that time.
     pub fn settle_for(mut self, settle_for: Duration) -> Self {
@@ -106,7 +135,7 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
         self
     }
 
-    /// Releases the key when the work fails, panics, is dropped or exceeds its hold, so that a retry can run
+    /// Releases the key when the work fails, panics or is dropped within its hold, so that a retry can run
     /// immediately. Default: off.
     ///
     /// Enable this only if failed work has no effect. An error can occur after the card was charged.
@@ -147,7 +176,7 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
     /// Validates the settings and creates the executor. Opens no connection.
     ///
     /// # Errors
-    /// The key prefix is empty, a duration is out of range, or `resolve_abandoned` is set without a hold.
+    /// The key prefix is empty, a duration is out of range, or two options contradict each other.
     pub fn build(self) -> Result<IdempotentExecutor<S, C>, Error> {
         let options = self.options;
         if options.key_prefix.is_empty() {
@@ -166,13 +195,20 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
         if options.settler.settle_for.is_zero() {
             return Err(Error::invalid("settle_for must be greater than zero"));
         }
+        options.check_renewal(options.retention)?;
+        if options.resumable && (options.abort_on_error || self.resolver.is_some()) {
+            return Err(Error::invalid(
+                "resumable excludes abort_on_error and resolve_abandoned; give a step its own resolver",
+            ));
+        }
+        let resolver = self.resolver.map(|resolver| resolver.encoded(self.codec.clone()));
         Ok(IdempotentExecutor {
-            settler: Settler::new(self.store, options.settler),
-            settings: Arc::new(Settings {
-                options,
-                resolver: self.resolver.map(|resolver| resolver.encoded(self.codec.clone())),
+            runner: Runner {
+                settler: Settler::new(self.store, options.settler.clone()),
                 codec: self.codec,
-            }),
+                prefix_bytes: options.key_prefix.len(),
+            },
+            settings: Arc::new(Settings { options, resolver }),
         })
     }
 }

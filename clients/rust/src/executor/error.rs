@@ -1,12 +1,17 @@
 //! The error types of the executor.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::SystemTime;
 
+use super::outcome::Outcome;
 use crate::codec::CodecError;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 
-/// The reason why a call has no [`Outcome`](super::Outcome).
+/// Any error of the application. `downcast_ref` recovers its type.
+pub type SharedError = Arc<dyn std::error::Error + Send + Sync>;
+
+/// The reason why a call has no [`Outcome`].
 ///
 /// `Unstorable` and `Complete` carry the value: the work *succeeded*, and the caller must not run it again.
 #[derive(thiserror::Error)]
@@ -14,28 +19,42 @@ pub enum ExecuteError<T, E> {
     /// An argument is invalid. Nothing was sent, and the work did not run.
     #[error("nothing was sent: {0}")]
     Refused(#[source] Error),
-    /// The operation could not be acquired or resolved. The work did not run. If BEGIN
+    /// The store or the key ring has failed. The work did not run. If BEGIN
     /// [may have run](Error::may_have_run), the executor removes its record in the background.
-    #[error("BEGIN failed, so the work did not run: {0}")]
+    #[error("the work did not run: {0}")]
     Begin(#[source] Error),
     /// The work returned this error. The record stays pending, unless `abort_on_error` removed it.
     #[error("the work failed: {0}")]
     Work(#[source] E),
-    /// The executor dropped the work at the end of the hold. The work may have taken effect. The operation is
-    /// abandoned, unless `abort_on_error` removed the record.
-    #[error("the work was cancelled at the end of its hold; it may have taken effect")]
-    HoldExpired,
-    /// The work succeeded, but the codec rejects its value or the value exceeds 4 MiB. The record stays pending.
+    /// The work returned [`WorkError::no_effect`](crate::WorkError::no_effect), and the executor has sent ABORT.
+    #[error("the work had no effect: {0}")]
+    NoEffect(#[source] E),
+    /// The executor dropped the work when it lost its hold. The work may have taken effect. The record stays pending.
+    #[error("the work was cancelled because it lost its hold; it may have taken effect")]
+    HoldExpired {
+        /// The error of the last EXTEND, if that has failed.
+        #[source]
+        cause: Option<Error>,
+    },
+    /// A step could not run, or could not store its value. The operation stays pending, unless `abort_on_error` removed it.
+    #[error("the step `{name}`: {reason}")]
+    Step {
+        /// The name of the step. Its key is the operation's key, `#` and this name.
+        name: String,
+        /// What happened to the step.
+        reason: Box<NotCompleted<(), SharedError>>,
+    },
+    /// The work succeeded, but the codec or the server rejects its value, which has at most 4 MiB. The record stays pending.
     #[error("the work ran, but its value cannot be stored: {error}")]
     Unstorable {
         /// The return value of the work.
         value: T,
-        /// The codec or size error.
+        /// The error of the codec or of the server.
         #[source]
         error: CodecError,
     },
     /// The work succeeded, but the server did not accept COMPLETE within `settle_for`. The executor keeps repeating
-    /// COMPLETE, unless the server rejected it permanently or the record has expired.
+    /// COMPLETE until the record expires.
     #[error("the work ran, but its value may not be stored: {error}")]
     Complete {
         /// The return value of the work.
@@ -44,10 +63,11 @@ pub enum ExecuteError<T, E> {
         #[source]
         error: Error,
     },
-    /// The work ran earlier, but its stored result or the value from `resolve_abandoned` is not a storable `T`.
+    /// The work ran earlier, but its stored result or the value from `resolve_abandoned` is not a storable `T`,
+    /// or cannot be decrypted.
     #[error("the work ran earlier, but its value cannot be decoded: {error}")]
     Undecodable {
-        /// The codec's error.
+        /// The error of the codec or of the decryption.
         #[source]
         error: CodecError,
     },
@@ -58,11 +78,47 @@ impl<T, E> ExecuteError<T, E> {
     pub fn into_value(self) -> Option<T> {
         match self {
             ExecuteError::Unstorable { value, .. } | ExecuteError::Complete { value, .. } => Some(value),
-            ExecuteError::Refused(_)
-            | ExecuteError::Begin(_)
-            | ExecuteError::Work(_)
-            | ExecuteError::HoldExpired
-            | ExecuteError::Undecodable { .. } => None,
+            _ => None,
+        }
+    }
+
+    /// The name that all client libraries and their spans use for this error, such as `store` or `hold_lost`.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            ExecuteError::Refused(_) => "invalid",
+            ExecuteError::Begin(error) => match error.kind() {
+                ErrorKind::KeyDestroyed => "key_destroyed",
+                ErrorKind::KeyUnavailable => "key_unavailable",
+                _ => "store",
+            },
+            ExecuteError::Work(_) => "work",
+            ExecuteError::NoEffect(_) => "no_effect",
+            ExecuteError::HoldExpired { .. } => "hold_lost",
+            ExecuteError::Step { reason, .. } => reason.kind(),
+            ExecuteError::Unstorable { .. } => "unstorable",
+            ExecuteError::Complete { .. } => "unsettled",
+            ExecuteError::Undecodable { .. } => "undecodable",
+        }
+    }
+
+    pub(super) fn from_begin(error: Error) -> Self {
+        match error.kind() {
+            ErrorKind::Undecryptable => ExecuteError::Undecodable { error: error.into() },
+            _ => ExecuteError::Begin(error),
+        }
+    }
+
+    fn without_value(self) -> ExecuteError<(), E> {
+        match self {
+            ExecuteError::Refused(error) => ExecuteError::Refused(error),
+            ExecuteError::Begin(error) => ExecuteError::Begin(error),
+            ExecuteError::Work(error) => ExecuteError::Work(error),
+            ExecuteError::NoEffect(error) => ExecuteError::NoEffect(error),
+            ExecuteError::HoldExpired { cause } => ExecuteError::HoldExpired { cause },
+            ExecuteError::Step { name, reason } => ExecuteError::Step { name, reason },
+            ExecuteError::Unstorable { error, .. } => ExecuteError::Unstorable { value: (), error },
+            ExecuteError::Complete { error, .. } => ExecuteError::Complete { value: (), error },
+            ExecuteError::Undecodable { error } => ExecuteError::Undecodable { error },
         }
     }
 }
@@ -74,7 +130,9 @@ impl<T, E: fmt::Debug> fmt::Debug for ExecuteError<T, E> {
             ExecuteError::Refused(error) => f.debug_tuple("Refused").field(error).finish(),
             ExecuteError::Begin(error) => f.debug_tuple("Begin").field(error).finish(),
             ExecuteError::Work(error) => f.debug_tuple("Work").field(error).finish(),
-            ExecuteError::HoldExpired => f.write_str("HoldExpired"),
+            ExecuteError::NoEffect(error) => f.debug_tuple("NoEffect").field(error).finish(),
+            ExecuteError::HoldExpired { cause } => f.debug_tuple("HoldExpired").field(cause).finish(),
+            ExecuteError::Step { name, reason } => f.debug_tuple("Step").field(name).field(reason).finish(),
             ExecuteError::Unstorable { error, .. } => f
                 .debug_struct("Unstorable")
                 .field("error", error)
@@ -118,6 +176,35 @@ impl<T, E> NotCompleted<T, E> {
         match self {
             NotCompleted::Failed(error) => error.into_value(),
             NotCompleted::Pending | NotCompleted::Abandoned { .. } | NotCompleted::Conflict => None,
+        }
+    }
+
+    /// `pending`, `abandoned`, `conflict`, or [`ExecuteError::kind`].
+    pub fn kind(&self) -> &'static str {
+        match self {
+            NotCompleted::Pending => "pending",
+            NotCompleted::Abandoned { .. } => "abandoned",
+            NotCompleted::Conflict => "conflict",
+            NotCompleted::Failed(error) => error.kind(),
+        }
+    }
+
+    pub(super) fn unless_done(result: Result<Outcome<T>, ExecuteError<T, E>>) -> Result<T, Self> {
+        match result {
+            Ok(Outcome::Executed { value, .. } | Outcome::Replayed { value }) => Ok(value),
+            Ok(Outcome::Pending) => Err(NotCompleted::Pending),
+            Ok(Outcome::Abandoned { owner, since }) => Err(NotCompleted::Abandoned { owner, since }),
+            Ok(Outcome::Conflict) => Err(NotCompleted::Conflict),
+            Err(error) => Err(NotCompleted::Failed(error)),
+        }
+    }
+
+    pub(super) fn without_value(self) -> NotCompleted<(), E> {
+        match self {
+            NotCompleted::Pending => NotCompleted::Pending,
+            NotCompleted::Abandoned { owner, since } => NotCompleted::Abandoned { owner, since },
+            NotCompleted::Conflict => NotCompleted::Conflict,
+            NotCompleted::Failed(error) => NotCompleted::Failed(error.without_value()),
         }
     }
 }

@@ -8,86 +8,57 @@
 //!             ├─ error ──────────────────────────────────────────────────▶ ExecuteError::Begin, no work
 //!             └─ acquired ─▶ work ─┬─ value ─▶ COMPLETE ─┬─ 1 or 0 ──────▶ Executed { stored }
 //!                                  │                     └─ error ───────▶ ExecuteError::Complete with the value
-//!                                  ├─ the hold ends ─────────▶ (ABORT) ──▶ ExecuteError::HoldExpired
+//!                                  ├─ the hold is lost ──────────────────▶ ExecuteError::HoldExpired
+//!                                  ├─ no effect ───────────────▶ ABORT ──▶ ExecuteError::NoEffect
 //!                                  └─ error, panic, dropped ─▶ (ABORT) ──▶ ExecuteError::Work
 //! ```
 //!
 //! Invariants
-//! * A repeat sends one command. A run sends two. Only failures, `wait` and abandoned records cause more; see [`Settler`].
+//! * A repeat sends one command. A run sends two. Only failures, `wait`, renewal, steps and abandoned records cause more.
 //! * The work runs only between the reply `acquired` and the end of the hold.
 //! * ABORT never follows COMPLETE, because the work has taken effect.
 //! * Each call has a new owner token.
 
 mod builder;
 mod error;
+mod hold;
+mod operation;
+mod outcome;
+mod runner;
 mod settings;
+mod work_error;
 
-use std::future::poll_fn;
-use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::FutureExt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, sleep_until};
-use tracing::Instrument;
 
 pub use builder::ExecutorBuilder;
-pub use error::{ExecuteError, NotCompleted};
-use crate::fingerprint::Fingerprint;
+pub use error::{ExecuteError, NotCompleted, SharedError};
+pub use operation::Operation;
+pub use outcome::Outcome;
 pub use settings::AbandonedOperation;
+pub use work_error::{StepError, WorkError};
 
-use crate::codec::{Codec, CodecError, Json};
-use crate::error::Error;
-use crate::outcome::Abandoned;
-use crate::settler::{Admission, Attempt, Operation, Resolution, Settler, count_outcome};
+use crate::codec::{Codec, Json};
+use crate::error::{Error, ErrorKind};
+use crate::fingerprint::Fingerprint;
+use crate::settler::{Resolution, count_outcome};
 use crate::store::Store;
 use crate::validate;
+use runner::{Grant, Plan, Renewal, Runner};
 use settings::Settings;
-
-/// The result of [`IdempotentExecutor::execute_once`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[must_use = "Pending, Abandoned and Conflict mean that nothing was run"]
-pub enum Outcome<T> {
-    /// The work ran in this call.
-    Executed {
-        /// The return value of the work.
-        value: T,
-        /// False if the record expired, was lost or was resolved before COMPLETE. The work may then run again.
-        stored: bool,
-    },
-    /// The work ran in an earlier call.
-    Replayed {
-        /// The stored value.
-        value: T,
-    },
-    /// Another call is running the work, or a run failed and its hold has not ended.
-    Pending,
-    /// An earlier call did not complete within its hold. Its work may have taken effect; see
-    /// [`ExecutorBuilder::resolve_abandoned`].
-    Abandoned {
-        /// The owner token of that call.
-        owner: Vec<u8>,
-        /// The end of its hold, by the server's clock.
-        since: SystemTime,
-    },
-    /// The key was used with another fingerprint.
-    Conflict,
-}
 
 /// Runs work once per key. Cheap to clone. Calls need a tokio runtime with timers.
 ///
 /// The `metrics` counter `idem_outcomes_total{outcome}` counts `executed`, `replayed`, `pending`, `conflict`, `aborted`
-/// and `abandoned`. [`SettlerOptions`](crate::SettlerOptions) lists the metrics for lost replies. The debug span `idem_execute_once` records only
-/// the outcome.
+/// and `abandoned`. [`SettlerOptions`](crate::SettlerOptions) lists the metrics for lost replies. The spans `idem_execute_once` and `idem_step` record
+/// only the outcome. `tracing-opentelemetry` exports them.
 #[derive(Clone, Debug)]
 pub struct IdempotentExecutor<S, C = Json> {
-    settler: Settler<S>,
-    settings: Arc<Settings<C>>,
+    runner: Runner<S, C>,
+    settings: Arc<Settings>,
 }
 
 impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
@@ -114,13 +85,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         W: FnOnce() -> F,
         F: Future<Output = Result<T, E>>,
     {
-        match self.execute_once(key, fingerprint, retention, work).await {
-            Ok(Outcome::Executed { value, .. } | Outcome::Replayed { value }) => Ok(value),
-            Ok(Outcome::Pending) => Err(NotCompleted::Pending),
-            Ok(Outcome::Abandoned { owner, since }) => Err(NotCompleted::Abandoned { owner, since }),
-            Ok(Outcome::Conflict) => Err(NotCompleted::Conflict),
-            Err(error) => Err(NotCompleted::Failed(error)),
-        }
+        NotCompleted::unless_done(self.execute_once(key, fingerprint, retention, work).await)
     }
 
     /// Like [`run_once`](Self::run_once), but returns the [`Outcome`]. **`Ok` does not mean that the work ran.**
@@ -140,158 +105,138 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         W: FnOnce() -> F,
         F: Future<Output = Result<T, E>>,
     {
-        let options = &self.settings.options;
-        let fingerprint = fingerprint.into();
-        let retention = retention.into().unwrap_or(options.retention);
-        // Validate here, so that `ExecuteError::Begin` always means a failure of the store.
-        let key = key.as_ref();
-        validate_key(&options.key_prefix, key)
-            .and_then(|()| validate::token("fingerprint", fingerprint.as_bytes()))
-            .and_then(|()| validate::retention_ms(retention, options.max_retention))
-            .map_err(ExecuteError::Refused)?;
-        let operation = Operation {
-            key: &[options.key_prefix.as_slice(), key].concat(),
-            fingerprint: fingerprint.as_bytes(),
-            retention,
-            hold: options.hold,
-        };
-        let span = tracing::debug_span!("idem_execute_once", outcome = tracing::field::Empty);
-        let outcome = self.run(operation, work).instrument(span.clone()).await?;
-        let name = match &outcome {
-            Outcome::Executed { .. } => "executed",
-            Outcome::Replayed { .. } => "replayed",
-            Outcome::Pending => "pending",
-            Outcome::Abandoned { .. } => "abandoned",
-            Outcome::Conflict => "conflict",
-        };
-        count_outcome(name);
-        span.record("outcome", name);
-        Ok(outcome)
+        if self.settings.options.resumable {
+            let text = "a resumable executor would repeat work without steps; call run_operation";
+            return Err(ExecuteError::Refused(Error::invalid(text)));
+        }
+        let plan = self
+            .plan(key.as_ref(), fingerprint.into(), retention.into())
+            .await?;
+        self.run(plan, |_| async { work().await.map_err(ExecuteError::Work) })
+            .await
     }
 
-    /// Waits until all lost replies are settled. Call it at shutdown, with a timeout; see [`Settler::idle`].
-    pub async fn idle(&self) {
-        self.settler.idle().await;
-    }
-
-    async fn run<T, E, W, F>(
+    /// Like [`run_once`](Self::run_once), but passes an [`Operation`] to the work. The executor needs a hold, and the key with
+    /// its prefix must not contain `#`.
+    ///
+    /// ```
+    /// # use idem_client::{IdempotentExecutor, MemoryStore};
+    /// # async fn authorize(key: String) -> std::io::Result<u64> { Ok(7) }
+    /// # async fn post(authorization: u64, fence: u64) -> std::io::Result<()> { Ok(()) }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let once = IdempotentExecutor::builder(MemoryStore::new(), "pay:").resumable(true).build()?;
+    /// let paid = once.run_operation("order-17", None, None, |op| async move {
+    ///     let bank_key = op.derive("bank")?;
+    ///     let authorization = op.repeatable_step("authorize", || authorize(bank_key)).await?;
+    ///     op.step("ledger", || post(authorization, op.fence())).await?;
+    ///     Ok(authorization)
+    /// });
+    /// assert_eq!(paid.await?, 7);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`NotCompleted`] gives the reason.
+    pub async fn run_operation<T, F>(
         &self,
-        operation: Operation<'_>,
-        work: W,
+        key: impl AsRef<[u8]>,
+        fingerprint: impl Into<Fingerprint<'_>>,
+        retention: impl Into<Option<Duration>>,
+        work: impl FnOnce(Operation<S, C>) -> F,
+    ) -> Result<T, NotCompleted<T, SharedError>>
+    where
+        T: Serialize + DeserializeOwned,
+        F: Future<Output = Result<T, WorkError>>,
+    {
+        NotCompleted::unless_done(self.execute_operation(key, fingerprint, retention, work).await)
+    }
+
+    /// Like [`run_operation`](Self::run_operation), but returns the [`Outcome`]. **`Ok` does not mean that the work ran.**
+    ///
+    /// # Errors
+    /// See [`ExecuteError`].
+    pub async fn execute_operation<T, F>(
+        &self,
+        key: impl AsRef<[u8]>,
+        fingerprint: impl Into<Fingerprint<'_>>,
+        retention: impl Into<Option<Duration>>,
+        work: impl FnOnce(Operation<S, C>) -> F,
+    ) -> Result<Outcome<T>, ExecuteError<T, SharedError>>
+    where
+        T: Serialize + DeserializeOwned,
+        F: Future<Output = Result<T, WorkError>>,
+    {
+        let (key, options) = (key.as_ref(), &self.settings.options);
+        if options.hold.is_none() || key.contains(&b'#') || options.key_prefix.contains(&b'#') {
+            let text = "an operation needs a hold, and a key and a prefix without `#`, which marks its steps";
+            return Err(ExecuteError::Refused(Error::invalid(text)));
+        }
+        let mut plan = self.plan(key, fingerprint.into(), retention.into()).await?;
+        plan.claim.fence = true;
+        let work = |grant: Grant| async move {
+            let Some((fence, hold)) = grant.fence.zip(grant.hold) else {
+                let error = Error::new(ErrorKind::Protocol, "the store has sent no fencing token", true);
+                return Err(ExecuteError::Begin(error));
+            };
+            let operation = Operation::new(self.runner.clone(), grant.claim, fence, hold);
+            operation.finish(work(operation.clone()).await)
+        };
+        self.run(plan, work).await
+    }
+
+    /// Waits until all lost replies are settled. Call it at shutdown, with a timeout; see [`Settler::idle`](crate::Settler::idle).
+    pub async fn idle(&self) {
+        self.runner.settler.idle().await;
+    }
+
+    /// Validates here, so that `ExecuteError::Begin` always means a failure of the store or of the key ring.
+    async fn plan<T, E>(
+        &self,
+        key: &[u8],
+        fingerprint: Fingerprint<'_>,
+        retention: Option<Duration>,
+    ) -> Result<Plan, ExecuteError<T, E>> {
+        let (options, fingerprint) = (&self.settings.options, fingerprint.as_bytes());
+        let retention = retention.unwrap_or(options.retention);
+        validate_key(&options.key_prefix, key)
+            .and_then(|()| validate::token("fingerprint", fingerprint))
+            .and_then(|()| validate::retention_ms(retention, options.max_retention))
+            .and_then(|_| options.check_renewal(retention))
+            .map_err(ExecuteError::Refused)?;
+        let key = [&options.key_prefix, key].concat();
+        let claim = self
+            .runner
+            .settler
+            .claim(&key, fingerprint, retention, options.hold);
+        Ok(Plan {
+            claim: claim.await.map_err(ExecuteError::Begin)?,
+            renewal: Renewal::For(options.renew_for),
+            abort_on_error: options.abort_on_error,
+            span: tracing::info_span!("idem_execute_once", outcome = tracing::field::Empty),
+        })
+    }
+
+    async fn run<T, E, F>(
+        &self,
+        plan: Plan,
+        work: impl FnOnce(Grant) -> F,
     ) -> Result<Outcome<T>, ExecuteError<T, E>>
     where
         T: Serialize + DeserializeOwned,
-        W: FnOnce() -> F,
-        F: Future<Output = Result<T, E>>,
+        F: Future<Output = Result<T, ExecuteError<T, E>>>,
     {
-        let attempt = match self.begin(operation).await? {
-            Admission::Acquired(attempt) => attempt,
-            Admission::Pending => return Ok(Outcome::Pending),
-            Admission::Abandoned(Abandoned { owner, since }) => {
-                return Ok(Outcome::Abandoned { owner, since });
-            }
-            Admission::Conflict => return Ok(Outcome::Conflict),
-            Admission::Completed(bytes) => {
-                let value = self.settings.codec.decode(&bytes);
-                return Ok(Outcome::Replayed {
-                    value: value.map_err(|error| ExecuteError::Undecodable { error })?,
-                });
+        let resolver = |abandoned| async {
+            match &self.settings.resolver {
+                Some(resolver) => (resolver.0)(abandoned).await,
+                None if self.settings.options.resumable => Resolution::RunAgain,
+                None => Resolution::Unknown,
             }
         };
-        let (attempt, value) = self.run_work(attempt, work).await?;
-        let result = match self.storable::<T>(self.settings.codec.encode(&value)) {
-            Ok(result) => result,
-            Err(error) => return Err(ExecuteError::Unstorable { value, error }),
-        };
-        match attempt.complete(result).await {
-            Ok(stored) => Ok(Outcome::Executed { value, stored }),
-            Err(error) => Err(ExecuteError::Complete { value, error }),
-        }
+        let outcome = self.runner.run(plan, resolver, work).await?;
+        count_outcome(outcome.name());
+        Ok(outcome)
     }
-
-    /// Sends BEGIN, and passes an abandoned record to the `resolve_abandoned` callback.
-    async fn begin<T: DeserializeOwned, E>(
-        &self,
-        operation: Operation<'_>,
-    ) -> Result<Admission<S>, ExecuteError<T, E>> {
-        let admission = self.settler.begin(operation).await.map_err(ExecuteError::Begin)?;
-        let (Admission::Abandoned(abandoned), Some(resolver)) = (&admission, &self.settings.resolver) else {
-            return Ok(admission);
-        };
-        let decision = (resolver.0)(AbandonedOperation {
-            key: operation.key[self.settings.options.key_prefix.len()..].to_vec(),
-            fingerprint: operation.fingerprint.to_vec(),
-            owner: abandoned.owner.clone(),
-            since: abandoned.since,
-        });
-        let resolution = match decision.await {
-            Resolution::Completed(encoded) => match self.storable::<T>(encoded) {
-                Ok(result) => Resolution::Completed(result),
-                Err(error) => return Err(ExecuteError::Undecodable { error }),
-            },
-            Resolution::RunAgain => Resolution::RunAgain,
-            Resolution::Unknown => Resolution::Unknown,
-        };
-        let resolved = self.settler.resolve(operation, abandoned, resolution).await;
-        resolved.map_err(ExecuteError::Begin)
-    }
-
-    /// Checks an encoded value. Storing an undecodable one would make every repeat fail until the record expires.
-    fn storable<T: DeserializeOwned>(
-        &self,
-        encoded: Result<Vec<u8>, CodecError>,
-    ) -> Result<Bytes, CodecError> {
-        let result = encoded?;
-        validate::result(&result)?;
-        self.settings.codec.decode::<T>(&result)?;
-        // The settler's memory bound does not count spare capacity.
-        Ok(result.into_boxed_slice().into())
-    }
-
-    /// Runs the work of an acquired attempt. With `abort_on_error`, a failure releases the key.
-    async fn run_work<T, E, W, F>(
-        &self,
-        mut attempt: Attempt<S>,
-        work: W,
-    ) -> Result<(Attempt<S>, T), ExecuteError<T, E>>
-    where
-        W: FnOnce() -> F,
-        F: Future<Output = Result<T, E>>,
-    {
-        let abort_on_error = self.settings.options.abort_on_error;
-        attempt.set_abort_on_drop(abort_on_error);
-        // This future is dropped before the attempt, so the work has stopped when ABORT is sent.
-        let work = AssertUnwindSafe(async { work().await }).catch_unwind();
-        let failure = match run_until(attempt.hold_until(), work).await {
-            Some(Ok(Ok(value))) => {
-                attempt.set_abort_on_drop(false);
-                return Ok((attempt, value));
-            }
-            Some(Ok(Err(error))) => Ok(ExecuteError::Work(error)),
-            Some(Err(panic)) => Err(panic),
-            None => Ok(ExecuteError::HoldExpired),
-        };
-        if abort_on_error {
-            // The settler logs and repeats a failed ABORT. Its error must not hide the error of the work.
-            drop(attempt.abort().await);
-        }
-        Err(failure.unwrap_or_else(|panic| resume_unwind(panic)))
-    }
-}
-
-/// Drops `work` at `end`. After a pause of the process, `timeout_at` would let the work take one more step.
-async fn run_until<F: Future>(end: Option<Instant>, work: F) -> Option<F::Output> {
-    let Some(end) = end else {
-        return Some(work.await);
-    };
-    let (mut timer, mut work) = (pin!(sleep_until(end)), pin!(work));
-    poll_fn(|context| {
-        if Instant::now() >= end || timer.as_mut().poll(context).is_ready() {
-            return Poll::Ready(None);
-        }
-        work.as_mut().poll(context).map(Some)
-    })
-    .await
 }
 
 /// Rejects an empty key. It usually means a missing id, and would merge unrelated calls into one operation.

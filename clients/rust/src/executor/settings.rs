@@ -9,15 +9,16 @@ use futures_util::future::BoxFuture;
 use serde::Serialize;
 
 use crate::codec::{Codec, CodecError};
+use crate::error::Error;
 use crate::settler::{Resolution, SettlerOptions};
 
 /// The argument of the [`resolve_abandoned`](crate::ExecutorBuilder::resolve_abandoned) callback.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct AbandonedOperation {
-    /// The key of the call, without the executor's prefix.
+    /// The key of the call, without the executor's prefix. For a step, `#` and its name follow.
     pub key: Vec<u8>,
-    /// The fingerprint of the call and of the record.
+    /// The fingerprint of the record. With encryption or for a step, it is a hash of the call's fingerprint.
     pub fingerprint: Vec<u8>,
     /// The owner token of the attempt that did not finish.
     pub owner: Vec<u8>,
@@ -50,11 +51,7 @@ impl<V: Serialize + 'static> Resolver<V> {
     pub(super) fn encoded(self, codec: impl Codec) -> Resolver<Result<Vec<u8>, CodecError>> {
         Resolver(Arc::new(move |operation| {
             let codec = codec.clone();
-            let encode = move |resolution| match resolution {
-                Resolution::Completed(value) => Resolution::Completed(codec.encode(&value)),
-                Resolution::RunAgain => Resolution::RunAgain,
-                Resolution::Unknown => Resolution::Unknown,
-            };
+            let encode = move |resolution: Resolution<V>| resolution.map(|value| codec.encode(&value));
             (self.0)(operation).map(encode).boxed()
         }))
     }
@@ -66,14 +63,28 @@ pub(super) struct Options {
     pub(super) retention: Duration,
     pub(super) max_retention: Duration,
     pub(super) hold: Option<Duration>,
+    pub(super) renew_for: Duration,
     pub(super) abort_on_error: bool,
+    pub(super) resumable: bool,
     pub(super) is_hold_default: bool,
     pub(super) settler: SettlerOptions,
 }
 
+impl Options {
+    /// The server refuses a hold that would outlast its record, so the last renewal must fit.
+    pub(super) fn check_renewal(&self, retention: Duration) -> Result<(), Error> {
+        let (renew_for, hold) = (self.renew_for, self.hold.unwrap_or(Duration::MAX));
+        if renew_for.is_zero() || renew_for.saturating_add(hold) <= retention {
+            return Ok(());
+        }
+        Err(Error::invalid(format!(
+            "renew_for is {renew_for:?}; it needs a hold, and both together must not exceed the retention ({retention:?})"
+        )))
+    }
+}
+
 #[derive(Debug)]
-pub(super) struct Settings<C> {
+pub(super) struct Settings {
     pub(super) options: Options,
-    pub(super) codec: C,
     pub(super) resolver: Option<Resolver<Result<Vec<u8>, CodecError>>>,
 }

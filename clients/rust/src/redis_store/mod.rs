@@ -35,6 +35,10 @@ use crate::store::Store;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Long enough for a failover with the default timeouts of the server.
 const CLUSTER_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Long enough for a slow sync.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
+/// By default, a cluster replaces a silent primary after 2 s. A longer wait would only delay the call.
+const CLUSTER_RESPONSE_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// A [`Store`] backed by a server. It opens its own connections, because each new one must check the deployment.
 ///
@@ -82,7 +86,10 @@ impl RedisStore {
     /// The address is invalid, or it uses `rediss://` without the `tls` feature.
     pub fn open(server: impl ServerAddress) -> Result<RedisStore, Error> {
         let target = Target::Server(Box::new(client(server)?));
-        Ok(RedisStore::build(target, Options::new(CONNECT_TIMEOUT)))
+        Ok(RedisStore::build(
+            target,
+            Options::new(CONNECT_TIMEOUT, RESPONSE_TIMEOUT),
+        ))
     }
 
     /// Creates a store that follows the primary of an idemd cluster. `name` is its `cluster-name`; the store never uses a
@@ -112,7 +119,10 @@ impl RedisStore {
             ));
         }
         let target = Target::Cluster(name.to_owned(), nodes);
-        Ok(RedisStore::build(target, Options::new(CLUSTER_CONNECT_TIMEOUT)))
+        Ok(RedisStore::build(
+            target,
+            Options::new(CLUSTER_CONNECT_TIMEOUT, CLUSTER_RESPONSE_TIMEOUT),
+        ))
     }
 
     /// Creates a store that sends each key to the primary of its shard. `nodes` are addresses of any nodes, as for
@@ -134,7 +144,10 @@ impl RedisStore {
             return Err(Error::invalid("list at least one node, and only database 0"));
         }
         let target = Target::Shards(Arc::new(Routing::new(nodes)));
-        Ok(RedisStore::build(target, Options::new(CONNECT_TIMEOUT)))
+        Ok(RedisStore::build(
+            target,
+            Options::new(CONNECT_TIMEOUT, CLUSTER_RESPONSE_TIMEOUT),
+        ))
     }
 
     fn build(target: Target, options: Options) -> RedisStore {
@@ -163,7 +176,8 @@ impl RedisStore {
         self.with_timeout(timeout, |options| &mut options.connect_timeout)
     }
 
-    /// Sets the response timeout (default: 6 s). Existing clones are not affected. A command that times out may have
+    /// Sets the response timeout (default: 6 s, or 2.5 s for a cluster or shards).
+    /// Existing clones are not affected. A command that times out may have
     /// run. On Linux, this is also the `TCP_USER_TIMEOUT` of the connection.
     ///
     /// # Errors

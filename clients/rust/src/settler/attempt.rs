@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
@@ -12,6 +13,7 @@ use tokio::time::{Instant, timeout};
 use super::command::{Action, Command, Record};
 use super::pauses::Pauses;
 use super::repeat::{BeginInFlight, Repeater};
+use crate::encryption::Key;
 use crate::error::{Error, ErrorKind};
 use crate::outcome::{Begin, BeginOptions};
 use crate::store::Store;
@@ -26,6 +28,8 @@ pub struct Attempt<S: Store> {
     /// Counted from the reply to BEGIN, so the record expires first.
     deadline: Instant,
     hold_until: Option<Instant>,
+    fence: Option<u64>,
+    encryption_key: Option<Key>,
     /// A BEGIN with RETRYABLE has no reply. It may arrive after an ABORT, and create the record again.
     has_lost_begin: bool,
     on_drop: Option<Action>,
@@ -47,7 +51,8 @@ impl<S: Store> Attempt<S> {
         self.hold_until
     }
 
-    /// Stores `result` (at most 4 MiB). Returns false if the record has expired, was lost, or was resolved differently.
+    /// Stores `result` (at most 4 MiB with the overhead of encryption).
+    /// Returns false if the record has expired, was lost, or was resolved differently.
     ///
     /// COMPLETE is repeated until the server replies, even if the future is dropped.
     ///
@@ -55,9 +60,17 @@ impl<S: Store> Attempt<S> {
     /// The server rejects COMPLETE permanently, or does not accept it within `settle_for`. In the second case, the
     /// repeats continue in the background.
     pub fn complete(mut self, result: Bytes) -> impl Future<Output = Result<bool, Error>> + Send {
-        let action = Action::Complete(result);
-        self.on_drop = Some(action.clone());
+        // The server accepts a repeated COMPLETE only with the same bytes, so the result is encrypted once.
+        let result = match &self.encryption_key {
+            Some(key) => key
+                .encrypt(&self.record.key, &self.record.fingerprint, &result)
+                .map(Bytes::from),
+            None => Ok(result),
+        };
+        let action = result.map(Action::Complete);
+        self.on_drop = action.as_ref().ok().cloned();
         async move {
+            let action = action?;
             let started = Instant::now();
             let first_error = match self.send(&action).await {
                 Err(error) if error.is_unanswered() => error,
@@ -82,17 +95,39 @@ impl<S: Store> Attempt<S> {
         async move { self.send(&action).await }
     }
 
+    /// The fencing token, if the claim has asked for one.
+    pub(crate) fn fence(&self) -> Option<u64> {
+        self.fence
+    }
+
+    /// Sends EXTEND once.
+    pub(crate) async fn extend(&self, hold: Duration) -> Result<bool, Error> {
+        let Record {
+            key,
+            fingerprint,
+            owner,
+            ..
+        } = &*self.record;
+        self.repeater.store.extend(key, fingerprint, owner, hold).await
+    }
+
     pub(crate) fn set_abort_on_drop(&mut self, abort_on_drop: bool) {
         self.on_drop = abort_on_drop.then_some(Action::AbortFailedWork);
     }
 
-    pub(super) fn new(repeater: Arc<Repeater<S>>, record: Record) -> Result<Attempt<S>, Error> {
+    pub(super) fn new(
+        repeater: Arc<Repeater<S>>,
+        record: Record,
+        encryption_key: Option<Key>,
+    ) -> Result<Attempt<S>, Error> {
         Ok(Attempt {
             repeater,
             runtime: Handle::try_current().map_err(|_| Error::invalid("the call needs a tokio runtime"))?,
             deadline: Instant::now() + record.retention,
             record: Arc::new(record),
             hold_until: None,
+            fence: None,
+            encryption_key,
             has_lost_begin: false,
             on_drop: None,
         })
@@ -115,7 +150,9 @@ impl<S: Store> Attempt<S> {
             }
             let error = match self.send_begin(options).await {
                 Ok(reply) => {
-                    self.on_drop.take_if(|_| matches!(reply, Begin::Acquired { .. }));
+                    if let Begin::Acquired { fence } = reply {
+                        (self.on_drop, self.fence) = (None, fence);
+                    }
                     return Ok(reply);
                 }
                 Err(error) => error,

@@ -18,6 +18,7 @@
 
 mod attempt;
 mod backlog;
+mod claim;
 mod command;
 mod pauses;
 mod repeat;
@@ -31,8 +32,11 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 pub use attempt::Attempt;
+pub use claim::Claim;
+pub(crate) use pauses::Pauses;
 pub(crate) use report::count_outcome;
 
+use crate::encryption::{Encryption, is_encrypted};
 use crate::error::{Error, ErrorKind};
 use crate::outcome::{Abandoned, Begin, BeginOptions};
 use crate::owner::OwnerToken;
@@ -40,14 +44,13 @@ use crate::store::Store;
 use crate::validate;
 use backlog::Backlog;
 use command::Record;
-use pauses::Pauses;
 use repeat::Repeater;
 
-/// Covers a response timeout of 6 s and a failover.
+/// Covers several response timeouts and a failover.
 const CLUSTER_RETRY_FOR: Duration = Duration::from_secs(15);
 
 /// The settings of a [`Settler`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct SettlerOptions {
     /// How long a caller waits for COMPLETE or ABORT.
     pub settle_for: Duration,
@@ -60,19 +63,8 @@ pub struct SettlerOptions {
     /// * The counter `idem_settled_total{command, result}`. The unanswered `command` is `begin`, `complete` or `abort`.
     ///   The `result` is `applied`, `no_effect`, `failed` or `expired`.
     pub instrumented: bool,
-}
-
-/// The arguments of BEGIN, without the owner.
-#[derive(Clone, Copy)]
-pub struct Operation<'a> {
-    /// The full key: at most 16 MiB.
-    pub key: &'a [u8],
-    /// 1 to 128 bytes.
-    pub fingerprint: &'a [u8],
-    /// 1 ms to 90 days in whole milliseconds. The server rejects more than its `idem-max-ttl-ms` (default: 7 days).
-    pub retention: Duration,
-    /// How long the work may take, in whole milliseconds. A hold above the retention is reduced to the retention.
-    pub hold: Option<Duration>,
+    /// Encrypts results and fingerprints.
+    pub encryption: Option<Encryption>,
 }
 
 /// The result of [`Settler::begin`].
@@ -105,6 +97,16 @@ pub enum Resolution<T> {
     Unknown,
 }
 
+impl<T> Resolution<T> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Resolution<U> {
+        match self {
+            Resolution::Completed(value) => Resolution::Completed(convert(value)),
+            Resolution::RunAgain => Resolution::RunAgain,
+            Resolution::Unknown => Resolution::Unknown,
+        }
+    }
+}
+
 /// Sends BEGIN, COMPLETE and ABORT, so that a lost reply or a dropped future leaves no key pending.
 ///
 /// The executor and the HTTP layer are built on it. Clones share their state. Calls need a tokio runtime with timers.
@@ -116,6 +118,7 @@ pub struct Settler<S> {
     repeater: Arc<Repeater<S>>,
     retry_for: Duration,
     wait: Duration,
+    encryption: Option<Encryption>,
 }
 
 impl<S> fmt::Debug for Settler<S> {
@@ -152,6 +155,7 @@ impl<S: Store> Settler<S> {
         Settler {
             retry_for: options.retry_for.unwrap_or(default_retry_for),
             wait: options.wait,
+            encryption: options.encryption,
             repeater: Arc::new(Repeater {
                 store,
                 settle_for: options.settle_for,
@@ -160,32 +164,87 @@ impl<S: Store> Settler<S> {
         }
     }
 
+    /// Prepares a call, and gets its encryption key. Sends nothing.
+    ///
+    /// * `key` is the full key: at most 16 MiB. `fingerprint` has 1 to 128 bytes.
+    /// * `retention` is 1 ms to 90 days in whole milliseconds. The server rejects more than its `idem-max-ttl-ms`.
+    /// * `hold` is the time for the work, in whole milliseconds. A hold above the retention is reduced to the retention.
+    ///
+    /// # Errors
+    /// An argument is invalid, or the key ring has no key.
+    pub async fn claim(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        retention: Duration,
+        hold: Option<Duration>,
+    ) -> Result<Claim, Error> {
+        validate::key(key)?;
+        validate::token("fingerprint", fingerprint)?;
+        validate::ttl_ms(retention, validate::RETENTION_CEILING)?;
+        let mut claim = Claim {
+            key: key.into(),
+            fingerprint: fingerprint.to_vec(),
+            plain_fingerprint: None,
+            retention,
+            hold: hold.map(|hold| hold.min(retention)),
+            wait: self.wait,
+            fence: false,
+            encryption_key: None,
+        };
+        if let Some(encryption) = &self.encryption {
+            // After the work, a failure of the ring would lose the result.
+            claim.encryption_key = Some(encryption.current_key(key).await?);
+            claim.fingerprint = encryption.fingerprint(fingerprint);
+            claim.plain_fingerprint = encryption.allows_plaintext.then(|| fingerprint.to_vec());
+        }
+        Ok(claim)
+    }
+
     /// Sends BEGIN with a new owner token. After `pending`, asks again until `wait` has passed.
     ///
     /// # Errors
-    /// An argument is invalid, too many operations are unsettled ([`ErrorKind::Overloaded`]), BEGIN fails, or its reply
-    /// arrives after the hold. The caller must not run the work.
-    pub async fn begin(&self, operation: Operation<'_>) -> Result<Admission<S>, Error> {
-        let mut pauses = Pauses::within(self.wait);
+    /// Too many operations are unsettled ([`ErrorKind::Overloaded`]), BEGIN fails, its reply arrives after the hold, or the
+    /// stored result cannot be decrypted. The caller must not run the work.
+    pub async fn begin(&self, claim: &mut Claim) -> Result<Admission<S>, Error> {
+        let mut pauses = Pauses::within(claim.wait);
         loop {
-            let admission = self.settle_and_begin(operation).await?;
-            if !matches!(admission, Admission::Pending) || !pauses.sleep().await {
-                return Ok(admission);
+            match self.settle_and_begin(claim).await? {
+                Admission::Pending if pauses.sleep().await => {}
+                Admission::Conflict => match claim.plain_fingerprint.take() {
+                    Some(plain) if plain != claim.fingerprint => claim.fingerprint = plain,
+                    _ => return Ok(Admission::Conflict),
+                },
+                Admission::Completed(stored) => {
+                    return self.decrypt(claim, stored).await.map(Admission::Completed);
+                }
+                admission => return Ok(admission),
             }
         }
     }
 
+    async fn decrypt(&self, claim: &Claim, stored: Vec<u8>) -> Result<Vec<u8>, Error> {
+        match &self.encryption {
+            Some(encryption) => encryption.decrypt(&claim.key, &claim.fingerprint, stored).await,
+            None if is_encrypted(&stored) => {
+                let text = "the stored result is encrypted; configure the key ring";
+                Err(Error::new(ErrorKind::Undecryptable, text, false))
+            }
+            None => Ok(stored),
+        }
+    }
+
     /// An unsettled command of this settler may block the key. The call then sends that command and begins once more.
-    async fn settle_and_begin(&self, operation: Operation<'_>) -> Result<Admission<S>, Error> {
+    async fn settle_and_begin(&self, claim: &Claim) -> Result<Admission<S>, Error> {
         // A lookup after BEGIN would miss a command that was settled just after the server replied `pending`.
-        let unsettled = self.repeater.backlog.admit(operation.key)?;
-        let admission = self.begin_once(operation).await?;
+        let unsettled = self.repeater.backlog.admit(&claim.key)?;
+        let admission = self.begin_once(claim).await?;
         if unsettled.is_empty() || matches!(admission, Admission::Acquired(_) | Admission::Completed(_)) {
             return Ok(admission);
         }
         let sends = unsettled.iter().map(|command| self.repeater.send_early(command));
         match (try_join_all(sends).await, admission) {
-            (Ok(_), _) => self.begin_once(operation).await,
+            (Ok(_), _) => self.begin_once(claim).await,
             // A resolver must not replace a result that this process is about to store.
             (Err(_), Admission::Abandoned(_)) => Ok(Admission::Pending),
             (Err(_), admission) => Ok(admission),
@@ -200,11 +259,11 @@ impl<S: Store> Settler<S> {
     /// See [`Attempt::complete`], [`Attempt::abort`] and [`Settler::begin`].
     pub async fn resolve(
         &self,
-        operation: Operation<'_>,
+        claim: &mut Claim,
         abandoned: &Abandoned,
         resolution: Resolution<Bytes>,
     ) -> Result<Admission<S>, Error> {
-        let attempt = self.attempt(operation, &abandoned.owner)?;
+        let attempt = self.attempt(claim, &abandoned.owner)?;
         match resolution {
             Resolution::Unknown => return Ok(Admission::Abandoned(abandoned.clone())),
             Resolution::Completed(result) => {
@@ -216,20 +275,20 @@ impl<S: Store> Settler<S> {
                 attempt.abort().await?;
             }
         }
-        self.begin(operation).await
+        self.begin(claim).await
     }
 
     /// Sends BEGIN until it is answered, or until `retry_for` has passed.
-    async fn begin_once(&self, operation: Operation<'_>) -> Result<Admission<S>, Error> {
+    async fn begin_once(&self, claim: &Claim) -> Result<Admission<S>, Error> {
         let options = BeginOptions {
-            hold: operation.hold.map(|hold| hold.min(operation.retention)),
+            hold: claim.hold,
             retryable: !self.retry_for.is_zero(),
-            fence: false,
+            fence: claim.fence,
         };
         let mut pauses = Pauses::within(self.retry_for);
         loop {
             let owner = OwnerToken::random()?;
-            let mut attempt = self.attempt(operation, owner.as_bytes())?;
+            let mut attempt = self.attempt(claim, owner.as_bytes())?;
             match attempt.begin(options, &mut pauses).await? {
                 // The hold has ended. Another caller may already have resolved the record and run the work.
                 Begin::Acquired { .. } if attempt.has_hold_ended() => {}
@@ -250,15 +309,14 @@ impl<S: Store> Settler<S> {
         }
     }
 
-    fn attempt(&self, operation: Operation<'_>, owner: &[u8]) -> Result<Attempt<S>, Error> {
-        validate::attempt(operation.key, operation.fingerprint, owner)?;
-        validate::ttl_ms(operation.retention, validate::RETENTION_CEILING)?;
+    fn attempt(&self, claim: &Claim, owner: &[u8]) -> Result<Attempt<S>, Error> {
+        validate::attempt(&claim.key, &claim.fingerprint, owner)?;
         let record = Record {
-            key: operation.key.into(),
-            fingerprint: operation.fingerprint.to_vec(),
+            key: Arc::clone(&claim.key),
+            fingerprint: claim.fingerprint.clone(),
             owner: owner.to_vec(),
-            retention: operation.retention,
+            retention: claim.retention,
         };
-        Attempt::new(Arc::clone(&self.repeater), record)
+        Attempt::new(Arc::clone(&self.repeater), record, claim.encryption_key.clone())
     }
 }

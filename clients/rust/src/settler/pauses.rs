@@ -1,4 +1,4 @@
-//! The pauses between the BEGINs of one call.
+//! The pauses between the BEGINs of one call, and between failed EXTENDs.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Growing pauses that end at a time limit.
-pub(super) struct Pauses {
+pub(crate) struct Pauses {
     started: Instant,
     limit: Duration,
     next: Duration,
 }
 
 impl Pauses {
-    pub(super) fn within(limit: Duration) -> Pauses {
+    pub(crate) fn within(limit: Duration) -> Pauses {
         Pauses {
             started: Instant::now(),
             limit,
@@ -24,7 +24,7 @@ impl Pauses {
     }
 
     /// Sleeps, at most until the limit. Returns false at once if the limit has passed.
-    pub(super) async fn sleep(&mut self) -> bool {
+    pub(crate) async fn sleep(&mut self) -> bool {
         let left = self.limit.saturating_sub(self.started.elapsed());
         if left.is_zero() {
             return false;

@@ -147,13 +147,13 @@ async fn the_work_is_dropped_when_the_hold_ends() {
     let store = store_on_tokio_clock();
     for (key, once, retention, hold_s, is_abandoned) in [
         ("default", executor(&store), DAY, 60, true),
-        ("aborted", aborting(&store), DAY, 60, false),
+        ("aborted", aborting(&store), DAY, 60, true),
         ("expired", executor(&store), 9 * SECOND, 9, false),
     ] {
         let started = Instant::now();
         store.fail_next("begin", Fault::Slow(5 * SECOND));
         let hung: Call<u32> = once.execute_once(key, None, retention, pending).await;
-        assert!(matches!(hung, Err(ExecuteError::HoldExpired)), "{hung:?}");
+        assert!(matches!(hung, Err(ExecuteError::HoldExpired { .. })), "{hung:?}");
         assert_eq!(started.elapsed().as_secs(), hold_s);
         match once.execute_once(key, None, None, succeed).await.unwrap() {
             Outcome::Abandoned { .. } if is_abandoned => {}

@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use idem_client::{
-    Admission, Begin, BeginOptions, ErrorKind, ExecuteError, IdempotentExecutor, NotCompleted, Operation,
-    RESULT_BYTES, Settler, SettlerOptions, State, Store,
+    Admission, Begin, BeginOptions, ErrorKind, ExecuteError, IdempotentExecutor, NotCompleted, RESULT_BYTES,
+    Settler, SettlerOptions, State, Store,
 };
 use tokio::time::{Instant, sleep};
 
@@ -179,16 +179,12 @@ async fn waiting_results_are_bounded_in_bytes() {
             retry_for: None,
             wait: Duration::ZERO,
             instrumented: false,
+            encryption: None,
         },
     );
     let begin = async |key: u8| {
-        let operation = Operation {
-            key: &[key],
-            fingerprint: b"f",
-            retention: 60 * SECOND,
-            hold: None,
-        };
-        settler.begin(operation).await
+        let mut claim = settler.claim(&[key], b"f", 60 * SECOND, None).await?;
+        settler.begin(&mut claim).await
     };
     for key in 0..16 {
         let Ok(Admission::Acquired(attempt)) = begin(key).await else {

@@ -1,0 +1,56 @@
+//! The errors that the work of an operation returns and receives.
+
+use std::error::Error;
+
+use super::error::{ExecuteError, SharedError};
+
+/// The failure of an operation's work, or of a step's work. `?` converts any error into it.
+#[derive(Debug)]
+pub struct WorkError {
+    error: SharedError,
+    has_no_effect: bool,
+}
+
+impl WorkError {
+    /// The work certainly had no effect. The executor aborts this step or call, so that a retry can run it at once.
+    ///
+    /// A timeout is not such an error. A definite answer, such as a declined card, is a value and not an error.
+    pub fn no_effect(error: impl Into<Box<dyn Error + Send + Sync>>) -> WorkError {
+        WorkError {
+            error: error.into().into(),
+            has_no_effect: true,
+        }
+    }
+
+    pub(super) fn into_execute_error<T>(self) -> ExecuteError<T, SharedError> {
+        if self.has_no_effect {
+            ExecuteError::NoEffect(self.error)
+        } else {
+            ExecuteError::Work(self.error)
+        }
+    }
+}
+
+impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for WorkError {
+    fn from(error: E) -> WorkError {
+        WorkError {
+            error: error.into().into(),
+            has_no_effect: false,
+        }
+    }
+}
+
+/// The reason why a step has no value. Returning it never aborts the operation, whose other steps may have had effects.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StepError {
+    /// The step's work failed. Its record stays pending, unless the step is repeatable.
+    #[error("the step `{0}` failed: {1}")]
+    Work(String, #[source] SharedError),
+    /// The step's work returned [`WorkError::no_effect`], and its record is aborted.
+    #[error("the step `{0}` had no effect: {1}")]
+    NoEffect(String, #[source] SharedError),
+    /// No further step runs, and the call fails with the reason, whatever the work returns.
+    #[error("the attempt has ended; the error of the call has the reason")]
+    AttemptEnded,
+}

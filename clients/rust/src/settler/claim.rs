@@ -1,0 +1,39 @@
+//! The record that one call tries to acquire.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::encryption::Key;
+use crate::fingerprint::{hex, sha256};
+
+/// The arguments of BEGIN without the owner, and the key for the result. [`Settler::claim`](super::Settler::claim) creates it.
+#[derive(Clone)]
+pub struct Claim {
+    pub(crate) key: Arc<[u8]>,
+    /// The fingerprint that the server gets.
+    pub(crate) fingerprint: Vec<u8>,
+    /// During the migration to encryption: the fingerprint to try after `conflict`.
+    pub(super) plain_fingerprint: Option<Vec<u8>>,
+    pub(crate) retention: Duration,
+    /// At most the retention.
+    pub(crate) hold: Option<Duration>,
+    /// How long the call asks again after `pending`.
+    pub(super) wait: Duration,
+    pub(crate) fence: bool,
+    pub(super) encryption_key: Option<Key>,
+}
+
+impl Claim {
+    /// The claim of this operation's step.
+    pub(crate) fn step(&self, name: &str) -> Claim {
+        Claim {
+            key: [&self.key, &b"#"[..], name.as_bytes()].concat().into(),
+            // A collision with the key of another request is thus a conflict, and never a wrong result.
+            fingerprint: hex(&sha256(&[b"step\0", &self.fingerprint])).into_bytes(),
+            plain_fingerprint: None,
+            wait: self.hold.unwrap_or_default(),
+            fence: false,
+            ..self.clone()
+        }
+    }
+}
