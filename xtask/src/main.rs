@@ -9,6 +9,7 @@
 mod bench;
 mod binaries;
 mod ci;
+mod conformance;
 mod demo;
 mod failure;
 mod package;
@@ -51,6 +52,13 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// Check that the client libraries behave alike. `cargo xtask conformance --help` lists the options.
+    #[command(disable_help_flag = true)]
+    Conformance {
+        /// Arguments for the runner.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
     /// Build the Debian package and an archive with static binaries into target/package.
     Package(package::Options),
     /// Check for import circles, violations of the server's floors, dead links and unused dependencies.
@@ -67,6 +75,7 @@ fn main() -> ExitCode {
     let done = match Cli::parse().task {
         Some(Task::Demo) => demo::run(),
         Some(Task::Bench { arguments }) => bench::run(&arguments),
+        Some(Task::Conformance { arguments }) => conformance::run(&arguments),
         Some(Task::Package(options)) => package::run(&options).map(drop),
         Some(Task::Tidy) => tidy::run(),
         Some(Task::Ci { tier }) => ci::run(tier),

@@ -1,5 +1,6 @@
 //! A temporary directory for one test. A failing test keeps the directory and prints the command that repeats it.
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
 use crate::rng::{SEED_VARIABLE, seed};
@@ -66,9 +67,18 @@ impl TestDir {
     }
 }
 
+thread_local! {
+    static IS_FAILURE_EXPECTED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// A panic of this thread keeps no directory. A test of an injected bug would leave some after each run.
+pub fn expect_failure() {
+    IS_FAILURE_EXPECTED.set(true);
+}
+
 impl Drop for TestDir {
     fn drop(&mut self) {
-        if !std::thread::panicking() {
+        if !std::thread::panicking() || IS_FAILURE_EXPECTED.get() {
             return;
         }
         if let Some(directory) = self.directory.take() {

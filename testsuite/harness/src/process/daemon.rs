@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::os::fd::OwnedFd;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -25,18 +25,29 @@ pub struct Daemon {
 impl Daemon {
     /// Starts the program without input.
     pub fn start(command: &mut Command) -> Daemon {
+        Daemon::spawn(command.stdin(Stdio::null())).0
+    }
+
+    /// Starts the program, and returns its input too.
+    pub fn start_with_input(command: &mut Command) -> (Daemon, ChildStdin) {
+        let (daemon, input) = Daemon::spawn(command.stdin(Stdio::piped()));
+        (daemon, input.expect("stdin is a pipe"))
+    }
+
+    fn spawn(command: &mut Command) -> (Daemon, Option<ChildStdin>) {
         crate::stall::stall();
         let mut child = command
-            .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
             .unwrap_or_else(|error| panic!("{command:?} failed to start: {error}"));
-        Daemon {
+        let input = child.stdin.take();
+        let daemon = Daemon {
             stdout: Mutex::new(read_lines(child.stdout.take().expect("stdout is a pipe"))),
             stderr: Captured::new(child.stderr.take().expect("stderr is a pipe")),
             process: Process::new(child),
-        }
+        };
+        (daemon, input)
     }
 
     /// The next line of stdout. `Disconnected` means that the program has closed it.

@@ -1,0 +1,254 @@
+//! The agent of the Rust library. README.md describes its protocol.
+
+#![allow(clippy::unwrap_used, reason = "a malformed request is a fault of the runner")]
+
+use std::collections::HashMap;
+use std::error::Error;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use idem_client::redis::Client;
+use idem_client::{
+    AbandonedOperation, Encryption, ExecuteError, IdempotentExecutor, KeyFile, NotCompleted, Operation,
+    Outcome, RedisStore, Resolution, ServerAddress, StepError, WorkError,
+};
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+type Executor = IdempotentExecutor<RedisStore>;
+
+tokio::task_local! {
+    /// The id of the task's request, and the instructions for it.
+    static CALL: (Value, Arc<Mutex<UnboundedReceiver<Value>>>);
+}
+
+pub(crate) fn main() {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    drop(rustls::crypto::ring::default_provider().install_default());
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let (mut executors, mut calls) = (HashMap::new(), HashMap::new());
+    for line in std::io::stdin().lines() {
+        let request: Value = serde_json::from_str(&line.unwrap()).unwrap();
+        let id = request["id"].clone();
+        if let Some(call) = calls.get(&id) {
+            drop(tokio::sync::mpsc::UnboundedSender::send(call, request));
+            continue;
+        }
+        let (sender, receiver) = unbounded_channel();
+        calls.insert(id.clone(), sender);
+        let call = (id.clone(), Arc::new(Mutex::new(receiver)));
+        match request["do"].as_str().unwrap() {
+            "open" => CALL.sync_scope(call, || match open(&request["store"], &request["options"]) {
+                Ok(executor) => {
+                    executors.insert(id, executor);
+                    print(json!({"event": "opened"}));
+                }
+                Err(error) => print(failure("invalid", &*error)),
+            }),
+            "digest" => CALL.sync_scope(call, || {
+                print(json!({"event": "digest", "value": idem_client::digest(&request["value"]).unwrap()}));
+            }),
+            _ => {
+                let executor = executors[&request["executor"]].clone();
+                runtime.spawn(CALL.scope(call, async move { print(answer(executor, request).await) }));
+            }
+        }
+    }
+}
+
+fn print(mut event: Value) {
+    event["id"] = CALL.with(|(id, _)| id.clone());
+    println!("{event}");
+}
+
+async fn instruction() -> Value {
+    let instructions = CALL.with(|(_, instructions)| Arc::clone(instructions));
+    instructions.lock().await.recv().await.unwrap()
+}
+
+fn duration(value: &Value) -> Option<Duration> {
+    value.as_u64().map(Duration::from_millis)
+}
+
+fn open(store: &Value, options: &Value) -> Result<Executor, Box<dyn Error>> {
+    let mut nodes = Vec::new();
+    for url in store["urls"].as_array().unwrap() {
+        let mut client = url.as_str().unwrap().into_client()?;
+        if store["tls"].is_object() {
+            let [ca, cert, key] =
+                ["ca", "cert", "key"].map(|file| store["tls"][file].as_str().map(Into::into));
+            let certificates = idem_client::internal::read_certificates([&ca, &cert, &key])?;
+            client = Client::build_with_tls(client.get_connection_info().clone(), certificates)?;
+        }
+        nodes.push(client.get_connection_info().clone());
+    }
+    let mut opened = match store["kind"].as_str().unwrap() {
+        "cluster" => RedisStore::open_cluster("idem", nodes),
+        "shards" => RedisStore::open_shards(nodes),
+        _ => RedisStore::open(nodes.remove(0)),
+    }?;
+    if let Some(timeout) = duration(&store["timeout_ms"]) {
+        opened = opened.with_response_timeout(timeout)?;
+    }
+    if let Some(id) = store["deployment"].as_str() {
+        opened = opened.with_deployment(id.parse()?);
+    }
+    let mut builder = Executor::builder(opened, options["prefix"].as_str().unwrap());
+    for (name, value) in options.as_object().unwrap() {
+        builder = match (name.as_str(), duration(value), value.as_str()) {
+            ("hold_ms", Some(time), _) => builder.hold(time),
+            ("retention_ms", Some(time), _) => builder.retention(time),
+            ("max_retention_ms", Some(time), _) => builder.max_retention(time),
+            ("retry_for_ms", Some(time), _) => builder.retry_for(time),
+            ("wait_ms", Some(time), _) => builder.wait(time),
+            ("settle_for_ms", Some(time), _) => builder.settle_for(time),
+            ("renew_for_ms", Some(time), _) => builder.renew_for(time),
+            ("abort_on_error", ..) => builder.abort_on_error(value == true),
+            ("resumable", ..) => builder.resumable(value == true),
+            ("key_file", _, Some(path)) => {
+                let encryption = Encryption::new(KeyFile::read(path)?);
+                builder.encryption(encryption.allow_plaintext(options["allow_plaintext"] == true))
+            }
+            _ => builder,
+        };
+    }
+    if options["resolver"] == true {
+        return Ok(builder.resolve_abandoned(resolve).build()?);
+    }
+    Ok(builder.build()?)
+}
+
+async fn answer(once: Executor, request: Value) -> Value {
+    if request["do"] == "idle" {
+        once.idle().await;
+        return json!({"event": "idle"});
+    }
+    let (key, retention) = (
+        request["key"].as_str().unwrap(),
+        duration(&request["retention_ms"]),
+    );
+    let fingerprint = request["fingerprint"].as_str().map(str::as_bytes);
+    let with_operation = |operation: Operation<_>| {
+        let began =
+            json!({"key": String::from_utf8_lossy(operation.key()), "fence": operation.fence().to_string()});
+        work(Some(operation), began)
+    };
+    let plain = || async {
+        work(None, json!({}))
+            .await
+            .map_err(|_| std::io::Error::other("failed"))
+    };
+    match (request["operation"] == true, request["value_only"] == true) {
+        (false, false) => outcome(once.execute_once(key, fingerprint, retention, plain).await),
+        (false, true) => value(once.run_once(key, fingerprint, retention, plain).await),
+        (true, false) => outcome(
+            once.execute_operation(key, fingerprint, retention, with_operation)
+                .await,
+        ),
+        (true, true) => value(
+            once.run_operation(key, fingerprint, retention, with_operation)
+                .await,
+        ),
+    }
+}
+
+/// The library signals work by dropping it.
+struct Signal;
+
+impl Drop for Signal {
+    fn drop(&mut self) {
+        print(json!({"event": "signalled"}));
+    }
+}
+
+type Work = Pin<Box<dyn Future<Output = Result<Value, WorkError>> + Send>>;
+
+fn work(operation: Option<Operation<RedisStore>>, mut began: Value) -> Work {
+    Box::pin(async move {
+        began["event"] = "began".into();
+        print(began);
+        let (signal, mut last_error) = (Signal, None);
+        let result = loop {
+            let next = instruction().await;
+            let name = next["name"].as_str().unwrap_or_default();
+            match (next["do"].as_str().unwrap(), &operation) {
+                ("return", _) => {
+                    std::thread::sleep(duration(&next["block_ms"]).unwrap_or_default());
+                    break Ok(next["value"].clone());
+                }
+                ("no_effect", _) => break Err(WorkError::no_effect("not sent")),
+                ("rethrow", _) => break Err(WorkError::from(Option::<StepError>::unwrap(last_error))),
+                ("derive", Some(operation)) => {
+                    print(json!({"event": "derived", "value": operation.derive(name).unwrap()}))
+                }
+                ("step", Some(operation)) => last_error = step(operation, name, &next).await.err(),
+                _ => break Err("failed".into()),
+            }
+        };
+        std::mem::forget(signal);
+        result
+    })
+}
+
+async fn step(operation: &Operation<RedisStore>, name: &str, flags: &Value) -> Result<(), StepError> {
+    let inner = || work(Some(operation.clone()), json!({"step": name}));
+    let result = if flags["repeatable"] == true {
+        operation.repeatable_step(name, inner).await
+    } else if flags["resolver"] == true {
+        operation.step_with_resolver(name, resolve, inner).await
+    } else {
+        operation.step(name, inner).await
+    };
+    print(match &result {
+        Ok(value) => json!({"event": "stepped", "step": name, "value": value}),
+        Err(StepError::Work(..)) => json!({"event": "step_error", "step": name, "kind": "work"}),
+        Err(StepError::NoEffect(..)) => json!({"event": "step_error", "step": name, "kind": "no_effect"}),
+        Err(_) => json!({"event": "step_error", "step": name}),
+    });
+    result.map(drop)
+}
+
+async fn resolve(abandoned: AbandonedOperation) -> Resolution<Value> {
+    print(json!({"event": "resolving", "owner": String::from_utf8_lossy(&abandoned.owner)}));
+    let mut next = instruction().await;
+    match next["do"].as_str().unwrap() {
+        "return" => Resolution::Completed(next["value"].take()),
+        "run_again" => Resolution::RunAgain,
+        _ => Resolution::Unknown,
+    }
+}
+
+fn outcome<E: Error + 'static>(result: Result<Outcome<Value>, ExecuteError<Value, E>>) -> Value {
+    match result {
+        Ok(Outcome::Executed { value, stored }) => {
+            json!({"event": "executed", "value": value, "stored": stored})
+        }
+        Ok(Outcome::Replayed { value }) => json!({"event": "replayed", "value": value}),
+        Ok(Outcome::Pending) => json!({"event": "pending"}),
+        Ok(Outcome::Conflict) => json!({"event": "conflict"}),
+        Ok(Outcome::Abandoned { owner, .. }) => {
+            json!({"event": "abandoned", "owner": String::from_utf8_lossy(&owner)})
+        }
+        Err(error) => value(Err(NotCompleted::Failed(error))),
+    }
+}
+
+fn value<E: Error + 'static>(result: Result<Value, NotCompleted<Value, E>>) -> Value {
+    let error = match result {
+        Ok(value) => return json!({"event": "value", "value": value}),
+        Err(error) => error,
+    };
+    let mut event = failure(error.kind(), &error);
+    if let NotCompleted::Failed(ExecuteError::Step { name, .. }) = &error {
+        event["step"] = name.as_str().into();
+    }
+    event["value"] = error.into_value().into();
+    event
+}
+
+fn failure(kind: &str, error: &(dyn Error + 'static)) -> Value {
+    let causes = std::iter::successors(Some(error), |error| Error::source(*error)).map(ToString::to_string);
+    json!({"event": "error", "kind": kind, "message": Vec::from_iter(causes).join(": ")})
+}

@@ -1,0 +1,292 @@
+//! The runner's side of an agent: its process, its executors and their calls.
+
+use std::collections::{HashMap, VecDeque};
+use std::io::Write;
+use std::process::ChildStdin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use idem_harness::process::Daemon;
+use idem_harness::wait::TIMEOUT;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::library::Library;
+
+/// The receiver of each open request. `None` after the agent's exit.
+type Routes = Mutex<Option<HashMap<u64, Sender<Value>>>>;
+
+/// A running agent. Dropping it kills the process.
+pub struct Agent {
+    /// The process, for its signals and its log.
+    pub process: Arc<Daemon>,
+    input: Mutex<ChildStdin>,
+    routes: Arc<Routes>,
+    next_id: AtomicU64,
+}
+
+impl Agent {
+    /// Starts the agent of `library`.
+    pub fn start(library: Library) -> Arc<Agent> {
+        let (process, input) = Daemon::start_with_input(&mut library.agent());
+        let (process, routes) = (Arc::new(process), Arc::new(Mutex::new(Some(HashMap::new()))));
+        let agent = Agent {
+            process: Arc::clone(&process),
+            input: Mutex::new(input),
+            routes: Arc::clone(&routes),
+            next_id: AtomicU64::new(1),
+        };
+        std::thread::spawn(move || {
+            while let Ok(line) = process.next_line(Duration::MAX) {
+                let event: Value = serde_json::from_str(&line).expect("an agent prints only JSON");
+                let routes = routes.lock().unwrap();
+                if let Some(route) = routes
+                    .as_ref()
+                    .and_then(|routes| routes.get(&event["id"].as_u64()?))
+                {
+                    drop(route.send(event));
+                }
+            }
+            routes.lock().unwrap().take();
+        });
+        Arc::new(agent)
+    }
+
+    /// Sends a request with a new id.
+    pub fn request(self: &Arc<Self>, request: Value) -> Call {
+        let (id, (sender, events)) = (self.next_id.fetch_add(1, Ordering::Relaxed), channel());
+        if let Some(routes) = self.routes.lock().unwrap().as_mut() {
+            routes.insert(id, sender);
+        }
+        let call = Call {
+            agent: Arc::clone(self),
+            id,
+            events,
+            early: VecDeque::new(),
+            is_signalled: false,
+        };
+        call.send(request);
+        call
+    }
+
+    /// Creates an executor, or returns the event `error`.
+    pub fn try_open(self: &Arc<Self>, store: &Value, options: &Value) -> Result<Executor, Value> {
+        let mut call = self.request(json!({"do": "open", "store": store, "options": options}));
+        match call.next() {
+            event if event["event"] == "opened" => Ok(Executor {
+                agent: Arc::clone(self),
+                id: call.id,
+            }),
+            event => Err(event),
+        }
+    }
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        self.process.signal(Signal::KILL);
+    }
+}
+
+/// An executor inside an agent.
+pub struct Executor {
+    agent: Arc<Agent>,
+    id: u64,
+}
+
+impl Executor {
+    /// Begins a call with further `fields` of the request `run`.
+    pub fn run_with(&self, key: &str, fields: Value) -> Call {
+        let request = json!({"do": "run", "executor": self.id, "key": key});
+        self.agent.request(merged(request, fields))
+    }
+
+    /// Begins a call whose work takes no operation.
+    pub fn run(&self, key: &str) -> Call {
+        self.run_with(key, json!({}))
+    }
+
+    /// Begins a call whose work takes an operation.
+    pub fn operate(&self, key: &str) -> Call {
+        self.run_with(key, json!({"operation": true}))
+    }
+
+    /// Asserts that the work of a call begins.
+    #[track_caller]
+    pub fn began(&self, key: &str) -> Call {
+        let mut call = self.run(key);
+        call.expect("began");
+        call
+    }
+
+    /// Asserts that the work of a call with an operation begins.
+    #[track_caller]
+    pub fn operating(&self, key: &str) -> Call {
+        let mut call = self.operate(key);
+        call.expect("began");
+        call
+    }
+
+    /// Asserts that a call runs its work, and stores the value 7.
+    #[track_caller]
+    pub fn executes(&self, key: &str) {
+        self.began(key).returns(7).expect("executed 7");
+    }
+
+    /// Begins to wait for the settler.
+    pub fn idle(&self) -> Call {
+        self.agent.request(json!({"do": "idle", "executor": self.id}))
+    }
+}
+
+/// A request and its events.
+pub struct Call {
+    agent: Arc<Agent>,
+    id: u64,
+    events: Receiver<Value>,
+    /// The events that arrived before the awaited signal.
+    early: VecDeque<Value>,
+    is_signalled: bool,
+}
+
+impl Call {
+    /// Sends an instruction to the work or to the resolver.
+    pub fn send(&self, mut instruction: Value) {
+        instruction["id"] = self.id.into();
+        let line = format!("{instruction}\n");
+        // An agent that has exited fails the wait for its next event.
+        drop(self.agent.input.lock().unwrap().write_all(line.as_bytes()));
+    }
+
+    /// Sends an instruction without fields, such as `fail`.
+    pub fn tell(&mut self, what: &str) -> &mut Call {
+        self.send(json!({"do": what}));
+        self
+    }
+
+    /// Makes the work or the resolver return `value`.
+    pub fn returns(&mut self, value: impl Into<Value>) -> &mut Call {
+        self.send(json!({"do": "return", "value": value.into()}));
+        self
+    }
+
+    /// Makes the work begin a step. `flag` is empty, `repeatable` or `resolver`.
+    pub fn step(&mut self, name: &str, flag: &str) -> &mut Call {
+        let (repeatable, resolver) = (flag == "repeatable", flag == "resolver");
+        self.send(json!({"do": "step", "name": name, "repeatable": repeatable, "resolver": resolver}));
+        self
+    }
+
+    /// The next event other than `signalled`, whose order differs between libraries. `None` after the agent's exit or
+    /// after `timeout`.
+    pub fn try_next(&mut self, timeout: Duration) -> Option<Value> {
+        while self.early.is_empty() {
+            self.receive(timeout)?;
+        }
+        self.early.pop_front()
+    }
+
+    fn receive(&mut self, timeout: Duration) -> Option<()> {
+        match self.events.recv_timeout(timeout).ok()? {
+            event if event["event"] == "signalled" => self.is_signalled = true,
+            event => self.early.push_back(event),
+        }
+        Some(())
+    }
+
+    #[track_caller]
+    fn next(&mut self) -> Value {
+        match self.try_next(TIMEOUT) {
+            Some(event) => event,
+            None => panic!(
+                "no event arrived; the agent's log:\n{}",
+                self.agent.process.stderr()
+            ),
+        }
+    }
+
+    /// Asserts the [`summary`] of the next event, and returns the event.
+    #[track_caller]
+    pub fn expect(&mut self, expected: &str) -> Value {
+        let event = self.next();
+        assert!(
+            summary(&event) == expected,
+            "expected `{expected}`, got {:.500}",
+            event.to_string()
+        );
+        event
+    }
+
+    /// Asserts only the name of the next event, and returns the event.
+    #[track_caller]
+    pub fn expect_any(&mut self, name: &str) -> Value {
+        let event = self.next();
+        assert!(event["event"] == name, "expected `{name}`, got {event}");
+        event
+    }
+
+    /// The next event other than `step_error`. After an error that ends the attempt, only some libraries resume the work.
+    #[track_caller]
+    pub fn outcome(&mut self) -> Value {
+        loop {
+            let event = self.next();
+            if event["event"] != "step_error" {
+                return event;
+            }
+        }
+    }
+
+    /// Asserts that the attempt ends with this error, although the work tries to return a value.
+    #[track_caller]
+    pub fn ends(&mut self, expected: &str) -> Value {
+        let event = self.returns("ignores the error").outcome();
+        assert!(summary(&event) == expected, "expected `{expected}`, got {event}");
+        event
+    }
+
+    /// Whether the work has got the signal of a lost hold so far.
+    pub fn is_signalled(&mut self) -> bool {
+        while self.receive(Duration::ZERO).is_some() {}
+        self.is_signalled
+    }
+
+    /// Waits for the signal of a lost hold.
+    #[track_caller]
+    pub fn signalled(&mut self) -> &mut Call {
+        while !self.is_signalled {
+            assert!(
+                self.receive(TIMEOUT).is_some(),
+                "the work got no signal; events: {:?}",
+                self.early
+            );
+        }
+        self
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        if let Some(routes) = self.agent.routes.lock().unwrap().as_mut() {
+            routes.remove(&self.id);
+        }
+    }
+}
+
+/// The event's name, kind, step and value, such as `executed 7` or `error abandoned ledger`.
+pub fn summary(event: &Value) -> String {
+    let names = ["event", "kind", "step"].map(|field| event[field].as_str().map(str::to_owned));
+    let value = Some(&event["value"]).filter(|value| !value.is_null());
+    let unstored = (event["stored"] == false).then(|| "unstored".to_owned());
+    let words = names.into_iter().chain([value.map(Value::to_string), unstored]);
+    Vec::from_iter(words.flatten()).join(" ")
+}
+
+/// Adds the fields of the object `more` to `base`.
+pub(crate) fn merged(mut base: Value, more: Value) -> Value {
+    if let (Value::Object(base), Value::Object(more)) = (&mut base, more) {
+        base.extend(more);
+    }
+    base
+}

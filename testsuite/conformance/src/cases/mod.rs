@@ -1,0 +1,28 @@
+//! The cases. Each file lists its own.
+
+mod calls;
+mod case;
+mod connections;
+mod encryption;
+mod holds;
+mod renewal;
+mod retries;
+mod settling;
+mod steps;
+
+pub use case::Case;
+
+/// All cases. The slow ones come first, so that a run ends early.
+pub fn cases() -> impl Iterator<Item = Case> {
+    let files = [
+        renewal::CASES,
+        connections::CASES,
+        retries::CASES,
+        steps::CASES,
+        settling::CASES,
+        holds::CASES,
+        encryption::CASES,
+        calls::CASES,
+    ];
+    files.into_iter().flatten().copied()
+}

@@ -1,0 +1,295 @@
+//! Operations, their steps, and the no-effect error.
+
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::case::list;
+use crate::agent::{Call, Executor};
+use crate::library::Library;
+use crate::proxy::Fault;
+use crate::scene::{Scene, vector_list};
+
+list!(steps:
+    a_step_is_renewed_with_its_operation,
+    a_paused_worker_begins_no_step_and_has_a_lower_token,
+    another_language_resumes_after_a_kill,
+    a_step_is_aborted_unrun_after_the_hold,
+    a_step_waits_for_its_twin,
+    an_abandoned_step_ends_the_attempt,
+    an_abandoned_step_needs_a_decision,
+    an_unstored_step_ends_the_attempt,
+    a_step_of_another_request_is_a_conflict,
+    only_a_repeatable_step_is_aborted_after_a_failure,
+    no_effect_aborts_only_the_innermost_record,
+    keys_equal_the_vectors,
+    bad_names_are_refused,
+    resumable_needs_steps,
+);
+
+/// Asserts that the step runs, and stores `value`.
+#[track_caller]
+fn runs(call: &mut Call, name: &str, value: u32) {
+    call.step(name, "")
+        .returns(value)
+        .expect(&format!("began {name}"));
+    call.expect(&format!("stepped {name} {value}"));
+}
+
+/// Leaves the step `s` of a worker that holds it for `hold_ms`.
+fn plant_step(scene: &Scene, key: &str, hold_ms: u64) {
+    let fingerprint = vector_list("/operations")[0]["step_fingerprint"].clone();
+    let fingerprint = fingerprint.as_str().unwrap();
+    scene.ask(&format!(
+        "IDEM {key}#s BEGIN {fingerprint} dead 600000 HOLD {hold_ms}"
+    ));
+}
+
+fn abandon_step(scene: &Scene, key: &str) {
+    plant_step(scene, key, 1);
+    scene.wait_until_abandoned(&format!("{key}#s"));
+}
+
+fn fence(began: &Value) -> u64 {
+    began["fence"].as_str().unwrap().parse().unwrap()
+}
+
+fn a_step_is_renewed_with_its_operation(scene: &mut Scene) {
+    let mut call = scene
+        .open(json!({"hold_ms": 4500, "renew_for_ms": 600_000}))
+        .operating("k");
+    call.step("s", "").expect("began s");
+    scene.proxy.wait_for("EXTEND#s", 4);
+    assert!(!scene.is_abandoned("k") && !scene.is_abandoned("k#s"));
+    scene.resolve("k#s", None);
+    assert_eq!(call.signalled().outcome()["kind"], "hold_lost");
+    scene.wait_until_abandoned("k");
+}
+
+fn a_paused_worker_begins_no_step_and_has_a_lower_token(scene: &mut Scene) {
+    let successor = scene.open(json!({"resumable": true}));
+    let agent = scene.use_own_agent(scene.library);
+    let mut old = scene
+        .open(json!({"hold_ms": 3000, "renew_for_ms": 600_000, "resumable": true}))
+        .operate("k");
+    let old_fence = fence(&old.expect("began"));
+    agent.process.signal(Signal::STOP);
+    scene.wait_until_abandoned("k");
+    let mut new = successor.operate("k");
+    assert!(fence(&new.expect("began")) > old_fence);
+    old.step("s", "");
+    agent.process.signal(Signal::CONT);
+    assert_eq!(old.outcome()["kind"], "hold_lost");
+    assert_eq!(scene.proxy.commands("BEGIN#s"), []);
+    runs(&mut new, "s", 1);
+}
+
+fn another_language_resumes_after_a_kill(scene: &mut Scene) {
+    let successor = scene.open(json!({"resumable": true}));
+    let agent = scene.use_own_agent(Library::Rust);
+    let mut old = scene
+        .open(json!({"hold_ms": 4000, "resumable": true}))
+        .operating("k");
+    runs(&mut old, "first", 1);
+    agent.process.signal(Signal::KILL);
+    scene.wait_until_abandoned("k");
+    scene.proxy.take();
+    let mut call = successor.operating("k");
+    call.step("first", "").expect("stepped first 1");
+    runs(&mut call, "second", 2);
+    call.returns(7).expect("executed 7");
+    assert_eq!(
+        scene.proxy.take(),
+        "BEGIN ABORT BEGIN BEGIN#first BEGIN#second COMPLETE#second COMPLETE"
+    );
+    // A failed attempt stays pending, so that operators see it.
+    successor.operating("failed").tell("fail").expect("error work");
+    successor.operate("failed").expect("pending");
+}
+
+/// The step's BEGIN is answered after the operation's hold, and within its own.
+fn a_step_is_aborted_unrun_after_the_hold(scene: &mut Scene) {
+    let delay = Fault::Delay(Duration::ZERO, Duration::from_millis(2200));
+    scene.proxy.once("COMPLETE#first", delay.clone());
+    scene.proxy.once("BEGIN#late", delay);
+    let mut call = scene.open(json!({"hold_ms": 4300})).operating("k");
+    runs(&mut call, "first", 1);
+    assert_eq!(call.step("late", "").outcome()["kind"], "hold_lost");
+    scene.proxy.wait_for("ABORT#late", 1);
+    scene.wait_for("k#late", "missing");
+}
+
+fn a_step_waits_for_its_twin(scene: &mut Scene) {
+    plant_step(scene, "k", 600_000);
+    let mut call = scene.open(json!({})).operating("k");
+    call.step("s", "repeatable");
+    scene.proxy.wait_for("BEGIN#s", 3);
+    scene.resolve("k#s", Some("8"));
+    call.expect("stepped s 8");
+
+    plant_step(scene, "slow", 600_000);
+    let mut call = scene
+        .open(json!({"hold_ms": 4500, "renew_for_ms": 600_000}))
+        .operating("slow");
+    call.step("s", "repeatable").ends("error pending s");
+}
+
+fn an_abandoned_step_ends_the_attempt(scene: &mut Scene) {
+    abandon_step(scene, "k");
+    let once = scene.open(json!({"resumable": true}));
+    let error = once
+        .operating("k")
+        .step("s", "")
+        .step("next", "")
+        .ends("error abandoned s");
+    assert!(error["message"].as_str().unwrap().contains("step"), "{error}");
+    once.idle().expect("idle");
+    assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s");
+}
+
+fn an_abandoned_step_needs_a_decision(scene: &mut Scene) {
+    // The resolver of the operation knows nothing about its steps.
+    let once = scene.open(json!({"resolver": true}));
+    let reach = |key, flag, next| {
+        abandon_step(scene, key);
+        let mut call = once.operating(key);
+        call.step("s", flag).expect(next);
+        call
+    };
+    reach("repeatable", "repeatable", "began s")
+        .returns(1)
+        .expect("stepped s 1");
+    reach("done", "resolver", "resolving")
+        .returns(8)
+        .expect("stepped s 8");
+    assert_eq!(scene.state("done#s"), "completed");
+    reach("undone", "resolver", "resolving")
+        .tell("run_again")
+        .expect("began s");
+    reach("unknown", "resolver", "resolving")
+        .tell("unknown")
+        .ends("error abandoned s");
+    abandon_step(scene, "plain");
+    once.operating("plain").step("s", "").ends("error abandoned s");
+}
+
+fn an_unstored_step_ends_the_attempt(scene: &mut Scene) {
+    let mut call = scene.open(json!({})).operating("resolved");
+    call.step("s", "").expect("began s");
+    scene.resolve("resolved#s", Some("8"));
+    assert_eq!(call.returns(1).returns(7).outcome()["kind"], "hold_lost");
+
+    scene
+        .proxy
+        .always("COMPLETE#s", Fault::refuse("MISCONF The disk is full"));
+    let mut call = scene.open(json!({"settle_for_ms": 200})).operating("unsettled");
+    call.step("s", "").expect("began s");
+    let error = call.returns(1).returns(7).outcome();
+    assert_eq!([&error["kind"], &error["step"]], ["unsettled", "s"]);
+    scene.proxy.heal();
+    scene.wait_for("unsettled#s", "completed");
+
+    scene.proxy.once("BEGIN#s", Fault::LoseReply);
+    scene
+        .open(json!({}))
+        .operating("lost")
+        .step("s", "")
+        .ends("error store s");
+    assert_eq!(scene.proxy.commands("COMPLETE"), []);
+}
+
+fn a_step_of_another_request_is_a_conflict(scene: &mut Scene) {
+    let once = scene.open(json!({}));
+    runs(&mut once.operating("k"), "s", 1);
+    scene.resolve("k", None);
+    let mut call = once.run_with("k", json!({"operation": true, "fingerprint": "another amount"}));
+    call.expect("began");
+    call.step("s", "").ends("error conflict s");
+}
+
+fn only_a_repeatable_step_is_aborted_after_a_failure(scene: &mut Scene) {
+    let mut call = scene.open(json!({})).operating("k");
+    for (name, flag, state) in [("once", "", "pending"), ("again", "repeatable", "missing")] {
+        call.step(name, flag)
+            .tell("fail")
+            .expect(&format!("began {name}"));
+        assert_eq!(call.expect_any("step_error")["kind"], "work");
+        assert_eq!(scene.state(&format!("k#{name}")), state);
+    }
+    // The work may handle the failure of its own code.
+    call.returns(7).expect("executed 7");
+}
+
+fn no_effect_aborts_only_the_innermost_record(scene: &mut Scene) {
+    let once = scene.open(json!({}));
+    once.operating("k").tell("no_effect").expect("error no_effect");
+    assert_eq!(scene.proxy.take(), "BEGIN ABORT");
+    let mut call = once.operating("k");
+    call.step("s", "").tell("no_effect").expect("began s");
+    call.expect("step_error no_effect s");
+    call.tell("rethrow").expect_any("error");
+    once.idle().expect("idle");
+    assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s ABORT#s");
+}
+
+fn keys_equal_the_vectors(scene: &mut Scene) {
+    for vector in vector_list("/operations") {
+        let once = scene.open(json!({"prefix": vector["prefix"], "hold_ms": 50_000}));
+        let fields = json!({"operation": true, "fingerprint": vector["fingerprint"], "retention_ms": 70_000});
+        let (mut call, name) = (
+            once.run_with(vector["key"].as_str().unwrap(), fields),
+            vector["name"].as_str().unwrap(),
+        );
+        assert_eq!(call.expect("began")["key"], vector["key"]);
+        call.send(json!({"do": "derive", "name": name}));
+        call.expect(&format!("derived {}", vector["derived"]));
+        runs(&mut call, name, 1);
+        let step = scene.proxy.commands(&format!("BEGIN#{name}")).remove(0);
+        assert_eq!(
+            [&vector["step_key"], &vector["step_fingerprint"]],
+            [&step.word(1), &step.word(3)]
+        );
+        assert_eq!(step.rest(), "70000 HOLD 50000");
+    }
+}
+
+fn bad_names_are_refused(scene: &mut Scene) {
+    let once = scene.open(json!({}));
+    once.operate("a#b").expect("error invalid");
+    scene
+        .open(json!({"prefix": "a#"}))
+        .operate("b")
+        .expect("error invalid");
+    assert_eq!(scene.proxy.take(), "");
+    for (key, name) in ["", "a b", "a#b", "é", "a\n", &"x".repeat(65), "twice"]
+        .into_iter()
+        .enumerate()
+    {
+        let mut call = once.operating(&key.to_string());
+        runs(&mut call, "twice", 1);
+        assert_eq!(
+            call.step(name, "").returns(7).outcome()["kind"],
+            "invalid",
+            "{name}"
+        );
+        assert_eq!(scene.proxy.take(), "BEGIN BEGIN#twice COMPLETE#twice");
+    }
+    runs(&mut once.operating("longest"), &"x".repeat(64), 1);
+}
+
+/// Each of these set-ups could repeat an effect. A library refuses it at construction, or at the call.
+fn resumable_needs_steps(scene: &mut Scene) {
+    for (options, operation) in [
+        (json!({"resumable": true}), false),
+        (json!({"resumable": true, "abort_on_error": true}), true),
+        (json!({"resumable": true, "resolver": true}), true),
+    ] {
+        let run = |once: Executor| once.run_with("k", json!({"operation": operation})).outcome();
+        assert_eq!(
+            scene.try_open(options).map_or_else(|error| error, run)["kind"],
+            "invalid"
+        );
+    }
+    assert_eq!(scene.proxy.take(), "");
+}

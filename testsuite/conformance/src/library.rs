@@ -1,0 +1,67 @@
+//! The libraries under test, and the commands that start their agents.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use idem_harness::clients;
+use idem_harness::process::binaries;
+
+/// A client library on one runtime or one Redis library.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, clap::ValueEnum)]
+pub enum Library {
+    /// `idem-client`.
+    Rust,
+    /// Python's `Executor`.
+    Python,
+    /// Python's `AsyncExecutor`.
+    Asyncio,
+    /// The Node package on ioredis.
+    Ioredis,
+    /// The Node package on node-redis.
+    NodeRedis,
+    /// `idem-client` with this bug of `broken/bugs.txt`.
+    #[value(skip)]
+    Broken(&'static str),
+}
+
+impl Library {
+    /// The reason why the agent cannot run on this machine, if any.
+    pub fn missing(self) -> Option<String> {
+        match self {
+            Library::Rust | Library::Broken(_) => None,
+            Library::Python | Library::Asyncio => clients::Library::RedisPy.missing(),
+            Library::Ioredis | Library::NodeRedis => clients::Library::Ioredis.missing(),
+        }
+    }
+
+    pub(crate) fn agent(self) -> Command {
+        let script = |library: clients::Library, file: &str, argument: &str| {
+            let mut command = library.interpreter();
+            command.arg(agents().join(file)).arg(argument);
+            command
+        };
+        match self {
+            Library::Rust => Command::new(binaries::example("rust-agent")),
+            Library::Python => script(clients::Library::RedisPy, "agent.py", "blocking"),
+            Library::Asyncio => script(clients::Library::RedisPy, "agent.py", "asyncio"),
+            Library::Ioredis => script(clients::Library::Ioredis, "agent.mjs", "ioredis"),
+            Library::NodeRedis => script(clients::Library::NodeRedis, "agent.mjs", "node-redis"),
+            Library::Broken(bug) => {
+                let mut command = Command::new(binaries::example("broken-agent"));
+                command.env("IDEM_SABOTAGE", bug);
+                command
+            }
+        }
+    }
+}
+
+/// The agents of the checkout that contains the current directory. Two checkouts can share a target directory.
+fn agents() -> PathBuf {
+    let here = std::env::current_dir().unwrap();
+    let mut candidates = here
+        .ancestors()
+        .map(|root| root.join("testsuite/conformance/agents"));
+    candidates
+        .find(|path| path.is_dir())
+        .expect("the suite runs inside the repository")
+}

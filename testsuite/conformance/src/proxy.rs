@@ -1,0 +1,240 @@
+//! A proxy that records IDEM commands, and injects a fault into chosen ones.
+//!
+//! Each connection has one command in flight, so each reply belongs to a known command.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use idem_harness::wait::wait_until;
+use idem_protocol::resp::decode::{Decoder, Limits, Step};
+use idem_protocol::resp::value::ReplyDecoder;
+use rustix::event::{PollFd, PollFlags, poll};
+
+/// What happens to one command.
+#[derive(Clone, Debug)]
+pub(crate) enum Fault {
+    /// The connection closes, and the server gets nothing.
+    LoseCommand,
+    /// The server runs the command, and the connection closes without the reply.
+    LoseReply,
+    /// The server gets nothing more from this connection, which stays open.
+    Silence,
+    /// The client gets this error, and the server gets nothing.
+    Refuse(String),
+    /// The proxy waits before the command, and again before the reply.
+    Delay(Duration, Duration),
+    /// The server runs the command twice, and the client gets the second reply.
+    Repeat,
+}
+
+impl Fault {
+    pub(crate) fn refuse(error: &str) -> Fault {
+        Fault::Refuse(error.to_owned())
+    }
+}
+
+/// `IDEM key action …`, as a client has sent it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Command(pub(crate) Vec<Vec<u8>>);
+
+impl Command {
+    pub(crate) fn word(&self, index: usize) -> String {
+        String::from_utf8_lossy(&self.0[index]).into_owned()
+    }
+
+    /// The action, and the name of the step if there is one: `BEGIN` or `BEGIN#ledger`.
+    pub(crate) fn name(&self) -> String {
+        let (key, action) = (self.word(1), self.word(2).to_uppercase());
+        action + key.find('#').map_or("", |at| &key[at..])
+    }
+
+    pub(crate) fn owner(&self) -> String {
+        self.word(4)
+    }
+
+    /// The arguments after the owner.
+    pub(crate) fn rest(&self) -> String {
+        Vec::from_iter((5..self.0.len()).map(|index| self.word(index))).join(" ")
+    }
+}
+
+#[derive(Debug)]
+struct Rule {
+    name: String,
+    fault: Fault,
+    is_lasting: bool,
+    has_fired: bool,
+}
+
+#[derive(Default)]
+struct State {
+    rules: Vec<Rule>,
+    commands: Vec<Command>,
+    targets: Vec<SocketAddr>,
+    clients: Vec<TcpStream>,
+}
+
+/// The faults and the record of one case, for any number of nodes. Its listeners run until the process ends.
+#[derive(Clone, Default)]
+pub(crate) struct Proxy(Arc<Mutex<State>>);
+
+impl Proxy {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a new address that leads to `target`.
+    pub(crate) fn listen(&self, target: SocketAddr) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, proxy, mut state) = (listener.local_addr().unwrap(), self.clone(), self.state());
+        let index = state.targets.len();
+        state.targets.push(target);
+        std::thread::spawn(move || {
+            for mut client in listener.incoming().flatten() {
+                let (proxy, mut state) = (proxy.clone(), proxy.state());
+                let target = state.targets[index];
+                state.clients.extend(client.try_clone());
+                std::thread::spawn(move || {
+                    drop(proxy.serve(&mut client, target));
+                    drop(client.shutdown(Shutdown::Both));
+                });
+            }
+        });
+        address
+    }
+
+    /// Leads the first address to another server, as a host name that moves. Closes all connections.
+    pub(crate) fn point_to(&self, target: SocketAddr) {
+        let mut state = self.state();
+        state.targets[0] = target;
+        for client in state.clients.drain(..) {
+            drop(client.shutdown(Shutdown::Both));
+        }
+    }
+
+    /// The number of connections since the last [`Proxy::point_to`].
+    pub(crate) fn connections(&self) -> usize {
+        self.state().clients.len()
+    }
+
+    /// Injects `fault` into one command with this [name](Command::name), after the faults that were added earlier.
+    pub(crate) fn once(&self, name: &str, fault: Fault) {
+        self.add(name, fault, false);
+    }
+
+    /// Injects `fault` into every such command, until [`Proxy::heal`].
+    pub(crate) fn always(&self, name: &str, fault: Fault) {
+        self.add(name, fault, true);
+    }
+
+    fn add(&self, name: &str, fault: Fault, is_lasting: bool) {
+        self.state().rules.push(Rule {
+            name: name.to_owned(),
+            fault,
+            is_lasting,
+            has_fired: false,
+        });
+    }
+
+    /// Asserts that every fault has fired, and removes the lasting ones.
+    #[track_caller]
+    pub(crate) fn heal(&self) {
+        let rules = std::mem::take(&mut self.state().rules);
+        assert!(
+            rules.iter().all(|rule| rule.has_fired),
+            "a fault has not fired: {rules:?}"
+        );
+    }
+
+    /// The recorded commands with this name, or all of them for an empty name.
+    pub(crate) fn commands(&self, name: &str) -> Vec<Command> {
+        let mut commands = self.state().commands.clone();
+        commands.retain(|command| name.is_empty() || command.name() == name);
+        commands
+    }
+
+    #[track_caller]
+    pub(crate) fn wait_for(&self, name: &str, count: usize) {
+        let description = format!("the library has sent {name} {count} times");
+        wait_until(&description, || self.commands(name).len() >= count);
+    }
+
+    /// Clears the record, and returns its names with spaces between them.
+    pub(crate) fn take(&self) -> String {
+        Vec::from_iter(self.state().commands.drain(..).map(|command| command.name())).join(" ")
+    }
+
+    fn serve(&self, client: &mut TcpStream, target: SocketAddr) -> io::Result<()> {
+        let mut server = TcpStream::connect(target)?;
+        client.set_nodelay(true).and(server.set_nodelay(true))?;
+        let (mut input, mut decoder) = (Vec::new(), Decoder::new());
+        loop {
+            match decoder.step(&input, &Limits::with_bulk_bytes(32 << 20)) {
+                Step::Command { consumed } => {
+                    let command = Command(decoder.args(&input).iter().map(<[u8]>::to_vec).collect());
+                    let bytes = Vec::from_iter(input.drain(..consumed));
+                    let reply = match self.record(command) {
+                        None => exchange(&mut server, &bytes)?,
+                        Some(Fault::LoseCommand) => return Ok(()),
+                        Some(Fault::LoseReply) => return exchange(&mut server, &bytes).map(drop),
+                        Some(Fault::Silence) => return io::copy(client, &mut io::sink()).map(drop),
+                        Some(Fault::Refuse(error)) => format!("-{error}\r\n").into_bytes(),
+                        Some(Fault::Repeat) => {
+                            exchange(&mut server, &bytes).and(exchange(&mut server, &bytes))?
+                        }
+                        Some(Fault::Delay(before, after)) => {
+                            std::thread::sleep(before);
+                            exchange(&mut server, &bytes).inspect(|_| std::thread::sleep(after))?
+                        }
+                    };
+                    client.write_all(&reply)?;
+                }
+                Step::NeedMore { .. } => {
+                    let mut sockets = [&*client, &server].map(|socket| PollFd::new(socket, PollFlags::IN));
+                    poll(&mut sockets, None)?;
+                    // Between commands, the server can announce a new primary, or close the connection.
+                    if sockets[1].revents().is_empty() {
+                        input.extend(read(client)?);
+                    } else {
+                        client.write_all(&read(&mut server)?)?;
+                    }
+                }
+                Step::Empty { .. } | Step::Error(_) => return Err(io::ErrorKind::InvalidData.into()),
+            }
+        }
+    }
+
+    fn record(&self, command: Command) -> Option<Fault> {
+        if command.0.len() < 5 || !command.0[0].eq_ignore_ascii_case(b"IDEM") {
+            return None;
+        }
+        let (name, mut state) = (command.name(), self.state());
+        state.commands.push(command);
+        let mut rules = state.rules.iter_mut();
+        let rule = rules.find(|rule| rule.name == name && (rule.is_lasting || !rule.has_fired))?;
+        rule.has_fired = true;
+        Some(rule.fault.clone())
+    }
+}
+
+/// Sends one command, and returns the bytes of its reply.
+fn exchange(server: &mut TcpStream, command: &[u8]) -> io::Result<Vec<u8>> {
+    server.write_all(command)?;
+    let (mut reply, mut decoder) = (Vec::new(), ReplyDecoder::new());
+    while decoder.next().map_err(|_| io::ErrorKind::InvalidData)?.is_none() {
+        let bytes = read(server)?;
+        decoder.push(&bytes);
+        reply.extend(bytes);
+    }
+    Ok(reply)
+}
+
+fn read(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut buffer = [0; 16 << 10];
+    match socket.read(&mut buffer)? {
+        0 => Err(io::ErrorKind::UnexpectedEof.into()),
+        count => Ok(buffer[..count].to_vec()),
+    }
+}
