@@ -74,15 +74,13 @@ fn a_new_hold_counts_from_the_sending(scene: &mut Scene) {
     call.expect("error hold_lost");
 }
 
-/// The worker is cut off. Its signal is due 200 ms before the end of the hold.
+/// The worker is cut off. Its signal is due 300 ms before the end of the hold.
 fn the_signal_precedes_abandoned(scene: &mut Scene) {
     scene.proxy.always("EXTEND", Fault::LoseCommand);
-    let mut keys = (0..).map(|number: u32| number.to_string());
-    assert_within("the signal", Duration::from_millis(3900), || {
-        let key = keys.next().unwrap();
-        let mut call = renewing(scene, 4000).operating(&key);
-        let started = Instant::now();
-        call.signalled();
+    let (once, mut keys) = (renewing(scene, 6000), (0..).map(|number: u32| number.to_string()));
+    assert_within("the signal", Duration::from_millis(5999), || {
+        let (key, started) = (keys.next().unwrap(), Instant::now());
+        once.operating(&key).signalled();
         if scene.is_abandoned(&key) {
             Duration::MAX
         } else {
