@@ -6,18 +6,18 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from support import PATIENCE, VECTORS, fail, lose_command, lose_reply, never, until
 
-from idemd import Executed, Executor, HoldExpiredError, Pending, StoreError, _operations, _runtime
+from idemd import Executed, Executor, HoldExpiredError, Pending, StoreError, _attempts, _runtime
 
 
 @pytest.fixture
 def pauses(monkeypatch):
     """Gives the rules a clock that only their pauses and the test advance, and lists the pauses in milliseconds."""
-    pauses, start = [], int(_operations.monotonic()) + PATIENCE
+    pauses, start = [], int(_attempts.monotonic()) + PATIENCE
 
     async def sleep(_, seconds):
         pauses.append(seconds * 1000)
 
-    monkeypatch.setattr(_operations, "monotonic", lambda: start + round(sum(pauses)) / 1000)
+    monkeypatch.setattr(_attempts, "monotonic", lambda: start + round(sum(pauses)) / 1000)
     for runtime in (_runtime.Blocking, _runtime.Asyncio):
         monkeypatch.setattr(runtime, "sleep", sleep)
     return pauses
@@ -29,7 +29,7 @@ def refuse(error):
 
 def test_defaults(proxy):
     for store, name in [(proxy.url, "retry_for_server_ms"), ([proxy.url], "retry_for_cluster_ms")]:
-        operations = Executor(store, prefix="t:")._operations
+        operations = Executor(store, prefix="t:")._attempts
         assert operations._retry_for * 1000 == VECTORS["defaults"][name]
         assert operations._wait * 1000 == VECTORS["defaults"]["wait_ms"]
     Executor(proxy.url, prefix="t:").run_once("k", int)
@@ -103,7 +103,7 @@ def test_a_token_is_not_replaced_after_retry_for(executor, proxy, server, pauses
 
 @pytest.mark.parametrize("ending", ["refused", "pending", "abort_on_error"])
 def test_a_begin_that_arrives_after_a_successful_abort_is_removed(executor, proxy, server, monkeypatch, ending):
-    monkeypatch.setattr(_operations, "RECHECKS", (0.01, 0.02, 0.07))
+    monkeypatch.setattr(_attempts, "RECHECKS", (0.01, 0.02, 0.07))
     replies = []
 
     def delay(begin):

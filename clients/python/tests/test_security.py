@@ -88,7 +88,7 @@ def test_a_result_whose_record_was_deleted_is_logged(server, caplog):
 
 def test_a_result_that_expires_without_a_login_is_logged(server, caplog):
     once = lock_out_during_work(server, server.tls)
-    once._operations.settler.waiting()[0].deadline = 0
+    once._attempts.settler.waiting()[0].deadline = 0
     assert once.idle(PATIENCE)
     assert "dropped: COMPLETE was not sent" in caplog.text
 

@@ -1,7 +1,7 @@
 """Runs an operation once, with the idemd server. README.md is the manual.
 
     Executor, AsyncExecutor ─┐                ┌─▶ Store: one command, never resent
-                             ├─▶ Operations ──┤      ▲
+                             ├─▶ Attempts ────┤      ▲
     _http.Exchange ──────────┘                └─▶ Settler: repeats COMPLETE and ABORT in a thread
 
 `asgi`, `fastapi`, `django` and `flask` adapt `_http` to a framework.

@@ -6,6 +6,7 @@ from functools import partial, wraps
 from typing import Any, ClassVar, ParamSpec, TypeVar
 
 from . import _validate as validate
+from ._attempts import Attempt, Attempts, StoreLike, open_store
 from ._codec import Codec, Json
 from ._decorators import reject_decorators
 from ._errors import (
@@ -17,7 +18,6 @@ from ._errors import (
     StoreError,
     UnsettledError,
 )
-from ._operations import Attempt, Operations, StoreLike, open_store
 from ._outcomes import Abandoned, Acquired, Completed, Conflict, Executed, Outcome, Pending, Replayed, Resolution
 from ._runtime import Asyncio, Blocking, Runtime
 from ._task_key import KeyFormatter, TaskKeys
@@ -78,12 +78,12 @@ class _BaseExecutor:
         self._task_keys = TaskKeys()
         store = open_store(store, deployment)
         settle_for = validate.seconds("settle_for", settle_for)
-        self._operations = Operations(store, self._runtime_class(), settle_for, on_outcome, retry_for, wait)
+        self._attempts = Attempts(store, self._runtime_class(), settle_for, on_outcome, retry_for, wait)
 
     @property
     def unsettled(self) -> int:
         """The number of operations whose COMPLETE or ABORT is being repeated."""
-        return len(self._operations.settler.waiting())
+        return len(self._attempts.settler.waiting())
 
     def _durations_ms(self, hold: Duration | None, retention: Duration | None) -> tuple[int, int]:
         max_ms = self._max_retention_ms
@@ -102,38 +102,38 @@ class _BaseExecutor:
             raise TypeError("work is not callable; pass a function, such as `lambda: charge(order)`")
         storage_key = self._prefix + validate.text("key", key)
         attempt = Attempt(storage_key, validate.fingerprint(fingerprint), *self._durations_ms(hold, retention))
-        reply = await self._operations.begin(attempt, partial(self._resolve, key))
+        reply = await self._attempts.begin(attempt, partial(self._resolve, key))
         if isinstance(reply, Acquired):
             return await self._complete(attempt, await self._run(attempt, work))
         outcome = Replayed(self._decode(reply.value)) if isinstance(reply, Completed) else reply
-        self._operations.count(type(outcome).__name__.lower())
+        self._attempts.count(type(outcome).__name__.lower())
         return outcome
 
     async def _run(self, attempt: Attempt, work: Callable[[], Any]) -> Any:
         try:
-            return await self._operations.runtime.call(work, attempt.hold_until)
+            return await self._attempts.runtime.call(work, attempt.hold_until)
         except HoldExpiredError:
             # Work in a thread survives its cancellation, so ABORT would let a retry run beside it.
             raise
         except BaseException:
-            if self._abort_on_error and await self._operations.abort(attempt):
-                self._operations.count("aborted")
+            if self._abort_on_error and await self._attempts.abort(attempt):
+                self._attempts.count("aborted")
             raise
 
     async def _complete(self, attempt: Attempt, value: Any) -> Executed[Any]:
         result, decoded = self._round_trip(value)
         try:
-            stored = await self._operations.complete(attempt, result)
+            stored = await self._attempts.complete(attempt, result)
         except StoreError as error:
             error_class = UnsettledError if error.transient else NotStoredError
             raise error_class(f"the work ran, but {error}", value) from error
-        self._operations.count("executed")
+        self._attempts.count("executed")
         return Executed(decoded, stored)
 
     async def _resolve(self, key: str, abandoned: Abandoned) -> Resolution[bytes]:
         if self._resolve_abandoned is None:
             return None
-        resolution = await self._operations.runtime.call(partial(self._resolve_abandoned, key, abandoned))
+        resolution = await self._attempts.runtime.call(partial(self._resolve_abandoned, key, abandoned))
         return Completed(self._round_trip(resolution.value)[0]) if isinstance(resolution, Completed) else resolution
 
     def _round_trip(self, value: Any) -> tuple[bytes, Any]:
@@ -235,7 +235,7 @@ class Executor(_BaseExecutor):
                     return self.run_once(name, partial(function, *args, **kwargs), token, hold, retention)
                 except BaseException:
                     # RQ and Celery end their children with os._exit, which skips atexit and kills the settler.
-                    self._operations.settler.idle(self._operations.settle_for, storage_key)
+                    self._attempts.settler.idle(self._attempts.settle_for, storage_key)
                     raise
 
             return run
@@ -244,7 +244,7 @@ class Executor(_BaseExecutor):
 
     def idle(self, timeout: float | None = None) -> bool:
         """Waits until all lost replies are settled. Returns false after `timeout` seconds."""
-        return self._operations.settler.idle(timeout)
+        return self._attempts.settler.idle(timeout)
 
 
 class AsyncExecutor(_BaseExecutor):
@@ -276,7 +276,7 @@ class AsyncExecutor(_BaseExecutor):
 
     async def idle(self, timeout: float | None = None) -> bool:
         """Waits until all lost replies are settled. Returns false after `timeout` seconds."""
-        return await self._operations.idle(timeout)
+        return await self._attempts.idle(timeout)
 
 
 def _reject_async(work: object) -> None:

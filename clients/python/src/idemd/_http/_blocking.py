@@ -21,7 +21,7 @@ class Policy(BasePolicy):
 
     def idle(self, timeout: float | None = None) -> bool:
         """Waits until all lost replies are settled. Returns false after `timeout` seconds."""
-        return self._operations.settler.idle(timeout)
+        return self._attempts.settler.idle(timeout)
 
 
 def read_head(policy: Policy, environ: MutableMapping[str, Any], path: str, raw_path: bytes | None = None) -> Head:

@@ -9,8 +9,8 @@ from functools import partial
 from time import monotonic
 from typing import Any
 
+from .._attempts import Attempt
 from .._errors import NotCompleted, StoreError
-from .._operations import Attempt
 from .._outcomes import Abandoned, Acquired, Completed, Conflict, Pending, Resolution
 from ._keys import FIELD_BYTES_MAX, OPERATION, OperationKey, Principal, hash_fields, storage_key
 from ._policy import BasePolicy
@@ -33,7 +33,7 @@ class Exchange:
 
     def __init__(self, policy: BasePolicy, head: Head) -> None:
         self._policy = policy
-        self._operations = policy._operations
+        self._attempts = policy._attempts
         self._head = head
 
     async def accept(self, request: Any, read_body: Callable[[], Awaitable[bytes]]) -> Response | None:
@@ -58,7 +58,7 @@ class Exchange:
     async def begin(self, request: Any, buffer: Buffer) -> Response | None:
         """The arguments serve `resolve_abandoned`."""
         try:
-            match await self._operations.begin(self._attempt, partial(self._resolve, request, buffer)):
+            match await self._attempts.begin(self._attempt, partial(self._resolve, request, buffer)):
                 case Acquired():
                     return None
                 case Completed(envelope):
@@ -87,11 +87,11 @@ class Exchange:
     async def complete(self, response: Response) -> Response | None:
         """Returns `None` if the adapter may send the handler's response."""
         if response.status in self._policy._released:
-            await self._operations.abort(self._attempt)
-            self._operations.count("not_stored")
+            await self._attempts.abort(self._attempt)
+            self._attempts.count("not_stored")
             return None
         try:
-            stored = await self._operations.complete(self._attempt, self._envelope(response))
+            stored = await self._attempts.complete(self._attempt, self._envelope(response))
         except ProblemError as error:
             return self.problem(error.problem)
         except StoreError as error:
@@ -99,19 +99,19 @@ class Exchange:
             return self.problem(Problem.COMPLETION_UNKNOWN)
         if not stored:
             return self.problem(Problem.COMPLETION_REFUSED)
-        self._operations.count("executed")
+        self._attempts.count("executed")
         return None
 
     def fail(self) -> None:
         """The handler raised. Its record stays pending, and the application's error handling answers."""
-        self._operations.count("failed")
+        self._attempts.count("failed")
 
     def problem(self, problem: Problem, outcome: str | None = None) -> Response:
-        self._operations.count(outcome or problem.outcome)
+        self._attempts.count(outcome or problem.outcome)
         return self._policy._problem_response(problem)
 
     async def _caller(self, request: Any) -> tuple[Principal, str]:
-        policy, call = self._policy, self._operations.runtime.call
+        policy, call = self._policy, self._attempts.runtime.call
         principal = await call(lambda: policy.principal(request))
         if not isinstance(principal, Principal | None):
             raise TypeError("the principal function must return a Principal or None")
@@ -134,7 +134,7 @@ class Exchange:
         headers = [each for each in stored.headers if each[0] not in notes]
         if marker := self._policy._marker:
             headers = [*(each for each in headers if each[0] != marker), (marker, b"true")]
-        self._operations.count("replayed")
+        self._attempts.count("replayed")
         return Response(stored.status, headers, stored.body, notes, is_replay=True)
 
     async def _resolve(self, request: Any, buffer: Buffer, abandoned: Abandoned) -> Resolution[bytes]:
@@ -143,7 +143,7 @@ class Exchange:
             return None
         resolve = partial(policy.resolve_abandoned, request, abandoned)
         try:
-            resolution: Resolution[Any] = await self._operations.runtime.call(resolve, monotonic() + policy._timeout)
+            resolution: Resolution[Any] = await self._attempts.runtime.call(resolve, monotonic() + policy._timeout)
         except Exception:
             log.exception("The resolve_abandoned callback failed, so the operation stays abandoned.")
             return None

@@ -6,7 +6,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, ClassVar, Literal, TypeAlias, TypeVar
 
 from .. import _validate as validate
-from .._operations import Operations, StoreLike, open_store
+from .._attempts import Attempts, StoreLike, open_store
 from .._outcomes import Abandoned, Resolution
 from .._runtime import Blocking, Runtime
 from ._keys import FIELD_BYTES_MAX, Principal
@@ -67,7 +67,7 @@ class BasePolicy:
         self._retention_ms = validate.retention_ms(self.retention, validate.max_retention_ms(self.max_retention))
         self._hold_ms = validate.hold_ms(self.hold, 2 * timeout_ms + 60_000, self._retention_ms)
         store = open_store(self.store, self.deployment)
-        self._operations = Operations(
+        self._attempts = Attempts(
             store, self._runtime_class(), self._timeout, self.on_outcome, self.retry_for, self.wait
         )
         self._released = {status for status in range(200, 600) if not self._stores(status)}
@@ -77,7 +77,7 @@ class BasePolicy:
     @property
     def unsettled(self) -> int:
         """The number of operations whose COMPLETE or ABORT is being repeated."""
-        return len(self._operations.settler.waiting())
+        return len(self._attempts.settler.waiting())
 
     def _stores(self, status: int) -> bool:
         """Runs at construction. After the work, a failure would lose the response, and `None` would free the key."""

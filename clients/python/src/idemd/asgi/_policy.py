@@ -22,4 +22,4 @@ class Policy(BasePolicy):
 
     async def idle(self, timeout: float | None = None) -> bool:
         """Waits for running handlers and lost replies. Returns false after `timeout` seconds."""
-        return await self._operations.idle(timeout, busy=lambda: bool(self._in_flight))
+        return await self._attempts.idle(timeout, busy=lambda: bool(self._in_flight))

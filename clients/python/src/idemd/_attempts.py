@@ -51,11 +51,11 @@ class Attempt:
     hold_until: float = 0.0
     deadline: float = 0.0
 
-    def renew(self) -> None:
+    def new_owner(self) -> None:
         self.owner, self.tries, self.unanswered = secrets.token_hex(16).encode(), 0, False
 
 
-class Operations:
+class Attempts:
     """Sends the commands of attempts, and settles lost replies."""
 
     def __init__(
@@ -166,7 +166,7 @@ class Operations:
         self.settler.check_capacity()
         until = monotonic() + self._retry_for
         while True:
-            attempt.renew()
+            attempt.new_owner()
             reply = await self._repeat_begin(attempt, until)
             if isinstance(reply, Acquired):
                 if monotonic() < attempt.hold_until:
