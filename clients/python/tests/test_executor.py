@@ -79,7 +79,7 @@ def test_an_unstorable_value_is_in_the_error_and_is_never_aborted(executor, serv
 
 def test_another_codec(executor, server):
     assert executor(server.url, codec=pickle).run_once("k", lambda: Decimal("0.1")) == Decimal("0.1")
-    with pytest.raises(idemd.StoreError, match="codec"):
+    with pytest.raises(idemd.UndecodableError, match="codec"):
         executor(server.url).run_once("k", never)
 
 
@@ -192,7 +192,7 @@ def test_async_work_is_cancelled_when_the_hold_ends(server):
 
     def cancelled():
         # On a slow machine, the hold can end before the work starts.
-        with pytest.raises(idemd.HoldExpiredError) as raised:
+        with pytest.raises((idemd.HoldExpiredError, idemd.StoreError)) as raised:
             asyncio.run(once.run_once("k", asyncio.Event().wait))
         return "cancelled" in str(raised.value)
 
@@ -202,7 +202,7 @@ def test_async_work_is_cancelled_when_the_hold_ends(server):
 
 def test_work_does_not_start_after_the_hold(executor, proxy, server):
     proxy.once("BEGIN", lambda forward: time.sleep(0.01) or forward())
-    with pytest.raises(idemd.HoldExpiredError):
+    with pytest.raises(idemd.StoreError):
         executor(proxy.url).run_once("k", never, hold=0.001)
     until(lambda: server.state("t:k") == "missing")
 

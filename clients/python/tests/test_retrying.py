@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from support import PATIENCE, VECTORS, fail, lose_command, lose_reply, never, until
 
-from idemd import Executed, Executor, HoldExpiredError, Pending, StoreError, _attempts, _runtime
+from idemd import Executed, Executor, Pending, StoreError, _attempts, _runtime
 
 
 @pytest.fixture
@@ -96,7 +96,7 @@ def test_a_token_whose_hold_has_ended_is_replaced(executor, proxy, server, pause
 
 def test_a_token_is_not_replaced_after_retry_for(executor, proxy, server, pauses):
     proxy.once("BEGIN", lambda _: proxy.once("BEGIN", lambda forward: pauses.append(61_000) or forward()))
-    with pytest.raises(HoldExpiredError):
+    with pytest.raises(StoreError, match="hold"):
         executor(proxy.url, retry_for=30).run_once("k", never)
     assert (len(proxy.owners("BEGIN")), server.state("t:k")) == (2, "missing")
 

@@ -64,7 +64,7 @@ def test_a_worker_is_killed_after_the_charge(server, spawn, charges):
     die = """
 import contextlib, idemd, os, shop
 while True:
-    with contextlib.suppress(idemd.HoldExpiredError):
+    with contextlib.suppress(idemd.StoreError):
         once.run_once("a", lambda: shop.charge("a", 5) and os.kill(os.getpid(), 9), hold=0.2)
 """
     assert spawn(sys.executable, "-c", code + die).wait(PATIENCE) == -9

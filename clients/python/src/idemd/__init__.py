@@ -13,10 +13,12 @@ from ._errors import (
     AbandonedError,
     ConflictError,
     HoldExpiredError,
+    IdemError,
     NotCompleted,
     NotStoredError,
     PendingError,
     StoreError,
+    UndecodableError,
     UnsettledError,
 )
 from ._executor import AsyncExecutor, Executor
@@ -46,6 +48,7 @@ __all__ = [
     "Executed",
     "Executor",
     "HoldExpiredError",
+    "IdemError",
     "NotCompleted",
     "NotStoredError",
     "Outcome",
@@ -56,6 +59,7 @@ __all__ = [
     "RunAgain",
     "Store",
     "StoreError",
+    "UndecodableError",
     "UnsettledError",
     "digest",
 ]

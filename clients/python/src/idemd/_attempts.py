@@ -18,7 +18,7 @@ from time import monotonic
 from typing import TypeAlias
 
 from . import _validate as validate
-from ._errors import HoldExpiredError, StoreError
+from ._errors import StoreError
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Pending, Resolution, RunAgain
 from ._router import ClusterClient
 from ._runtime import Runtime
@@ -86,7 +86,7 @@ class Attempts:
             logging.getLogger("idemd").exception("The on_outcome callback failed.")
 
     async def begin(self, attempt: Attempt, resolve: Resolver) -> Begin:
-        """Raises `StoreError`, `HoldExpiredError`, or the exception of `resolve`. The work must then not run."""
+        """Raises `StoreError` or the exception of `resolve`. The work must then not run."""
         until, pauses = monotonic() + self._wait, _pauses()
         while True:
             reply = await self._begin_or_resolve(attempt, resolve)
@@ -181,7 +181,7 @@ class Attempts:
             else:
                 await self._abort(attempt)
             if attempt.tries == 1 or monotonic() >= until:
-                raise HoldExpiredError("the hold ended before BEGIN was answered; the work did not run")
+                raise StoreError("the hold ended before BEGIN was answered; the work did not run")
 
     async def _repeat_begin(self, attempt: Attempt, until: float) -> Begin:
         """Sends BEGIN with one owner token until it is answered. Gives the token up after any exception."""

@@ -1,24 +1,40 @@
 """The exceptions. Each can be built from its message alone, because pickle and Celery rebuild exceptions that way."""
 
-from typing import Any
+from typing import Any, ClassVar
 
 from ._outcomes import Abandoned
 
 
-class NotCompleted(Exception):
+class IdemError(Exception):
+    """The base of the package's errors.
+
+    `kind` is the error's name in docs/reference/libraries.md. `step` is the name of the step that failed, if any.
+    """
+
+    kind: ClassVar[str]
+    step: str | None = None
+
+
+class NotCompleted(IdemError):
     """The call has no confirmed result. A consumer must not acknowledge its message."""
 
 
 class PendingError(NotCompleted):
     """Another call is running the work, or a run failed and its hold has not ended."""
 
+    kind = "pending"
+
 
 class ConflictError(NotCompleted):
     """The key was used with another fingerprint. A retry cannot succeed."""
 
+    kind = "conflict"
+
 
 class AbandonedError(NotCompleted):
     """An earlier call's hold ended without a result. Its work may have taken effect."""
+
+    kind = "abandoned"
 
     def __init__(self, message: str, abandoned: Abandoned | None = None) -> None:
         super().__init__(message)
@@ -26,15 +42,19 @@ class AbandonedError(NotCompleted):
 
 
 class HoldExpiredError(NotCompleted):
-    """This call's hold ended, so its work was cancelled or not started."""
+    """This call lost its hold during the work. The work may have taken effect."""
+
+    kind = "hold_lost"
 
 
 class StoreError(NotCompleted):
-    """A command failed. When an executor raises this error, the work did not run in this call.
+    """A command failed, or BEGIN was answered after the hold. When an executor raises this error, the work did not run.
 
     `reply_lost`: the server may have executed the command. `transient`: a repeat may succeed.
     `unavailable`: a failover or a restart can cause this error, so `retry_for` repeats BEGIN after it.
     """
+
+    kind = "store"
 
     def __init__(
         self, message: str, *, reply_lost: bool = False, transient: bool = True, unavailable: bool = False
@@ -48,17 +68,27 @@ class StoreError(NotCompleted):
 class UnsettledError(NotCompleted):
     """The work returned `value`, but COMPLETE got no reply in time. The executor repeats it in the background."""
 
+    kind = "unsettled"
+
     def __init__(self, message: str, value: Any = None) -> None:
         super().__init__(message)
         self.value = value
 
 
-class NotStoredError(Exception):
+class NotStoredError(IdemError):
     """The work returned `value`, but the codec or the server rejected that value. The record stays pending.
 
     This error is permanent, so it is not a `NotCompleted`. A retry could run the work again through `RunAgain`.
     """
 
+    kind = "unstorable"
+
     def __init__(self, message: str, value: Any = None) -> None:
         super().__init__(message)
         self.value = value
+
+
+class UndecodableError(IdemError):
+    """The work ran before, but its result cannot be decrypted or decoded. A retry cannot succeed."""
+
+    kind = "undecodable"

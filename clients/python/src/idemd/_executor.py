@@ -16,6 +16,7 @@ from ._errors import (
     NotStoredError,
     PendingError,
     StoreError,
+    UndecodableError,
     UnsettledError,
 )
 from ._outcomes import Abandoned, Acquired, Completed, Conflict, Executed, Outcome, Pending, Replayed, Resolution
@@ -151,7 +152,7 @@ class _BaseExecutor:
         try:
             return self._codec.loads(result)
         except Exception as error:
-            raise StoreError("the work ran before, but the codec cannot read its result", transient=False) from error
+            raise UndecodableError("the work ran before, but the codec cannot read its result") from error
 
 
 class Executor(_BaseExecutor):

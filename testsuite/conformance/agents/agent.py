@@ -1,0 +1,178 @@
+"""The agent of the Python package: `agent.py blocking|asyncio`. ../README.md has the protocol.
+
+Both modes share the coroutines. In blocking mode they never suspend, and each request has a thread.
+"""
+
+import asyncio
+import inspect
+import json
+import logging
+import os
+import queue
+import sys
+import threading
+import time
+import traceback
+from contextlib import suppress
+from contextvars import ContextVar
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "clients/python/src"))
+import idemd
+
+BLOCKING = {"blocking": True, "asyncio": False}[sys.argv[1]]
+TLS_OPTIONS = {"ca": "ssl_ca_certs", "cert": "ssl_certfile", "key": "ssl_keyfile"}
+executors, requests, printing = {}, {}, threading.Lock()
+# An executor's resolver must find the request that called it.
+current = ContextVar("request")
+
+
+class WorkError(Exception):
+    pass
+
+
+def native(function):
+    """Returns a coroutine function in the form that the mode's executor takes."""
+
+    def blocking(*args):
+        try:
+            function(*args).send(None)
+        except StopIteration as stop:
+            return stop.value
+
+    return blocking if BLOCKING else function
+
+
+async def awaited(value):
+    return await value if inspect.isawaitable(value) else value
+
+
+def options(fields, *names):
+    """Converts milliseconds to seconds, and drops absent options."""
+    given = {name: fields[name] for name in names or fields if fields.get(name) is not None}
+    return {name.removesuffix("_ms"): value / 1000 if name.endswith("_ms") else value for name, value in given.items()}
+
+
+def describe(error):
+    kind = getattr(error, "kind", "invalid" if isinstance(error, ValueError | TypeError) else "work")
+    fields = {name: getattr(error, name) for name in ("step", "value") if getattr(error, name, None) is not None}
+    return {"kind": kind, "message": "".join(traceback.format_exception(error, limit=0)), **fields}
+
+
+class Request:
+    def __init__(self, fields):
+        self.fields = fields
+        self.instructions = queue.SimpleQueue() if BLOCKING else asyncio.Queue()
+        self.operation = self.step_error = None
+
+    def print(self, event, **fields):
+        line = json.dumps({"id": self.fields["id"], "event": event, **fields})
+        with printing:
+            print(line, flush=True)
+
+    async def serve(self):
+        current.set(self)
+        try:
+            await getattr(self, self.fields["do"])(**self.fields)
+        except Exception as error:
+            self.print("error", **describe(error))
+        del requests[self.fields["id"]]
+
+    async def open(self, id, store, **fields):
+        urls = store["urls"][0] if store["kind"] == "server" else store["urls"]
+        tls = {TLS_OPTIONS[name]: path for name, path in options(store.get("tls") or {}).items()}
+        store = idemd.Store(urls, shards=store["kind"] == "shards", **options(store, "deployment", "timeout_ms"), **tls)
+        given = options(fields.get("options") or {})
+        if given.pop("resolver", False):
+            given["resolve_abandoned"] = native(lambda *args: current.get().resolve(*args))
+        executors[id] = (idemd.Executor if BLOCKING else idemd.AsyncExecutor)(store, **given)
+        self.print("opened")
+
+    async def idle(self, executor, **_):
+        await awaited(executors[executor].idle())
+        self.print("idle")
+
+    async def digest(self, value, **_):
+        self.print("digest", value=idemd.digest(value))
+
+    async def run(self, executor, key, operation=False, value_only=False, **fields):
+        method = f"{'run' if value_only else 'execute'}_{'operation' if operation else 'once'}"
+        call = getattr(executors[executor], method)
+        outcome = await awaited(call(key, native(self.begin), **options(fields, "fingerprint", "retention_ms")))
+        if value_only:
+            self.print("value", value=outcome)
+        elif isinstance(outcome, idemd.Abandoned):
+            self.print("abandoned", owner=outcome.owner.decode())
+        else:
+            self.print(type(outcome).__name__.lower(), **vars(outcome))
+
+    async def begin(self, operation=None):
+        self.operation = operation
+        return await self.work(**({"key": operation.key, "fence": str(operation.fence)} if operation else {}))
+
+    async def work(self, **began):
+        self.print("began", **began)
+        while True:
+            match instruction := await self.next():
+                case {"do": "return"}:
+                    time.sleep((instruction.get("block_ms") or 0) / 1000)
+                    return instruction.get("value")
+                case {"do": "fail"}:
+                    raise WorkError("the work failed")
+                case {"do": "no_effect"}:
+                    raise idemd.NoEffect("the work had no effect")
+                case {"do": "derive", "name": name}:
+                    self.print("derived", value=self.operation.derive(name))
+                case {"do": "step"}:
+                    await self.step(**instruction)
+                case {"do": "rethrow"}:
+                    raise self.step_error
+
+    async def step(self, name, repeatable=False, resolver=False, **_):
+        work, resolve = native(lambda: self.work(step=name)), native(self.resolve) if resolver else None
+        try:
+            value = await awaited(self.operation.step(name, work, repeatable=repeatable, resolve_abandoned=resolve))
+            self.print("stepped", step=name, value=value)
+        except Exception as error:
+            self.step_error = error
+            self.print("step_error", **{"step": name} | describe(error))
+
+    async def resolve(self, key, abandoned):
+        self.print("resolving", owner=abandoned.owner.decode())
+        decision = await self.next()
+        return {"return": idemd.Completed(decision.get("value")), "run_again": idemd.RunAgain()}.get(decision["do"])
+
+    async def next(self):
+        """Waits for an instruction, or for the signal of a lost hold."""
+        try:
+            while BLOCKING:
+                with suppress(queue.Empty):
+                    return self.instructions.get(timeout=self.operation and 0.005)
+                self.operation.check()
+            return await self.instructions.get()
+        except (asyncio.CancelledError, idemd.HoldExpiredError):
+            self.print("signalled")
+            raise
+
+
+def dispatch(fields):
+    if fields["do"] in ("open", "run", "idle", "digest"):
+        request = requests[fields["id"]] = Request(fields)
+        if BLOCKING:
+            threading.Thread(target=native(request.serve)).start()
+        else:
+            request.task = loop.create_task(request.serve())
+    elif request := requests.get(fields["id"]):
+        request.instructions.put_nowait(fields)
+
+
+logging.basicConfig()
+loop = asyncio.new_event_loop()
+threading.Thread(target=loop.run_forever).start()
+try:
+    for line in sys.stdin.buffer:
+        loop.call_soon_threadsafe(dispatch, json.loads(line))
+finally:
+    # A normal exit would wait for running work and for the settler.
+    os._exit(0)
