@@ -194,7 +194,7 @@ def test_async_work_is_cancelled_when_the_hold_ends(server):
         # On a slow machine, the hold can end before the work starts.
         with pytest.raises((idemd.HoldExpiredError, idemd.StoreError)) as raised:
             asyncio.run(once.run_once("k", asyncio.Event().wait))
-        return "cancelled" in str(raised.value)
+        return raised.type is idemd.HoldExpiredError
 
     until(cancelled)
     assert server.state("t:k") == "pending"

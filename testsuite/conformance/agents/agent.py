@@ -19,7 +19,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "clients/python/src"))
-import idemd
+import idemd  # noqa: E402
 
 BLOCKING = {"blocking": True, "asyncio": False}[sys.argv[1]]
 TLS_OPTIONS = {"ca": "ssl_ca_certs", "cert": "ssl_certfile", "key": "ssl_keyfile"}

@@ -1,8 +1,8 @@
 """Runs an operation once, with the idemd server. README.md is the manual.
 
-    Executor, AsyncExecutor ─┐                ┌─▶ Store: one command, never resent
-                             ├─▶ Attempts ────┤      ▲
-    _http.Exchange ──────────┘                └─▶ Settler: repeats COMPLETE and ABORT in a thread
+    Executor, AsyncExecutor ─┬─▶ Runner ─┐              ┌─▶ Store: one command, never resent
+    Operation: steps ────────┘           ├─▶ Attempts ──┤      ▲
+    _http.Exchange ──────────────────────┘              └─▶ Settler: repeats COMPLETE and ABORT in a thread
 
 `asgi`, `fastapi`, `django` and `flask` adapt `_http` to a framework.
 The rules are coroutines and exist once. `_runtime` runs them with or without an event loop.
@@ -11,9 +11,12 @@ The rules are coroutines and exist once. `_runtime` runs them with or without an
 from ._codec import Codec, digest
 from ._errors import (
     AbandonedError,
+    AbortedError,
     ConflictError,
     HoldExpiredError,
     IdemError,
+    InvalidStepError,
+    NoEffect,
     NotCompleted,
     NotStoredError,
     PendingError,
@@ -22,6 +25,7 @@ from ._errors import (
     UnsettledError,
 )
 from ._executor import AsyncExecutor, Executor
+from ._operation import AsyncOperation, Operation
 from ._outcomes import (
     Abandoned,
     Acquired,
@@ -39,8 +43,10 @@ from ._store import Store
 __all__ = [
     "Abandoned",
     "AbandonedError",
+    "AbortedError",
     "Acquired",
     "AsyncExecutor",
+    "AsyncOperation",
     "Codec",
     "Completed",
     "Conflict",
@@ -49,8 +55,11 @@ __all__ = [
     "Executor",
     "HoldExpiredError",
     "IdemError",
+    "InvalidStepError",
+    "NoEffect",
     "NotCompleted",
     "NotStoredError",
+    "Operation",
     "Outcome",
     "Pending",
     "PendingError",

@@ -27,7 +27,7 @@ from ._store import Store
 
 # ABORT can overtake a delayed BEGIN, so a reply of 0 is not final. These pauses end 1, 3 and 10 s after it.
 RECHECKS = (1.0, 2.0, 7.0)
-# The pauses between two BEGINs. The last one repeats.
+# The pauses between two BEGINs or EXTENDs. The last one repeats.
 PAUSES = (0.01, 0.02, 0.04, 0.08, 0.16, 0.25)
 RETRY_FOR_CLUSTER = 15
 
@@ -43,13 +43,24 @@ class Attempt:
     fingerprint: bytes
     retention_ms: int
     hold_ms: int
+    renew_for_ms: int = 0
+    fenced: bool = False
+    step: str | None = None
+    check: Callable[[], None] | None = None
+    """Raises if the step must no longer begin."""
     owner: bytes = b""
+    fence: int | None = None
     tries: int = 0
     unanswered: bool = False
     """A BEGIN with this owner token got no reply, and may still arrive."""
-    # Monotonic seconds. The hold ends no later than on the server, and the deadline is no earlier.
-    hold_until: float = 0.0
+    # Monotonic seconds. The hold starts no later than on the server, and the deadline is no earlier.
+    hold_start: float = 0.0
     deadline: float = 0.0
+
+    @property
+    def hold_until(self) -> float:
+        """A renewed hold ends a twentieth early, because timers are late and clocks differ."""
+        return self.hold_start + self.hold_ms / 1000 * (0.95 if self.renew_for_ms else 1)
 
     def new_owner(self) -> None:
         self.owner, self.tries, self.unanswered = secrets.token_hex(16).encode(), 0, False
@@ -70,11 +81,11 @@ class Attempts:
         self.runtime = runtime
         self.settler = Settler(settle_for)
         self.settle_for = settle_for
-        self._store = store
+        self.store = store
         validate.callback("on_outcome", on_outcome)
         self._on_outcome = on_outcome
         if retry_for is None:
-            retry_for = RETRY_FOR_CLUSTER if self._store.is_cluster else 0
+            retry_for = RETRY_FOR_CLUSTER if self.store.is_cluster else 0
         self._retry_for = validate.seconds_or_zero("retry_for", retry_for)
         self._wait = validate.seconds_or_zero("wait", wait)
 
@@ -87,7 +98,8 @@ class Attempts:
 
     async def begin(self, attempt: Attempt, resolve: Resolver) -> Begin:
         """Raises `StoreError` or the exception of `resolve`. The work must then not run."""
-        until, pauses = monotonic() + self._wait, _pauses()
+        wait = self._wait if attempt.step is None else attempt.hold_ms / 1000
+        until, pauses = monotonic() + wait, growing_pauses()
         while True:
             reply = await self._begin_or_resolve(attempt, resolve)
             if not isinstance(reply, Pending) or not await self._pause(pauses, until):
@@ -113,7 +125,7 @@ class Attempts:
 
     async def complete(self, attempt: Attempt, result: bytes, *, own_result: bool = True) -> bool:
         """Returns the reply, or raises `StoreError`. After a transient error, the repeats continue."""
-        command = partial(self._store.complete, attempt.key, attempt.fingerprint, attempt.owner, result)
+        command = partial(self.store.complete, attempt.key, attempt.fingerprint, attempt.owner, result)
         size_bytes = len(attempt.key) + len(result)
         return await self._settle(Settlement(attempt.key, command, size_bytes, attempt.deadline, own_result=own_result))
 
@@ -166,6 +178,8 @@ class Attempts:
         self.settler.check_capacity()
         until = monotonic() + self._retry_for
         while True:
+            if attempt.check:
+                attempt.check()
             attempt.new_owner()
             reply = await self._repeat_begin(attempt, until)
             if isinstance(reply, Acquired):
@@ -185,7 +199,7 @@ class Attempts:
 
     async def _repeat_begin(self, attempt: Attempt, until: float) -> Begin:
         """Sends BEGIN with one owner token until it is answered. Gives the token up after any exception."""
-        pauses = _pauses()
+        pauses = growing_pauses()
         while True:
             attempt.tries += 1
             sent = self.runtime.start(partial(self._send_begin, attempt))
@@ -202,7 +216,7 @@ class Attempts:
 
     async def _reply(self, sent: Future[Begin]) -> Begin:
         # A frozen server fills the thread pool. The queue behind it must not grow without a bound.
-        await self.runtime.wait(sent, self._store.timeout)
+        await self.runtime.wait(sent, self.store.timeout)
         if sent.cancel():
             raise StoreError("BEGIN was not sent: all connections are busy; retry later", unavailable=True)
         await self.runtime.wait(sent)
@@ -212,10 +226,10 @@ class Attempts:
         def send() -> Begin:
             # An unanswered BEGIN may have started the hold.
             if not attempt.unanswered:
-                attempt.hold_until = monotonic() + attempt.hold_ms / 1000
+                attempt.hold_start = monotonic()
             claim = attempt.key, attempt.fingerprint, attempt.owner, attempt.retention_ms, attempt.hold_ms
             try:
-                return self._store.begin(*claim, retryable=self._retry_for > 0)
+                return self.store.begin(*claim, retryable=self._retry_for > 0, fence=attempt.fenced)
             except BaseException as error:
                 attempt.unanswered |= not isinstance(error, StoreError) or error.reply_lost
                 raise
@@ -257,7 +271,7 @@ class Attempts:
         return abort
 
     def _abort_command(self, attempt: Attempt) -> Settlement:
-        command = partial(self._store.abort, attempt.key, attempt.fingerprint, attempt.owner)
+        command = partial(self.store.abort, attempt.key, attempt.fingerprint, attempt.owner)
         return Settlement(attempt.key, command, len(attempt.key), attempt.deadline)
 
 
@@ -269,5 +283,5 @@ def open_store(store: StoreLike, deployment: str | None) -> Store:
     return store
 
 
-def _pauses() -> Iterator[float]:
+def growing_pauses() -> Iterator[float]:
     return itertools.chain(PAUSES, itertools.repeat(PAUSES[-1]))

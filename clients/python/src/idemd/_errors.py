@@ -92,3 +92,25 @@ class UndecodableError(IdemError):
     """The work ran before, but its result cannot be decrypted or decoded. A retry cannot succeed."""
 
     kind = "undecodable"
+
+
+class NoEffect(Exception):
+    """Work raises this error when it certainly had no effect. The executor frees the key of that step or call."""
+
+
+class AbortedError(NotCompleted):
+    """The work raised `NoEffect`, and the executor has sent ABORT. This error aborts no outer step or call."""
+
+    kind = "no_effect"
+
+
+class InvalidStepError(IdemError, ValueError):
+    """A step has a wrong argument, repeats a name, or begins after its call has ended."""
+
+    kind = "invalid"
+
+
+def name_step(error: BaseException, step: str) -> None:
+    """Adds the step to one of the package's errors. The innermost step stays."""
+    if isinstance(error, IdemError) and error.step is None:
+        error.step, error.args = step, (f"step {step!r}: {error}",)

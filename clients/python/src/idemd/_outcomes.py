@@ -42,7 +42,9 @@ class Conflict:
 
 @dataclass(frozen=True)
 class Acquired:
-    """The sender of BEGIN owns the record and may run the work."""
+    """The sender of BEGIN owns the record and may run the work. `fence` is the fencing token, if requested."""
+
+    fence: int | None = None
 
 
 @dataclass(frozen=True)

@@ -3,16 +3,19 @@
 import asyncio
 import inspect
 import os
-from collections.abc import Callable, Coroutine
+import threading
+from collections.abc import Awaitable, Callable, Coroutine
 from concurrent import futures
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from time import monotonic, sleep
-from typing import Any, Protocol, TypeVar, cast
+from time import sleep
+from typing import Any, Protocol, TypeAlias, TypeVar, cast
 
-from ._errors import HoldExpiredError
+from ._hold import Hold
 
 T = TypeVar("T")
+Sleep: TypeAlias = Callable[[float], Awaitable[None]]
+Job: TypeAlias = Callable[[Sleep], Coroutine[Any, Any, None]]
 
 THREADS_MAX = 64
 
@@ -26,8 +29,11 @@ class Runtime(Protocol):
 
     async def sleep(self, seconds: float) -> None: ...
 
-    async def call(self, function: Callable[[], Any], hold_until: float | None = None) -> Any:
-        """Calls a function of the application."""
+    async def call(self, function: Callable[[], Any], hold: Hold | None = None) -> Any:
+        """Calls a function of the application. Only asyncio can cancel it when `hold` is lost."""
+
+    def spawn(self, job: Job) -> Callable[[], object]:
+        """Runs a job in the background. The returned function cancels it, at the latest in its next sleep."""
 
 
 class Blocking:
@@ -55,13 +61,27 @@ class Blocking:
     async def sleep(self, seconds: float) -> None:
         sleep(seconds)
 
-    async def call(self, function: Callable[[], Any], hold_until: float | None = None) -> Any:
+    async def call(self, function: Callable[[], Any], hold: Hold | None = None) -> Any:
         value = function()
         if inspect.isawaitable(value):
             if inspect.iscoroutine(value):
                 value.close()
             raise TypeError("a function returned an awaitable to blocking code; return a value, or use AsyncExecutor")
         return value
+
+    def spawn(self, job: Job) -> Callable[[], object]:
+        cancelled = threading.Event()
+
+        async def sleep(seconds: float) -> None:
+            if cancelled.wait(seconds):
+                raise asyncio.CancelledError
+
+        def run() -> None:
+            with suppress(asyncio.CancelledError):
+                self.run(job(sleep))
+
+        threading.Thread(target=run, name="idemd-renewal", daemon=True).start()
+        return cancelled.set
 
 
 class Asyncio:
@@ -104,15 +124,40 @@ class Asyncio:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    async def call(self, function: Callable[[], Any], hold_until: float | None = None) -> Any:
-        hold = asyncio.timeout(None if hold_until is None else hold_until - monotonic())
+    async def call(self, function: Callable[[], Any], hold: Hold | None = None) -> Any:
+        task, loop = asyncio.current_task(), asyncio.get_running_loop()
+        # A step in the task of its operation needs no second cancellation.
+        if hold is None or task in hold.watchers:
+            return await _awaited(function())
+        timeout, timer = asyncio.timeout(None), None
+
+        def watch() -> None:
+            # A timer can be slightly early, so the hold decides.
+            nonlocal timer
+            if timer:
+                timer.cancel()
+            if left := hold.left():
+                timer = loop.call_later(left, watch)
+            elif not timeout.expired():
+                timeout.reschedule(0)
+
         try:
-            async with hold:
-                value = function()
-                return await value if inspect.isawaitable(value) else value
+            async with timeout:
+                hold.watchers[task] = watch
+                watch()
+                return await _awaited(function())
         except TimeoutError as error:
-            if hold.expired():
-                raise HoldExpiredError(
-                    "the work was cancelled when its hold ended; it may have taken effect"
-                ) from error
+            if timeout.expired():
+                raise hold.error() from error
             raise
+        finally:
+            hold.watchers.pop(task, None)
+            if timer:
+                timer.cancel()
+
+    def spawn(self, job: Job) -> Callable[[], object]:
+        return asyncio.create_task(job(asyncio.sleep)).cancel
+
+
+async def _awaited(value: Any) -> Any:
+    return await value if inspect.isawaitable(value) else value

@@ -73,9 +73,13 @@ class Settler:
             raise StoreError(f"BEGIN was not sent: {len(waiting)} operations still wait for the server; retry later")
 
     def idle(self, timeout: float | None, key: bytes | None = None) -> bool:
-        """Waits for all open settlements, or for those of `key`. Returns false after the timeout."""
+        """Waits for all open settlements, or for those of `key` and its steps. Returns false after the timeout."""
+
+        def is_idle() -> bool:
+            return not any(key in (None, each.key, each.key.rpartition(b"#")[0]) for each in self._open)
+
         with self._changed:
-            return self._changed.wait_for(lambda: not any(key in (None, each.key) for each in self._open), timeout)
+            return self._changed.wait_for(is_idle, timeout)
 
     def open(self, settlement: Settlement) -> None:
         with self._changed:

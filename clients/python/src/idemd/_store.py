@@ -92,17 +92,22 @@ class Store:
         ttl_ms: int,
         hold_ms: int | None = None,
         retryable: bool = False,
+        fence: bool = False,
     ) -> Begin:
         """Tries to acquire the record. The reply can be `Abandoned` only with `hold_ms`.
 
-        With `retryable`, the owner of a pending record gets `Acquired` again.
+        With `retryable`, the owner of a pending record gets `Acquired` again. With `fence`, that reply has a token.
         """
         options: list[str | int] = [] if hold_ms is None else ["HOLD", hold_ms]
         if retryable:
             options.append("RETRYABLE")
+        if fence:
+            options.append("FENCE")
         match self._send(key, "BEGIN", fingerprint, owner, ttl_ms, *options):
-            case [b"acquired"]:
+            case [b"acquired"] if not fence:
                 return Acquired()
+            case [b"acquired", bytes(token)]:
+                return Acquired(int(token))
             case [b"completed", bytes(result)]:
                 return Completed(result)
             case [b"pending"]:
@@ -120,6 +125,10 @@ class Store:
     def abort(self, key: bytes, fingerprint: bytes, owner: bytes) -> bool:
         """Returns whether the server removed this owner's pending record."""
         return bool(self._send(key, "ABORT", fingerprint, owner) == 1)
+
+    def extend(self, key: bytes, fingerprint: bytes, owner: bytes, hold_ms: int) -> bool:
+        """Returns whether this owner now holds its pending record for at least `hold_ms`."""
+        return bool(self._send(key, "EXTEND", fingerprint, owner, "HOLD", hold_ms) == 1)
 
     def close(self) -> None:
         """Closes the idle connections. A later command connects again."""

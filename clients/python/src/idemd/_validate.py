@@ -57,6 +57,18 @@ def hold_ms(hold: Duration | None, default_ms: int, retention_ms: int) -> int:
     return ms
 
 
+def renew_for_ms(renew_for: Duration | None, default_ms: int, hold_ms: int, retention_ms: int) -> int:
+    ms = default_ms
+    if renew_for is not None:
+        is_zero = not seconds_or_zero("renew_for", renew_for)
+        ms = 0 if is_zero else milliseconds("renew_for", renew_for, RETENTION_MS_CEILING)
+    if ms + hold_ms > retention_ms:
+        raise ValueError(
+            f"renew_for is {ms} ms, expected at most the retention of {retention_ms} ms minus the hold of {hold_ms} ms"
+        )
+    return ms
+
+
 def text(name: str, value: str) -> bytes:
     # Converting other types would turn every missing id into the same key, "None".
     if not isinstance(value, str):
@@ -78,6 +90,15 @@ def callback(name: str, function: object, *, may_be_async: bool = False) -> None
         raise TypeError(f"{name} has the type {type(function).__name__}, expected a function")
     if inspect.iscoroutinefunction(function) and not may_be_async:
         raise TypeError(f"{name} would never be awaited; define it with def")
+
+
+def work(function: object, *, may_be_async: bool) -> None:
+    if not callable(function):
+        raise TypeError("work is not callable; pass a function, such as `lambda: charge(order)`")
+    if inspect.iscoroutinefunction(function) and not may_be_async:
+        raise TypeError("Executor cannot run an async function; use AsyncExecutor")
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError("a generator would do its work after the call has ended; return a list")
 
 
 def fingerprint(value: str | bytes | None) -> bytes:

@@ -11,6 +11,7 @@ from typing import Any
 
 from .._attempts import Attempt
 from .._errors import NotCompleted, StoreError
+from .._hold import Hold
 from .._outcomes import Abandoned, Acquired, Completed, Conflict, Pending, Resolution
 from ._keys import FIELD_BYTES_MAX, OPERATION, OperationKey, Principal, hash_fields, storage_key
 from ._policy import BasePolicy
@@ -143,7 +144,9 @@ class Exchange:
             return None
         resolve = partial(policy.resolve_abandoned, request, abandoned)
         try:
-            resolution: Resolution[Any] = await self._attempts.runtime.call(resolve, monotonic() + policy._timeout)
+            resolution: Resolution[Any] = await self._attempts.runtime.call(
+                resolve, Hold(monotonic() + policy._timeout)
+            )
         except Exception:
             log.exception("The resolve_abandoned callback failed, so the operation stays abandoned.")
             return None

@@ -1,0 +1,134 @@
+"""The options of an executor, and the rules of a call."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, ClassVar, NamedTuple
+
+from . import _validate as validate
+from ._attempts import Attempt, Attempts, StoreLike, open_store
+from ._codec import Codec, Json
+from ._hold import Hold
+from ._operation import BaseOperation
+from ._outcomes import Outcome
+from ._runner import ResolveAbandoned, Runner, run_again
+from ._runtime import Asyncio, Runtime
+from ._task_key import TaskKeys
+from ._validate import DAY, WEEK, Duration
+
+HOLD_MS_DEFAULT = 60_000
+
+
+class CallOptions(NamedTuple):
+    """The options of one call. `None` selects the executor's option."""
+
+    hold: Duration | None
+    retention: Duration | None
+    renew_for: Duration | None
+    resumable: bool | None = None
+    operation: type[BaseOperation] | None = None
+    """The class of the work's argument, if the work takes one."""
+
+
+class BaseExecutor:
+    _runtime_class: ClassVar[type[Runtime]]
+
+    def __init__(
+        self,
+        store: StoreLike,
+        *,
+        prefix: str,
+        deployment: str | None = None,
+        hold: Duration | None = None,
+        retention: Duration = DAY,
+        max_retention: Duration = WEEK,
+        renew_for: Duration = 0,
+        retry_for: Duration | None = None,
+        wait: Duration = 0,
+        settle_for: Duration = 30,
+        abort_on_error: bool = False,
+        resolve_abandoned: ResolveAbandoned | None = None,
+        resumable: bool = False,
+        codec: Codec | None = None,
+        on_outcome: Callable[[str], object] | None = None,
+    ) -> None:
+        """Checks the options and opens no connection. Durations are seconds or a `timedelta`.
+
+        Args:
+            store: A URL, a list with the URLs of a cluster, a `RedisCluster` for shards, or a `Store`.
+            prefix: Precedes every key. No other executor's prefix may start with it.
+            deployment: The only deployment id to accept, as for `Store`.
+            hold: How long the work may take without a renewal: 60 s by default, at most the retention.
+            retention: How long the server keeps the record, from BEGIN.
+            max_retention: The upper bound of every retention: at most 90 days. The server's `idem-max-ttl-ms` must
+                allow it too.
+            renew_for: How long a call renews its hold while the work runs. With the hold, at most the retention.
+            retry_for: How long a call repeats BEGIN during an outage: 15 s for a cluster or shards, otherwise 0.
+            wait: How long a call asks again while the operation is pending.
+            settle_for: How long a call waits for repeats of COMPLETE.
+            abort_on_error: Frees the key when the work raises or is cancelled. A retry then runs the work again.
+            resolve_abandoned: Gets the key without the prefix, and finds out whether abandoned work took effect.
+            resumable: Promises that all effects are in steps, so a call takes an abandoned operation over.
+            codec: Replaces JSON.
+            on_outcome: Gets `executed`, `replayed`, `pending`, `conflict`, `abandoned` or `aborted`.
+        """
+        self._prefix = validate.text("prefix", prefix)
+        self._max_retention_ms = validate.max_retention_ms(max_retention)
+        self._retention_ms = validate.retention_ms(retention, self._max_retention_ms)
+        self._hold_ms = HOLD_MS_DEFAULT if hold is None else validate.hold_ms(hold, HOLD_MS_DEFAULT, self._retention_ms)
+        first_hold_ms = min(self._hold_ms, self._retention_ms)
+        self._renew_for_ms = validate.renew_for_ms(renew_for, 0, first_hold_ms, self._retention_ms)
+        self._abort_on_error = validate.flag("abort_on_error", abort_on_error)
+        validate.callback("resolve_abandoned", resolve_abandoned, may_be_async=self._runtime_class is Asyncio)
+        self._resolve_abandoned = resolve_abandoned
+        self._resumable = validate.flag("resumable", resumable)
+        self._resolver(resumable, has_operation=True)
+        self._task_keys = TaskKeys()
+        store = open_store(store, deployment)
+        settle_for = validate.seconds("settle_for", settle_for)
+        self._attempts = Attempts(store, self._runtime_class(), settle_for, on_outcome, retry_for, wait)
+        self._runner = Runner(self._attempts, codec or Json())
+
+    @property
+    def unsettled(self) -> int:
+        """The number of operations whose COMPLETE or ABORT is being repeated."""
+        return len(self._attempts.settler.waiting())
+
+    def _durations_ms(self, options: CallOptions) -> tuple[int, int, int]:
+        """Returns the retention, the hold and `renew_for`."""
+        retention_ms = self._retention_ms
+        if options.retention is not None:
+            retention_ms = validate.retention_ms(options.retention, self._max_retention_ms)
+        hold_ms = validate.hold_ms(options.hold, self._hold_ms, retention_ms)
+        renew_for_ms = validate.renew_for_ms(options.renew_for, self._renew_for_ms, hold_ms, retention_ms)
+        return retention_ms, hold_ms, renew_for_ms
+
+    def _resolver(self, resumable: bool | None, has_operation: bool) -> ResolveAbandoned | None:
+        if not (self._resumable if resumable is None else validate.flag("resumable", resumable)):
+            return self._resolve_abandoned
+        if self._abort_on_error or self._resolve_abandoned:
+            raise ValueError("resumable excludes abort_on_error and resolve_abandoned; give the steps their resolvers")
+        if not has_operation:
+            raise ValueError("resumable work must have its effects in steps; use run_operation, or operation=True")
+        return run_again
+
+    async def _execute(
+        self, key: str, work: Callable[..., Any], fingerprint: str | bytes | None, options: CallOptions
+    ) -> Outcome[Any]:
+        validate.work(work, may_be_async=self._runtime_class is Asyncio)
+        resolver = self._resolver(options.resumable, options.operation is not None)
+        storage_key = self._prefix + validate.text("key", key)
+        if options.operation and b"#" in storage_key:
+            raise ValueError("the key or the prefix of an operation contains #, which is reserved for its steps")
+        durations_ms = self._durations_ms(options)
+        attempt = Attempt(storage_key, validate.fingerprint(fingerprint), *durations_ms, fenced=bool(options.operation))
+        runner = self._runner
+        outcome = await runner.begin(attempt, key, resolver)
+        if outcome is None:
+            hold = Hold()
+            if options.operation:
+                run = partial(options.operation(runner, key, attempt, hold)._run, work)
+            else:
+                run = partial(self._attempts.runtime.call, work, hold)
+            outcome = await runner.complete(attempt, await runner.work(attempt, hold, run, self._abort_on_error))
+        self._attempts.count(type(outcome).__name__.lower())
+        return outcome

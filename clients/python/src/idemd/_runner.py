@@ -1,0 +1,128 @@
+"""The rules that a call and a step share: from the replies of the server to values and errors."""
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, TypeAlias, TypeVar, cast
+
+from ._attempts import Attempt, Attempts
+from ._codec import Codec
+from ._errors import (
+    AbandonedError,
+    AbortedError,
+    ConflictError,
+    NoEffect,
+    NotStoredError,
+    PendingError,
+    StoreError,
+    UndecodableError,
+    UnsettledError,
+    name_step,
+)
+from ._hold import Hold
+from ._outcomes import (
+    Abandoned,
+    Acquired,
+    Completed,
+    Conflict,
+    Executed,
+    Outcome,
+    Pending,
+    Replayed,
+    Resolution,
+    RunAgain,
+)
+from ._renewal import holding
+from ._validate import RESULT_BYTES_MAX
+
+T = TypeVar("T")
+ResolveAbandoned: TypeAlias = Callable[[str, Abandoned], Resolution[Any] | Awaitable[Resolution[Any]]]
+
+
+class Runner:
+    def __init__(self, attempts: Attempts, codec: Codec) -> None:
+        self.attempts = attempts
+        self._codec = codec
+
+    async def begin(self, attempt: Attempt, key: str, resolver: ResolveAbandoned | None) -> Outcome[Any] | None:
+        """Returns `None` if the work may run. The resolver gets `key`."""
+        reply = await self.attempts.begin(attempt, partial(self._resolve, attempt, key, resolver))
+        if isinstance(reply, Acquired):
+            attempt.fence = reply.fence
+            return None
+        return Replayed(self._decode(reply.value)) if isinstance(reply, Completed) else reply
+
+    async def work(self, attempt: Attempt, hold: Hold, work: Callable[[], Awaitable[T]], abort_on_error: bool) -> T:
+        try:
+            with holding(self.attempts, attempt, hold):
+                return await work()
+        except NoEffect as error:
+            await self._abort(attempt)
+            aborted = AbortedError(f"the work had no effect, and a retry runs it again: {error!r}")
+            if attempt.step is not None:
+                name_step(aborted, attempt.step)
+            raise aborted from error
+        except BaseException:
+            # After a lost hold, a resolver may be deciding. Work in a thread also survives its cancellation.
+            if abort_on_error and not hold.lost:
+                await self._abort(attempt)
+            raise
+
+    async def complete(self, attempt: Attempt, value: Any) -> Executed[Any]:
+        result, decoded = self._round_trip(attempt, value)
+        try:
+            return Executed(decoded, await self.attempts.complete(attempt, result))
+        except StoreError as error:
+            error_class = UnsettledError if error.transient else NotStoredError
+            raise error_class(f"the work ran, but {error}", value) from error
+
+    async def _abort(self, attempt: Attempt) -> None:
+        if await self.attempts.abort(attempt) and attempt.step is None:
+            self.attempts.count("aborted")
+
+    async def _resolve(
+        self, attempt: Attempt, key: str, resolver: ResolveAbandoned | None, abandoned: Abandoned
+    ) -> Resolution[bytes]:
+        if resolver is None:
+            return None
+        try:
+            resolution = await self.attempts.runtime.call(partial(resolver, key, abandoned))
+        except NoEffect as error:
+            # It would abort the operation around this step.
+            raise TypeError("resolve_abandoned raised NoEffect; return RunAgain() instead") from error
+        if isinstance(resolution, Completed):
+            return Completed(self._round_trip(attempt, resolution.value)[0])
+        return cast(Resolution[bytes], resolution)
+
+    def _round_trip(self, attempt: Attempt, value: Any) -> tuple[bytes, Any]:
+        """The first caller gets the decoded value too. Otherwise a tuple would become a list only in a rare replay."""
+        try:
+            result = self._codec.dumps(value)
+            result = result.encode() if isinstance(result, str) else result
+            if len(result) > RESULT_BYTES_MAX:
+                raise ValueError(f"it has {len(result)} bytes, expected at most {RESULT_BYTES_MAX}")
+            return result, self._codec.loads(result)
+        except Exception as error:
+            raise NotStoredError(f"the work ran, but its value cannot be stored: {error}", value) from error
+
+    def _decode(self, result: bytes) -> Any:
+        try:
+            return self._codec.loads(result)
+        except Exception as error:
+            raise UndecodableError("the work ran before, but the codec cannot read its result") from error
+
+
+def run_again(key: str, abandoned: Abandoned) -> RunAgain:
+    """The resolver of a resumable operation and of a repeatable step."""
+    return RunAgain()
+
+
+def value_of(outcome: Outcome[T]) -> T:
+    match outcome:
+        case Executed() | Replayed():
+            return outcome.value
+        case Pending():
+            raise PendingError("another call is running the work or has failed; retry later")
+        case Abandoned():
+            raise AbandonedError("an earlier call left no result; check its effect in resolve_abandoned", outcome)
+        case Conflict():
+            raise ConflictError("the key was used with another fingerprint; use a new key for a new request")
