@@ -8,6 +8,7 @@ import os
 import threading
 from collections.abc import Callable, Sequence
 from enum import IntEnum
+from functools import partial
 from random import random
 from time import monotonic
 from typing import Any, TypeAlias
@@ -20,6 +21,7 @@ from redis.exceptions import NoPermissionError, RedisClusterException
 
 from ._errors import StoreError
 from ._identity import ForeignDeploymentError
+from ._lookups import Lookup, Lookups
 
 # While a shard is down, its calls cause at most one lookup in this time.
 LOOKUP_PAUSE = 0.1
@@ -41,11 +43,15 @@ class Router:
     """`options` are arguments for a redis-py connection pool. `remap` is the `address_remap` of `RedisCluster`."""
 
     def __init__(
-        self, seeds: Sequence[Address], options: dict[str, Any], remap: Callable[[Address], Address] | None
+        self,
+        seeds: Sequence[Address],
+        options: dict[str, Any],
+        remap: Callable[[Address], Address] | None,
+        lookups: Lookups,
     ) -> None:
-        self._seeds, self._options, self._remap = seeds, options, remap
+        self._seeds, self._options, self._remap, self._lookups = seeds, options, remap, lookups
         self._map: Any = None
-        self._errors: list[StoreError] = []
+        self._error = StoreError("no lookup has ended")
         self._suspects: dict[Address, _Rank] = {}
         self._pause_end = 0.0
         self._locks: dict[int, threading.Lock] = {}
@@ -56,11 +62,10 @@ class Router:
             # A forked child may have inherited a held lock.
             with self._locks.setdefault(os.getpid(), threading.Lock()):
                 if self._needs_lookup(key):
-                    self._errors = self._look_up()
+                    self._look_up()
                     self._suspects, self._pause_end = {}, monotonic() + LOOKUP_PAUSE
         if not self._map:
-            message = f"no node has sent a slot map: {'; '.join(map(str, self._errors))}"
-            raise StoreError(message, unavailable=any(each.unavailable for each in self._errors))
+            raise StoreError(f"no node has sent a slot map: {self._error}", unavailable=self._error.unavailable)
         return self._route(key)
 
     def suspect(self, address: Address, redirected: bool) -> None:
@@ -75,32 +80,35 @@ class Router:
         rank = self._suspects.get(self._route(key)) if self._map else _Rank.FAILED
         return rank is _Rank.REDIRECTED or (rank is _Rank.FAILED and monotonic() >= self._pause_end)
 
-    def _look_up(self) -> list[StoreError]:
+    def _look_up(self) -> None:
         known = [(node.host, node.port) for node in self._map.nodes_cache.values()] if self._map else []
         ranks = dict.fromkeys(self._seeds, _Rank.SEED) | dict.fromkeys(known, _Rank.KNOWN) | self._suspects
-        errors = []
         # The order within a rank is random, because a node's map can stay stale.
-        for host, port in sorted(ranks, key=lambda address: ranks[address] + random()):
-            node = ClusterNode(host, port)  # type: ignore[no-untyped-call]
-            try:
-                self._map = NodesManager(
-                    [node], from_url=True, require_full_coverage=True, address_remap=self._remap, **self._options
-                )
-                return []
-            except (RedisClusterException, redis.RedisError, OSError) as error:
-                # redis-py reports every error reply, even NOPERM, as "Cluster mode is not enabled".
-                cause = error.__cause__ or error
-                cause = cause.__context__ if isinstance(cause.__context__, redis.ResponseError) else cause
-                denied = isinstance(cause, redis.AuthenticationError | NoPermissionError)
-                # Redis gives this refusal no code, and its text is fixed.
-                unsharded = "cluster support disabled" in str(cause)
-                advice = "; without shards, remove shards=True" if unsharded else ""
-                message = str(cause) if isinstance(cause, ForeignDeploymentError) else f"{host}:{port}: {cause}{advice}"
-                errors.append(StoreError(message, unavailable=not (denied or unsharded)))
-            finally:
-                if node.redis_connection:
-                    node.redis_connection.connection_pool.disconnect()
-        return errors
+        addresses = sorted(ranks, key=lambda address: ranks[address] + random())
+        try:
+            self._map = self._lookups.search([Lookup(each, partial(self._read_map, *each)) for each in addresses])
+        except StoreError as error:
+            self._error = error
+
+    def _read_map(self, host: str, port: int) -> NodesManager:
+        node = ClusterNode(host, port)  # type: ignore[no-untyped-call]
+        try:
+            return NodesManager(
+                [node], from_url=True, require_full_coverage=True, address_remap=self._remap, **self._options
+            )
+        except (RedisClusterException, redis.RedisError, OSError) as error:
+            # redis-py reports every error reply, even NOPERM, as "Cluster mode is not enabled".
+            cause = error.__cause__ or error
+            cause = cause.__context__ if isinstance(cause.__context__, redis.ResponseError) else cause
+            denied = isinstance(cause, redis.AuthenticationError | NoPermissionError)
+            # Redis gives this refusal no code, and its text is fixed.
+            unsharded = "cluster support disabled" in str(cause)
+            advice = "; without shards, remove shards=True" if unsharded else ""
+            message = str(cause) if isinstance(cause, ForeignDeploymentError) else f"{host}:{port}: {cause}{advice}"
+            raise StoreError(message, unavailable=not (denied or unsharded)) from None
+        finally:
+            if node.redis_connection:
+                node.redis_connection.connection_pool.disconnect()
 
 
 def client_settings(client: Any) -> list[dict[str, Any]]:

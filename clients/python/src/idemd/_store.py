@@ -8,7 +8,7 @@ import os
 import re
 import socket
 from collections import defaultdict, deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -30,12 +30,15 @@ from redis.exceptions import (
 from . import _validate as validate
 from ._errors import StoreError
 from ._identity import ForeignDeploymentError, Identity, address_of
+from ._lookups import LOOKUP_TIMEOUT, Lookup, Lookups
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending
 from ._router import Address, ClusterClient, Router, client_settings
 
 CONNECT_TIMEOUT = 2.0
-LOOKUP_TIMEOUT = 1.0
-FROZEN_PAUSE = 1.0
+SERVER_TIMEOUT = 6.0
+# A cluster replaces a silent primary after 2 s, so a longer wait for its reply is wasted.
+CLUSTER_TIMEOUT = 2.5
+FROZEN_PAUSE = 2 * LOOKUP_TIMEOUT
 REDIRECTS_MAX = 5
 
 
@@ -43,7 +46,8 @@ class Store:
     """A server, a cluster or shards. The methods block, send one command, and raise `StoreError`.
 
     `url` is a redis-py URL, or a list with the URL of each cluster node. `cluster_name` is the nodes' `cluster-name`;
-    the store never uses a node with another name. `timeout` limits the wait for a reply.
+    the store never uses a node with another name.
+    `timeout` limits the wait for a reply: 6 s by default for a server, and 2.5 s for a cluster or shards.
     With `shards`, the URLs name some nodes of the shards, and the first URL's login applies to all nodes.
     A `RedisCluster` also means shards. The store copies its addresses, login and TLS options, and never uses it.
     The store uses only nodes with the id `deployment`. Without it, the store pins the id of its first connection.
@@ -59,7 +63,7 @@ class Store:
         shards: bool = False,
         cluster_name: str = "idem",
         deployment: str | None = None,
-        timeout: validate.Duration = 6,
+        timeout: validate.Duration | None = None,
         **options: Any,
     ) -> None:
         remap = None
@@ -73,13 +77,15 @@ class Store:
             # redis-py would report a connection error, which callers retry forever.
             if (path := options.get(name)) and not os.access(path, os.R_OK):
                 raise ValueError(f"{name}: cannot read the file {path}")
-        self.timeout = validate.seconds("timeout", timeout)
         self._cluster_name = cluster_name
         self.is_cluster = shards or not isinstance(url, str)
+        default_timeout = CLUSTER_TIMEOUT if self.is_cluster else SERVER_TIMEOUT
+        self.timeout = validate.seconds("timeout", default_timeout if timeout is None else timeout)
+        self._lookups = Lookups(self.timeout)
         identity = Identity(deployment)
         self._nodes = [_Node(each, self.timeout, options, identity) for each in settings]
         seeds = [(each.get("host", "localhost"), each.get("port", 6379)) for each in settings]
-        self._router = Router(seeds, self._nodes[0].lookup_options(), remap) if shards else None
+        self._router = Router(seeds, self._nodes[0].lookup_options(), remap, self._lookups) if shards else None
         # Without shards, the only address is None.
         self._idle: defaultdict[Address | None, deque[Any]] = defaultdict(deque)
         self._frozen_until: dict[Address, float] = {}
@@ -144,6 +150,10 @@ class Store:
         self._close(address)
         if self._router and address:
             self._router.suspect(address, redirected)
+        else:
+            # A primary that is cut off still names itself, so the next search starts at another node.
+            nodes = self._nodes
+            self._nodes = [*nodes[1:], nodes[0]]
 
     def _send(self, key: bytes, action: str, *arguments: bytes | str | int) -> Any:
         """Follows MOVED among shards. A node that replies MOVED has not run the command."""
@@ -186,7 +196,7 @@ class Store:
             connection.disconnect()
             self._suspect(address)
             if address and isinstance(error, redis.TimeoutError):
-                self._frozen_until[address] = 0
+                self._frozen_until[address] = monotonic() + FROZEN_PAUSE
             message = f"{action} got no reply: {address_of(connection)}: {error}"
             raise StoreError(message, reply_lost=True, unavailable=True) from error
         except BaseException:
@@ -221,40 +231,43 @@ class Store:
         return self._connect_to_primary() if self.is_cluster else self._nodes[0].connect()
 
     def _connect_to_shard(self, address: Address) -> Any:
-        """After a timeout, only one thread waits for the node. The other threads stay free for the other shards."""
+        """After a timeout, only a lookup waits for the node. The callers stay free for its successor."""
         host, port = address
         try:
             if monotonic() < self._frozen_until.get(address, 0):
+                self._lookups.start(Lookup(("frozen", address), partial(self._probe, address)))
                 raise StoreError(f"{host}:{port}: the node has timed out", unavailable=True)
-            if address in self._frozen_until:
-                self._frozen_until[address] = monotonic() + self.timeout
-            connection = self._nodes[0].connect(host=host, port=port)
+            return self._nodes[0].connect(host=host, port=port)
         except StoreError as error:
             self._suspect(address)
             if isinstance(error.__cause__, redis.TimeoutError):
                 self._frozen_until[address] = monotonic() + FROZEN_PAUSE
-            elif error.__cause__:
-                self._frozen_until.pop(address, None)
             raise
+
+    def _probe(self, address: Address) -> None:
+        try:
+            self._nodes[0].connect_for_lookup(host=address[0], port=address[1]).disconnect()
+        except StoreError as error:
+            if isinstance(error.__cause__, redis.TimeoutError):
+                self._frozen_until[address] = monotonic() + FROZEN_PAUSE
+                return
         self._frozen_until.pop(address, None)
-        return connection
 
     def _connect_to_primary(self) -> Any:
-        nodes, errors = self._nodes, []
-        for index, node in enumerate(nodes):
-            try:
-                primary = node.find_primary(self._cluster_name)
-                # A node of another cluster may have taken that address a moment ago.
-                node.find_primary(self._cluster_name, **primary)
-                connection = node.connect(**primary)
-            except StoreError as error:
-                errors.append(error)
-                continue
-            # The next lookup starts here, so that a frozen node delays only one lookup.
-            self._nodes = nodes[index:] + nodes[:index]
-            return connection
-        message = f"cannot reach the primary of the cluster: {'; '.join(map(str, errors))}"
-        raise StoreError(message, unavailable=any(each.unavailable for each in errors))
+        def ask(node: _Node) -> Lookup:
+            primary = node.find_primary(self._cluster_name)
+            return Lookup((node, *primary.values()), partial(confirm, node, primary))
+
+        def confirm(node: _Node, primary: dict[str, Any]) -> Callable[[], Any]:
+            # The named node may be paused, or a node of another cluster may have taken its address a moment ago.
+            node.find_primary(self._cluster_name, **primary)
+            return partial(node.connect, **primary)
+
+        try:
+            return self._lookups.search([Lookup(node, partial(ask, node)) for node in self._nodes])()
+        except StoreError as error:
+            message = f"cannot reach the primary of the cluster: {error}"
+            raise StoreError(message, unavailable=error.unavailable) from None
 
 
 class _TlsConnection(redis.SSLConnection):
@@ -301,12 +314,15 @@ class _Node:
             connection.connect()
         return connection
 
+    def connect_for_lookup(self, **address: Any) -> Any:
+        return self.connect(db=0, **self._lookup, **address)
+
     def lookup_options(self) -> dict[str, Any]:
         options = {name: value for name, value in self._options.items() if name not in ("host", "port", "retry")}
         return options | self._lookup | {"connection_class": self._class}
 
     def find_primary(self, name: str, **address: Any) -> dict[str, Any]:
-        connection = self.connect(db=0, **self._lookup, **address)
+        connection = self.connect_for_lookup(**address)
         try:
             with _naming_errors(connection):
                 if primary := _request(connection, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name):
