@@ -25,6 +25,7 @@ from ._errors import (
     UnsettledError,
 )
 from ._executor import AsyncExecutor, Executor
+from ._memory import MemoryStore
 from ._operation import AsyncOperation, Operation
 from ._outcomes import (
     Abandoned,
@@ -56,6 +57,7 @@ __all__ = [
     "HoldExpiredError",
     "IdemError",
     "InvalidStepError",
+    "MemoryStore",
     "NoEffect",
     "NotCompleted",
     "NotStoredError",

@@ -19,6 +19,7 @@ from typing import TypeAlias
 
 from . import _validate as validate
 from ._errors import StoreError
+from ._memory import MemoryStore
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Pending, Resolution, RunAgain
 from ._router import ClusterClient
 from ._runtime import Runtime
@@ -31,7 +32,7 @@ RECHECKS = (1.0, 2.0, 7.0)
 PAUSES = (0.01, 0.02, 0.04, 0.08, 0.16, 0.25)
 RETRY_FOR_CLUSTER = 15
 
-StoreLike: TypeAlias = Store | str | Sequence[str] | ClusterClient
+StoreLike: TypeAlias = Store | MemoryStore | str | Sequence[str] | ClusterClient
 Resolver: TypeAlias = Callable[[Abandoned], Awaitable[Resolution[bytes]]]
 
 
@@ -71,7 +72,7 @@ class Attempts:
 
     def __init__(
         self,
-        store: Store,
+        store: Store | MemoryStore,
         runtime: Runtime,
         settle_for: float,
         on_outcome: Callable[[str], object] | None,
@@ -275,8 +276,8 @@ class Attempts:
         return Settlement(attempt.key, command, len(attempt.key), attempt.deadline)
 
 
-def open_store(store: StoreLike, deployment: str | None) -> Store:
-    if not isinstance(store, Store):
+def open_store(store: StoreLike, deployment: str | None) -> Store | MemoryStore:
+    if not isinstance(store, Store | MemoryStore):
         return Store(store, deployment=deployment)
     if deployment is not None:
         raise TypeError("deployment cannot change an existing Store; pass it to Store")

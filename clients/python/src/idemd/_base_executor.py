@@ -54,7 +54,7 @@ class BaseExecutor:
         """Checks the options and opens no connection. Durations are seconds or a `timedelta`.
 
         Args:
-            store: A URL, a list with the URLs of a cluster, a `RedisCluster` for shards, or a `Store`.
+            store: A URL, a list with the URLs of a cluster, a `RedisCluster` for shards, a `Store` or a `MemoryStore`.
             prefix: Precedes every key. No other executor's prefix may start with it.
             deployment: The only deployment id to accept, as for `Store`.
             hold: How long the work may take without a renewal: 60 s by default, at most the retention.
