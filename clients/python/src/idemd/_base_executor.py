@@ -13,6 +13,7 @@ from ._outcomes import Outcome
 from ._runner import ResolveAbandoned, Runner, run_again
 from ._runtime import Asyncio, Runtime
 from ._task_key import TaskKeys
+from ._tracing import span
 from ._validate import DAY, WEEK, Duration
 
 HOLD_MS_DEFAULT = 60_000
@@ -114,21 +115,27 @@ class BaseExecutor:
     async def _execute(
         self, key: str, work: Callable[..., Any], fingerprint: str | bytes | None, options: CallOptions
     ) -> Outcome[Any]:
-        validate.work(work, may_be_async=self._runtime_class is Asyncio)
-        resolver = self._resolver(options.resumable, options.operation is not None)
+        with span("idem_execute_once") as traced:
+            validate.work(work, may_be_async=self._runtime_class is Asyncio)
+            resolver = self._resolver(options.resumable, options.operation is not None)
+            attempt = self._new_attempt(key, fingerprint, options)
+            traced.outcome = "work"
+            outcome = await self._runner.begin(attempt, key, resolver) or await self._run(attempt, key, work, options)
+            traced.outcome = type(outcome).__name__.lower()
+        self._attempts.count(traced.outcome)
+        return outcome
+
+    def _new_attempt(self, key: str, fingerprint: str | bytes | None, options: CallOptions) -> Attempt:
         storage_key = self._prefix + validate.text("key", key)
         if options.operation and b"#" in storage_key:
             raise ValueError("the key or the prefix of an operation contains #, which is reserved for its steps")
         durations_ms = self._durations_ms(options)
-        attempt = Attempt(storage_key, validate.fingerprint(fingerprint), *durations_ms, fenced=bool(options.operation))
-        runner = self._runner
-        outcome = await runner.begin(attempt, key, resolver)
-        if outcome is None:
-            hold = Hold()
-            if options.operation:
-                run = partial(options.operation(runner, key, attempt, hold)._run, work)
-            else:
-                run = partial(self._attempts.runtime.call, work, hold)
-            outcome = await runner.complete(attempt, await runner.work(attempt, hold, run, self._abort_on_error))
-        self._attempts.count(type(outcome).__name__.lower())
-        return outcome
+        return Attempt(storage_key, validate.fingerprint(fingerprint), *durations_ms, fenced=bool(options.operation))
+
+    async def _run(self, attempt: Attempt, key: str, work: Callable[..., Any], options: CallOptions) -> Outcome[Any]:
+        runner, hold = self._runner, Hold()
+        if options.operation:
+            run = partial(options.operation(runner, key, attempt, hold)._run, work)
+        else:
+            run = partial(self._attempts.runtime.call, work, hold)
+        return await runner.complete(attempt, await runner.work(attempt, hold, run, self._abort_on_error))

@@ -11,7 +11,7 @@ class IdemError(Exception):
     `kind` is the error's name in docs/reference/libraries.md. `step` is the name of the step that failed, if any.
     """
 
-    kind: ClassVar[str]
+    kind: ClassVar[str] = "work"
     step: str | None = None
 
 

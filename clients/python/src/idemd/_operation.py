@@ -16,6 +16,7 @@ from ._hold import Hold
 from ._outcomes import Abandoned, Resolution
 from ._runner import ResolveAbandoned, Runner, run_again, value_of
 from ._runtime import Blocking
+from ._tracing import span
 
 T = TypeVar("T")
 
@@ -73,22 +74,31 @@ class BaseOperation:
     async def _step(
         self, name: str, work: Callable[[], Any], repeatable: bool, resolver: ResolveAbandoned | None
     ) -> Any:
-        runner, hold = self._runner, self._hold
-        with self._ending_on_error(name):
-            attempt = self._new_step(name, work, repeatable, resolver)
-            if outcome := await runner.begin(attempt, self._key, run_again if repeatable else resolver):
-                return value_of(outcome)
+        with span("idem_step") as traced:
+            traced.outcome = "work"
+            with self._ending_on_error(name):
+                attempt = self._new_step(name, work, repeatable, resolver)
+                if outcome := await self._runner.begin(attempt, self._key, run_again if repeatable else resolver):
+                    traced.outcome = "replayed"
+                    return value_of(outcome)
+                try:
+                    self._check_step()
+                except Exception:
+                    await self._runner.attempts.abort(attempt)
+                    raise
             try:
-                self._check_step()
-            except Exception:
-                await runner.attempts.abort(attempt)
+                value = await self._run_step(name, attempt, work, repeatable)
+            except (HoldExpiredError, asyncio.CancelledError) as error:
+                if self._hold.lost:
+                    traced.outcome = "hold_lost"
+                    self._end(name, error if isinstance(error, HoldExpiredError) else self._hold.error())
                 raise
-        try:
-            value = await runner.work(attempt, hold, partial(self._runtime.call, work, hold), repeatable)
-        except (HoldExpiredError, asyncio.CancelledError) as error:
-            if hold.lost:
-                self._end(name, error if isinstance(error, HoldExpiredError) else hold.error())
-            raise
+            traced.outcome = "executed"
+            return value
+
+    async def _run_step(self, name: str, attempt: Attempt, work: Callable[[], Any], repeatable: bool) -> Any:
+        runner, hold = self._runner, self._hold
+        value = await runner.work(attempt, hold, partial(self._runtime.call, work, hold), repeatable)
         with self._ending_on_error(name):
             executed = await runner.complete(attempt, value)
             if not executed.stored:
