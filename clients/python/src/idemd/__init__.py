@@ -16,6 +16,8 @@ from ._errors import (
     HoldExpiredError,
     IdemError,
     InvalidStepError,
+    KeyDestroyedError,
+    KeyUnavailableError,
     NoEffect,
     NotCompleted,
     NotStoredError,
@@ -25,6 +27,7 @@ from ._errors import (
     UnsettledError,
 )
 from ._executor import AsyncExecutor, Executor
+from ._key_ring import FileKeyRing, KeyRing
 from ._memory import MemoryStore
 from ._operation import AsyncOperation, Operation
 from ._outcomes import (
@@ -54,9 +57,13 @@ __all__ = [
     "ConflictError",
     "Executed",
     "Executor",
+    "FileKeyRing",
     "HoldExpiredError",
     "IdemError",
     "InvalidStepError",
+    "KeyDestroyedError",
+    "KeyRing",
+    "KeyUnavailableError",
     "MemoryStore",
     "NoEffect",
     "NotCompleted",

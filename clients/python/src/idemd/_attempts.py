@@ -3,6 +3,7 @@
 * Only a RETRYABLE BEGIN is repeated after a lost reply. No BEGIN follows the ABORT of its owner token.
 * An owner token that is given up after a lost reply gets ABORT.
 * COMPLETE is repeated until the server replies. No ABORT follows it.
+* Results enter and leave this layer as plaintext.
 """
 
 import asyncio
@@ -18,9 +19,10 @@ from time import monotonic
 from typing import TypeAlias
 
 from . import _validate as validate
+from ._encryption import Encryption, EncryptionKey
 from ._errors import StoreError
 from ._memory import MemoryStore
-from ._outcomes import Abandoned, Acquired, Begin, Completed, Pending, Resolution, RunAgain
+from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending, Resolution, RunAgain
 from ._router import ClusterClient
 from ._runtime import Runtime
 from ._settler import Settlement, Settler
@@ -42,6 +44,7 @@ class Attempt:
 
     key: bytes
     fingerprint: bytes
+    """The caller's fingerprint until `begin`, and then the stored one."""
     retention_ms: int
     hold_ms: int
     renew_for_ms: int = 0
@@ -49,6 +52,7 @@ class Attempt:
     step: str | None = None
     check: Callable[[], None] | None = None
     """Raises if the step must no longer begin."""
+    encryption_key: EncryptionKey | None = None
     owner: bytes = b""
     fence: int | None = None
     tries: int = 0
@@ -74,12 +78,14 @@ class Attempts:
         self,
         store: Store | MemoryStore,
         runtime: Runtime,
+        encryption: Encryption,
         settle_for: float,
         on_outcome: Callable[[str], object] | None,
         retry_for: validate.Duration | None,
         wait: validate.Duration,
     ) -> None:
         self.runtime = runtime
+        self._encryption = encryption
         self.settler = Settler(settle_for)
         self.settle_for = settle_for
         self.store = store
@@ -98,8 +104,20 @@ class Attempts:
             logging.getLogger("idemd").exception("The on_outcome callback failed.")
 
     async def begin(self, attempt: Attempt, resolve: Resolver) -> Begin:
-        """Raises `StoreError` or the exception of `resolve`. The work must then not run."""
-        wait = self._wait if attempt.step is None else attempt.hold_ms / 1000
+        """Raises an `IdemError` or the exception of `resolve`. The work must then not run."""
+        if attempt.step is not None:
+            # A step has the encryption key of its operation, and a fingerprint that is already hidden.
+            return await self._begin_and_wait(attempt, resolve, attempt.hold_ms / 1000)
+        plain = attempt.fingerprint
+        attempt.encryption_key = await self._encryption.current(attempt.key)
+        attempt.fingerprint = self._encryption.fingerprint(plain)
+        reply = await self._begin_and_wait(attempt, resolve, self._wait)
+        if isinstance(reply, Conflict) and self._encryption.allow_plaintext and attempt.fingerprint != plain:
+            attempt.fingerprint = plain
+            return await self._begin_and_wait(attempt, resolve, self._wait)
+        return reply
+
+    async def _begin_and_wait(self, attempt: Attempt, resolve: Resolver, wait: float) -> Begin:
         until, pauses = monotonic() + wait, growing_pauses()
         while True:
             reply = await self._begin_or_resolve(attempt, resolve)
@@ -126,6 +144,8 @@ class Attempts:
 
     async def complete(self, attempt: Attempt, result: bytes, *, own_result: bool = True) -> bool:
         """Returns the reply, or raises `StoreError`. After a transient error, the repeats continue."""
+        if attempt.encryption_key:
+            result = attempt.encryption_key.encrypt(attempt.key, attempt.fingerprint, result)
         command = partial(self.store.complete, attempt.key, attempt.fingerprint, attempt.owner, result)
         size_bytes = len(attempt.key) + len(result)
         return await self._settle(Settlement(attempt.key, command, size_bytes, attempt.deadline, own_result=own_result))
@@ -189,6 +209,8 @@ class Attempts:
             elif not isinstance(reply, Abandoned) or reply.owner != attempt.owner:
                 if attempt.unanswered:
                     self._give_back(attempt, self._open_abort(attempt))
+                if isinstance(reply, Completed):
+                    return Completed(await self._encryption.decrypt(attempt.key, attempt.fingerprint, reply.value))
                 return reply
             # The record is this token's, but its hold has ended. Another caller may already be resolving it.
             if attempt.tries == 1:

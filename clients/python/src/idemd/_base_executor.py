@@ -1,5 +1,6 @@
 """The options of an executor, and the rules of a call."""
 
+import os
 from collections.abc import Callable
 from functools import partial
 from typing import Any, ClassVar, NamedTuple
@@ -7,7 +8,9 @@ from typing import Any, ClassVar, NamedTuple
 from . import _validate as validate
 from ._attempts import Attempt, Attempts, StoreLike, open_store
 from ._codec import Codec, Json
+from ._encryption import Encryption
 from ._hold import Hold
+from ._key_ring import KeyRing
 from ._operation import BaseOperation
 from ._outcomes import Outcome
 from ._runner import ResolveAbandoned, Runner, run_again
@@ -50,6 +53,9 @@ class BaseExecutor:
         resolve_abandoned: ResolveAbandoned | None = None,
         resumable: bool = False,
         codec: Codec | None = None,
+        key_ring: KeyRing | None = None,
+        key_file: str | os.PathLike[str] | None = None,
+        allow_plaintext: bool = False,
         on_outcome: Callable[[str], object] | None = None,
     ) -> None:
         """Checks the options and opens no connection. Durations are seconds or a `timedelta`.
@@ -70,6 +76,9 @@ class BaseExecutor:
             resolve_abandoned: Gets the key without the prefix, and finds out whether abandoned work took effect.
             resumable: Promises that all effects are in steps, so a call takes an abandoned operation over.
             codec: Replaces JSON.
+            key_ring: Encrypts results, and hides fingerprints.
+            key_file: The path of a key file, instead of `key_ring`.
+            allow_plaintext: Accepts records from before the key ring.
             on_outcome: Gets `executed`, `replayed`, `pending`, `conflict`, `abandoned` or `aborted`.
         """
         self._prefix = validate.text("prefix", prefix)
@@ -86,7 +95,9 @@ class BaseExecutor:
         self._task_keys = TaskKeys()
         store = open_store(store, deployment)
         settle_for = validate.seconds("settle_for", settle_for)
-        self._attempts = Attempts(store, self._runtime_class(), settle_for, on_outcome, retry_for, wait)
+        runtime = self._runtime_class()
+        encryption = Encryption(runtime, key_ring, key_file, allow_plaintext)
+        self._attempts = Attempts(store, runtime, encryption, settle_for, on_outcome, retry_for, wait)
         self._runner = Runner(self._attempts, codec or Json())
 
     @property

@@ -94,6 +94,18 @@ class UndecodableError(IdemError):
     kind = "undecodable"
 
 
+class KeyDestroyedError(IdemError):
+    """The encryption key no longer exists, and the work did not run. A `KeyRing` raises this error too."""
+
+    kind = "key_destroyed"
+
+
+class KeyUnavailableError(NotCompleted):
+    """The key ring failed, or does not know the encryption key yet. The work did not run."""
+
+    kind = "key_unavailable"
+
+
 class NoEffect(Exception):
     """Work raises this error when it certainly had no effect. The executor frees the key of that step or call."""
 

@@ -126,6 +126,7 @@ class BaseOperation:
             renew_for_ms=parent.renew_for_ms,
             step=name,
             check=self._check_step,
+            encryption_key=parent.encryption_key,
         )
         # `setdefault` lets only one of several threads win.
         if self._steps.setdefault(name, attempt) is not attempt:

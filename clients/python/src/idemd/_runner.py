@@ -98,8 +98,9 @@ class Runner:
         try:
             result = self._codec.dumps(value)
             result = result.encode() if isinstance(result, str) else result
-            if len(result) > RESULT_BYTES_MAX:
-                raise ValueError(f"it has {len(result)} bytes, expected at most {RESULT_BYTES_MAX}")
+            max_bytes = RESULT_BYTES_MAX - (attempt.encryption_key.overhead_bytes if attempt.encryption_key else 0)
+            if len(result) > max_bytes:
+                raise ValueError(f"it has {len(result)} bytes, expected at most {max_bytes}")
             return result, self._codec.loads(result)
         except Exception as error:
             raise NotStoredError(f"the work ran, but its value cannot be stored: {error}", value) from error

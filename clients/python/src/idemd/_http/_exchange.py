@@ -10,7 +10,7 @@ from time import monotonic
 from typing import Any
 
 from .._attempts import Attempt
-from .._errors import NotCompleted, StoreError
+from .._errors import KeyDestroyedError, NotCompleted, StoreError, UndecodableError
 from .._hold import Hold
 from .._outcomes import Abandoned, Acquired, Completed, Conflict, Pending, Resolution
 from ._keys import FIELD_BYTES_MAX, OPERATION, OperationKey, Principal, hash_fields, storage_key
@@ -72,6 +72,9 @@ class Exchange:
                     return self.problem(Problem.REUSED)
         except ProblemError as error:
             return self.problem(error.problem)
+        except (KeyDestroyedError, UndecodableError) as error:
+            log.warning("Replying 500: %s", error)
+            return self.problem(Problem.ENVELOPE_MALFORMED)
         except NotCompleted as error:
             log.warning("Replying 503: %s", error)
             return self.problem(Problem.STORE_UNAVAILABLE)

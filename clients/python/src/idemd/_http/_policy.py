@@ -1,5 +1,6 @@
 """The options of covered routes, and the state that their requests share."""
 
+import os
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
@@ -7,6 +8,8 @@ from typing import Any, ClassVar, Literal, TypeAlias, TypeVar
 
 from .. import _validate as validate
 from .._attempts import Attempts, StoreLike, open_store
+from .._encryption import Encryption
+from .._key_ring import KeyRing
 from .._outcomes import Abandoned, Resolution
 from .._runtime import Blocking, Runtime
 from ._keys import FIELD_BYTES_MAX, Principal
@@ -46,6 +49,9 @@ class BasePolicy:
     retry_for: validate.Duration | None = None
     wait: validate.Duration = 0
     resolve_abandoned: Callable[[Any, Abandoned], MaybeAwaitable[Resolution[Any]]] | None = None
+    key_ring: KeyRing | None = field(default=None, repr=False)
+    key_file: str | os.PathLike[str] | None = None
+    allow_plaintext: bool = False
     max_request_bytes: int = 64 * 1024
     max_response_bytes: int = 64 * 1024
     store_status: Callable[[int], bool] | None = None
@@ -67,9 +73,9 @@ class BasePolicy:
         self._retention_ms = validate.retention_ms(self.retention, validate.max_retention_ms(self.max_retention))
         self._hold_ms = validate.hold_ms(self.hold, 2 * timeout_ms + 60_000, self._retention_ms)
         store = open_store(self.store, self.deployment)
-        self._attempts = Attempts(
-            store, self._runtime_class(), self._timeout, self.on_outcome, self.retry_for, self.wait
-        )
+        runtime = self._runtime_class()
+        encryption = Encryption(runtime, self.key_ring, self.key_file, self.allow_plaintext)
+        self._attempts = Attempts(store, runtime, encryption, self._timeout, self.on_outcome, self.retry_for, self.wait)
         self._released = {status for status in range(200, 600) if not self._stores(status)}
         self._marker = (self.replay_header or "").lower().encode()
         self._extra_names = [name.lower().encode() for name in self.replay_headers]
