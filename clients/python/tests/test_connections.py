@@ -15,7 +15,7 @@ import pytest
 import redis
 from support import LONG, PATIENCE, ROOT, VECTORS, Awaited, Server, example, free_port, lose_reply, never, until
 
-from idemd import Executed, Executor, Store, StoreError
+from idemd import Executed, Executor, Store, StoreError, _store
 
 
 def test_construction_checks_the_options_without_connecting():
@@ -68,6 +68,21 @@ def test_connection_errors_name_the_address(proxy, server):
             Executor(store, prefix="t:", retry_for=0).run_once("k", never)
         for url in [store] if isinstance(store, str) else store:
             assert f"127.0.0.1:{url.rpartition(':')[2]}: " in str(raised.value)
+
+
+def test_a_paused_node_does_not_delay_the_search(cluster, monkeypatch):
+    """A search that waited for the paused node would outlast the test."""
+    monkeypatch.setattr(_store, "LOOKUP_TIMEOUT", 10 * PATIENCE)
+
+    def primary():
+        infos = [node.redis.info() for node in cluster]
+        whole = all(info.get("cluster_state") == "ok" for info in infos)
+        return [node for node, info in zip(cluster, infos, strict=True) if whole and info["role"] == "master"]
+
+    [paused] = until(primary, redis.RedisError)
+    paused.process.send_signal(signal.SIGSTOP)
+    store = Store([node.url for node in sorted(cluster, key=lambda node: node is not paused)], cluster_name="shop")
+    assert Executor(store, prefix="t:", retry_for=PATIENCE).run_once("k", lambda: 1) == 1
 
 
 def test_callers_see_no_error_during_failovers(cluster):

@@ -1,6 +1,7 @@
-"""Runs the server's contract cases through `Store`.
+"""Runs the server's contract cases through `Store` and `MemoryStore`.
 
-Other commands go through redis-py, only for their effect. Cases with transactions do not apply.
+Other commands go through redis-py, only for their effect. `MemoryStore` skips the cases that need such an effect.
+Cases with transactions do not apply.
 """
 
 import re
@@ -11,17 +12,19 @@ import pytest
 import redis
 from support import LONG, ROOT, until
 
-from idemd import Abandoned, Completed, Store, StoreError
+from idemd import Abandoned, Acquired, Completed, MemoryStore, Store, StoreError
 
 TOKEN = re.compile(r'"([^"]*)"(?:\*(\d+))?|([^\s,]+)')
+FILES = ["abort", "begin", "complete", "errors", "extend", "fence", "hold", "restart", "results", "retryable"]
+EFFECT = re.compile(r"> (SET|HSET|DEL|PERSIST|PEXPIRE|SELECT|IDEM .* TTL) ", re.IGNORECASE)
 
 
-def cases():
-    for name in ["abort", "begin", "complete", "errors", "hold", "restart", "results", "retryable"]:
-        for case in (ROOT / f"protocol/testdata/contract/{name}.case").read_text().split("\n== ")[1:]:
+def cases(*, with_effects):
+    for path in sorted(each for each in ROOT.glob("protocol/testdata/contract/*.case") if each.stem in FILES):
+        for case in path.read_text().split("\n== ")[1:]:
             title, *lines = case.splitlines()
-            if "> MULTI" not in lines:
-                yield pytest.param([line for line in lines if line and line[0] != "#"], id=f"{name}: {title}")
+            if "> MULTI" not in lines and (with_effects or not EFFECT.search(case)):
+                yield pytest.param([line for line in lines if line and line[0] != "#"], id=f"{path.stem}: {title}")
 
 
 def tokens(text):
@@ -31,22 +34,36 @@ def tokens(text):
     ]
 
 
-def send(store, plain, command):
-    match command:
-        case [b"IDEM", key, b"BEGIN", fingerprint, owner, ttl]:
-            return store.begin(key, fingerprint, owner, ttl)
-        case [b"IDEM", key, b"BEGIN", fingerprint, owner, ttl, b"HOLD", hold]:
-            return store.begin(key, fingerprint, owner, ttl, hold)
-        case [b"IDEM", key, b"BEGIN", fingerprint, owner, ttl, b"RETRYABLE"]:
-            return store.begin(key, fingerprint, owner, ttl, retryable=True)
-        case [b"IDEM", key, b"BEGIN", fingerprint, owner, ttl, b"HOLD", hold, b"RETRYABLE"]:
-            return store.begin(key, fingerprint, owner, ttl, hold, retryable=True)
-        case [b"IDEM", key, b"COMPLETE", fingerprint, owner, result]:
+def number(text):
+    """An invalid integer stays text, so that the store rejects it."""
+    return int(text) if re.fullmatch(rb"-?[1-9]\d*|0", text) else text
+
+
+def begin_options(words):
+    """Returns `None` for words that the method `begin` cannot express."""
+    options, words = {}, iter(words)
+    for word in (each.decode().lower() for each in words):
+        name, value = ("hold_ms", next(words, None)) if word == "hold" else (word, True)
+        if word not in ("hold", "retryable", "fence") or name in options or value is None:
+            return None
+        options[name] = number(value) if word == "hold" else value
+    return options
+
+
+def send(store, command):
+    """Returns `None` if the store has no method for the command."""
+    if command[0].upper() != b"IDEM" or len(command) < 5:
+        return None
+    _, key, action, fingerprint, owner, *rest = command
+    match action.upper(), *rest:
+        case b"BEGIN", ttl, *words if (options := begin_options(words)) is not None:
+            return store.begin(key, fingerprint, owner, number(ttl), **options)
+        case b"COMPLETE", result:
             return store.complete(key, fingerprint, owner, result)
-        case [b"IDEM", key, b"ABORT", fingerprint, owner]:
+        case (b"ABORT",):
             return store.abort(key, fingerprint, owner)
-    with suppress(redis.ResponseError):
-        plain.execute_command(*command)
+        case b"EXTEND", b"HOLD", hold:
+            return store.extend(key, fingerprint, owner, number(hold))
 
 
 def check(reply, pattern):
@@ -63,33 +80,56 @@ def check(reply, pattern):
         case Abandoned(owner, since):
             since_ms = b"%d" % round(since.timestamp() * 1000)
             assert tokens(pattern[1:-1]) in ([b"abandoned", owner, b"any"], [b"abandoned", owner, since_ms])
+        case Acquired(int()):
+            assert pattern == '["acquired", any]'
         case _:
             assert pattern == f'["{type(reply).__name__.lower()}"]'
 
 
-@pytest.mark.parametrize("protocol", [2, 3] if LONG else [2])
-@pytest.mark.parametrize("lines", list(cases()))
-def test_case(server, lines, protocol):
-    def select(db):
-        return Store(server.url, db=db, protocol=protocol, decode_responses=True, timeout=60)
-
-    store, replies = select(0), defaultdict(deque)
+def run(lines, open_store, *, plain, restart, wait_for_expiry):
+    store, replies = open_store(0), defaultdict(deque)
     for line in lines:
         word, _, rest = line.partition(" ")
         if word == "restart":
-            server.stop()
-            server.start()
-            store = select(0)
+            restart()
+            store = open_store(0)
         elif word == "until-expired":
-            until(lambda key=rest: not server.redis.exists(key))
+            wait_for_expiry(rest)
         elif word.endswith("<"):
             check(replies[word[:-1]].popleft(), rest)
         elif rest.startswith("SELECT"):
-            store = select(int(rest.split()[1]))
+            store = open_store(int(rest.split()[1]))
             replies[word[:-1]].append(None)
         else:
             assert word.endswith(">")
             try:
-                replies[word[:-1]].append(send(store, server.redis, tokens(rest)))
+                reply = send(store, tokens(rest))
             except StoreError as error:
-                replies[word[:-1]].append(error)
+                reply = error
+            if reply is None:
+                with suppress(redis.ResponseError):
+                    plain(*tokens(rest))
+            replies[word[:-1]].append(reply)
+
+
+@pytest.mark.parametrize("protocol", [2, 3] if LONG else [2])
+@pytest.mark.parametrize("lines", list(cases(with_effects=True)))
+def test_store(server, lines, protocol):
+    run(
+        lines,
+        lambda db: Store(server.url, db=db, protocol=protocol, decode_responses=True, timeout=60),
+        plain=server.redis.execute_command,
+        restart=lambda: server.stop() or server.start(),
+        wait_for_expiry=lambda key: until(lambda: not server.redis.exists(key)),
+    )
+
+
+@pytest.mark.parametrize("lines", list(cases(with_effects=False)))
+def test_memory_store(lines):
+    store = MemoryStore()
+
+    def advance(key):
+        while key.encode() in store._records:
+            store.advance(0.001)
+
+    run(lines, lambda _: store, plain=lambda *_: None, restart=lambda: None, wait_for_expiry=advance)

@@ -7,6 +7,7 @@ import shutil
 import signal
 import sys
 import time
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -169,6 +170,48 @@ def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
     assert [job.return_value() for job in jobs] == [None, {"cents": 5}, {"cents": 5}]
     assert [job.get_status() for job in [jobs[0], *permanent]] == ["scheduled", "failed", "failed"]
     assert charges() == ["a", "unstorable"]
+
+
+@pytest.mark.parametrize("queue", ["celery", "rq"])
+def test_a_queue_renews_and_resumes_an_operation(server, redis_url, spawn, charges, tmp_path, queue):
+    """The first child dies between two steps, after it has renewed its hold."""
+    code = f"""
+import celery, idemd, os, redis, shop, time
+app = celery.Celery(broker={redis_url!r})
+once = idemd.Executor({server.url!r}, prefix="t:")
+
+@once.task("{{order}}", hold=3, renew_for=600, resumable=True, operation=True)
+def pay(operation, order):
+    operation.step("charge", lambda: shop.charge(order))
+    if not os.path.exists("died"):
+        hold_until = lambda: redis.from_url({server.url!r}, protocol=2).execute_command("IDEM", "t:a", "INSPECT")[-1]
+        first = hold_until()
+        while hold_until() == first:
+            time.sleep(0.05)
+        open("died", "w").close()
+        os._exit(1)
+    operation.step("receipt", lambda: shop.charge("receipt"))
+
+task = app.task(name="pay")(pay)
+"""
+    (tmp_path / "payments.py").write_text(code)
+    module = runpy.run_path(str(tmp_path / "payments.py"), run_name="payments")
+    if queue == "celery":
+        spawn(
+            sys.executable, "-m", "celery", "-A", "payments", "worker", "-c", 1, "--without-mingle", "--without-gossip"
+        )
+        enqueue = module["task"].delay
+        with pytest.raises(TypeError, match="positional argument"):
+            enqueue("a", "b")
+    else:
+        spawn(sys.executable, "-m", "rq.cli", "worker", "--url", redis_url)
+        enqueue = partial(rq.Queue(connection=redis.from_url(redis_url)).enqueue, module["pay"])
+    enqueue("a")
+    until((tmp_path / "died").exists)
+    server.abandon("t:a")
+    enqueue("a")
+    until(lambda: server.state("t:a") == "completed")
+    assert charges() == ["a", "receipt"]
 
 
 def test_uvicorn(server, proxy, spawn, charges, tmp_path):

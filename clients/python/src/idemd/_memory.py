@@ -118,4 +118,4 @@ def _check_tokens(fingerprint: bytes, owner: bytes) -> None:
 
 def _check_time(name: str, ms: int, max_ms: int) -> None:
     if not (isinstance(ms, int) and 1 <= ms <= max_ms):
-        raise StoreError(f"value is not an integer or out of range: {name} must be 1 to {max_ms}", transient=False)
+        raise StoreError(f"value is not an integer or out of range: {name} is 1 to {max_ms}", transient=False)

@@ -1,0 +1,215 @@
+"""What Python adds to operations: threads, tasks, cancellation, signatures and spans."""
+
+import asyncio
+import inspect
+import pickle
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
+
+import celery
+import pytest
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from support import PATIENCE, example, fail, never, until
+
+import idemd
+from idemd import AsyncExecutor, Executor, MemoryStore, Pending
+
+
+class Watched(MemoryStore):
+    """Lists the keys of EXTEND. Until `release`, the COMPLETE of `t:stuck` occupies the settler."""
+
+    def __init__(self):
+        super().__init__()
+        self.extended, self.release = [], threading.Event()
+
+    def extend(self, key, *args):
+        self.extended.append(key)
+        return super().extend(key, *args)
+
+    def complete(self, key, *args):
+        if key == b"t:stuck" and not self.release.is_set():
+            if threading.current_thread().name == "idemd-settler":
+                self.release.wait(PATIENCE)
+            raise idemd.StoreError("refused")
+        return super().complete(key, *args)
+
+
+def test_the_examples_of_the_manual():
+    exec(example("test_charge.py", ""), {})
+    store, effects = MemoryStore(), []
+    module = {"store": store, "bank": SimpleNamespace(authorize=lambda _, key: effects.append(key) or "auth")}
+    module["ledger"] = SimpleNamespace(post=lambda *_, fence: effects.append(fence))
+    module["mail"] = SimpleNamespace(send=lambda _: fail(idemd.NoEffect))
+    exec(example("payment.py", "URL").replace('"URL"', "store"), module)
+    with pytest.raises(idemd.AbortedError, match="step 'receipt'"):
+        module["pay"]({"id": "a"})
+    store.advance(30)
+    module["mail"].send = effects.append
+    assert (module["pay"]({"id": "a"}), len(effects)) == ("auth", 3)
+    store.advance(86_400)
+    assert (module["pay"]({"id": "a"}), len(effects)) == ("auth", 6)
+
+
+def test_a_call_without_renewal_starts_no_thread(server, monkeypatch):
+    monkeypatch.setattr(threading.Thread, "start", never)
+    once = Executor(server.url, prefix="t:")
+    assert once.run_once("a", lambda: 1) == once.run_operation("b", lambda op: op.step("s", lambda: 1)) == 1
+
+
+def test_renewal_does_not_need_the_settler_and_its_thread_ends():
+    store = Watched()
+    once = Executor(store, prefix="t:", settle_for=0.001)
+    with pytest.raises(idemd.UnsettledError):
+        once.run_once("stuck", int)
+    once.run_once("k", lambda: bool(until(lambda: store.extended)), hold=3, renew_for=600)
+    store.release.set()
+    until(lambda: all(each.name != "idemd-renewal" for each in threading.enumerate()))
+
+
+def test_threads_cannot_share_a_step_name():
+    runs = []
+
+    def work(op):
+        with ThreadPoolExecutor(8) as pool:
+            for _ in range(8):
+                pool.submit(op.step, "s", lambda: runs.append(1))
+
+    with pytest.raises(idemd.InvalidStepError, match="used the name"):
+        Executor(MemoryStore(), prefix="t:").run_operation("k", work)
+    assert len(runs) <= 1
+
+
+def test_an_operation_ends_with_its_work():
+    once, kept = Executor(MemoryStore(), prefix="t:"), []
+    once.run_operation("k", kept.append)
+    with pytest.raises(ValueError, match="the call has ended"):
+        kept[0].step("late", never)
+
+
+@pytest.mark.parametrize(
+    ("step", "kind"),
+    [
+        (lambda op: op.step("s", asyncio.sleep), "invalid"),
+        (lambda op: op.step("s", never, repeatable=True, resolve_abandoned=never), "invalid"),
+        (lambda op: op.step("s", object), "unstorable"),
+        (lambda op: op.step("outer", lambda: op.step("s", lambda: fail(idemd.NoEffect))), "no_effect"),
+    ],
+)
+def test_the_error_of_a_step_survives_pickle(step, kind):
+    once = Executor(MemoryStore(), prefix="t:")
+    with pytest.raises(idemd.IdemError) as raised:
+        once.run_operation("k", step)
+    error = pickle.loads(pickle.dumps(raised.value))
+    assert (error.kind, error.step, str(error).count("step 's'")) == (kind, "s", 1)
+    assert once.execute_once("k", never) == Pending()
+
+
+def test_a_resolver_cannot_abort_the_operation_around_it():
+    store = MemoryStore()
+    once = Executor(store, prefix="t:", resumable=True)
+    with pytest.raises(ZeroDivisionError):
+        once.run_operation("k", lambda op: op.step("s", lambda: 1 / 0))
+    store.advance(60)
+    with pytest.raises(TypeError, match="return RunAgain"):
+        once.run_operation("k", lambda op: op.step("s", never, resolve_abandoned=lambda *_: fail(idemd.NoEffect)))
+    assert once.execute_operation("k", never) == Pending()
+
+
+def test_a_lost_hold_cancels_the_steps_of_other_tasks():
+    store, tasks = MemoryStore(), []
+
+    async def hang():
+        store.advance(3)
+        await asyncio.Event().wait()
+
+    async def work(op):
+        tasks.append(asyncio.create_task(op.step("s", hang)))
+        await asyncio.Event().wait()
+
+    async def main():
+        with pytest.raises(idemd.HoldExpiredError):
+            await AsyncExecutor(store, prefix="t:", hold=3, renew_for=600).run_operation("k", work)
+        with pytest.raises(idemd.HoldExpiredError, match="step 's'"):
+            await asyncio.wait_for(tasks[0], PATIENCE)
+        await asyncio.sleep(0)
+        assert (asyncio.current_task().cancelling(), len(asyncio.all_tasks())) == (0, 1)
+
+    asyncio.run(main())
+
+
+def test_cancelling_a_call_ends_its_renewal_and_aborts_a_repeatable_step():
+    store = MemoryStore()
+
+    async def cancel():
+        asyncio.current_task().cancel()
+        await asyncio.sleep(PATIENCE)
+
+    async def main():
+        once = AsyncExecutor(store, prefix="t:", renew_for=600)
+        with pytest.raises(asyncio.CancelledError):
+            await asyncio.create_task(once.run_operation("k", lambda op: op.step("s", cancel, repeatable=True)))
+        assert await once.idle(PATIENCE)
+        assert (len(asyncio.all_tasks()), list(store._records)) == (1, [b"t:k"])
+
+    asyncio.run(main())
+
+
+def test_the_queue_does_not_see_the_operation():
+    once = Executor(MemoryStore(), prefix="t:")
+
+    @celery.Celery(set_as_current=False).task(bind=True)
+    @once.task("{order}", operation=True)
+    def pay(op, self, order, cents=5):
+        return [op.key, self.name.endswith("pay"), cents]
+
+    assert (pay("a"), str(inspect.signature(pay.run))) == (["a", True, 5], "(order, cents=5)")
+    with pytest.raises(TypeError, match="first parameter"):
+        once.task("b{order}", operation=True)(lambda *, order: 1)
+    with pytest.raises(ValueError, match="operation=True"):
+        once.task("c{order}", resumable=True)
+
+
+def test_spans_have_only_an_outcome():
+    exporter, provider = InMemorySpanExporter(), TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    trace.set_tracer_provider(provider)
+    store = MemoryStore()
+
+    async def work(op):
+        await op.step("secret", lambda: asyncio.sleep(0, "secret"))
+        await op.step("secret2", lambda: fail(ValueError("secret")))
+
+    with pytest.raises(ValueError):
+        asyncio.run(AsyncExecutor(store, prefix="t:").run_operation("secret", work))
+    once = Executor(store, prefix="t:", resumable=True)
+    assert once.execute_operation("secret", never) == Pending()
+    store.advance(60)
+    with pytest.raises(idemd.AbandonedError):
+        once.run_operation("secret", lambda op: [op.step(name, never) for name in ("secret", "secret2")])
+    with pytest.raises(ValueError):
+        once.run_operation("", never)
+    spans = exporter.get_finished_spans()
+    exporter.shutdown()
+    calls = {each.context.span_id: each for each in spans if each.name == "idem_execute_once"}
+    steps = [each for each in spans if each.name == "idem_step" and each.parent.span_id in calls]
+    assert [each.attributes["outcome"] for each in calls.values()] == ["work", "pending", "abandoned", "invalid"]
+    assert [each.attributes["outcome"] for each in steps] == ["executed", "work", "replayed", "abandoned"]
+    assert not any("secret" in each.to_json() for each in spans)
+
+
+def test_the_optional_packages_are_optional(spawn):
+    code = """
+import sys, types
+sys.modules.update(opentelemetry=None, cryptography=None)
+import idemd, pytest
+assert idemd.Executor(idemd.MemoryStore(), prefix="t:").run_operation("k", lambda op: op.step("s", int)) == 0
+ring = types.SimpleNamespace(fingerprint_secret=bytes(32), current=print, lookup=print)
+with pytest.raises(ImportError, match="install idemd.encryption"):
+    idemd.Executor(idemd.MemoryStore(), prefix="t:", key_ring=ring)
+"""
+    assert spawn(sys.executable, "-c", code).wait(PATIENCE) == 0
