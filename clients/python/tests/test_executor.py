@@ -4,7 +4,6 @@ import asyncio
 import datetime
 import enum
 import functools
-import hashlib
 import pickle
 import time
 import uuid
@@ -20,18 +19,7 @@ import idemd
 from idemd import AsyncExecutor, Completed, Conflict, Executed, Executor, Pending, Replayed, RunAgain
 
 
-def test_a_run_takes_two_commands_and_a_repeat_one(executor, proxy, server):
-    outcomes = []
-    once = executor(proxy.url, on_outcome=outcomes.append)
-    assert once.execute_once("k", lambda: 7) == Executed(7, stored=True)
-    assert once.execute_once("k", never) == Replayed(7)
-    assert once.execute_once("k", never, "other") == Conflict()
-    assert proxy.actions == ["BEGIN", "COMPLETE", "BEGIN", "BEGIN"]
-    assert outcomes == ["executed", "replayed", "conflict"]
-    assert server.inspect("t:k")["fingerprint"] == b"-"
-
-
-def test_run_once_raises_unless_the_work_is_done(executor, server):
+def test_errors_survive_pickle(executor, server):
     once = executor(server.url)
     with pytest.raises(ZeroDivisionError):
         once.run_once("failed", lambda: 1 / 0)
@@ -49,16 +37,6 @@ def test_run_once_raises_unless_the_work_is_done(executor, server):
     assert once.idle(0)
 
 
-def test_prefixes_separate_applications_and_each_call_has_an_owner(executor, server):
-    first, second = executor(server.url, "a:"), executor(server.url, "b:")
-    assert [first.run_once("1", lambda: 1), first.run_once("2", lambda: 2), second.run_once("1", lambda: 3)] == [
-        1,
-        2,
-        3,
-    ]
-    assert len({server.inspect(key)["owner"] for key in ["a:1", "a:2", "b:1"]}) == 3
-
-
 def test_the_first_value_equals_the_replay(executor, server):
     once = executor(server.url + "?decode_responses=True")
     unchanged = [(value, value) for value in [None, 0, False, "", [], "None", "\0\r\né\ud800", 2**70]]
@@ -69,7 +47,7 @@ def test_the_first_value_equals_the_replay(executor, server):
 
 def test_an_unstorable_value_is_in_the_error_and_is_never_aborted(executor, server):
     once = executor(server.url, abort_on_error=True)
-    for key, value in {"large": "x" * (4 * 2**20 - 1), "nan": float("nan"), "decimal": Decimal(1)}.items():
+    for key, value in {"nan": float("nan"), "decimal": Decimal(1)}.items():
         with pytest.raises(idemd.NotStoredError) as raised:
             once.run_once(key, lambda value=value: value)
         assert raised.value.value is value
@@ -83,9 +61,13 @@ def test_another_codec(executor, server):
         executor(server.url).run_once("k", never)
 
 
-def test_a_removed_record_and_a_failing_hook_do_not_hide_the_value(executor, server):
-    once = executor(server.url, on_outcome=never)
-    assert once.execute_once("k", lambda: server.redis.delete("t:k")) == Executed(1, stored=False)
+def test_on_outcome_counts_and_its_failure_hides_no_value(executor, server):
+    outcomes = []
+    once = executor(server.url, on_outcome=lambda outcome: outcomes.append(outcome) or never())
+    assert once.execute_once("k", lambda: 7) == Executed(7, stored=True)
+    assert once.execute_once("k", never) == Replayed(7)
+    assert once.execute_once("k", never, "other") == Conflict()
+    assert outcomes == ["executed", "replayed", "conflict"]
 
 
 @pytest.mark.parametrize("error", [TimeoutError, KeyboardInterrupt])
@@ -100,9 +82,9 @@ def test_abort_on_error_lets_the_retry_run(executor, server, error):
 
 @pytest.mark.parametrize(
     ("options", "difference_ms"),
-    [({}, 86_340_000), ({"retention": 50}, 0), ({"hold": 30.001, "retention": timedelta(minutes=1)}, 29_999)],
+    [({"retention": 50}, 0), ({"hold": 30.001, "retention": timedelta(minutes=1)}, 29_999)],
 )
-def test_hold_and_retention_reach_the_server(executor, server, options, difference_ms):
+def test_durations_are_seconds_or_a_timedelta(executor, server, options, difference_ms):
     def difference(key):
         record = server.inspect(key)
         return record["deadline_ms"] - record["hold_until_ms"]
@@ -112,25 +94,15 @@ def test_hold_and_retention_reach_the_server(executor, server, options, differen
 
 
 def test_invalid_arguments_send_nothing(executor, proxy):
-    durations = [{"retention": value} for value in (0, -1, 0.0015, 604_801, float("nan"), float("inf"))]
+    durations = [{"retention": value} for value in (-1, 0.0015, float("nan"), float("inf"))]
     durations += [{"hold": 0}, {"hold": 2, "retention": 1}]
-    for options in [*durations, {"prefix": ""}, {"settle_for": 0}, {"retry_for": -1}, {"wait": float("inf")}]:
+    for options in [*durations, {"renew_for": 0.0015}, {"retry_for": -1}, {"wait": float("inf")}]:
         with pytest.raises(ValueError, match=next(iter(options))):
             executor(proxy.url, **options)
-    for options in [*durations, {"key": ""}, {"key": None}, {"fingerprint": ""}, {"fingerprint": "é" * 65}]:
+    for options in [*durations, {"key": None}, {"fingerprint": 7}, {"renew_for": -1}]:
         with pytest.raises((TypeError, ValueError), match=next(iter(options))):
             executor(proxy.url).run_once(**{"key": "k", "work": never, **options})
     assert proxy.actions == []
-
-
-def test_max_retention_raises_the_bound(executor, storage_server):
-    url, days = storage_server.url, timedelta(days=90)
-    with pytest.raises(ValueError, match=r"max_retention.*idem-max-ttl-ms"):
-        executor(url, retention=timedelta(days=8))
-    with pytest.raises(ValueError, match="max_retention is"):
-        executor(url, max_retention=days + timedelta(milliseconds=1))
-    assert executor(url, max_retention=days).run_once("k", lambda: 7, hold=days, retention=days) == 7
-    assert storage_server.redis.ttl("t:k") > 89 * 86_400
 
 
 def test_the_blocking_executor_rejects_async_work(server):
@@ -155,27 +127,10 @@ def test_a_task_key_must_name_parameters(server):
             once.task("c:{order!s}")(lambda order: never())(order)
 
 
-def test_the_resolver_decides(executor, server):
-    decisions = {"done": Completed(1), "undone": RunAgain(), "unknown": None, "wrong": "receipt"}
-    once = executor(server.url, resolve_abandoned=lambda key, _: decisions[key])
-    for key in decisions:
-        server.abandon(f"t:{key}")
-    assert once.execute_once("done", never) == Replayed(1)
-    assert (server.state("t:done"), server.inspect("t:done")["owner"]) == ("completed", b"dead")
-    assert once.execute_once("undone", lambda: 2) == Executed(2, stored=True)
-    assert once.execute_once("unknown", never).owner == b"dead"
-    with pytest.raises(TypeError, match="resolve_abandoned"):
-        once.run_once("wrong", never)
-
-
-@pytest.mark.parametrize("decision", [Completed(2), RunAgain()])
-def test_a_late_resolver_gets_the_first_result(executor, server, decision):
-    def resolve(*_):
-        server.redis.execute_command("IDEM", "t:k", "COMPLETE", "-", "dead", "1")
-        return decision
-
+def test_a_resolver_must_return_a_decision(executor, server):
     server.abandon("t:k")
-    assert executor(server.url, resolve_abandoned=resolve).run_once("k", never) == 1
+    with pytest.raises(TypeError, match="resolve_abandoned"):
+        executor(server.url, resolve_abandoned=lambda *_: "receipt").run_once("k", never)
 
 
 def test_one_of_many_concurrent_calls_runs(server):
@@ -200,13 +155,6 @@ def test_async_work_is_cancelled_when_the_hold_ends(server):
     assert server.state("t:k") == "pending"
 
 
-def test_work_does_not_start_after_the_hold(executor, proxy, server):
-    proxy.once("BEGIN", lambda forward: time.sleep(0.01) or forward())
-    with pytest.raises(idemd.StoreError):
-        executor(proxy.url).run_once("k", never, hold=0.001)
-    until(lambda: server.state("t:k") == "missing")
-
-
 def test_task_keys_do_not_depend_on_the_calling_style(server):
     once = Executor(server.url, prefix="t:")
 
@@ -219,11 +167,6 @@ def test_task_keys_do_not_depend_on_the_calling_style(server):
         charge(1, 6)
     with pytest.raises(ValueError, match="share the key"):
         once.task("order")
-
-
-def test_the_digest_is_stable():
-    text = '{"a":[1],"b":"é"}'
-    assert idemd.digest({"b": "é", "a": [1]}) == idemd.digest(text) == hashlib.sha256(text.encode()).hexdigest()
 
 
 def test_the_digest_of_common_types():

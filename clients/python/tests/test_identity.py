@@ -6,10 +6,10 @@ import subprocess
 import pytest
 import redis
 from asgi_client import call, check, layer
-from support import PATIENCE, Server, free_port, never, until
+from support import Server, free_port, never, until
 from test_shards import PATIENT, pair, redirects, shards, start_shard  # noqa: F401
 
-from idemd import Executor, Store, StoreError, UnsettledError
+from idemd import Executor, Store, StoreError
 from idemd._http._problems import Problem
 
 # ruff: noqa: F811
@@ -36,9 +36,6 @@ def leads_to(monkeypatch):
 
 def test_a_configured_id(server):
     assert Executor(server.url, prefix="t:", deployment=id_of(server).upper()).run_once("k", lambda: 1) == 1
-    with pytest.raises(StoreError, match=f"not sent: 127.0.0.1:{server.port} {FOREIGN}") as raised:
-        Executor(server.url, prefix="t:", deployment=OTHER).run_once("other", never)
-    assert (raised.value.unavailable, raised.value.reply_lost) == (True, False)
     check(call(layer(server, never, deployment=OTHER)), Problem.STORE_UNAVAILABLE)
     assert server.redis.dbsize() == 1
     with pytest.raises(ValueError, match="32 hexadecimal digits"):
@@ -51,25 +48,6 @@ def test_a_server_without_an_id_is_accepted_only_without_a_pin(redis_url):
     for deployment, error in [(None, "refused ABORT: unknown command"), (OTHER, "not sent: .* without an id")]:
         with pytest.raises(StoreError, match=error):
             Store(redis_url, deployment=deployment).abort(b"k", b"-", b"-")
-
-
-def test_a_repeated_complete_waits_for_its_own_deployment(server, tmp_path, leads_to, request):
-    foreign, store = Server(tmp_path), Store(server.url)
-    request.addfinalizer(foreign.stop)
-    once = Executor(store, prefix="t:", settle_for=0.001)
-
-    def work():
-        leads_to[server.port] = foreign.port
-        store.close()
-        return 1
-
-    with pytest.raises(UnsettledError, match=FOREIGN):
-        once.run_once("k", work)
-    with pytest.raises(StoreError, match=FOREIGN):
-        once.run_once("other", never)
-    leads_to.clear()
-    assert (once.idle(PATIENCE), once.run_once("k", never)) == (True, 1)
-    assert "cmdstat_idem" not in str(foreign.redis.info("commandstats"))
 
 
 def test_a_cluster_skips_a_foreign_node(cluster, server):

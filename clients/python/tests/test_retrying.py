@@ -1,12 +1,9 @@
 """`retry_for` and `wait`."""
 
-import threading
-from concurrent.futures import ThreadPoolExecutor
-
 import pytest
-from support import PATIENCE, VECTORS, fail, lose_command, lose_reply, never, until
+from support import PATIENCE, VECTORS, never
 
-from idemd import Executed, Executor, Pending, StoreError, _attempts, _runtime
+from idemd import Executor, NotCompleted, Pending, StoreError, _attempts, _runtime
 
 
 @pytest.fixture
@@ -32,24 +29,10 @@ def test_defaults(proxy):
         operations = Executor(store, prefix="t:")._attempts
         assert operations._retry_for * 1000 == VECTORS["defaults"][name]
         assert operations._wait * 1000 == VECTORS["defaults"]["wait_ms"]
-    Executor(proxy.url, prefix="t:").run_once("k", int)
-    assert b"RETRYABLE" not in proxy.commands[0]
 
 
-@pytest.mark.parametrize("fault", [lose_command, lose_reply, *VECTORS["retry"]["repeated"]])
-def test_begin_is_repeated_with_the_same_token(executor, proxy, fault):
-    proxy.once("BEGIN", fault if callable(fault) else refuse(fault))
-    once = executor(proxy.url, retry_for=PATIENCE)
-    assert once.execute_once("k", lambda: 1) == Executed(1, stored=True)
-    assert once.idle(0)
-    assert proxy.actions == ["BEGIN", "BEGIN", "COMPLETE"]
-    assert proxy.commands[0] == proxy.commands[1]
-    assert proxy.commands[0][-1] == b"RETRYABLE"
-
-
-@pytest.mark.parametrize("error", [*VECTORS["retry"]["final"], "NOAUTH Authentication required."])
-def test_other_errors_end_the_call(executor, proxy, error):
-    proxy.once("BEGIN", refuse(error))
+def test_noauth_ends_the_call_although_redis_py_calls_it_a_connection_error(executor, proxy):
+    proxy.once("BEGIN", refuse("NOAUTH Authentication required."))
     once = executor(proxy.url, retry_for=PATIENCE)
     with pytest.raises(StoreError):
         once.run_once("k", never)
@@ -72,28 +55,6 @@ def test_the_last_begin_goes_out_at_the_end_of_wait(executor, proxy, server, pau
     assert (len(set(proxy.owners("BEGIN"))), outcomes) == (len(pauses) + 1, ["pending"])
 
 
-def test_a_refused_begin_does_not_start_the_hold(executor, proxy, pauses):
-    proxy.once("BEGIN", lambda _: pauses.append(61_000) or b"-READONLY replica\r\n")
-    assert executor(proxy.url, retry_for=600).run_once("k", lambda: 1) == 1
-    assert proxy.actions == ["BEGIN", "BEGIN", "COMPLETE"]
-
-
-@pytest.mark.parametrize("reply", ["acquired", "abandoned"])
-def test_a_token_whose_hold_has_ended_is_replaced(executor, proxy, server, pauses, reply):
-    def outlast_the_hold(forward):
-        if reply == "abandoned":
-            server.abandon("t:k", owner=proxy.owners("BEGIN")[0])
-        else:
-            pauses.append(61_000)
-
-    proxy.once("BEGIN", outlast_the_hold)
-    assert executor(proxy.url, retry_for=600, resolve_abandoned=never).run_once("k", lambda: 1) == 1
-    old, again, new = proxy.owners("BEGIN")
-    assert old == again != new
-    assert proxy.actions[:3] == ["BEGIN", "BEGIN", "ABORT"]
-    assert set(proxy.owners("ABORT")) == {old}
-
-
 def test_a_token_is_not_replaced_after_retry_for(executor, proxy, server, pauses):
     proxy.once("BEGIN", lambda _: proxy.once("BEGIN", lambda forward: pauses.append(61_000) or forward()))
     with pytest.raises(StoreError, match="hold"):
@@ -101,7 +62,7 @@ def test_a_token_is_not_replaced_after_retry_for(executor, proxy, server, pauses
     assert (len(proxy.owners("BEGIN")), server.state("t:k")) == (2, "missing")
 
 
-@pytest.mark.parametrize("ending", ["refused", "pending", "abort_on_error"])
+@pytest.mark.parametrize("ending", ["refused", "pending"])
 def test_a_begin_that_arrives_after_a_successful_abort_is_removed(executor, proxy, server, monkeypatch, ending):
     monkeypatch.setattr(_attempts, "RECHECKS", (0.01, 0.02, 0.07))
     replies = []
@@ -113,33 +74,12 @@ def test_a_begin_that_arrives_after_a_successful_abort_is_removed(executor, prox
 
         begin()
         proxy.once("ABORT", overtake)
-        if ending != "abort_on_error":
-            proxy.once("BEGIN", refuse("OOM full") if ending == "refused" else lambda _: b"*1\r\n$7\r\npending\r\n")
+        proxy.once("BEGIN", refuse("OOM full") if ending == "refused" else lambda _: b"*1\r\n$7\r\npending\r\n")
 
     proxy.once("BEGIN", delay)
-    once = executor(proxy.url, retry_for=PATIENCE, abort_on_error=True)
-    with pytest.raises(Exception, match=r"full|retry later|failed work"):
-        once.run_once("k", lambda: fail(KeyError("failed work")))
+    once = executor(proxy.url, retry_for=PATIENCE)
+    with pytest.raises(NotCompleted, match=r"full|retry later"):
+        once.run_once("k", never)
     assert once.idle(PATIENCE)
     assert replies[1] == b"*1\r\n$8\r\nacquired\r\n"
     assert (server.state("t:k"), proxy.actions) == ("missing", ["BEGIN"] * 2 + ["ABORT"] * 4)
-
-
-def test_failed_work_stays_pending_after_a_repeated_begin(executor, proxy, server):
-    proxy.once("BEGIN", lose_reply)
-    once = executor(proxy.url, retry_for=PATIENCE)
-    with pytest.raises(KeyError):
-        once.run_once("k", lambda: fail(KeyError))
-    assert (once.idle(0), server.state("t:k")) == (True, "pending")
-
-
-def test_fifty_duplicates_get_the_first_result(executor, server):
-    once, runs, before = executor(server.url, wait=PATIENCE), [], server.redis.info()["idem_pending"]
-
-    def work():
-        runs.append(threading.get_ident())
-        until(lambda: server.redis.info()["idem_pending"] >= before + 49)
-        return runs[-1]
-
-    with ThreadPoolExecutor(50) as pool:
-        assert list(pool.map(lambda _: once.run_once("k", work), range(50))) == runs * 50

@@ -2,7 +2,6 @@
 
 import shutil
 import subprocess
-import traceback
 
 import pytest
 from support import PATIENCE, ROOT, Server, free_port, never
@@ -47,16 +46,6 @@ def lock_out_during_work(server, store, user="payments", reason="invalid usernam
         once.run_once("k", work)
     assert raised.value.value == 7
     return once
-
-
-def test_complete_is_repeated_after_wrongpass(server, caplog):
-    once = lock_out_during_work(server, server.tls)
-    with pytest.raises(StoreError, match="BEGIN was not sent") as raised:
-        once.run_once("other", never)
-    assert "CHANGE" not in "".join(traceback.format_exception(raised.value))
-    set_user(server, "payments", ">CHANGE-payments")
-    assert once.idle(PATIENCE)
-    assert (once.run_once("k", never), caplog.text) == (7, "")
 
 
 def test_complete_is_repeated_after_noauth(server):

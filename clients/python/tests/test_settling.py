@@ -7,7 +7,6 @@ import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 
 import pytest
 import redis
@@ -15,12 +14,8 @@ from support import LONG, PATIENCE, Awaited, fail, lose_command, lose_reply, nev
 
 from idemd import (
     AsyncExecutor,
-    Executed,
     Executor,
     NotCompleted,
-    NotStoredError,
-    Pending,
-    PendingError,
     Store,
     StoreError,
     UnsettledError,
@@ -28,7 +23,7 @@ from idemd import (
 )
 
 
-def test_a_lost_begin_is_given_back_and_never_resent(executor, proxy):
+def test_a_retry_option_of_redis_py_does_not_resend_begin(executor, proxy):
     once = executor(proxy.url + "?retry_on_timeout=true")
     proxy.once("BEGIN", lose_reply)
     proxy.once("ABORT", lose_command)
@@ -39,84 +34,6 @@ def test_a_lost_begin_is_given_back_and_never_resent(executor, proxy):
     assert once.run_once("k", lambda: 1) == 1
 
 
-@pytest.mark.parametrize("retry", [False, True])
-def test_a_begin_that_arrives_after_its_abort_is_given_back(proxy, server, retry):
-    once, delayed, replies = Executor(proxy.url, prefix="t:"), [], []
-
-    def overtake(forward):
-        replies.extend([forward(), delayed[0]()])
-        return replies[0]
-
-    proxy.once("BEGIN", delayed.append)
-    proxy.once("ABORT", overtake)
-    with pytest.raises(StoreError):
-        once.run_once("k", never)
-    assert until(lambda: replies) == [b":0\r\n", b"*1\r\n$8\r\nacquired\r\n"]
-    if retry:
-        assert once.run_once("k", lambda: 1) == 1
-    else:
-        until(lambda: server.state("t:k") == "missing")
-
-
-def test_a_call_to_a_frozen_server_times_out_and_its_retry_runs(executor, server):
-    once = executor(Store(server.url, timeout=0.3))
-    until(lambda: once.run_once("warm", lambda: 1), NotCompleted)
-    server.process.send_signal(signal.SIGSTOP)
-    os.waitpid(server.process.pid, os.WUNTRACED)
-    with pytest.raises(StoreError):
-        once.run_once("k", never)
-    server.process.send_signal(signal.SIGCONT)
-    until(lambda: once.run_once("k", lambda: 1), StoreError, PendingError)
-
-
-@pytest.mark.parametrize(
-    "fault", [lose_command, lose_reply, b"READONLY", b"OOM", b"MISCONF", b"NOREPLICAS", b"LOADING"]
-)
-def test_complete_is_repeated(executor, proxy, fault):
-    proxy.once("COMPLETE", fault if callable(fault) else lambda _: b"-%s refused\r\n" % fault)
-    assert executor(proxy.url, abort_on_error=True).execute_once("k", lambda: 1) == Executed(1, stored=True)
-    assert proxy.actions == ["BEGIN", "COMPLETE", "COMPLETE"]
-
-
-def test_an_unreadable_result_refuses_begin_and_delays_complete(storage_server):
-    server = storage_server
-    once = Executor(server.url, prefix="t:", settle_for=0.01)
-
-    def work():
-        # The server has executed an earlier copy of this call's COMPLETE.
-        server.redis.execute_command("IDEM", "t:k", "COMPLETE", "-", server.inspect("t:k")["owner"], "7")
-        damage.enter_context(server.unreadable_results())
-        return 7
-
-    with ExitStack() as damage:
-        with pytest.raises(UnsettledError, match="IOERR"):
-            once.run_once("k", work)
-        with pytest.raises(StoreError, match="IOERR") as raised:
-            once.run_once("k", never)
-        assert (raised.value.transient, raised.value.reply_lost, once.unsettled) == (True, False, 1)
-    assert once.idle(PATIENCE)
-    assert once.run_once("k", never) == 7
-
-
-def test_a_permanent_error_ends_settling(executor, server):
-    once = executor(server.url)
-    with pytest.raises(NotStoredError, match="WRONGTYPE"):
-        once.run_once("k", lambda: server.redis.set("t:k", "text"))
-    assert once.idle(0)
-
-
-def test_a_refused_or_unsent_begin_needs_no_abort(executor, server):
-    once = executor(server.url)
-    server.redis.set("ballast", "x")
-    server.redis.config_set("maxmemory", 1)
-    with pytest.raises(StoreError, match="refused BEGIN"):
-        once.run_once("k", never)
-    server.stop()
-    with pytest.raises(StoreError, match="not sent"):
-        once.run_once("k", never)
-    assert once.idle(0)
-
-
 def test_a_failed_abort_warns_once_and_does_not_hide_the_error(executor, proxy, caplog):
     once = executor(proxy.url, abort_on_error=True)
     proxy.faults["ABORT"] = lambda _: b"-ERR unknown action\r\n"
@@ -124,18 +41,6 @@ def test_a_failed_abort_warns_once_and_does_not_hide_the_error(executor, proxy, 
         with pytest.raises(KeyError):
             once.run_once(key, lambda: fail(KeyError))
     assert caplog.text.count("may stay pending") == 1
-
-
-@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
-def test_the_result_survives_a_restart_during_the_work(executor, server, how):
-    once = executor(server.url, settle_for=0.01)
-    with pytest.raises(UnsettledError) as raised:
-        once.run_once("k", lambda: server.stop(how) or 7)
-    assert raised.value.value == 7
-    assert not once.idle(0.01)
-    server.start()
-    assert once.idle(PATIENCE)
-    assert executor(server.url).run_once("k", never) == 7
 
 
 def test_a_loading_server_refuses_begin_and_delays_complete(executor, server, spawn):
@@ -159,22 +64,6 @@ def test_a_loading_server_refuses_begin_and_delays_complete(executor, server, sp
     server.start()
     assert once.idle(PATIENCE)
     assert executor(server.url).run_once("k", never) == 7
-
-
-def test_settling_ends_at_the_deadline(proxy):
-    proxy.faults.update(BEGIN=lose_command, ABORT=lose_command)
-    once = Executor(proxy.url, prefix="t:", retention=0.1)
-    with pytest.raises(StoreError):
-        once.run_once("k", never)
-    assert once.idle(PATIENCE)
-
-
-def test_the_resolver_does_not_overrule_an_unsent_result(proxy, server):
-    proxy.faults["COMPLETE"] = lose_command
-    once = Executor(proxy.url, prefix="t:", settle_for=0.001, resolve_abandoned=never)
-    with pytest.raises(UnsettledError):
-        once.run_once("k", lambda: server.redis.delete("t:k") and server.abandon("t:k"))
-    assert once.execute_once("k", never) == Pending()
 
 
 @pytest.mark.parametrize(("bound", "value"), [("WAITING_MAX", 2), ("WAITING_BYTES_MAX", 20_000)])

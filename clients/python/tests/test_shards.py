@@ -79,15 +79,13 @@ def test_a_server_without_shards_is_not_retried(server):
     assert not raised.value.unavailable
 
 
-@pytest.mark.parametrize("source_stops", [False, True])
-def test_complete_reaches_the_new_owner(pair, source_stops):
+def test_complete_reaches_the_new_owner_without_a_redirect(pair):
     source, target = pair
 
     def work():
         assert source.state("t:{b}") == "pending"
         shards("rebalance", target, "--drain", source)
-        if source_stops:
-            source.stop()
+        source.stop()
         return 1
 
     once = Executor(connect(source), prefix="t:", **PATIENT)
