@@ -20,11 +20,11 @@ EFFECT = re.compile(r"> (SET|HSET|DEL|PERSIST|PEXPIRE|SELECT|IDEM .* TTL) ", re.
 
 
 def cases(*, with_effects):
-    for path in sorted(each for each in ROOT.glob("protocol/testdata/contract/*.case") if each.stem in FILES):
-        for case in path.read_text().split("\n== ")[1:]:
+    for name in FILES:
+        for case in (ROOT / f"protocol/testdata/contract/{name}.case").read_text().split("\n== ")[1:]:
             title, *lines = case.splitlines()
             if "> MULTI" not in lines and (with_effects or not EFFECT.search(case)):
-                yield pytest.param([line for line in lines if line and line[0] != "#"], id=f"{path.stem}: {title}")
+                yield pytest.param([line for line in lines if line and line[0] != "#"], id=f"{name}: {title}")
 
 
 def tokens(text):
