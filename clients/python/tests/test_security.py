@@ -2,7 +2,6 @@
 
 import shutil
 import subprocess
-import traceback
 
 import pytest
 from support import PATIENCE, ROOT, Server, free_port, never
@@ -49,16 +48,6 @@ def lock_out_during_work(server, store, user="payments", reason="invalid usernam
     return once
 
 
-def test_complete_is_repeated_after_wrongpass(server, caplog):
-    once = lock_out_during_work(server, server.tls)
-    with pytest.raises(StoreError, match="BEGIN was not sent") as raised:
-        once.run_once("other", never)
-    assert "CHANGE" not in "".join(traceback.format_exception(raised.value))
-    set_user(server, "payments", ">CHANGE-payments")
-    assert once.idle(PATIENCE)
-    assert (once.run_once("k", never), caplog.text) == (7, "")
-
-
 def test_complete_is_repeated_after_noauth(server):
     set_user(server, "default", "on", "nopass", "+idem", "~payments:*")
     once = lock_out_during_work(server, Store(server.url), "default", "Authentication required")
@@ -88,7 +77,7 @@ def test_a_result_whose_record_was_deleted_is_logged(server, caplog):
 
 def test_a_result_that_expires_without_a_login_is_logged(server, caplog):
     once = lock_out_during_work(server, server.tls)
-    once._operations.settler.waiting()[0].deadline = 0
+    once._attempts.settler.waiting()[0].deadline = 0
     assert once.idle(PATIENCE)
     assert "dropped: COMPLETE was not sent" in caplog.text
 

@@ -3,6 +3,7 @@
 * Only a RETRYABLE BEGIN is repeated after a lost reply. No BEGIN follows the ABORT of its owner token.
 * An owner token that is given up after a lost reply gets ABORT.
 * COMPLETE is repeated until the server replies. No ABORT follows it.
+* Results enter and leave this layer as plaintext.
 """
 
 import asyncio
@@ -18,8 +19,10 @@ from time import monotonic
 from typing import TypeAlias
 
 from . import _validate as validate
-from ._errors import HoldExpiredError, StoreError
-from ._outcomes import Abandoned, Acquired, Begin, Completed, Pending, Resolution, RunAgain
+from ._encryption import Encryption, EncryptionKey
+from ._errors import StoreError
+from ._memory import MemoryStore
+from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending, Resolution, RunAgain
 from ._router import ClusterClient
 from ._runtime import Runtime
 from ._settler import Settlement, Settler
@@ -27,11 +30,11 @@ from ._store import Store
 
 # ABORT can overtake a delayed BEGIN, so a reply of 0 is not final. These pauses end 1, 3 and 10 s after it.
 RECHECKS = (1.0, 2.0, 7.0)
-# The pauses between two BEGINs. The last one repeats.
+# The pauses between two BEGINs or EXTENDs. The last one repeats.
 PAUSES = (0.01, 0.02, 0.04, 0.08, 0.16, 0.25)
 RETRY_FOR_CLUSTER = 15
 
-StoreLike: TypeAlias = Store | str | Sequence[str] | ClusterClient
+StoreLike: TypeAlias = Store | MemoryStore | str | Sequence[str] | ClusterClient
 Resolver: TypeAlias = Callable[[Abandoned], Awaitable[Resolution[bytes]]]
 
 
@@ -41,40 +44,55 @@ class Attempt:
 
     key: bytes
     fingerprint: bytes
+    """The caller's fingerprint until `begin`, and then the stored one."""
     retention_ms: int
     hold_ms: int
+    renew_for_ms: int = 0
+    fenced: bool = False
+    step: str | None = None
+    check: Callable[[], None] | None = None
+    """Raises if the step must no longer begin."""
+    encryption_key: EncryptionKey | None = None
     owner: bytes = b""
+    fence: int | None = None
     tries: int = 0
     unanswered: bool = False
     """A BEGIN with this owner token got no reply, and may still arrive."""
-    # Monotonic seconds. The hold ends no later than on the server, and the deadline is no earlier.
-    hold_until: float = 0.0
+    # Monotonic seconds. The hold starts no later than on the server, and the deadline is no earlier.
+    hold_start: float = 0.0
     deadline: float = 0.0
 
-    def renew(self) -> None:
+    @property
+    def hold_until(self) -> float:
+        """A renewed hold ends a twentieth early, because timers are late and clocks differ."""
+        return self.hold_start + self.hold_ms / 1000 * (0.95 if self.renew_for_ms else 1)
+
+    def new_owner(self) -> None:
         self.owner, self.tries, self.unanswered = secrets.token_hex(16).encode(), 0, False
 
 
-class Operations:
+class Attempts:
     """Sends the commands of attempts, and settles lost replies."""
 
     def __init__(
         self,
-        store: Store,
+        store: Store | MemoryStore,
         runtime: Runtime,
+        encryption: Encryption,
         settle_for: float,
         on_outcome: Callable[[str], object] | None,
         retry_for: validate.Duration | None,
         wait: validate.Duration,
     ) -> None:
         self.runtime = runtime
+        self._encryption = encryption
         self.settler = Settler(settle_for)
         self.settle_for = settle_for
-        self._store = store
+        self.store = store
         validate.callback("on_outcome", on_outcome)
         self._on_outcome = on_outcome
         if retry_for is None:
-            retry_for = RETRY_FOR_CLUSTER if self._store.is_cluster else 0
+            retry_for = RETRY_FOR_CLUSTER if self.store.is_cluster else 0
         self._retry_for = validate.seconds_or_zero("retry_for", retry_for)
         self._wait = validate.seconds_or_zero("wait", wait)
 
@@ -86,8 +104,21 @@ class Operations:
             logging.getLogger("idemd").exception("The on_outcome callback failed.")
 
     async def begin(self, attempt: Attempt, resolve: Resolver) -> Begin:
-        """Raises `StoreError`, `HoldExpiredError`, or the exception of `resolve`. The work must then not run."""
-        until, pauses = monotonic() + self._wait, _pauses()
+        """Raises an `IdemError` or the exception of `resolve`. The work must then not run."""
+        if attempt.step is not None:
+            # A step has the encryption key of its operation, and a fingerprint that is already hidden.
+            return await self._begin_and_wait(attempt, resolve, attempt.hold_ms / 1000)
+        plain = attempt.fingerprint
+        attempt.encryption_key = await self._encryption.current(attempt.key)
+        attempt.fingerprint = self._encryption.fingerprint(plain)
+        reply = await self._begin_and_wait(attempt, resolve, self._wait)
+        if isinstance(reply, Conflict) and self._encryption.allow_plaintext and attempt.fingerprint != plain:
+            attempt.fingerprint = plain
+            return await self._begin_and_wait(attempt, resolve, self._wait)
+        return reply
+
+    async def _begin_and_wait(self, attempt: Attempt, resolve: Resolver, wait: float) -> Begin:
+        until, pauses = monotonic() + wait, growing_pauses()
         while True:
             reply = await self._begin_or_resolve(attempt, resolve)
             if not isinstance(reply, Pending) or not await self._pause(pauses, until):
@@ -113,7 +144,9 @@ class Operations:
 
     async def complete(self, attempt: Attempt, result: bytes, *, own_result: bool = True) -> bool:
         """Returns the reply, or raises `StoreError`. After a transient error, the repeats continue."""
-        command = partial(self._store.complete, attempt.key, attempt.fingerprint, attempt.owner, result)
+        if attempt.encryption_key:
+            result = attempt.encryption_key.encrypt(attempt.key, attempt.fingerprint, result)
+        command = partial(self.store.complete, attempt.key, attempt.fingerprint, attempt.owner, result)
         size_bytes = len(attempt.key) + len(result)
         return await self._settle(Settlement(attempt.key, command, size_bytes, attempt.deadline, own_result=own_result))
 
@@ -166,7 +199,9 @@ class Operations:
         self.settler.check_capacity()
         until = monotonic() + self._retry_for
         while True:
-            attempt.renew()
+            if attempt.check:
+                attempt.check()
+            attempt.new_owner()
             reply = await self._repeat_begin(attempt, until)
             if isinstance(reply, Acquired):
                 if monotonic() < attempt.hold_until:
@@ -174,6 +209,8 @@ class Operations:
             elif not isinstance(reply, Abandoned) or reply.owner != attempt.owner:
                 if attempt.unanswered:
                     self._give_back(attempt, self._open_abort(attempt))
+                if isinstance(reply, Completed):
+                    return Completed(await self._encryption.decrypt(attempt.key, attempt.fingerprint, reply.value))
                 return reply
             # The record is this token's, but its hold has ended. Another caller may already be resolving it.
             if attempt.tries == 1:
@@ -181,11 +218,11 @@ class Operations:
             else:
                 await self._abort(attempt)
             if attempt.tries == 1 or monotonic() >= until:
-                raise HoldExpiredError("the hold ended before BEGIN was answered; the work did not run")
+                raise StoreError("the hold ended before BEGIN was answered; the work did not run")
 
     async def _repeat_begin(self, attempt: Attempt, until: float) -> Begin:
         """Sends BEGIN with one owner token until it is answered. Gives the token up after any exception."""
-        pauses = _pauses()
+        pauses = growing_pauses()
         while True:
             attempt.tries += 1
             sent = self.runtime.start(partial(self._send_begin, attempt))
@@ -202,7 +239,7 @@ class Operations:
 
     async def _reply(self, sent: Future[Begin]) -> Begin:
         # A frozen server fills the thread pool. The queue behind it must not grow without a bound.
-        await self.runtime.wait(sent, self._store.timeout)
+        await self.runtime.wait(sent, self.store.timeout)
         if sent.cancel():
             raise StoreError("BEGIN was not sent: all connections are busy; retry later", unavailable=True)
         await self.runtime.wait(sent)
@@ -212,10 +249,10 @@ class Operations:
         def send() -> Begin:
             # An unanswered BEGIN may have started the hold.
             if not attempt.unanswered:
-                attempt.hold_until = monotonic() + attempt.hold_ms / 1000
+                attempt.hold_start = monotonic()
             claim = attempt.key, attempt.fingerprint, attempt.owner, attempt.retention_ms, attempt.hold_ms
             try:
-                return self._store.begin(*claim, retryable=self._retry_for > 0)
+                return self.store.begin(*claim, retryable=self._retry_for > 0, fence=attempt.fenced)
             except BaseException as error:
                 attempt.unanswered |= not isinstance(error, StoreError) or error.reply_lost
                 raise
@@ -257,17 +294,17 @@ class Operations:
         return abort
 
     def _abort_command(self, attempt: Attempt) -> Settlement:
-        command = partial(self._store.abort, attempt.key, attempt.fingerprint, attempt.owner)
+        command = partial(self.store.abort, attempt.key, attempt.fingerprint, attempt.owner)
         return Settlement(attempt.key, command, len(attempt.key), attempt.deadline)
 
 
-def open_store(store: StoreLike, deployment: str | None) -> Store:
-    if not isinstance(store, Store):
+def open_store(store: StoreLike, deployment: str | None) -> Store | MemoryStore:
+    if not isinstance(store, Store | MemoryStore):
         return Store(store, deployment=deployment)
     if deployment is not None:
         raise TypeError("deployment cannot change an existing Store; pass it to Store")
     return store
 
 
-def _pauses() -> Iterator[float]:
+def growing_pauses() -> Iterator[float]:
     return itertools.chain(PAUSES, itertools.repeat(PAUSES[-1]))
