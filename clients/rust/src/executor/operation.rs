@@ -154,6 +154,10 @@ impl<S: Store, C: Codec> Operation<S, C> {
                     span: tracing::info_span!("idem_step", outcome = tracing::field::Empty),
                 };
                 let resolver = |abandoned| async {
+                    let abandoned = AbandonedOperation {
+                        key: self.key().to_vec(),
+                        ..{ abandoned }
+                    };
                     resolver(abandoned)
                         .await
                         .map(|value| self.runner.codec.encode(&value))

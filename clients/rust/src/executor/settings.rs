@@ -16,7 +16,7 @@ use crate::settler::{Resolution, SettlerOptions};
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct AbandonedOperation {
-    /// The key of the call, without the executor's prefix. For a step, `#` and its name follow.
+    /// The key of the call, without the executor's prefix.
     pub key: Vec<u8>,
     /// The fingerprint of the record. With encryption or for a step, it is a hash of the call's fingerprint.
     pub fingerprint: Vec<u8>,

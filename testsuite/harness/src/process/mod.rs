@@ -6,6 +6,7 @@ mod daemon;
 pub mod kill;
 pub mod loopfs;
 pub mod namespace;
+pub mod postgres;
 mod probe;
 pub mod program;
 pub mod ready;
