@@ -106,7 +106,7 @@ export class Executor<C extends Codec | undefined = undefined> {
 /** A call ended without a completed operation. README.md explains the codes. */
 export class NotCompleted extends Error {
   private constructor();
-  readonly code: "pending" | "abandoned" | "conflict" | "unavailable" | "hold_ended" | "unsettled" | "undecodable";
+  readonly code: "pending" | "abandoned" | "conflict" | "unavailable" | "hold_lost" | "unsettled" | "undecodable";
   /** The value of the work, for `unsettled`. */
   readonly value?: unknown;
   /** Set for `abandoned`. */
@@ -115,10 +115,13 @@ export class NotCompleted extends Error {
   readonly since?: Date;
 }
 
-/** The work ran, but its value is over 4 MiB or cannot be encoded. The record stays pending. Do not retry the call. */
+/** The work ran, but its value is over 4 MiB or cannot be encoded, or the server rejects it. The record stays pending. Do not retry the call. */
 export class Unstorable extends Error {
   private constructor();
   readonly value: unknown;
 }
+
+/** A fingerprint that is equal in all languages: the SHA-256 of a string, or of sorted JSON. Throws a TypeError for a value such as a Map. */
+export function digest(value: unknown): string;
 
 export {};

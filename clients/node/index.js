@@ -1,5 +1,6 @@
 "use strict";
 
+const { digest } = require("./lib/digest.js");
 const { Executor, NotCompleted, Unstorable } = require("./lib/executor.js");
 
-module.exports = { Executor, NotCompleted, Unstorable };
+module.exports = { Executor, NotCompleted, Unstorable, digest };

@@ -37,7 +37,7 @@ const MESSAGES = {
   abandoned: "the worker of this operation died or hangs; check whether its work took effect, then resolve it",
   conflict: "the key was used with another fingerprint; use a new key for new work",
   unavailable: "the store failed, and the work did not run; retry later",
-  hold_ended: "the work did not finish within the hold and may still take effect",
+  hold_lost: "the work did not finish within the hold and may still take effect",
   unsettled: "the work ran, but the store has not confirmed its value; retry later",
   undecodable: "the stored value cannot be decoded, and the work did not run; check the codec and the prefix",
 };
@@ -58,7 +58,7 @@ class Unstorable extends Error {
   name = "Unstorable";
 
   constructor(value, cause) {
-    super(`the work ran, but its value cannot be stored (${cause?.message}); fix the value or the codec, and do not retry`, { cause });
+    super(`the work ran, but its value cannot be stored (${cause?.message}); fix the cause, and do not retry`, { cause });
     Object.defineProperty(this, "value", { value });
   }
 }
@@ -143,25 +143,27 @@ class Executor {
   async #run(attempt, work, abortOnError) {
     const hold = new AbortController();
     const working = (async () => work({ signal: hold.signal }))();
-    // JavaScript cannot stop the work. Its value is therefore stored even after the hold, and ABORT waits for its end.
+    // JavaScript cannot stop the work. Its value is therefore stored even after the hold.
     const finishing = working.then(
       (value) => this.#complete(attempt, value),
       async (error) => {
-        if (abortOnError && (await this.#settler.abort(attempt))) this.#settings.onOutcome("aborted");
+        // After the hold, a resolver may already be deciding about the record.
+        const isHeld = !hold.signal.aborted && performance.now() < attempt.holdEnd;
+        if (abortOnError && isHeld && (await this.#settler.abort(attempt))) this.#settings.onOutcome("aborted");
         throw error;
       },
     );
     this.#settler.track(finishing).catch(() => {});
     if ((await within(attempt.holdEnd - performance.now(), Promise.allSettled([working]))) !== TIMED_OUT) return finishing;
     finishing.catch((error) => error instanceof Unstorable && warnDropped(error.cause?.message));
-    hold.abort(new NotCompleted("hold_ended"));
+    hold.abort(new NotCompleted("hold_lost"));
     throw hold.signal.reason;
   }
 
   async #complete(attempt, original) {
     const { result, value } = await this.#encode(original);
     const stored = await this.#settler.complete(attempt, result).catch((cause) => {
-      throw new NotCompleted("unsettled", { cause, value });
+      throw cause.isFinal ? new Unstorable(value, cause) : new NotCompleted("unsettled", { cause, value });
     });
     return { outcome: "executed", value, stored };
   }

@@ -15,8 +15,6 @@ const validate = require("./validate.js");
 const WAITING_OPERATIONS_MAX = 1024;
 const WAITING_BYTES_MAX = 64 * 1024 * 1024;
 const JOB_OVERHEAD_BYTES = 1024;
-/** These error replies count as no reply. */
-const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "MOVED", "NOAUTH", "IOERR"];
 /** ABORT is repeated 1, 3 and 10 s after its first reply, because an unanswered BEGIN may still be on its way. */
 const LATE_BEGIN_PAUSES_MS = [1000, 2000, 7000];
 const CLUSTER_RETRY_FOR_MS = 15_000;
@@ -190,7 +188,7 @@ class Settler {
         job.answered = !failed;
         const pauseMs = failed ? retryMs : pausesAfterZeroMs.shift();
         const leftMs = deadline - performance.now();
-        if (failed && (leftMs <= 0 || (reply.reply && !TRANSIENT.includes(reply.reply)))) throw reply;
+        if (failed && (leftMs <= 0 || reply.isFinal)) throw reply;
         if (reply === true || pauseMs === undefined || leftMs <= 0) return reply;
         this.#enlist(job);
         await job.pause(Math.min(pauseMs, leftMs));

@@ -13,6 +13,8 @@ const REDIRECTS_MAX = 5;
 const RECONNECT_AFTER = ["READONLY", "NOREPLICAS", "LOADING", "CLUSTERDOWN", "MOVED", "NOAUTH"];
 /** After these error replies, a later BEGIN can succeed. */
 const RETRY_AFTER = ["READONLY", "NOREPLICAS", "MISCONF", "LOADING", "CLUSTERDOWN", "MOVED"];
+/** For other commands than BEGIN, these error replies count as no reply. */
+const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "MOVED", "NOAUTH", "IOERR"];
 /** The next step for an error reply. */
 const ADVICE = [
   [/^NOTLS /, "; use rediss://"],
@@ -36,6 +38,7 @@ class StoreError extends Error {
     /** The first word of the server's error reply, if there was one. */
     this.reply = sent ? word : undefined;
     this.allowsRetry = word === undefined || RETRY_AFTER.includes(word);
+    this.isFinal = this.reply !== undefined && !TRANSIENT.includes(this.reply);
     this.mayHaveRun = sent && !isReply;
   }
 }

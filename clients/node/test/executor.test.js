@@ -77,7 +77,7 @@ both("failed work stays pending, unless abortOnError is set", async ({ once, sta
 both("a lost record gives stored: false, and a permanent error ends the repeats", async ({ once, server, prefix, proxy }) => {
   const deleted = await once.executeOnce("k", () => server.send("DEL", `${prefix}k`));
   assert.deepEqual(deleted, { outcome: "executed", value: 1, stored: false });
-  await assert.rejects(once.runOnce("k", () => server.send("SET", `${prefix}k`, "x")), { code: "unsettled" });
+  await assert.rejects(once.runOnce("k", () => server.send("SET", `${prefix}k`, "x")), Unstorable);
   await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable", message: /WRONGTYPE/ });
   await once.idle();
   assert.deepEqual(proxy.actions, ["BEGIN", "COMPLETE", "BEGIN", "COMPLETE", "BEGIN"]);
@@ -114,7 +114,7 @@ both("work that outlives its hold is signalled, and settled only when it ends", 
     const work = (context) => (({ signal } = context), resume.then(finish));
     // On a slow machine, the hold can end before the work starts.
     const code = () => once.runOnce(key, work, { holdMs: 500, abortOnError: true }).catch((error) => error.code);
-    await until(async () => (await code()) === "hold_ended");
+    await until(async () => (await code()) === "hold_lost");
     const idle = once.idle();
     assert.deepEqual([signal.aborted, await state(key)], [true, "pending"]);
     resume.open();
@@ -122,7 +122,7 @@ both("work that outlives its hold is signalled, and settled only when it ends", 
     assert.equal(await state(key), expected);
   };
   const unstorable = [nextWarning(/dropped: .*BigInt/), check("unstorable", () => 1n, "pending")];
-  await Promise.all([check("returns", () => 1, "completed"), check("throws", fail, "missing"), ...unstorable]);
+  await Promise.all([check("returns", () => 1, "completed"), check("throws", fail, "pending"), ...unstorable]);
 });
 
 both("the work does not start when BEGIN takes longer than the hold", async ({ once, state }) => {

@@ -1,0 +1,131 @@
+// The agent of the Node package: node agent.mjs ioredis|node-redis. ../README.md describes the protocol.
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { createInterface } from "node:readline";
+
+// Unlike `import`, `require` searches NODE_PATH.
+const require = createRequire(import.meta.url);
+const { Executor, NoEffect, NotCompleted, Unstorable, digest } = require("../../../clients/node");
+const redis = require({ ioredis: "ioredis", "node-redis": "redis" }[process.argv[2]]);
+
+const CLIENTS = {
+  ioredis: ({ nodes, login, tls }) => ({
+    server: () => new redis.Redis({ ...nodes[0], ...login, tls, lazyConnect: true }),
+    cluster: () =>
+      new redis.Redis({
+        ...{ name: "idem", sentinels: nodes, ...login, tls, enableTLSForSentinelMode: true, lazyConnect: true },
+        ...{ sentinelUsername: login.username, sentinelPassword: login.password, sentinelTLS: tls },
+      }),
+    shards: () => new redis.Cluster(nodes, { redisOptions: { ...login, tls }, lazyConnect: true }),
+  }),
+  "node-redis": ({ nodes, login, tls }, options = { ...login, socket: tls && { tls: true, ...tls } }) => ({
+    server: () => redis.createClient({ ...login, socket: { ...options.socket, ...nodes[0] } }),
+    cluster: () => redis.createSentinel({ name: "idem", sentinelRootNodes: nodes, nodeClientOptions: options, sentinelClientOptions: options }),
+    shards: () => redis.createCluster({ rootNodes: nodes.map((socket) => ({ socket })), defaults: options }),
+  }),
+};
+
+function createClient({ kind, urls, tls: files }) {
+  const nodes = urls.map((url) => new URL(url)).map(({ hostname, port }) => ({ host: hostname, port: Number(port) }));
+  const { protocol, username, password } = new URL(urls[0]);
+  const login = password ? { username: decodeURIComponent(username), password: decodeURIComponent(password) } : {};
+  const tls = protocol === "rediss:" ? Object.fromEntries(Object.entries(files ?? {}).map(([name, path]) => [name, readFileSync(path)])) : undefined;
+  return CLIENTS[process.argv[2]]({ nodes, login, tls })[kind]();
+}
+
+function describe(error) {
+  const isInvalid = error instanceof TypeError || error instanceof RangeError;
+  const code = error instanceof NotCompleted ? error.code : error instanceof Unstorable ? "unstorable" : isInvalid ? "invalid" : "work";
+  return { kind: code === "unavailable" ? "store" : code, message: error.message, step: error.step, value: error.value };
+}
+
+const print = (id, event, fields) => console.log(JSON.stringify({ id, event, ...fields }));
+
+/** A running call and its unread instructions. */
+class Call {
+  #instructions = [];
+  #wake;
+
+  constructor(id) {
+    this.print = print.bind(null, id);
+  }
+
+  push(instruction) {
+    this.#instructions.push(instruction);
+    this.#wake?.();
+  }
+
+  async #next(signal) {
+    while (!signal?.aborted && this.#instructions.length === 0) await new Promise((resolve) => (this.#wake = resolve));
+    signal?.throwIfAborted();
+    return this.#instructions.shift();
+  }
+
+  work = (operation) => {
+    operation.signal.addEventListener("abort", () => (this.print("signalled"), this.#wake?.()));
+    this.print("began", { key: operation.key, fence: operation.fence?.toString() });
+    return this.#follow(operation);
+  };
+
+  resolve = async ({ owner }) => {
+    this.print("resolving", { owner: String(owner) });
+    const { do: action, value = null } = await this.#next();
+    return { action: { return: "complete", run_again: "runAgain", unknown: "unknown" }[action], value };
+  };
+
+  async #follow(operation) {
+    for (let stepError; ; ) {
+      const { do: action, name, value, block_ms, repeatable, resolver } = await this.#next(operation.signal);
+      if (block_ms) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, block_ms);
+      if (action === "return") return value;
+      if (action === "fail") throw new Error("the work failed");
+      if (action === "no_effect") throw new NoEffect("the work had no effect");
+      if (action === "rethrow") throw stepError;
+      if (action === "derive") this.print("derived", { value: operation.derive(name) });
+      if (action !== "step") continue;
+      const work = () => (this.print("began", { step: name }), this.#follow(operation));
+      try {
+        this.print("stepped", { value: await operation.step(name, work, { repeatable, resolveAbandoned: resolver ? this.resolve : undefined }) });
+      } catch (error) {
+        operation.signal.throwIfAborted();
+        this.print("step_error", describe((stepError = error)));
+      }
+    }
+  }
+}
+
+const executors = new Map();
+const calls = new Map();
+
+const REQUESTS = {
+  open({ id, store, options: { resolver, ...options } = {} }) {
+    const named = Object.entries(options).map(([name, value]) => [name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()), value]);
+    const settings = { ...Object.fromEntries(named), deployment: store.deployment, commandTimeoutMs: store.timeout_ms };
+    // Each call replaces this resolver with its own.
+    if (resolver) settings.resolveAbandoned = () => {};
+    executors.set(id, { once: new Executor(createClient(store), settings), resolver });
+    print(id, "opened");
+  },
+  async run({ id, executor, key, fingerprint, retention_ms, operation, value_only }) {
+    const [{ once, resolver }, call] = [executors.get(executor), new Call(id)];
+    calls.set(id, call);
+    const options = { fingerprint: fingerprint ?? undefined, retentionMs: retention_ms, resolveAbandoned: resolver ? call.resolve : undefined };
+    const method = (value_only ? "run" : "execute") + (operation ? "Operation" : "Once");
+    const result = await once[method](key, call.work, options).finally(() => calls.delete(id));
+    if (value_only) print(id, "value", { value: result });
+    else print(id, result.outcome, { value: result.value, stored: result.stored, owner: result.owner?.toString() });
+  },
+  idle: ({ id, executor }) => executors.get(executor).once.idle().then(() => print(id, "idle")),
+  digest: ({ id, value }) => print(id, "digest", { value: digest(value) }),
+};
+
+async function serve(request) {
+  if (request.do in REQUESTS) await REQUESTS[request.do](request);
+  else calls.get(request.id)?.push(request);
+}
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const request = JSON.parse(line);
+  serve(request).catch((error) => print(request.id, "error", describe(error)));
+}
+process.stdout.write("", () => process.exit());
