@@ -24,7 +24,7 @@ export interface Codec {
   decode(bytes: Uint8Array): unknown;
 }
 
-/** `signal` aborts when the hold ends. The work must then stop. */
+/** `signal` aborts when the hold is lost. The work must then stop, for example with `signal.throwIfAborted()`. */
 export type Work<T> = (context: { signal: AbortSignal }) => T | PromiseLike<T>;
 
 export interface Abandoned {
@@ -56,13 +56,47 @@ export interface CallOptions<T = unknown> {
   fingerprint?: Bytes;
   /** How long the work may take: 1 ms up to the retention. Default: 60 s, or the retention if that is shorter. */
   holdMs?: number;
+  /** How long to renew the hold while the work runs: 0 up to the retention minus the hold. Default: 0. */
+  renewForMs?: number;
   /** How long the server keeps the record: 1 ms to `maxRetentionMs`. Default: one day. */
   retentionMs?: number;
-  /** Releases the key when the work throws. Enable it only if failed work has no effect. Default: false. */
+  /** Releases the key when the work throws within its hold. Enable it only if failed work has no effect. Default: false. */
   abortOnError?: boolean;
   /** Finds out whether abandoned work took effect. `key` has no prefix. An exception goes to the caller. */
   resolveAbandoned?: (abandoned: Abandoned & { key: Bytes }) => Resolution<T> | PromiseLike<Resolution<T>>;
 }
+
+export interface OperationOptions<T = unknown> extends CallOptions<T> {
+  /** Promises that all effects are in steps, so a call takes over an abandoned operation. Excludes `abortOnError` and `resolveAbandoned`. */
+  resumable?: boolean;
+}
+
+/** An abandoned step without one of these options fails with the code `abandoned`. A step cannot have both. */
+export interface StepOptions<T = unknown> {
+  /** Promises that a second run is harmless, even at the same time. A failed or abandoned step then runs again. Default: false. */
+  repeatable?: boolean;
+  /** Finds out whether the abandoned step took effect. An exception becomes the `cause` of the error `abandoned`. */
+  resolveAbandoned?: (abandoned: Abandoned & { key: Bytes; step: string }) => Resolution<T> | PromiseLike<Resolution<T>>;
+}
+
+/** One attempt of an operation. A name has 1 to 64 characters of `A-Za-z0-9_.:-`. */
+export interface Operation<C extends Codec | undefined = undefined> {
+  /** The key of the call, without the prefix. */
+  readonly key: Bytes;
+  /** The fencing token, below 2^63. A later attempt never has a lower one. */
+  readonly fence: bigint;
+  /** Aborts when the hold of the operation or of a step is lost. */
+  readonly signal: AbortSignal;
+  /** Returns an idempotency key for a provider: a UUID that is equal in every attempt and language. */
+  derive(name: string): string;
+  /**
+   * Returns the value of `work`, which ran now or in an earlier attempt. Steps may run concurrently, each name once per attempt.
+   * The operation can continue after an error of `work` and after `no_effect`. Any other error ends the attempt.
+   */
+  step<T>(name: string, work: Work<T>, options?: StepOptions<T>): Promise<Stored<T, C>>;
+}
+
+export type OperationWork<T, C extends Codec | undefined = undefined> = (operation: Operation<C>) => T | PromiseLike<T>;
 
 export interface BeginOptions {
   /** The server's reply to `DEPLOYMENT`: 32 lower-case hexadecimal digits. Other deployments are refused. Default: the first id seen. */
@@ -73,7 +107,7 @@ export interface BeginOptions {
   waitMs?: number;
 }
 
-export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<CallOptions, "fingerprint">, BeginOptions {
+export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<OperationOptions, "fingerprint">, BeginOptions {
   /** Starts every key. No executor's prefix may start with another's. The client's `keyPrefix` is not applied. */
   prefix: Bytes;
   /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
@@ -84,7 +118,7 @@ export interface ExecutorOptions<C extends Codec | undefined = undefined> extend
   commandTimeoutMs?: number;
   /** Default: JSON. */
   codec?: C;
-  /** A hook for metrics. `aborted` means that `abortOnError` released a key. */
+  /** A hook for metrics. Steps do not call it. `aborted` means that `abortOnError` or NoEffect released a key. */
   onOutcome?: (outcome: Outcome<unknown>["outcome"] | "aborted") => void;
 }
 
@@ -98,6 +132,10 @@ export class Executor<C extends Codec | undefined = undefined> {
   runOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Stored<T, C>>;
   /** Like `runOnce`, but `pending`, `abandoned` and `conflict` are outcomes. In these cases, the work did not run. */
   executeOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Outcome<Stored<T, C>>>;
+  /** Like `runOnce`, but the work gets an operation. The prefix and the key must not contain `#`. The call waits for its running steps. */
+  runOperation<T>(key: Bytes, work: OperationWork<T, C>, options?: OperationOptions<T>): Promise<Stored<T, C>>;
+  /** Like `executeOnce`, but the work gets an operation. */
+  executeOperation<T>(key: Bytes, work: OperationWork<T, C>, options?: OperationOptions<T>): Promise<Outcome<Stored<T, C>>>;
   /** Waits until all calls have ended and all lost replies are settled, then closes the connection. */
   idle(): Promise<void>;
   readonly settling: Settling;
@@ -106,7 +144,9 @@ export class Executor<C extends Codec | undefined = undefined> {
 /** A call ended without a completed operation. README.md explains the codes. */
 export class NotCompleted extends Error {
   private constructor();
-  readonly code: "pending" | "abandoned" | "conflict" | "unavailable" | "hold_lost" | "unsettled" | "undecodable";
+  readonly code: "pending" | "abandoned" | "conflict" | "unavailable" | "no_effect" | "hold_lost" | "unsettled" | "undecodable";
+  /** The name of the step that failed. */
+  readonly step?: string;
   /** The value of the work, for `unsettled`. */
   readonly value?: unknown;
   /** Set for `abandoned`. */
@@ -119,7 +159,12 @@ export class NotCompleted extends Error {
 export class Unstorable extends Error {
   private constructor();
   readonly value: unknown;
+  /** The name of the step that failed. */
+  readonly step?: string;
 }
+
+/** Work throws this error when it certainly had no effect. The innermost step or call releases its key, and fails with `no_effect`. */
+export class NoEffect extends Error {}
 
 /** A fingerprint that is equal in all languages: the SHA-256 of a string, or of sorted JSON. Throws a TypeError for a value such as a Map. */
 export function digest(value: unknown): string;

@@ -1,6 +1,7 @@
 "use strict";
 
 const { digest } = require("./lib/digest.js");
-const { Executor, NotCompleted, Unstorable } = require("./lib/executor.js");
+const { NoEffect, NotCompleted, Unstorable } = require("./lib/errors.js");
+const { Executor } = require("./lib/executor.js");
 
-module.exports = { Executor, NotCompleted, Unstorable, digest };
+module.exports = { Executor, NoEffect, NotCompleted, Unstorable, digest };

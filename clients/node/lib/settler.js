@@ -9,7 +9,7 @@ const { randomBytes } = require("node:crypto");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Identity } = require("./identity.js");
 const { Store } = require("./store.js");
-const { TIMED_OUT, within } = require("./timeout.js");
+const { TIMED_OUT, pauseMs, within } = require("./timeout.js");
 const validate = require("./validate.js");
 
 const WAITING_OPERATIONS_MAX = 1024;
@@ -21,9 +21,6 @@ const CLUSTER_RETRY_FOR_MS = 15_000;
 const RETRY_MS_MIN = 25;
 const RETRY_MS_MAX = 500;
 const WARNINGS_MAX = 100;
-
-/** The pause between two BEGINs, for `retryForMs` and for `waitMs`. */
-const beginPauseMs = (earlierPauses) => Math.min(10 * 2 ** earlierPauses, 250);
 
 /** The caller may have stopped waiting, so a rejection alone would hide the loss. */
 function warnDropped(reason) {
@@ -52,20 +49,24 @@ class Settler {
     return { operations: this.#waiting.size, bytes: this.#waitingBytes };
   }
 
-  /** Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs }`. The state `acquired` comes with an `attempt`. */
+  /**
+   * Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs }`. The state `acquired` comes with an `attempt`.
+   * An operation adds `wantsFence`. A step adds `waitMs`, and `isCancelled()`, which gives the state `cancelled`.
+   */
   async begin(operation) {
-    const waitEnd = performance.now() + this.#waitMs;
+    const waitEnd = performance.now() + (operation.waitMs ?? this.#waitMs);
     const ask = () => this.#ask(operation, performance.now() + this.#retryForMs);
     for (let pauses = 0; ; pauses++) {
       const reply = await ask();
       const leftMs = waitEnd - performance.now();
       if (reply.state !== "pending" || leftMs <= 0) return reply;
-      await sleep(Math.min(beginPauseMs(pauses), leftMs));
-      if (leftMs <= beginPauseMs(pauses)) return ask();
+      await sleep(Math.min(pauseMs(pauses), leftMs));
+      if (leftMs <= pauseMs(pauses)) return ask();
     }
   }
 
   async #ask(operation, retryEnd) {
+    if (operation.isCancelled?.()) return { state: "cancelled" };
     const jobs = [...this.#waiting];
     // An ABORT that only waits for a late BEGIN does not count. Otherwise calls would fail for 10 s after an outage.
     if (jobs.filter((job) => !job.answered).length >= WAITING_OPERATIONS_MAX || this.#waitingBytes >= WAITING_BYTES_MAX) {
@@ -86,7 +87,7 @@ class Settler {
     const { reply, error, repeated } = await this.#beginUntilAnswered(attempt, retryEnd);
     // The local deadline ends after the server's deadline.
     attempt.deadline = performance.now() + operation.retentionMs;
-    if (reply?.state === "acquired" && performance.now() < attempt.holdEnd) return { ...reply, attempt };
+    if (reply?.state === "acquired" && performance.now() < attempt.holdEnd) return { state: reply.state, attempt: { ...attempt, fence: reply.fence } };
     if (reply?.state === "acquired" || (reply?.state === "abandoned" && String(reply.owner) === attempt.owner)) {
       // The hold has ended, so another worker may already have resolved the operation and begun anew.
       const aborting = this.abort(attempt);
@@ -108,11 +109,16 @@ class Settler {
         attempt.unanswered ||= error.mayHaveRun;
         const leftMs = retryEnd - performance.now();
         if (!error.allowsRetry || leftMs <= 0) return { error };
-        await sleep(Math.min(beginPauseMs(pauses), leftMs));
+        await sleep(Math.min(pauseMs(pauses), leftMs));
         // A timer can fire early, so the clock cannot show that the next BEGIN is the last one.
-        if (leftMs <= beginPauseMs(pauses)) retryEnd = 0;
+        if (leftMs <= pauseMs(pauses)) retryEnd = 0;
       }
     }
+  }
+
+  /** Sends one EXTEND. Resolves to its reply, or to undefined if `isWanted()` is false once the connection is ready. */
+  extend(attempt, isWanted) {
+    return this.#store.extend(attempt, isWanted);
   }
 
   /** Completes an abandoned operation with `result`, or aborts it without one. Returns a reply like `begin`. */
@@ -132,7 +138,7 @@ class Settler {
     const command = () =>
       this.#store.complete(attempt, result).catch((error) => {
         reason = error.message;
-        this.#warnOnce(`COMPLETE failed: ${reason}`);
+        this.warnOnce(`COMPLETE failed: ${reason}`);
         throw error;
       });
     const repeating = this.#repeat(attempt, command, result.length, []);
@@ -159,7 +165,7 @@ class Settler {
         return (await reply) && !mayReturn;
       };
       this.track(this.#repeat(attempt, command, 0, attempt.unanswered ? [...LATE_BEGIN_PAUSES_MS] : [])).catch((error) => {
-        this.#warnOnce(`ABORT failed, so its record stays pending until the deadline: ${error.message}`);
+        this.warnOnce(`ABORT failed, so its record stays pending until the deadline: ${error.message}`);
       });
     });
   }
@@ -186,12 +192,12 @@ class Settler {
         const reply = await job.send().catch((error) => error);
         const failed = reply instanceof Error;
         job.answered = !failed;
-        const pauseMs = failed ? retryMs : pausesAfterZeroMs.shift();
+        const restMs = failed ? retryMs : pausesAfterZeroMs.shift();
         const leftMs = deadline - performance.now();
         if (failed && (leftMs <= 0 || reply.isFinal)) throw reply;
-        if (reply === true || pauseMs === undefined || leftMs <= 0) return reply;
+        if (reply === true || restMs === undefined || leftMs <= 0) return reply;
         this.#enlist(job);
-        await job.pause(Math.min(pauseMs, leftMs));
+        await job.pause(Math.min(restMs, leftMs));
       }
     } finally {
       if (this.#waiting.delete(job)) this.#waitingBytes -= job.bytes;
@@ -204,7 +210,7 @@ class Settler {
   }
 
   /** Emits each distinct message once, because repeats would flood the log. */
-  #warnOnce(message) {
+  warnOnce(message) {
     if (this.#warned.has(message) || this.#warned.size >= WARNINGS_MAX) return;
     this.#warned.add(message);
     process.emitWarning(`idemd: ${message}`);
@@ -246,4 +252,4 @@ class Job {
   }
 }
 
-module.exports = { Settler, beginPauseMs, warnDropped };
+module.exports = { Settler, warnDropped };

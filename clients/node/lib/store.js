@@ -70,11 +70,13 @@ class Store {
     return map;
   }
 
-  async begin({ key, fingerprint, owner, retentionMs, holdMs, retryable }) {
-    const options = [...(holdMs === undefined ? [] : ["HOLD", String(holdMs)]), ...(retryable ? ["RETRYABLE"] : [])];
+  async begin({ key, fingerprint, owner, retentionMs, holdMs, retryable, wantsFence }) {
+    const options = [...(holdMs === undefined ? [] : ["HOLD", String(holdMs)]), ...(retryable ? ["RETRYABLE"] : []), ...(wantsFence ? ["FENCE"] : [])];
     const reply = await this.send(["IDEM", key, "BEGIN", fingerprint, owner, String(retentionMs), ...options]);
     const state = String(reply?.[0]);
-    if (!Array.isArray(reply) || reply.length !== BEGIN_REPLY_LENGTHS[state]) throw unexpectedReply("BEGIN");
+    const hasFence = state === "acquired" && wantsFence;
+    if (!Array.isArray(reply) || reply.length !== (hasFence ? 2 : BEGIN_REPLY_LENGTHS[state])) throw unexpectedReply("BEGIN");
+    if (hasFence) return { state, fence: BigInt(String(reply[1])) };
     if (state === "completed") return { state, result: reply[1] };
     if (state === "abandoned") return { state, owner: reply[1], since: new Date(Number(reply[2].toString())) };
     return { state };
@@ -88,15 +90,23 @@ class Store {
     return toBoolean("ABORT", await this.send(["IDEM", key, "ABORT", fingerprint, owner]));
   }
 
-  /** Follows MOVED among shards. A node that replies MOVED has not run the command. */
-  async send(command) {
-    if (!this.#router) return this.#sendTo(this.#node, command);
+  async extend({ key, fingerprint, owner, holdMs }, isWanted) {
+    const reply = await this.send(["IDEM", key, "EXTEND", fingerprint, owner, "HOLD", String(holdMs)], isWanted);
+    return reply === undefined ? undefined : toBoolean("EXTEND", reply);
+  }
+
+  /**
+   * Follows MOVED among shards. A node that replies MOVED has not run the command.
+   * Connecting takes time, so `isWanted()` can still withdraw the command. The reply is then undefined.
+   */
+  async send(command, isWanted = () => true) {
+    if (!this.#router) return this.#sendTo(this.#node, command, isWanted);
     for (let redirects = 0, slot; ; redirects++) {
       const node = await this.#router.owner(command[1], slot).catch((cause) => {
         throw new StoreError(cause, { sent: false, address: "no node has sent a slot map" });
       });
       try {
-        return await this.#sendTo(node, command);
+        return await this.#sendTo(node, command, isWanted);
       } catch (error) {
         if (error.reply !== "MOVED" || redirects === REDIRECTS_MAX) throw error;
         slot = Number(error.cause.message.split(" ")[1]);
@@ -104,7 +114,7 @@ class Store {
     }
   }
 
-  async #sendTo(node, command) {
+  async #sendTo(node, command, isWanted) {
     const { address } = node;
     const open = this.#current.get(address);
     if (open?.connected && !open.driver.isReady()) this.#disconnect(address);
@@ -114,6 +124,7 @@ class Store {
     let sent = false;
     try {
       await connection.ready;
+      if (!isWanted()) return undefined;
       sent = true;
       return await inTime("reply", this.#timeoutMs, connection.driver.send(command));
     } catch (cause) {

@@ -4,17 +4,23 @@ const TIMED_OUT = Symbol("timed out");
 /** Above this delay of 24.8 days, `setTimeout` fires at once. A hold can be longer. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
+/** The pause before a repeat of BEGIN or EXTEND. */
+const pauseMs = (earlierPauses) => Math.min(10 * 2 ** earlierPauses, 250);
+
+/** Calls `callback` when `performance.now()` has reached `time`, and never earlier. Returns a function that cancels the call. */
+function setAlarm(time, callback) {
+  let timer;
+  const wait = () => (timer = setTimeout(ring, Math.min(Math.max(Math.ceil(time - performance.now()), 0), TIMER_MS_MAX)));
+  const ring = () => (performance.now() < time ? wait() : callback());
+  wait();
+  return () => clearTimeout(timer);
+}
+
 /** Waits for `promise`, or returns TIMED_OUT after `ms`. A later rejection counts as handled. */
 function within(ms, promise) {
-  let timer;
-  const timeout = new Promise((resolve) => {
-    const wait = (leftMs) => {
-      if (leftMs > TIMER_MS_MAX) timer = setTimeout(wait, TIMER_MS_MAX, leftMs - TIMER_MS_MAX);
-      else timer = setTimeout(resolve, Math.max(leftMs, 0), TIMED_OUT);
-    };
-    wait(ms);
-  });
-  return Promise.race([promise, timeout]).finally(() => clearTimeout(timer));
+  let cancel;
+  const timeout = new Promise((resolve) => (cancel = setAlarm(performance.now() + ms, () => resolve(TIMED_OUT))));
+  return Promise.race([promise, timeout]).finally(cancel);
 }
 
 /** Like `within`, but rejects after `ms`. */
@@ -24,4 +30,4 @@ async function inTime(what, ms, promise) {
   return value;
 }
 
-module.exports = { TIMED_OUT, inTime, within };
+module.exports = { TIMED_OUT, inTime, pauseMs, setAlarm, within };

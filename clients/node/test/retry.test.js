@@ -124,7 +124,7 @@ describe("BEGIN", { concurrency: true }, () => {
   test("the pauses equal the shared vectors", () => {
     for (const { pauses_ms } of [VECTORS.retry, VECTORS.wait]) {
       const expected = [...pauses_ms, pauses_ms.at(-1)];
-      assert.deepEqual([...expected.keys()].map(internal("settler.js").beginPauseMs), expected);
+      assert.deepEqual([...expected.keys()].map(internal("timeout.js").pauseMs), expected);
     }
   });
   for (const [library, client] of Object.entries(LIBRARIES)) {

@@ -1,7 +1,7 @@
 // This file is only compiled.
 import v8 from "node:v8";
 import express, { type Request, type Response } from "express";
-import { Executor, NotCompleted, Unstorable } from "idemd";
+import { Executor, NoEffect, NotCompleted, Unstorable, digest } from "idemd";
 import { idempotency, keepBody, skippedOnReplay } from "idemd/express";
 import { Cluster, Redis } from "ioredis";
 
@@ -24,6 +24,16 @@ result.value;
 if (result.outcome === "executed") result.value satisfies number;
 once.runOnce("k", () => 1).catch((error: unknown) => error instanceof NotCompleted && error.code === "pending");
 once.runOnce("k", () => 1n).catch((error: unknown) => error instanceof Unstorable && error.value);
+
+const paid = await once.runOperation("k", async ({ fence, derive, step }) => {
+  fence satisfies bigint;
+  (await step("a", ({ signal }) => new Date(+signal.aborted), { repeatable: true })) satisfies string;
+  return step("b", () => derive("bank"), { resolveAbandoned: ({ step }) => ({ action: "complete", value: step }) });
+}, { fingerprint: digest([1]), renewForMs: 1, resumable: true });
+paid satisfies string;
+await exact.executeOperation("k", async ({ step }) => (await step("a", () => new Date())).getTime());
+// @ts-expect-error: Work without an operation has no steps to resume.
+once.runOnce("k", () => Promise.reject(new NoEffect("refused", { cause: 1 })), { resumable: true });
 
 const idempotent = idempotency<Request, Response>(new Redis(), {
   namespace: "shop",

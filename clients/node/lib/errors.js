@@ -1,0 +1,65 @@
+// The errors of calls and steps. index.d.ts documents the public ones.
+"use strict";
+
+const MESSAGES = {
+  pending: "another call is running the work, or a run has failed; retry later",
+  abandoned: "the worker of this operation died or hangs; check whether its work took effect, then resolve it",
+  conflict: "the key was used with another fingerprint; use a new key for new work",
+  unavailable: "the store failed, and the work did not run; retry later",
+  no_effect: "the work failed without an effect; retry later",
+  hold_lost: "the work lost its hold and may still take effect",
+  unsettled: "the work ran, but the store has not confirmed its value; retry later",
+  undecodable: "the stored value cannot be decoded, and the work did not run; check the codec and the prefix",
+};
+
+class NotCompleted extends Error {
+  name = "NotCompleted";
+
+  constructor(code, { cause, value, ...details } = {}) {
+    super(MESSAGES[code] + (cause?.message ? ` (${cause.message})` : ""), cause ? { cause } : {});
+    Object.assign(this, { code }, details);
+    // Loggers print enumerable properties, and the value can be large or secret.
+    Object.defineProperty(this, "value", { value });
+  }
+}
+
+/** This class does not extend NotCompleted, because callers retry that error. */
+class Unstorable extends Error {
+  name = "Unstorable";
+
+  constructor(value, cause) {
+    super(`the work ran, but its value cannot be stored (${cause?.message}); fix the cause, and do not retry`, { cause });
+    Object.defineProperty(this, "value", { value });
+  }
+}
+
+class NoEffect extends Error {
+  name = "NoEffect";
+}
+
+/** Carries an error of the work through the package. The work can throw any value, even the NotCompleted of another call. */
+class WorkFailed {
+  constructor(error) {
+    this.error = error;
+  }
+
+  static async wrap(work) {
+    try {
+      return await work();
+    } catch (error) {
+      throw new WorkFailed(error);
+    }
+  }
+
+  static unwrap(error) {
+    throw error instanceof WorkFailed ? error.error : error;
+  }
+}
+
+/** Adds the step to an error that the package has created. */
+function inStep(error, step) {
+  const message = `step ${step}: ${error.message}`;
+  return Object.assign(error, { step, stack: error.stack.replace(error.message, () => message), message });
+}
+
+module.exports = { NoEffect, NotCompleted, Unstorable, WorkFailed, inStep };

@@ -1,0 +1,123 @@
+// Takes one record from BEGIN to COMPLETE. Calls and steps both use it.
+//
+// A record is `{ key, fingerprint, retentionMs, holdMs, renewForMs }`. An attempt is a record with an owner.
+"use strict";
+
+const { callInTime } = require("./callback.js");
+const { NoEffect, NotCompleted, Unstorable, WorkFailed } = require("./errors.js");
+const { Hold } = require("./hold.js");
+const { warnDropped } = require("./settler.js");
+const validate = require("./validate.js");
+
+const RESULT_BYTES_MAX = 4 * 1024 * 1024;
+
+/** The resolver of a resumable operation and of a repeatable step. */
+const runAgain = () => ({ action: "runAgain" });
+
+function unavailable(cause) {
+  throw new NotCompleted("unavailable", { cause });
+}
+
+class Runner {
+  #settler;
+  #settings;
+
+  constructor(settler, settings) {
+    this.#settler = settler;
+    this.#settings = settings;
+  }
+
+  /**
+   * Resolves to an outcome. `work(attempt, hold)` wraps the application's errors in WorkFailed.
+   * `parent` is the operation's hold for a step. A step can also have the outcome `cancelled`.
+   */
+  async execute(record, work, { resolve, parent, abortOnError, onAborted }) {
+    const { state, attempt, result, ...details } = await this.#begin(record, resolve);
+    if (state === "completed") return { outcome: "replayed", value: await this.#decode(result) };
+    if (state !== "acquired") return { outcome: state, ...details };
+
+    const hold = new Hold(this.#settler, attempt, parent);
+    if (hold.isLost || record.isCancelled?.()) {
+      hold.end();
+      await this.#settler.abort(attempt);
+      if (record.isCancelled?.()) return { outcome: "cancelled" };
+      unavailable(new Error("the reply to BEGIN arrived after the hold had ended"));
+    }
+    return this.#run(attempt, hold, work, abortOnError, onAborted);
+  }
+
+  async #begin(record, resolve) {
+    const reply = await this.#settler.begin(record).catch(unavailable);
+    if (reply.state !== "abandoned" || !resolve) return reply;
+    const resolution = await this.#call("resolveAbandoned", () => resolve({ owner: reply.owner, since: reply.since }));
+    if (validate.action(resolution) === "unknown") return reply;
+    // A stored result is final, so a misspelled field must not store null.
+    if (resolution.action === "complete" && !("value" in resolution)) {
+      throw new TypeError('resolveAbandoned must return a `value` with the action "complete"');
+    }
+    const result = resolution.action === "complete" ? (await this.#encode(resolution.value)).result : undefined;
+    return this.#settler.resolve(record, reply.owner, result).catch(unavailable);
+  }
+
+  async #run(attempt, hold, work, abortOnError, onAborted) {
+    const working = work(attempt, hold).finally(() => hold.end());
+    // JavaScript cannot stop the work. Its value is therefore stored even after the hold.
+    const finishing = working.then(
+      (value) => this.#complete(attempt, value),
+      async (failure) => {
+        if (!(failure instanceof WorkFailed)) throw failure;
+        const hadNoEffect = failure.error instanceof NoEffect;
+        // After a lost hold, a resolver may already be deciding about the record.
+        if ((hadNoEffect || (abortOnError && !hold.isLost)) && (await this.#settler.abort(attempt))) onAborted?.();
+        throw hadNoEffect ? new NotCompleted("no_effect", { cause: failure.error }) : failure;
+      },
+    );
+    this.#settler.track(finishing).catch(() => {});
+    if (await hold.outlasts(working)) return finishing;
+    finishing.catch((error) => error instanceof Unstorable && warnDropped(error.cause?.message));
+    throw new NotCompleted("hold_lost", { cause: hold.signal.reason.cause });
+  }
+
+  async #complete(attempt, original) {
+    const { result, value } = await this.#encode(original);
+    const stored = await this.#settler.complete(attempt, result).catch((cause) => {
+      throw cause.isFinal ? new Unstorable(value, cause) : new NotCompleted("unsettled", { cause, value });
+    });
+    return { outcome: "executed", value, stored };
+  }
+
+  #call(name, callback) {
+    return callInTime(name, this.#settings.settleForMs, callback);
+  }
+
+  /** Also decodes the result, so that the first call returns the same value as a replay. */
+  async #encode(value) {
+    const { codec } = this.#settings;
+    try {
+      const encoded = await this.#call("codec.encode", () => codec.encode(value));
+      // `Buffer.from` would turn an array of anything into zeros.
+      if (typeof encoded !== "string" && !(encoded instanceof Uint8Array)) throw new TypeError("codec.encode must return a string or a Uint8Array");
+      const result = Buffer.from(encoded);
+      validate.integer("the size in bytes", result.length, 0, RESULT_BYTES_MAX);
+      return { result, value: await this.#call("codec.decode", () => codec.decode(Buffer.from(result))) };
+    } catch (cause) {
+      throw new Unstorable(value, cause);
+    }
+  }
+
+  async #decode(result) {
+    try {
+      return await this.#call("codec.decode", () => this.#settings.codec.decode(result));
+    } catch (cause) {
+      throw new NotCompleted("undecodable", { cause });
+    }
+  }
+}
+
+/** Returns the value of an outcome, or throws. */
+function valueOf({ outcome, ...details }) {
+  if (outcome === "executed" || outcome === "replayed") return details.value;
+  throw new NotCompleted(outcome, details);
+}
+
+module.exports = { Runner, runAgain, valueOf };
