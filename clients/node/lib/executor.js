@@ -16,6 +16,15 @@ function toJson(value) {
   return JSON.stringify(value) ?? "null";
 }
 
+function fromJson(bytes) {
+  try {
+    return JSON.parse(bytes.toString());
+  } catch {
+    // The error of `JSON.parse` quotes the result.
+    throw new SyntaxError("the result is not JSON");
+  }
+}
+
 const DEFAULTS = {
   prefix: undefined,
   deployment: undefined,
@@ -30,7 +39,7 @@ const DEFAULTS = {
   waitMs: 0,
   settleForMs: 30_000,
   commandTimeoutMs: 6000,
-  codec: { encode: toJson, decode: (bytes) => JSON.parse(bytes.toString()) },
+  codec: { encode: toJson, decode: fromJson },
   onOutcome: () => {},
 };
 

@@ -72,6 +72,7 @@ class Operation {
       if (error instanceof WorkFailed) throw error.error;
       if (error.step === undefined) inStep(error, String(name));
       if (error.code !== "no_effect") this.failure ??= error;
+      if (error.code === "hold_lost") this.#hold.lose(error.cause);
       throw error;
     });
     this.#running.set(stepping, name);
@@ -87,9 +88,8 @@ class Operation {
     const run = () => WorkFailed.wrap(() => work({ signal: hold.signal }));
     const result = await this.#runner.execute(this.#record(name), run, { ...this.#policy(name, options), parent: hold });
     if (result.stored === false) throw new NotCompleted("hold_lost", { cause: new Error("its record has expired, or was deleted or resolved") });
-    if (result.outcome !== "cancelled") return result;
-    if (hold.isLost) hold.lose();
-    throw this.failure ?? this.#holdLost();
+    if (result.outcome === "cancelled") throw this.failure ?? this.#holdLost();
+    return result;
   }
 
   #record(name) {
@@ -122,7 +122,7 @@ class Operation {
   }
 
   #holdLost() {
-    return new NotCompleted("hold_lost", { cause: this.#hold.signal.reason.cause });
+    return new NotCompleted("hold_lost", { cause: this.#hold.signal.reason?.cause });
   }
 }
 

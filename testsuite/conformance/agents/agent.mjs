@@ -8,35 +8,28 @@ const require = createRequire(import.meta.url);
 const { Executor, NoEffect, NotCompleted, Unstorable, digest } = require("../../../clients/node");
 const redis = require({ ioredis: "ioredis", "node-redis": "redis" }[process.argv[2]]);
 
-const CLIENTS = {
-  ioredis: ({ nodes, login, tls }) => ({
-    server: () => new redis.Redis({ ...nodes[0], ...login, tls, lazyConnect: true }),
-    cluster: () =>
-      new redis.Redis({
-        ...{ name: "idem", sentinels: nodes, ...login, tls, enableTLSForSentinelMode: true, lazyConnect: true },
-        ...{ sentinelUsername: login.username, sentinelPassword: login.password, sentinelTLS: tls },
-      }),
-    shards: () => new redis.Cluster(nodes, { redisOptions: { ...login, tls }, lazyConnect: true }),
-  }),
-  "node-redis": ({ nodes, login, tls }, options = { ...login, socket: tls && { tls: true, ...tls } }) => ({
-    server: () => redis.createClient({ ...login, socket: { ...options.socket, ...nodes[0] } }),
-    cluster: () => redis.createSentinel({ name: "idem", sentinelRootNodes: nodes, nodeClientOptions: options, sentinelClientOptions: options }),
-    shards: () => redis.createCluster({ rootNodes: nodes.map((socket) => ({ socket })), defaults: options }),
-  }),
-};
-
 function createClient({ kind, urls, tls: files }) {
-  const nodes = urls.map((url) => new URL(url)).map(({ hostname, port }) => ({ host: hostname, port: Number(port) }));
-  const { protocol, username, password } = new URL(urls[0]);
-  const login = password ? { username: decodeURIComponent(username), password: decodeURIComponent(password) } : {};
-  const tls = protocol === "rediss:" ? Object.fromEntries(Object.entries(files ?? {}).map(([name, path]) => [name, readFileSync(path)])) : undefined;
-  return CLIENTS[process.argv[2]]({ nodes, login, tls })[kind]();
+  const tls = files && Object.fromEntries(Object.entries(files).map(([name, path]) => [name, readFileSync(path)]));
+  const [isIoredis, socket] = [process.argv[2] === "ioredis", tls && { tls: true, ...tls }];
+  if (kind === "server") return isIoredis ? new redis.Redis(urls[0], { tls, lazyConnect: true }) : redis.createClient({ url: urls[0], socket });
+
+  const parsed = urls.map((url) => new URL(url));
+  const nodes = parsed.map(({ hostname, port }) => ({ host: hostname, port: Number(port) }));
+  const [username, password] = [parsed[0].username, parsed[0].password].map((text) => decodeURIComponent(text) || undefined);
+  const options = isIoredis ? { username, password, tls } : { username, password, socket };
+  if (kind === "shards" && isIoredis) return new redis.Cluster(nodes, { redisOptions: options, lazyConnect: true });
+  if (kind === "shards") return redis.createCluster({ rootNodes: urls.map((url) => ({ url })), defaults: options });
+  if (!isIoredis) return redis.createSentinel({ name: "idem", sentinelRootNodes: nodes, nodeClientOptions: options, sentinelClientOptions: options });
+  const search = { sentinelUsername: username, sentinelPassword: password, sentinelTLS: tls, enableTLSForSentinelMode: true };
+  return new redis.Redis({ name: "idem", sentinels: nodes, ...options, ...search, lazyConnect: true });
 }
+
+const messages = (error) => (error ? [error.message, ...messages(error.cause)] : []);
 
 function describe(error) {
   const isInvalid = error instanceof TypeError || error instanceof RangeError;
   const code = error instanceof NotCompleted ? error.code : error instanceof Unstorable ? "unstorable" : isInvalid ? "invalid" : "work";
-  return { kind: code === "unavailable" ? "store" : code, message: error.message, step: error.step, value: error.value };
+  return { kind: code === "unavailable" ? "store" : code, message: messages(error).join(": "), step: error.step, value: error.value };
 }
 
 const print = (id, event, fields) => console.log(JSON.stringify({ id, event, ...fields }));
@@ -85,7 +78,7 @@ class Call {
       if (action !== "step") continue;
       const work = () => (this.print("began", { step: name }), this.#follow(operation));
       try {
-        this.print("stepped", { value: await operation.step(name, work, { repeatable, resolveAbandoned: resolver ? this.resolve : undefined }) });
+        this.print("stepped", { step: name, value: await operation.step(name, work, { repeatable, resolveAbandoned: resolver ? this.resolve : undefined }) });
       } catch (error) {
         operation.signal.throwIfAborted();
         this.print("step_error", describe((stepError = error)));
