@@ -60,7 +60,7 @@ export interface Options<Req, Res> extends BeginOptions {
   maxResponseBytes?: number;
   /** How long a client waits for each callback, for the handler, and then for COMPLETE. Default: 30 s. */
   responseTimeoutMs?: number;
-  /** The time limit for connecting to the store, and for each reply. Default: 6 s. */
+  /** The time limit for connecting to the store, and for each reply. Default: 2.5 s for a Sentinel or cluster client, otherwise 6 s. */
   commandTimeoutMs?: number;
   /** The limit for requests in flight, including those whose client has disconnected. Default: 1024. */
   maxDetached?: number;

@@ -114,7 +114,7 @@ export interface ExecutorOptions<C extends Codec | undefined = undefined> extend
   maxRetentionMs?: number;
   /** How long a call waits for `resolveAbandoned`, for the codec and for COMPLETE. Settling continues after that. Default: 30 s. */
   settleForMs?: number;
-  /** The time limit for connecting, and for each reply. Default: 6 s. */
+  /** The time limit for connecting, and for each reply. Default: 2.5 s for a Sentinel or cluster client, otherwise 6 s. */
   commandTimeoutMs?: number;
   /** Default: JSON. */
   codec?: C;

@@ -14,11 +14,9 @@ const SLOTS = 16384;
 const COMMAND_OPTIONS = { typeMapping: { ["$".charCodeAt(0)]: Buffer }, timeout: 0, abortSignal: undefined };
 
 const addressOf = ({ path, host = "localhost", port = 6379 } = {}) => path ?? `${host.includes(":") ? `[${host}]` : host}:${port}`;
-const clusterAddress = (primary, nodes = []) => (primary ? addressOf(primary) : `no primary among ${nodes.map(addressOf).join(", ")}`);
-const rotate = (nodes, turn) => nodes.map((_, index) => nodes[(index + turn) % nodes.length]);
 
-function ioredis(template, turn) {
-  const { sentinels } = template.options;
+/** A driver with a `sentinel` has no address until that node has named the primary. */
+function ioredis(template, sentinel) {
   const client = template.duplicate({
     lazyConnect: true,
     enableOfflineQueue: false,
@@ -33,7 +31,8 @@ function ioredis(template, turn) {
     disconnectTimeout: 0,
     stringNumbers: false,
     keyPrefix: "",
-    sentinels: sentinels && rotate(sentinels, turn),
+    sentinels: sentinel && [sentinel],
+    updateSentinels: false,
   });
   let failure;
   client.on("error", (error) => (failure = error));
@@ -43,14 +42,14 @@ function ioredis(template, turn) {
   const mayBeCredentials = () => failure?.syscall === "getaddrinfo" && !template.options.password;
   return {
     address() {
-      if (sentinels) return clusterAddress(primary, sentinels);
+      if (sentinel) return primary && addressOf(primary);
       return mayBeCredentials() ? "not shown" : addressOf(template.options);
     },
     async connect() {
       await client.connect().catch((error) => (failure ??= error));
       if (mayBeCredentials()) throw new Error(`${failure.code}: unknown host; check the URL, and percent-encode its password`);
       // ioredis ignores the reply to its CLIENT SETINFO, and then sees only the closed connection.
-      if (!template.options.tls && !sentinels && /is closed|ECONNRESET|EPIPE/.test(failure?.message)) {
+      if (!template.options.tls && !sentinel && /is closed|ECONNRESET|EPIPE/.test(failure?.message)) {
         throw new Error(`${failure.message.replace(/\.$/, "")}; for a TLS port, use rediss://`, { cause: failure });
       }
       // Only the event names the cause. After a failed SELECT, ioredis would even continue in database 0.
@@ -76,17 +75,17 @@ function nodeRedis(template) {
   return nodeRedisDriver(client, sockets, address, (command) => client.sendCommand(command, COMMAND_OPTIONS));
 }
 
-function nodeRedisSentinel(template, turn) {
+function nodeRedisSentinel(template, sentinel) {
   const sockets = new AbortController();
   const options = optionsOf(template);
   const own = { reconnectStrategy: false, signal: sockets.signal };
   const abortable = (name, { socket, ...defaults } = {}) =>
-    options && { [name]: { ...defaults, ...options[name], socket: { ...socket, ...options[name]?.socket, ...own } } };
+    ({ [name]: { ...defaults, ...options[name], socket: { ...socket, ...options[name]?.socket, ...own } } });
   const client = template.duplicate({
     ...abortable("nodeClientOptions"),
-    // Without these timeouts, the search for the primary never gets past a frozen node.
+    // Without these timeouts, a paused node would delay the errors of the other nodes.
     ...abortable("sentinelClientOptions", { pingInterval: 500, socket: { connectTimeout: 1000, socketTimeout: 1000 } }),
-    ...(options && { sentinelRootNodes: rotate(options.sentinelRootNodes, turn) }),
+    sentinelRootNodes: [sentinel],
     maxCommandRediscovers: 0,
     reserveClient: true,
     replicaPoolSize: 0,
@@ -94,7 +93,7 @@ function nodeRedisSentinel(template, turn) {
   });
   let primary;
   client.on("topology-change", ({ type, node }) => type === "MASTER_CHANGE" && (primary = node));
-  const address = () => clusterAddress(primary, options?.sentinelRootNodes);
+  const address = () => primary && addressOf(primary);
   // The Sentinel client follows a new primary by itself, whose deployment id is unchecked. The driver stays on the first one.
   let node;
   return {
@@ -182,10 +181,7 @@ async function readSlots(cluster) {
   if (cluster.slots.filter(Boolean).length < SLOTS) throw new Error("some slots have no owner; run `idemctl shards create`");
 }
 
-/**
- * A Sentinel or cluster client has no getter for its options, but `duplicate` passes them to its class's constructor.
- * Returns undefined for a version of node-redis that duplicates in another way.
- */
+/** A Sentinel or cluster client has no getter for its options, but `duplicate` passes them to its class's constructor. */
 function optionsOf(template) {
   let options;
   const constructor = function (given) {
@@ -198,13 +194,11 @@ function optionsOf(template) {
 function nodeRedisDriver(client, sockets, address, send) {
   // The commands report the errors. An event without a listener would end the process.
   client.on("error", () => {});
-  async function close() {
-    try {
-      await client.destroy();
-    } finally {
-      // `destroy` misses a socket that is still connecting. It would stay open for ever and keep the process alive.
-      sockets.abort();
-    }
+  function close() {
+    // node-redis throws when the connection is already closed.
+    (async () => client.destroy())().catch(() => {});
+    // `destroy` misses a socket that is still connecting. It would stay open for ever and keep the process alive.
+    sockets.abort();
   }
   return { connect: () => client.connect(), isReady: () => client.isReady, address, send, close };
 }
@@ -218,18 +212,18 @@ function checkUrl({ url = "", path, db } = {}) {
 }
 
 /**
- * `create(turn)` returns a new driver, which asks the sentinel with that number first.
- * A cluster client gives `shards` instead.
+ * `create()` returns a new driver. A Sentinel client gives `sentinels` instead, and a cluster client gives `shards`.
  * This function imports no library, because a symlinked package cannot resolve one.
  */
 function driverFactory(client) {
   const has = (...methods) => methods.every((name) => typeof client?.[name] === "function");
+  const askEach = (nodes, driver) => ({ sentinels: nodes.map((node) => ({ address: addressOf(node), create: () => driver(client, node) })) });
   checkUrl(client?.options);
-  if (has("duplicate", "refreshSlotsCache")) return { shards: ioredisShards(client), followsCluster: true };
-  if (has("duplicate", "getSlotMaster")) return { shards: nodeRedisShards(client), followsCluster: true };
-  if (has("duplicate", "callBuffer")) return { create: (turn) => ioredis(client, turn), followsCluster: !!client.options.sentinels };
-  if (has("duplicate", "getSentinelNode")) return { create: (turn) => nodeRedisSentinel(client, turn), followsCluster: true };
-  if (has("duplicate", "withTypeMapping", "unref")) return { create: () => nodeRedis(client), followsCluster: false };
+  if (has("duplicate", "refreshSlotsCache")) return { shards: ioredisShards(client) };
+  if (has("duplicate", "getSlotMaster")) return { shards: nodeRedisShards(client) };
+  if (has("duplicate", "callBuffer")) return client.options.sentinels ? askEach(client.options.sentinels, ioredis) : { create: () => ioredis(client) };
+  if (has("duplicate", "getSentinelNode")) return askEach(optionsOf(client).sentinelRootNodes, nodeRedisSentinel);
+  if (has("duplicate", "withTypeMapping", "unref")) return { create: () => nodeRedis(client) };
   throw new TypeError(
     "unsupported client; pass a Redis or Cluster of ioredis, or createClient(), createCluster() or createSentinel() of node-redis",
   );

@@ -38,7 +38,7 @@ const DEFAULTS = {
   retryForMs: undefined,
   waitMs: 0,
   settleForMs: 30_000,
-  commandTimeoutMs: 6000,
+  commandTimeoutMs: undefined,
   codec: { encode: toJson, decode: fromJson },
   onOutcome: () => {},
 };
@@ -51,7 +51,6 @@ class Executor {
   constructor(client, options) {
     const settings = validate.withDefaults(options, DEFAULTS);
     validate.duration("settleForMs", settings.settleForMs);
-    validate.duration("commandTimeoutMs", settings.commandTimeoutMs);
     validate.type("codec.encode", settings.codec?.encode, "function");
     validate.type("codec.decode", settings.codec?.decode, "function");
     this.#settings = {

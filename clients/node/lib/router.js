@@ -4,6 +4,8 @@
 // sends on its own connection to each primary.
 "use strict";
 
+const { firstSuccess } = require("./search.js");
+
 /** While a shard is down, its calls cause at most one lookup in this time. */
 const LOOKUP_PAUSE_MS = 100;
 /** A lookup asks the nodes in this order. A primary that is cut off still names itself, so a failed node comes last. */
@@ -51,15 +53,11 @@ class Router {
   async #lookUp() {
     const known = (this.#map?.nodes ?? []).map(({ address, seed }) => [this.#suspects.get(address) ?? RANKS.known, seed]);
     const all = [...known, ...this.#seeds.map((seed) => [RANKS.seed, seed])].map(([rank, seed]) => [rank + Math.random(), seed]);
-    let error = new Error("the cluster client has no node");
-    for (const [, seed] of all.sort(([a], [b]) => a - b)) {
-      try {
-        return void (this.#map = await this.#readMap(seed));
-      } catch (cause) {
-        error = cause;
-      }
+    try {
+      this.#map = await firstSuccess(all.sort(([a], [b]) => a - b).map(([, seed]) => () => this.#readMap(seed)));
+    } catch ({ errors }) {
+      return errors.at(-1) ?? new Error("the cluster client has no node");
     }
-    return error;
   }
 }
 

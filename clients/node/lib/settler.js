@@ -39,6 +39,7 @@ class Settler {
   #warned = new Set();
 
   constructor(client, { commandTimeoutMs, deployment, settleForMs, retryForMs, waitMs }) {
+    if (commandTimeoutMs !== undefined) validate.duration("commandTimeoutMs", commandTimeoutMs);
     this.#store = new Store(client, commandTimeoutMs, new Identity(deployment));
     this.#settleForMs = settleForMs;
     this.#retryForMs = validate.period("retryForMs", retryForMs ?? (this.#store.followsCluster ? CLUSTER_RETRY_FOR_MS : 0));

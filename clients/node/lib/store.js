@@ -4,10 +4,14 @@
 const { LOOKUP_MS, driverFactory } = require("./drivers.js");
 const { Identity } = require("./identity.js");
 const { Router } = require("./router.js");
+const { PrimarySearch } = require("./search.js");
 const { inTime } = require("./timeout.js");
 
 /** The store closes a connection that was unused for this time, so applications need not close it. */
 const UNUSED_MS = 10_000;
+const SERVER_TIMEOUT_MS = 6000;
+/** By default, a cluster replaces a paused primary after 2 s. */
+const CLUSTER_TIMEOUT_MS = 2500;
 const REDIRECTS_MAX = 5;
 /** After these error replies, another node may be the primary, or only a new connection can log in. */
 const RECONNECT_AFTER = ["READONLY", "NOREPLICAS", "LOADING", "CLUSTERDOWN", "MOVED", "NOAUTH"];
@@ -46,27 +50,32 @@ class StoreError extends Error {
 class Store {
   /** The only node, unless there is a router. */
   #node;
+  #sentinels;
   #router;
   #timeoutMs;
   #identity;
-  /** Selects the sentinel to ask first. A sentinel of another deployment would otherwise hide the others. */
-  #failedConnections = 0;
   /** Each node's connection for new commands. A replaced connection stays open until its commands have ended. */
   #current = new Map();
 
   constructor(client, timeoutMs, identity = new Identity()) {
-    const { create, shards, followsCluster } = driverFactory(client);
-    this.followsCluster = followsCluster;
+    const { create, sentinels, shards } = driverFactory(client);
+    this.followsCluster = create === undefined;
     this.#node = { address: "", create };
+    this.#sentinels = sentinels?.map(({ address, create }) => ({ address, create: () => this.#checked(create()) }));
     this.#router = shards && new Router({ seeds: shards.seeds, readMap: async (seed) => this.#checkMap(await shards.readMap(seed)) });
-    this.#timeoutMs = timeoutMs;
+    this.#timeoutMs = timeoutMs ?? (this.followsCluster ? CLUSTER_TIMEOUT_MS : SERVER_TIMEOUT_MS);
     this.#identity = identity;
+  }
+
+  /** Returns a driver that connects only to the pinned deployment. */
+  #checked(driver) {
+    return { ...driver, connect: () => this.#identity.connect(driver) };
   }
 
   /** A map from another deployment would replace all known nodes. */
   async #checkMap(map) {
     const driver = map.createSource();
-    await inTime("deployment id", LOOKUP_MS, this.#identity.connect(driver)).finally(() => closeIfUnused({ commands: 0, driver }));
+    await inTime("deployment id", LOOKUP_MS, this.#identity.connect(driver)).finally(() => driver.close());
     return map;
   }
 
@@ -154,22 +163,17 @@ class Store {
   }
 
   #connect({ address, create }) {
-    const driver = create(this.#failedConnections);
+    const driver = this.#sentinels ? new PrimarySearch(this.#sentinels) : this.#checked(create());
     const connection = { driver, commands: 0, connected: false };
-    connection.ready = inTime("connection", this.#timeoutMs, this.#identity.connect(driver)).then(() => (connection.connected = true));
-    connection.ready.catch(() => this.#failedConnections++);
+    connection.ready = inTime("connection", this.#timeoutMs, driver.connect()).then(() => (connection.connected = true));
     connection.unused = setTimeout(() => this.#disconnect(address), UNUSED_MS).unref();
     this.#current.set(address, connection);
     return connection;
   }
 }
 
-async function closeIfUnused({ commands, driver }) {
-  try {
-    if (commands === 0) await driver.close();
-  } catch {
-    // node-redis throws when the connection is already closed.
-  }
+function closeIfUnused({ commands, driver }) {
+  if (commands === 0) driver.close();
 }
 
 function toBoolean(action, reply) {

@@ -25,7 +25,7 @@ const DEFAULTS = {
   maxRequestBytes: 64 * 1024,
   maxResponseBytes: 64 * 1024,
   responseTimeoutMs: 30_000,
-  commandTimeoutMs: 6000,
+  commandTimeoutMs: undefined,
   maxDetached: 1024,
   profile: "standard",
   replayHeader: "Idempotent-Replayed",
@@ -44,7 +44,7 @@ function checkSettings(options) {
   validate.bytes("namespace", settings.namespace, FIELD_BYTES_MAX, "pass a stable name for the service");
   for (const name of ["principal", "scope", "resolveAbandoned", "storeStatus"]) validate.type(name, settings[name], "function");
   for (const name of ["maxRequestBytes", "maxResponseBytes"]) validate.integer(name, settings[name], 1, BODY_BYTES_MAX);
-  for (const name of ["responseTimeoutMs", "commandTimeoutMs"]) validate.duration(name, settings[name]);
+  validate.duration("responseTimeoutMs", settings.responseTimeoutMs);
   validate.integer("maxDetached", settings.maxDetached, 1, 2 ** 32 - 1);
   validate.integer("retryAfterSeconds", settings.retryAfterSeconds, 0, 2 ** 32 - 1);
   validate.type("problemBase", settings.problemBase, "string");
