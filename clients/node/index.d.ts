@@ -2,8 +2,16 @@
  * `new Redis()` or `new Cluster()` of ioredis, or `createClient()`, `createSentinel()` or `createCluster()` of node-redis.
  * The package opens its own connections with the client's options, so the client need not be connected.
  */
-export interface Client {
-  duplicate(): unknown;
+export type Client = { duplicate(): unknown } | MemoryStore;
+
+/** Replaces the client and the server in tests. It keeps its records in the process. */
+export class MemoryStore {
+  /** `maxRetentionMs` stands for the server's `idem-max-ttl-ms`: at most 90 days. Default: 7 days. */
+  constructor(options?: { maxRetentionMs?: number });
+  /** Moves the store's clock, which otherwise stands still. This ends holds and retentions, but fires no timer of a running call. */
+  advance(ms: number): void;
+  /** Runs an IDEM command, such as `["IDEM", key, "INSPECT"]`. Bulk strings are Buffers, and a map is a flat array. */
+  send(command: readonly Bytes[]): Promise<unknown>;
 }
 
 export type Bytes = string | Uint8Array;

@@ -5,6 +5,7 @@
 "use strict";
 
 const dns = require("node:dns");
+const { MemoryStore } = require("./memory.js");
 const { inTime } = require("./timeout.js");
 
 /** The time limit for one node's slot map. */
@@ -104,6 +105,10 @@ function nodeRedisSentinel(template, sentinel) {
     },
     isReady: () => node.isReady,
   };
+}
+
+function memory(store) {
+  return { connect() {}, isReady: () => true, address: () => "memory", send: (command) => store.send(command), close() {} };
 }
 
 /** Returns the arguments of a Router. A map also has `createSource`, which returns a driver for the node that sent it. */
@@ -218,6 +223,7 @@ function checkUrl({ url = "", path, db } = {}) {
 function driverFactory(client) {
   const has = (...methods) => methods.every((name) => typeof client?.[name] === "function");
   const askEach = (nodes, driver) => ({ sentinels: nodes.map((node) => ({ address: addressOf(node), create: () => driver(client, node) })) });
+  if (client instanceof MemoryStore) return { create: () => memory(client) };
   checkUrl(client?.options);
   if (has("duplicate", "refreshSlotsCache")) return { shards: ioredisShards(client) };
   if (has("duplicate", "getSlotMaster")) return { shards: nodeRedisShards(client) };

@@ -9,8 +9,6 @@ const { Hold } = require("./hold.js");
 const { warnDropped } = require("./settler.js");
 const validate = require("./validate.js");
 
-const RESULT_BYTES_MAX = 4 * 1024 * 1024;
-
 /** The resolver of a resumable operation and of a repeatable step. */
 const runAgain = () => ({ action: "runAgain" });
 
@@ -98,7 +96,7 @@ class Runner {
       // `Buffer.from` would turn an array of anything into zeros.
       if (typeof encoded !== "string" && !(encoded instanceof Uint8Array)) throw new TypeError("codec.encode must return a string or a Uint8Array");
       const result = Buffer.from(encoded);
-      validate.integer("the size in bytes", result.length, 0, RESULT_BYTES_MAX);
+      validate.integer("the size in bytes", result.length, 0, validate.RESULT_BYTES_MAX);
       return { result, value: await this.#call("codec.decode", () => codec.decode(Buffer.from(result))) };
     } catch (cause) {
       throw new Unstorable(value, cause);

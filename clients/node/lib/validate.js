@@ -5,6 +5,7 @@ const { warnFailure } = require("./callback.js");
 
 const DAY_MS = 86_400_000;
 const WEEK_MS = 7 * DAY_MS;
+const RESULT_BYTES_MAX = 4 * 1024 * 1024;
 
 /** Fills in the defaults. Rejects unknown names, because a misspelled `fingerprint` would turn off conflict detection. */
 function withDefaults(options, defaults) {
@@ -83,4 +84,4 @@ function hook(name, callback) {
   };
 }
 
-module.exports = { DAY_MS, WEEK_MS, action, bytes, duration, hook, integer, isText, period, times, type, withDefaults };
+module.exports = { DAY_MS, RESULT_BYTES_MAX, WEEK_MS, action, bytes, duration, hook, integer, isText, period, times, type, withDefaults };

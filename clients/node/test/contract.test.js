@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { test } from "node:test";
+import { MemoryStore } from "idemd";
 import { storageKey } from "idemd/express";
 import { LIBRARIES, Server, VECTORS, internal, readTree, treePath, until } from "./support.js";
 
@@ -43,9 +44,8 @@ function matches(pattern, reply) {
   return items.length === patterns.length && patterns.every((item, index) => matches(item, items[index]));
 }
 
-async function runCase(server, store, [title, ...lines]) {
+async function runCase([title, ...lines], store, { expire, restart }) {
   const replies = [];
-  await store.send(["FLUSHALL"]);
   for (const line of lines.filter((line) => line && !/^(#|ours-only|redis>=)/.test(line))) {
     const [, verb, rest] = /^(\S+) ?(.*)$/.exec(line);
     if (verb.endsWith(">")) {
@@ -54,28 +54,44 @@ async function runCase(server, store, [title, ...lines]) {
       const reply = replies.shift();
       if (!matches(rest, reply)) assert.fail(`${title}: expected ${rest}, got ${String(reply).slice(0, 200)}`);
     } else if (verb === "until-expired") {
-      await until(async () => (await store.send(["EXISTS", rest])) === 0);
+      await expire(rest);
     } else {
       assert.equal(verb, "restart");
-      store.disconnect();
-      await server.stop();
-      await server.start();
+      await restart();
     }
   }
 }
 
 // The package uses no command that changes the state of a connection.
 const cases = readdirSync(treePath("protocol/testdata/contract"))
-  .filter((file) => /^(abort|begin|complete|errors|hold|inspect|restart|results|retryable)\.case$/.test(file))
+  .filter((file) => /^(abort|begin|complete|errors|extend|fence|hold|inspect|restart|results|retryable)\.case$/.test(file))
   .flatMap((file) => readTree(`protocol/testdata/contract/${file}`).split(/^== /m).slice(1))
   .filter((text) => !/> (MULTI|SELECT|HELLO|CLIENT)/.test(text));
+const memoryCases = cases.filter((text) => !/^\w*> (?!IDEM|EXISTS|PTTL|PING|NOSUCH)/im.test(text));
+
+test(`MemoryStore: ${memoryCases.length} contract cases`, async () => {
+  assert.ok(memoryCases.length > 50);
+  for (const text of memoryCases) {
+    const memory = new MemoryStore();
+    const [store, send] = [new Store(memory), memory.send.bind(memory)];
+    const ttlMs = async (key) => (await send(["IDEM", key, "INSPECT"]))?.[9] ?? -2;
+    const others = { PTTL: ttlMs, EXISTS: async (key) => Number((await ttlMs(key)) > 0), PING: () => "PONG" };
+    memory.send = (command) => others[command[0]]?.(command[1]) ?? send(command);
+    await runCase(text.split("\n"), store, { expire: async (key) => memory.advance(await ttlMs(key)), restart() {} });
+  }
+});
 
 for (const [library, client] of Object.entries(LIBRARIES)) {
   test(`${library}: ${cases.length} contract cases`, async () => {
     assert.ok(cases.length > 50);
     const server = await new Server().start();
     const store = new Store(client(server), 30_000);
-    for (const text of cases) await runCase(server, store, text.split("\n"));
+    const expire = (key) => until(async () => (await store.send(["EXISTS", key])) === 0);
+    const restart = () => (store.disconnect(), server.stop().then(() => server.start()));
+    for (const text of cases) {
+      await store.send(["FLUSHALL"]);
+      await runCase(text.split("\n"), store, { expire, restart });
+    }
   });
 }
 

@@ -1,11 +1,12 @@
 // This file is only compiled.
 import v8 from "node:v8";
 import express, { type Request, type Response } from "express";
-import { Executor, NoEffect, NotCompleted, Unstorable, digest } from "idemd";
+import { Executor, MemoryStore, NoEffect, NotCompleted, Unstorable, digest } from "idemd";
 import { idempotency, keepBody, skippedOnReplay } from "idemd/express";
 import { Cluster, Redis } from "ioredis";
 
 const once = new Executor(new Redis(), { prefix: "p:", deployment: "0".repeat(32), retryForMs: 1, waitMs: 1, maxRetentionMs: 7_776_000_000 });
+new Executor(new MemoryStore({ maxRetentionMs: 1 }), { prefix: "p:" });
 new Executor(new Cluster([]), { prefix: "p:" });
 // @ts-expect-error: The prefix is required.
 new Executor(new Redis(), {});
