@@ -56,10 +56,19 @@ class WorkFailed {
   }
 }
 
+/** The name of an error in all libraries. */
+function kindOf(error) {
+  if (error instanceof WorkFailed) return "work";
+  if (error instanceof Unstorable) return "unstorable";
+  if (error instanceof NotCompleted) return error.code === "unavailable" ? "store" : error.code;
+  // Any other error comes from a resolver, and leaves its record abandoned.
+  return error instanceof TypeError || error instanceof RangeError ? "invalid" : "abandoned";
+}
+
 /** Adds the step to an error that the package has created. */
 function inStep(error, step) {
   const message = `step ${step}: ${error.message}`;
   return Object.assign(error, { step, stack: error.stack.replace(error.message, () => message), message });
 }
 
-module.exports = { NoEffect, NotCompleted, Unstorable, WorkFailed, inStep };
+module.exports = { NoEffect, NotCompleted, Unstorable, WorkFailed, inStep, kindOf };

@@ -5,6 +5,7 @@ const { WorkFailed } = require("./errors.js");
 const { Operation, STEP_SUFFIX_BYTES_MAX } = require("./operation.js");
 const { Runner, runAgain, valueOf } = require("./runner.js");
 const { Settler } = require("./settler.js");
+const { traced } = require("./tracing.js");
 const validate = require("./validate.js");
 
 const KEY_BYTES_MAX = 16 * 1024 * 1024;
@@ -88,7 +89,8 @@ class Executor {
   }
 
   async #call(key, work, options, operation) {
-    const result = await this.#settler.track(this.#execute(key, work, options, operation)).catch(WorkFailed.unwrap);
+    const executing = traced("idem_execute_once", () => this.#execute(key, work, options, operation));
+    const result = await this.#settler.track(executing).catch(WorkFailed.unwrap);
     this.#settings.onOutcome(result.outcome);
     return result;
   }

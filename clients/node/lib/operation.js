@@ -9,6 +9,7 @@ const { setMaxListeners } = require("node:events");
 const { sha256 } = require("./digest.js");
 const { NotCompleted, WorkFailed, inStep } = require("./errors.js");
 const { runAgain, valueOf } = require("./runner.js");
+const { traced } = require("./tracing.js");
 const validate = require("./validate.js");
 
 const NAME_LENGTH_MAX = 64;
@@ -68,7 +69,7 @@ class Operation {
   async #step(name, work, options = {}) {
     if (this.failure) throw this.failure;
     if (this.#hasReturned) throw inStep(new TypeError("the work of its operation has ended; await each step in that work"), String(name));
-    const stepping = this.#execute(name, work, options).then(valueOf).catch((error) => {
+    const stepping = traced("idem_step", () => this.#execute(name, work, options)).then(valueOf).catch((error) => {
       if (error instanceof WorkFailed) throw error.error;
       if (error.step === undefined) inStep(error, String(name));
       if (error.code !== "no_effect") this.failure ??= error;
