@@ -1,5 +1,5 @@
 // This file imports no Express types, because a symlinked package cannot resolve them.
-import type { Abandoned, BeginOptions, Client, Settling } from "./index.js";
+import type { Abandoned, BeginOptions, Client, EncryptionOptions, Settling } from "./index.js";
 
 type Awaitable<T> = T | PromiseLike<T>;
 type Next = (error?: any) => void;
@@ -29,7 +29,7 @@ export type Resolution<Res> =
 export type Outcome =
   | "executed" | "not_stored" | "replayed" | "pending" | "conflict" | "abandoned" | "refused" | "unavailable" | "failed";
 
-export interface Options<Req, Res> extends BeginOptions {
+export interface Options<Req, Res> extends BeginOptions, EncryptionOptions {
   /** A stable name for the service: 1 to 8192 bytes. */
   namespace: string;
   /** Returns the authenticated caller. A missing or empty subject gives 401. */

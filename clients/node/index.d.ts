@@ -15,6 +15,7 @@ export class MemoryStore {
 }
 
 export type Bytes = string | Uint8Array;
+type Awaitable<T> = T | PromiseLike<T>;
 
 /** The type of a value after `JSON.stringify` and `JSON.parse`. For example, a Date becomes a string. */
 export type Json<T> = unknown extends T ? T : T extends undefined | void ? null : JsonProperty<T>;
@@ -28,12 +29,12 @@ type JsonProperty<T> = unknown extends T ? T
 
 /** Converts values to at most 4 MiB and back. The codec must preserve the values. */
 export interface Codec {
-  encode(value: unknown): Bytes | PromiseLike<Bytes>;
+  encode(value: unknown): Awaitable<Bytes>;
   decode(bytes: Uint8Array): unknown;
 }
 
 /** `signal` aborts when the hold is lost. The work must then stop, for example with `signal.throwIfAborted()`. */
-export type Work<T> = (context: { signal: AbortSignal }) => T | PromiseLike<T>;
+export type Work<T> = (context: { signal: AbortSignal }) => Awaitable<T>;
 
 export interface Abandoned {
   /** The owner token of the worker that died or hangs. */
@@ -71,7 +72,7 @@ export interface CallOptions<T = unknown> {
   /** Releases the key when the work throws within its hold. Enable it only if failed work has no effect. Default: false. */
   abortOnError?: boolean;
   /** Finds out whether abandoned work took effect. `key` has no prefix. An exception goes to the caller. */
-  resolveAbandoned?: (abandoned: Abandoned & { key: Bytes }) => Resolution<T> | PromiseLike<Resolution<T>>;
+  resolveAbandoned?: (abandoned: Abandoned & { key: Bytes }) => Awaitable<Resolution<T>>;
 }
 
 export interface OperationOptions<T = unknown> extends CallOptions<T> {
@@ -84,7 +85,7 @@ export interface StepOptions<T = unknown> {
   /** Promises that a second run is harmless, even at the same time. A failed or abandoned step then runs again. Default: false. */
   repeatable?: boolean;
   /** Finds out whether the abandoned step took effect. An exception becomes the `cause` of the error `abandoned`. */
-  resolveAbandoned?: (abandoned: Abandoned & { key: Bytes; step: string }) => Resolution<T> | PromiseLike<Resolution<T>>;
+  resolveAbandoned?: (abandoned: Abandoned & { key: Bytes; step: string }) => Awaitable<Resolution<T>>;
 }
 
 /** One attempt of an operation. A name has 1 to 64 characters of `A-Za-z0-9_.:-`. */
@@ -104,7 +105,7 @@ export interface Operation<C extends Codec | undefined = undefined> {
   step<T>(name: string, work: Work<T>, options?: StepOptions<T>): Promise<Stored<T, C>>;
 }
 
-export type OperationWork<T, C extends Codec | undefined = undefined> = (operation: Operation<C>) => T | PromiseLike<T>;
+export type OperationWork<T, C extends Codec | undefined = undefined> = (operation: Operation<C>) => Awaitable<T>;
 
 export interface BeginOptions {
   /** The server's reply to `DEPLOYMENT`: 32 lower-case hexadecimal digits. Other deployments are refused. Default: the first id seen. */
@@ -115,12 +116,34 @@ export interface BeginOptions {
   waitMs?: number;
 }
 
-export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<OperationOptions, "fingerprint">, BeginOptions {
+/** A ring gives `destroyed` only for a key that is gone for good. An exception counts as `unavailable`. */
+export type MissingKey = "destroyed" | "unavailable";
+
+/** The keys for encryption. A secret has 32 bytes. An id has 1 to 128 printable ASCII characters without spaces. */
+export interface KeyRing {
+  /** The secret for fingerprints. It must never change. */
+  readonly fingerprintSecret: Uint8Array;
+  /** Returns the key for new results. `fullKey` is a Buffer with the prefix and the key. Each call asks once, before BEGIN. */
+  current(fullKey: Uint8Array): Awaitable<{ id: string; secret: Uint8Array } | MissingKey>;
+  /** Returns the secret for a stored result. */
+  lookup(id: string): Awaitable<Uint8Array | MissingKey>;
+}
+
+export interface EncryptionOptions {
+  /** Encrypts results, and hides fingerprints. Keys stay readable. */
+  keyRing?: KeyRing;
+  /** The path of a key file, instead of `keyRing`. The file is read once, at construction. */
+  keyFile?: string;
+  /** Accepts the records from before the ring. Set it for one retention. Default: false. */
+  allowPlaintext?: boolean;
+}
+
+export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<OperationOptions, "fingerprint">, BeginOptions, EncryptionOptions {
   /** Starts every key. No executor's prefix may start with another's. The client's `keyPrefix` is not applied. */
   prefix: Bytes;
   /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
   maxRetentionMs?: number;
-  /** How long a call waits for `resolveAbandoned`, for the codec and for COMPLETE. Settling continues after that. Default: 30 s. */
+  /** How long a call waits for `resolveAbandoned`, the codec, the key ring and COMPLETE. Settling continues after that. Default: 30 s. */
   settleForMs?: number;
   /** The time limit for connecting, and for each reply. Default: 2.5 s for a Sentinel or cluster client, otherwise 6 s. */
   commandTimeoutMs?: number;
@@ -152,7 +175,9 @@ export class Executor<C extends Codec | undefined = undefined> {
 /** A call ended without a completed operation. README.md explains the codes. */
 export class NotCompleted extends Error {
   private constructor();
-  readonly code: "pending" | "abandoned" | "conflict" | "unavailable" | "no_effect" | "hold_lost" | "unsettled" | "undecodable";
+  readonly code:
+    | "pending" | "abandoned" | "conflict" | "unavailable" | "no_effect"
+    | "hold_lost" | "unsettled" | "undecodable" | "key_destroyed" | "key_unavailable";
   /** The name of the step that failed. */
   readonly step?: string;
   /** The value of the work, for `unsettled`. */

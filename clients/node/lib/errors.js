@@ -10,6 +10,8 @@ const MESSAGES = {
   hold_lost: "the work lost its hold and may still take effect",
   unsettled: "the work ran, but the store has not confirmed its value; retry later",
   undecodable: "the stored value cannot be decoded, and the work did not run; check the codec and the prefix",
+  key_destroyed: "the encryption key no longer exists, and the work did not run; do not retry",
+  key_unavailable: "the key ring failed or lacks the encryption key, and the work did not run; retry later",
 };
 
 class NotCompleted extends Error {

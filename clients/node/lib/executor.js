@@ -41,6 +41,9 @@ const DEFAULTS = {
   settleForMs: 30_000,
   commandTimeoutMs: undefined,
   codec: { encode: toJson, decode: fromJson },
+  keyRing: undefined,
+  keyFile: undefined,
+  allowPlaintext: false,
   onOutcome: () => {},
 };
 

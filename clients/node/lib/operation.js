@@ -94,13 +94,14 @@ class Operation {
   }
 
   #record(name) {
-    const { key, fingerprint, retentionMs, holdMs, renewForMs } = this.#attempt;
+    const { key, fingerprint, retentionMs, holdMs, renewForMs, encryptionKey } = this.#attempt;
     return {
       key: Buffer.concat([key, Buffer.from(`#${name}`)]),
       fingerprint: sha256("step\0", fingerprint).toString("hex"),
       retentionMs,
       holdMs,
       renewForMs,
+      encryptionKey,
       waitMs: holdMs,
       isCancelled: () => this.failure !== undefined || this.#hold.isLost,
     };

@@ -4,6 +4,7 @@
 "use strict";
 
 const { callInTime } = require("./callback.js");
+const { Encryption } = require("./encryption.js");
 const { NoEffect, NotCompleted, Unstorable, WorkFailed } = require("./errors.js");
 const { Hold } = require("./hold.js");
 const { warnDropped } = require("./settler.js");
@@ -19,19 +20,22 @@ function unavailable(cause) {
 class Runner {
   #settler;
   #settings;
+  #encryption;
 
   constructor(settler, settings) {
     this.#settler = settler;
     this.#settings = settings;
+    this.#encryption = new Encryption(settings, settings.settleForMs);
   }
 
   /**
    * Resolves to an outcome. `work(attempt, hold)` wraps the application's errors in WorkFailed.
    * `parent` is the operation's hold for a step. A step can also have the outcome `cancelled`.
    */
-  async execute(record, work, { resolve, parent, abortOnError, onAborted }) {
-    const { state, attempt, result, ...details } = await this.#begin(record, resolve);
-    if (state === "completed") return { outcome: "replayed", value: await this.#decode(result) };
+  async execute(given, work, { resolve, parent, abortOnError, onAborted }) {
+    const [reply, record] = await this.#encryption.begin(given, (record) => this.#settler.begin(record).catch(unavailable));
+    const { state, attempt, result, ...details } = reply.state === "abandoned" && resolve ? await this.#resolve(record, reply, resolve) : reply;
+    if (state === "completed") return { outcome: "replayed", value: await this.#decode(await this.#encryption.decrypt(record, result)) };
     if (state !== "acquired") return { outcome: state, ...details };
 
     const hold = new Hold(this.#settler, attempt, parent);
@@ -44,16 +48,14 @@ class Runner {
     return this.#run(attempt, hold, work, abortOnError, onAborted);
   }
 
-  async #begin(record, resolve) {
-    const reply = await this.#settler.begin(record).catch(unavailable);
-    if (reply.state !== "abandoned" || !resolve) return reply;
+  async #resolve(record, reply, resolve) {
     const resolution = await this.#call("resolveAbandoned", () => resolve({ owner: reply.owner, since: reply.since }));
     if (validate.action(resolution) === "unknown") return reply;
     // A stored result is final, so a misspelled field must not store null.
     if (resolution.action === "complete" && !("value" in resolution)) {
       throw new TypeError('resolveAbandoned must return a `value` with the action "complete"');
     }
-    const result = resolution.action === "complete" ? (await this.#encode(resolution.value)).result : undefined;
+    const result = resolution.action === "complete" ? (await this.#encode(record, resolution.value)).result : undefined;
     return this.#settler.resolve(record, reply.owner, result).catch(unavailable);
   }
 
@@ -77,7 +79,7 @@ class Runner {
   }
 
   async #complete(attempt, original) {
-    const { result, value } = await this.#encode(original);
+    const { result, value } = await this.#encode(attempt, original);
     const stored = await this.#settler.complete(attempt, result).catch((cause) => {
       throw cause.isFinal ? new Unstorable(value, cause) : new NotCompleted("unsettled", { cause, value });
     });
@@ -89,15 +91,15 @@ class Runner {
   }
 
   /** Also decodes the result, so that the first call returns the same value as a replay. */
-  async #encode(value) {
+  async #encode(record, value) {
     const { codec } = this.#settings;
     try {
       const encoded = await this.#call("codec.encode", () => codec.encode(value));
       // `Buffer.from` would turn an array of anything into zeros.
       if (typeof encoded !== "string" && !(encoded instanceof Uint8Array)) throw new TypeError("codec.encode must return a string or a Uint8Array");
-      const result = Buffer.from(encoded);
+      const result = this.#encryption.encrypt(record, Buffer.from(encoded));
       validate.integer("the size in bytes", result.length, 0, validate.RESULT_BYTES_MAX);
-      return { result, value: await this.#call("codec.decode", () => codec.decode(Buffer.from(result))) };
+      return { result, value: await this.#call("codec.decode", () => codec.decode(Buffer.from(encoded))) };
     } catch (cause) {
       throw new Unstorable(value, cause);
     }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { brotliCompressSync, gunzipSync, gzipSync } from "node:zlib";
@@ -36,6 +36,24 @@ both("maxRetentionMs raises the bound, and an unreadable response gives 503", as
   restore();
   check(await app.post(), 201);
   assert.deepEqual([app.runs, app.outcomes], [1, ["executed", "unavailable", "replayed"]]);
+});
+
+both("keyFile encrypts responses, and a missing key never runs the handler again", async (start) => {
+  const withKeys = (handler, changes, options) => {
+    const keyFile = `${randomUUID()}.json`;
+    writeFileSync(keyFile, JSON.stringify({ ...VECTORS.encryption.key_file, ...changes }));
+    return start(handler, { keyFile, ...options });
+  };
+  const [app, request] = [await withKeys(echo), { body: '["secret"]' }];
+  for (const _ of ["first", "replay"]) check(await app.post(request), 201, request.body);
+  assert.doesNotMatch(String(await shared.send("GET", app.record())), /secret/);
+  const { namespace } = app;
+  check(await (await start(mustNotRun, { namespace })).post(request), 409, /reused/);
+  for (const [keys, status] of [[{ "2026-12": null }, 500], [{}, 503]]) {
+    const other = await withKeys(mustNotRun, { current: "new", keys: { new: "ab".repeat(32), ...keys } }, { namespace });
+    check(await other.post(request), status, /did not run/);
+  }
+  assert.equal(app.runs, 1);
 });
 
 both("a mounted route replays a record of the Rust layer, and rejects a newer envelope", async (start) => {

@@ -11,6 +11,8 @@ new Executor(new Cluster([]), { prefix: "p:" });
 // @ts-expect-error: The prefix is required.
 new Executor(new Redis(), {});
 
+new Executor(new Redis(), { prefix: "p:", keyRing: { fingerprintSecret: Buffer.alloc(32), current: async () => "destroyed" as const, lookup: () => Buffer.alloc(32) } });
+
 const value = await once.runOnce("k", async ({ signal }) => ({ at: new Date(), flags: [signal.aborted] }));
 value satisfies { at: string; flags: boolean[] };
 // @ts-expect-error: JSON has no dates.
@@ -41,6 +43,8 @@ const idempotent = idempotency<Request, Response>(new Redis(), {
   principal: (req) => req.get("user"),
   scope: () => "acme",
   deployment: "0".repeat(32),
+  keyFile: "keys.json",
+  allowPlaintext: true,
   keyHeader: "X-Key",
   replayHeaders: ["Location"],
   retryForMs: 1,

@@ -5,6 +5,7 @@
 
 const { ServerResponse } = require("node:http");
 const { callInTime, warnFailure } = require("../callback.js");
+const { Encryption } = require("../encryption.js");
 const { Settler } = require("../settler.js");
 const { TIMED_OUT, within } = require("../timeout.js");
 const validate = require("../validate.js");
@@ -52,14 +53,21 @@ const rethrowAs = (code) => (cause) => {
   throw new Problem(code, { cause });
 };
 
+/** A retry can succeed only if the store or the key ring has failed. */
+function rethrowUnread(cause) {
+  throw new Problem(["undecodable", "key_destroyed"].includes(cause.code) ? "malformedEnvelope" : "storeUnavailable", { cause });
+}
+
 class Layer {
   #settings;
   #settler;
+  #encryption;
   #inFlight = 0;
 
   constructor(settings, settler) {
     this.#settings = settings;
     this.#settler = settler;
+    this.#encryption = new Encryption(settings, settings.responseTimeoutMs);
   }
 
   async serve(handler, req, res) {
@@ -93,12 +101,12 @@ class Layer {
     return task.finally(() => this.#inFlight--);
   }
 
-  async #attempt(operation, handler, req, res) {
+  async #attempt(given, handler, req, res) {
     const cancel = new AbortController();
     req.idempotency.signal = cancel.signal;
-    let reply = await this.#settler.begin(operation).catch(rethrowAs("storeUnavailable"));
+    let [reply, operation] = await this.#encryption.begin(given, (record) => this.#settler.begin(record)).catch(rethrowUnread);
     if (reply.state === "abandoned") reply = await this.#resolve(operation, reply, req, res, cancel);
-    if (reply.state === "completed") return { outcome: "replayed", ...envelope.decode(reply.result) };
+    if (reply.state === "completed") return { outcome: "replayed", ...envelope.decode(await this.#encryption.decrypt(operation, reply.result).catch(rethrowUnread)) };
     if (reply.state !== "acquired") throw new Problem(reply.state);
 
     const { attempt } = reply;
@@ -128,7 +136,7 @@ class Layer {
       const action = validate.action(resolution);
       if (action !== "complete") return { action };
       const response = await capture((_, buffered) => resolution.respond(buffered), req, res, maxResponseBytes);
-      return { action, result: this.#encode(response) };
+      return { action, result: this.#encode(operation, response) };
     };
     const decision = await within(responseTimeoutMs, decide());
     if (decision === TIMED_OUT) cancel.abort();
@@ -149,8 +157,9 @@ class Layer {
     }
   }
 
-  #encode(response) {
-    return envelope.encode(response, new Set([...this.#settings.replayHeaders, WRITES_HEADER, UNSTORED_HEADER]));
+  #encode(record, response) {
+    const names = new Set([...this.#settings.replayHeaders, WRITES_HEADER, UNSTORED_HEADER]);
+    return this.#encryption.encrypt(record, envelope.encode(response, names));
   }
 
   async #store(attempt, response) {
@@ -158,7 +167,7 @@ class Layer {
       await this.#settler.abort(attempt);
       return { outcome: "not_stored", ...response };
     }
-    const result = this.#encode(response);
+    const result = this.#encode(attempt, response);
     const stored = await this.#settler.complete(attempt, result).catch(rethrowAs("completionUnknown"));
     if (!stored) throw new Problem("completionRefused");
     return { outcome: "executed", ...response };

@@ -32,6 +32,9 @@ const DEFAULTS = {
   retryAfterSeconds: 1,
   challenge: undefined,
   problemBase: "urn:idem:http:problem:",
+  keyRing: undefined,
+  keyFile: undefined,
+  allowPlaintext: false,
   onOutcome: () => {},
 };
 

@@ -1,0 +1,125 @@
+// What the conformance suite cannot express: concurrent steps, a blocked event loop, a key ring in code, and MemoryStore.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { inspect, promisify } from "node:util";
+import express from "express";
+import { Executor, MemoryStore, NoEffect, digest } from "idemd";
+import { idempotency } from "idemd/express";
+import { gate, mustNotRun, serve } from "./support.js";
+
+const failure = new Error("declined");
+const fail = () => Promise.reject(failure);
+
+/** `commands` has entries such as `BEGIN k#s`. */
+function setUp(options) {
+  const [store, commands] = [new MemoryStore(), []];
+  const send = store.send.bind(store);
+  store.send = (command) => (command[0] === "IDEM" && commands.push(`${command[2]} ${String(command[1]).slice(2)}`), send(command));
+  return { store, commands, once: new Executor(store, { prefix: "p:", ...options }) };
+}
+
+/** Moves the clock, but fires no timer, as a blocked event loop does. */
+function block(t, ms) {
+  const later = performance.now() + ms;
+  t.mock.method(performance, "now", () => later);
+}
+
+test("steps run concurrently, and the attempt outlasts them", async () => {
+  const { once, store } = setUp({ resumable: true });
+  const [slow, failed] = [gate(), gate()];
+  let hasEnded = false;
+  const work = ({ step }) => Promise.all([step("slow", () => slow), step("bad", fail, { repeatable: true }).finally(failed.open)]);
+  const call = once.runOperation("k", work).finally(() => (hasEnded = true));
+  await failed.then(nextTurn);
+  assert.ok(!hasEnded);
+  slow.open(1);
+  await assert.rejects(call, failure);
+  store.advance(60_000);
+  assert.deepEqual(await once.runOperation("k", ({ step }) => Promise.all([step("slow", mustNotRun), step("bad", () => 2)])), [1, 2]);
+});
+
+test("a step that fails after the work has returned prevents COMPLETE", async () => {
+  const { once, commands } = setUp();
+  const call = once.runOperation("k", ({ step }) => void step("s", () => nextTurn(1n)).catch(() => {}));
+  await assert.rejects(call, { name: "Unstorable", step: "s", value: 1n, message: /^step s: /, stack: /step s: / });
+  assert.deepEqual(commands, ["BEGIN k", "BEGIN k#s"]);
+});
+
+test("a failed step cancels a step that waits, and no step begins after the call", async () => {
+  const { once, store, commands } = setUp({ abortOnError: true });
+  await assert.rejects(once.runOperation("k", ({ step }) => step("pending", fail)), failure);
+  const work = ({ step }) => Promise.allSettled([step("pending", mustNotRun), step("bad name", mustNotRun)]);
+  await assert.rejects(once.runOperation("k", work), { name: "TypeError", step: "bad name" });
+  assert.deepEqual(commands.slice(3), ["BEGIN k", "BEGIN k#pending"]);
+  let kept;
+  await once.runOperation("other", (operation) => void (kept = operation));
+  await assert.rejects(kept.step("late", mustNotRun), /has ended/);
+  assert.equal(await store.send(["IDEM", "p:other#late", "INSPECT"]), null);
+});
+
+test("an error of another call is an ordinary error of the work", async () => {
+  const { once, commands } = setUp();
+  const inner = () => once.runOnce("inner", () => Promise.reject(new NoEffect("refused")));
+  assert.equal(await once.runOperation("k", ({ step }) => step("s", inner).catch(({ code }) => code)), "no_effect");
+  assert.deepEqual(commands.filter((command) => command.startsWith("ABORT")), ["ABORT inner"]);
+});
+
+test("after a blocked event loop, no step begins and abortOnError sends nothing", async (t) => {
+  const { once, commands } = setUp({ abortOnError: true, renewForMs: 600_000 });
+  let signal;
+  const work = (operation) => (({ signal } = operation), block(t, 57_000), operation.step("s", mustNotRun));
+  await assert.rejects(once.runOperation("a", work), { code: "hold_lost", step: "s" });
+  await assert.rejects(once.runOnce("b", () => (block(t, 57_000), fail())), failure);
+  await assert.rejects(once.runOnce("c", () => (block(t, 57_000), Promise.reject(new NoEffect()))), { code: "no_effect" });
+  await once.idle();
+  assert.deepEqual([signal.aborted, commands], [true, ["BEGIN a", "BEGIN b", "BEGIN c", "ABORT c"]]);
+});
+
+test("renewal keeps no process alive after its work", async () => {
+  const code = `
+    const { Executor, MemoryStore } = require("idemd");
+    const once = new Executor(new MemoryStore(), { prefix: "p:", holdMs: 3_600_000, renewForMs: 3_600_000 });
+    once.runOperation("k", ({ step }) => step("s", () => 7)).then(console.log);`;
+  assert.match((await promisify(execFile)(process.execPath, ["-e", code], { timeout: 60_000 })).stdout, /7/);
+});
+
+test("an asynchronous key ring has a key per customer", async () => {
+  const secrets = { ada: randomBytes(32), bob: randomBytes(32), short: randomBytes(16) };
+  const lookup = async (id) => secrets[id] ?? fail();
+  const current = async (fullKey, id = String(fullKey).slice(2)) => (secrets[id] === "destroyed" ? "destroyed" : { id, secret: await lookup(id) });
+  const { once, commands } = setUp({ keyRing: { fingerprintSecret: randomBytes(32), current, lookup } });
+  for (const key of ["ada", "bob"]) await once.runOnce(key, () => key);
+  secrets.ada = "destroyed";
+  for (const [key, code] of [["ada", "key_destroyed"], ["eve", "key_unavailable"], ["short", "key_unavailable"]]) {
+    await assert.rejects(once.runOnce(key, mustNotRun), { code });
+  }
+  assert.deepEqual([commands.length, await once.runOnce("bob", mustNotRun)], [4, "bob"]);
+  // With its quotes and the overhead, this value is one byte too large.
+  secrets.big = randomBytes(32);
+  await assert.rejects(once.runOnce("big", () => "x".repeat(4 * 1024 * 1024 - 58)), { name: "Unstorable" });
+});
+
+test("no error quotes a stored result", async () => {
+  const { once, store } = setUp();
+  await new Executor(store, { prefix: "p:", codec: { encode: String, decode: String } }).runOnce("k", () => "card 4242");
+  await assert.rejects(once.runOnce("k", mustNotRun), (error) => error.code === "undecodable" && !inspect(error).includes("card"));
+});
+
+test("MemoryStore serves the middleware, and its clock ends the retention", async (t) => {
+  const store = new MemoryStore();
+  let runs = 0;
+  const idempotent = idempotency(store, { namespace: "n", principal: () => "p", scope: () => "s" });
+  const post = await serve(t, express().use(idempotent((_req, res) => res.json(++runs))));
+  for (const [ms, text] of [[0, "1"], [86_399_999, "1"], [1, "2"]]) {
+    store.advance(ms);
+    assert.equal((await post()).text, text);
+  }
+});
+
+test("digest refuses what JSON would blur", () => {
+  for (const value of [undefined, NaN, new Map(), [new Set()], Buffer.from("a"), "\ud800", () => {}]) assert.throws(() => digest(value), TypeError);
+  assert.equal(digest({ at: new Date(0), cents: 5n, note: undefined }), digest('{"at":"1970-01-01T00:00:00.000Z","cents":5}'));
+});
