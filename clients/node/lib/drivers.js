@@ -16,6 +16,16 @@ const COMMAND_OPTIONS = { typeMapping: { ["$".charCodeAt(0)]: Buffer }, timeout:
 
 const addressOf = ({ path, host = "localhost", port = 6379 } = {}) => path ?? `${host.includes(":") ? `[${host}]` : host}:${port}`;
 
+/**
+ * node-redis builds a class for each client, and reuses the last one only if the options have the same JSON.
+ * Without this constant JSON, each node of a search would block the event loop for about 40 ms.
+ */
+const reusingClass = (kind) => ({
+  toJSON() {
+    return ["idemd", kind, this.RESP];
+  },
+});
+
 /** A driver with a `sentinel` has no address until that node has named the primary. */
 function ioredis(template, sentinel) {
   const client = template.duplicate({
@@ -81,7 +91,7 @@ function nodeRedisSentinel(template, sentinel) {
   const options = optionsOf(template);
   const own = { reconnectStrategy: false, signal: sockets.signal };
   const abortable = (name, { socket, ...defaults } = {}) =>
-    ({ [name]: { ...defaults, ...options[name], socket: { ...socket, ...options[name]?.socket, ...own } } });
+    ({ [name]: { ...defaults, ...options[name], ...reusingClass(name), socket: { ...socket, ...options[name]?.socket, ...own } } });
   const client = template.duplicate({
     ...abortable("nodeClientOptions"),
     // Without these timeouts, a paused node would delay the errors of the other nodes.
@@ -148,7 +158,8 @@ function nodeRedisShards(template) {
   const duplicate = ({ signal }, overrides, seed) => {
     const socket = { ...defaults?.socket, ...seed?.socket, reconnectStrategy: false, signal };
     const own = { socket, disableOfflineQueue: true, pingInterval: undefined, maintNotifications: "disabled" };
-    return template.duplicate({ defaults: { ...defaults, ...seed, ...own }, nodeAddressMap: undefined, clientSideCache: undefined, ...overrides });
+    const fixed = { nodeAddressMap: undefined, clientSideCache: undefined, ...reusingClass("shards") };
+    return template.duplicate({ defaults: { ...defaults, ...seed, ...own }, ...fixed, ...overrides });
   };
   function driver(socket, seed) {
     const sockets = new AbortController();
