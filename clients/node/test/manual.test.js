@@ -9,7 +9,7 @@ import { LONG, Server, readTree, require, until } from "./support.js";
 const server = await new Server().start();
 const node = async (...args) => (await promisify(execFile)(process.execPath, args)).stdout.trim();
 const examples = [...readTree("clients/node/README.md").matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code);
-assert.equal(examples.length, 3, "each example needs a test");
+assert.equal(examples.length, 5, "each example needs a test");
 
 /** The provider records its charges in a file, which survives the worker. */
 const PRELUDE = `
@@ -30,7 +30,7 @@ function chargesOnce(name, body) {
   test(name, async () => {
     writeFileSync("charges", "");
     await body();
-    assert.match(readFileSync("charges", "utf8"), /^\w+\n$/);
+    assert.match(readFileSync("charges", "utf8"), /^[\w-]+\n$/);
   });
 }
 
@@ -52,8 +52,19 @@ chargesOnce("the next worker completes the operation of a killed worker", async 
   await rejectsAnotherAmount(examples[1]);
 });
 
+chargesOnce("the next worker resumes after the finished step", async () => {
+  const code = `${examples[2].replace("prefix:", "holdMs: 4000, waitMs: 60_000, prefix:")} console.log(receipt)`;
+  const dying = code.replace('await step("ledger"', "process.kill(process.pid, 9); $&");
+  await assert.rejects(run(dying), { signal: "SIGKILL" });
+  assert.equal(await run(`const ledger = { post: (_, fence) => console.log(typeof fence) }; ${code}`), "bigint\nreceipt");
+});
+
+test("the example of MemoryStore gets its outcome", async () => {
+  assert.equal(await run(`${examples[3]} console.log(outcome)`), "abandoned");
+});
+
 chargesOnce("the Express example replays its response", async () => {
-  const output = await run(`${examples[2]}
+  const output = await run(`${examples[4]}
     import { serve } from "./support.js";
     const post = await serve({ after() {} }, app);
     for (const _ of ["first", "replay"]) console.log((await post({ path: "/payments" })).text);
