@@ -211,10 +211,12 @@ function nodeRedisDriver(client, sockets, address, send) {
   // The commands report the errors. An event without a listener would end the process.
   client.on("error", () => {});
   function close() {
+    // `destroy` misses a socket that is still connecting, and a Sentinel client even waits for that socket.
+    // The signal itself must not abort: that client can still open a TLS socket, which crashes Node with an aborted signal.
+    const destroySockets = () => sockets.signal.dispatchEvent(new Event("abort"));
     // node-redis throws when the connection is already closed.
-    (async () => client.destroy())().catch(() => {});
-    // `destroy` misses a socket that is still connecting. It would stay open for ever and keep the process alive.
-    sockets.abort();
+    (async () => client.destroy())().then(destroySockets, destroySockets);
+    destroySockets();
   }
   return { connect: () => client.connect(), isReady: () => client.isReady, address, send, close };
 }
