@@ -18,13 +18,15 @@ const addressOf = ({ path, host = "localhost", port = 6379 } = {}) => path ?? `$
 
 /**
  * node-redis builds a class for each client, and reuses the last one only if the options have the same JSON.
- * Without this constant JSON, each node of a search would block the event loop for about 40 ms.
+ * Without this constant JSON, each connection of a search would block the event loop for about 40 ms.
+ * node-redis adds a module to a sentinel's client. The other clients adopt that module, so that one class serves all.
  */
-const reusingClass = (kind) => ({
+const ONE_CLASS = {
+  modules: {},
   toJSON() {
-    return ["idemd", kind, this.RESP];
+    return ["idemd", this.RESP, Object.keys(Object.assign(ONE_CLASS.modules, this.modules))];
   },
-});
+};
 
 /** A driver with a `sentinel` has no address until that node has named the primary. */
 function ioredis(template, sentinel) {
@@ -91,7 +93,7 @@ function nodeRedisSentinel(template, sentinel) {
   const options = optionsOf(template);
   const own = { reconnectStrategy: false, signal: sockets.signal };
   const abortable = (name, { socket, ...defaults } = {}) =>
-    ({ [name]: { ...defaults, ...options[name], ...reusingClass(name), socket: { ...socket, ...options[name]?.socket, ...own } } });
+    ({ [name]: { ...defaults, ...options[name], ...ONE_CLASS, socket: { ...socket, ...options[name]?.socket, ...own } } });
   const client = template.duplicate({
     ...abortable("nodeClientOptions"),
     // Without these timeouts, a paused node would delay the errors of the other nodes.
@@ -158,7 +160,7 @@ function nodeRedisShards(template) {
   const duplicate = ({ signal }, overrides, seed) => {
     const socket = { ...defaults?.socket, ...seed?.socket, reconnectStrategy: false, signal };
     const own = { socket, disableOfflineQueue: true, pingInterval: undefined, maintNotifications: "disabled" };
-    const fixed = { nodeAddressMap: undefined, clientSideCache: undefined, ...reusingClass("shards") };
+    const fixed = { nodeAddressMap: undefined, clientSideCache: undefined, ...ONE_CLASS };
     return template.duplicate({ defaults: { ...defaults, ...seed, ...own }, ...fixed, ...overrides });
   };
   function driver(socket, seed) {

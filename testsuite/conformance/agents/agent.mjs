@@ -7,11 +7,13 @@ import { createInterface } from "node:readline";
 const require = createRequire(import.meta.url);
 const { Executor, NoEffect, NotCompleted, Unstorable, digest } = require("../../../clients/node");
 const redis = require({ ioredis: "ioredis", "node-redis": "redis" }[process.argv[2]]);
+/** Each `createClient` of node-redis would delay the timers of the other calls. */
+const template = process.argv[2] === "node-redis" && redis.createClient();
 
 function createClient({ kind, urls, tls: files }) {
   const tls = files && Object.fromEntries(Object.entries(files).map(([name, path]) => [name, readFileSync(path)]));
   const [isIoredis, socket] = [process.argv[2] === "ioredis", tls && { tls: true, ...tls }];
-  if (kind === "server") return isIoredis ? new redis.Redis(urls[0], { tls, lazyConnect: true }) : redis.createClient({ url: urls[0], socket });
+  if (kind === "server") return isIoredis ? new redis.Redis(urls[0], { tls, lazyConnect: true }) : template.duplicate({ url: urls[0], socket });
 
   const parsed = urls.map((url) => new URL(url));
   const nodes = parsed.map(({ hostname, port }) => ({ host: hostname, port: Number(port) }));
@@ -102,7 +104,7 @@ const REQUESTS = {
   async run({ id, executor, key, fingerprint, retention_ms, operation, value_only }) {
     const [{ once, resolver }, call] = [executors.get(executor), new Call(id)];
     calls.set(id, call);
-    const options = { fingerprint: fingerprint ?? undefined, retentionMs: retention_ms, resolveAbandoned: resolver ? call.resolve : undefined };
+    const options = { fingerprint: fingerprint ?? undefined, retentionMs: retention_ms ?? undefined, resolveAbandoned: resolver ? call.resolve : undefined };
     const method = (value_only ? "run" : "execute") + (operation ? "Operation" : "Once");
     const result = await once[method](key, call.work, options).finally(() => calls.delete(id));
     if (value_only) print(id, "value", { value: result });
