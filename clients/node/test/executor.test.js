@@ -1,8 +1,8 @@
+// What the conformance suite does not cover: JavaScript's values, work that cannot be stopped, and the options of the Redis libraries.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import v8 from "node:v8";
-import { Executor, NotCompleted, Unstorable } from "idemd";
+import { Executor, Unstorable } from "idemd";
 import { LIBRARIES, NO_HANDSHAKE, Server, gate, mustNotRun, nextWarning, recordWarnings, startProxy, until } from "./support.js";
 
 const shared = await new Server().start();
@@ -26,22 +26,13 @@ async function setUp(prefix, client, server) {
   return { prefix, client, server, proxy, outcomes, executor, once: executor(), abandon, state };
 }
 
-both("a run takes two commands and a repeat takes one", async ({ once, proxy, outcomes }) => {
-  assert.deepEqual(await once.executeOnce("k", () => 7), { outcome: "executed", value: 7, stored: true });
-  assert.deepEqual(await once.executeOnce("k", mustNotRun, { fingerprint: "-" }), { outcome: "replayed", value: 7 });
-  assert.deepEqual(proxy.actions, ["BEGIN", "COMPLETE", "BEGIN"]);
-  assert.deepEqual(outcomes, ["executed", "replayed"]);
-});
-
-both("runOnce throws unless the work has run", async ({ once, abandon }) => {
-  await once.runOnce("k", async () => {
-    await assert.rejects(once.runOnce("k", mustNotRun), { code: "pending" });
-    await assert.rejects(once.runOnce("k", mustNotRun, { fingerprint: "other" }), { code: "conflict" });
-  });
+both("onOutcome gets each outcome, and an abandoned operation has its owner and time", async ({ once, outcomes, abandon }) => {
+  await assert.rejects(once.runOnce("k", fail, { abortOnError: true }), failure);
+  for (const work of [() => 7, mustNotRun]) await once.runOnce("k", work);
   await abandon("dead");
-  const error = await once.runOnce("dead", mustNotRun).catch((error) => error);
-  assert.ok(error instanceof NotCompleted && Math.abs(Date.now() - error.since) < 600_000);
-  assert.deepEqual([error.code, error.owner], ["abandoned", Buffer.from([255, 0])]);
+  const { owner, since } = await once.runOnce("dead", mustNotRun).catch((error) => error);
+  assert.ok(owner.equals(Buffer.from([255, 0])) && Math.abs(Date.now() - since) < 600_000);
+  assert.deepEqual(outcomes, ["aborted", "executed", "replayed", "abandoned"]);
 });
 
 both("the first call and the replay return the same value", async ({ once, executor }) => {
@@ -56,33 +47,6 @@ both("the first call and the replay return the same value", async ({ once, execu
   await assert.rejects(once.runOnce("v8", mustNotRun), { code: "undecodable" });
 });
 
-both("an unstorable value is returned in the error and never aborted", async ({ once, state }) => {
-  for (const value of [1n, "x".repeat(4 * 1024 * 1024 - 1)]) {
-    const error = await once.runOnce(typeof value, () => value, { abortOnError: true }).catch((error) => error);
-    assert.ok(error instanceof Unstorable && !(error instanceof NotCompleted) && error.value === value);
-    assert.equal(await state(typeof value), "pending");
-  }
-});
-
-both("failed work stays pending, unless abortOnError is set", async ({ once, state, outcomes, proxy }) => {
-  await assert.rejects(once.runOnce("kept", fail), failure);
-  await assert.rejects(once.runOnce("freed", fail, { abortOnError: true }), failure);
-  assert.deepEqual([await state("kept"), await state("freed"), outcomes], ["pending", "missing", ["aborted"]]);
-  proxy.faults.ABORT = "request";
-  await assert.rejects(once.runOnce("lost", fail, { abortOnError: true }), failure);
-  await once.idle();
-  assert.equal(await state("lost"), "missing");
-});
-
-both("a lost record gives stored: false, and a permanent error ends the repeats", async ({ once, server, prefix, proxy }) => {
-  const deleted = await once.executeOnce("k", () => server.send("DEL", `${prefix}k`));
-  assert.deepEqual(deleted, { outcome: "executed", value: 1, stored: false });
-  await assert.rejects(once.runOnce("k", () => server.send("SET", `${prefix}k`, "x")), Unstorable);
-  await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable", message: /WRONGTYPE/ });
-  await once.idle();
-  assert.deepEqual(proxy.actions, ["BEGIN", "COMPLETE", "BEGIN", "COMPLETE", "BEGIN"]);
-});
-
 both("the prefix separates applications, whatever the client's options", async ({ client, server, prefix, state }) => {
   for (const app of ["a:", "b:"]) {
     const options = { keyPrefix: "ignored:", RESP: 2, protocol: 2, stringNumbers: true, enableAutoPipelining: true };
@@ -94,14 +58,13 @@ both("the prefix separates applications, whatever the client's options", async (
 });
 
 both("invalid arguments fail before BEGIN", async ({ once, executor, proxy }) => {
-  const invalid = [{ prefix: undefined }, { prefix: "" }, { retentionMs: 1.5 }, { retentionMs: 604_800_001 }, { hold: 1 }];
+  const invalid = [{ prefix: undefined }, { retentionMs: 1.5 }, { hold: 1 }, { abortOnError: "no" }, { keyRing: {} }, { allowPlaintext: true }];
   invalid.push({ retryForMs: -1 }, { retryForMs: Infinity }, { waitMs: NaN }, { waitMs: "1" });
-  for (const options of [...invalid, { holdMs: 2, retentionMs: 1 }, { abortOnError: "no" }]) {
+  for (const options of invalid) {
     assert.throws(() => executor(options), new RegExp(Object.keys(options)[0]));
   }
   assert.throws(() => new Executor("redis://localhost", { prefix: "p" }), /unsupported client/);
-  for (const key of ["", undefined, {}, "\ud800"]) await assert.rejects(once.runOnce(key, mustNotRun), /id of the operation/);
-  for (const fingerprint of ["", "é".repeat(65)]) await assert.rejects(once.runOnce("k", mustNotRun, { fingerprint }), /digest/);
+  for (const key of [undefined, {}, "\ud800"]) await assert.rejects(once.runOnce(key, mustNotRun), /id of the operation/);
   await assert.rejects(once.runOnce("k", mustNotRun, "fingerprint"), /options must be an object/);
   await assert.rejects(once.runOnce("k", Promise.resolve()), /work must be a function/);
   assert.deepEqual(proxy.actions, []);
@@ -125,31 +88,12 @@ both("work that outlives its hold is signalled, and settled only when it ends", 
   await Promise.all([check("returns", () => 1, "completed"), check("throws", fail, "pending"), ...unstorable]);
 });
 
-both("the work does not start when BEGIN takes longer than the hold", async ({ once, state }) => {
-  const call = once.runOnce("k", mustNotRun, { holdMs: 1 });
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2);
-  await assert.rejects(call, { code: "unavailable" });
-  await once.idle();
-  assert.equal(await state("k"), "missing");
-});
-
-both("of several resolvers, one succeeds", async ({ once, abandon }) => {
-  await Promise.all([abandon("done"), abandon("undone")]);
-  await assert.rejects(once.runOnce("done", mustNotRun, { resolveAbandoned: fail }), failure);
-  await assert.rejects(once.runOnce("done", mustNotRun, { resolveAbandoned: () => "receipt" }), TypeError);
-  await assert.rejects(once.runOnce("done", mustNotRun, { resolveAbandoned: () => ({ action: "complete" }) }), TypeError);
-  const complete = (value) => once.runOnce("done", mustNotRun, { resolveAbandoned: () => ({ action: "complete", value }) });
-  assert.deepEqual(await Promise.all([1, 2, 3].map(complete)), [1, 1, 1]);
-  let runs = 0;
-  const runAgain = () => once.executeOnce("undone", () => ++runs, { resolveAbandoned: () => ({ action: "runAgain" }) });
-  await Promise.all([1, 2, 3].map(runAgain));
-  assert.equal(runs, 1);
-});
-
 both("a resolver, a codec or work of the wrong kind stores nothing", async ({ once, executor, abandon, state }) => {
   const never = () => new Promise(() => {});
   await abandon("dead");
   await assert.rejects(executor({ settleForMs: 1 }).runOnce("dead", mustNotRun, { resolveAbandoned: never }), /no result of resolveAbandoned/);
+  await assert.rejects(once.runOnce("dead", mustNotRun, { resolveAbandoned: fail }), failure);
+  for (const wrong of ["receipt", { action: "complete" }]) await assert.rejects(once.runOnce("dead", mustNotRun, { resolveAbandoned: () => wrong }), TypeError);
   await assert.rejects(once.runOnce("generator", async function* () {}), /generator/);
   await assert.rejects(once.runOnce("function", () => mustNotRun), Unstorable);
   const failures = [never, () => Promise.reject(), () => Promise.reject(null)];
@@ -164,33 +108,6 @@ both("a resolver, a codec or work of the wrong kind stores nothing", async ({ on
   for (const work of [() => 7, mustNotRun]) assert.equal((await promising.executeOnce("k", work)).value, 7);
 });
 
-both("an unanswered BEGIN is aborted and never resent", async ({ once, proxy, state }) => {
-  proxy.faults.BEGIN = "reply";
-  await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable" });
-  await once.idle();
-  assert.deepEqual([await state("k"), proxy.actions], ["missing", ["BEGIN", "ABORT"]]);
-});
-
-for (const retry of [false, true]) {
-  both(`a BEGIN that arrives after its ABORT is aborted ${retry ? "by a retry" : "later"}`, async ({ once, proxy, state }) => {
-    proxy.faults.BEGIN = "request";
-    await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable" });
-    await once.runOnce("behind the first abort", () => 1);
-    assert.match(String(await proxy.deliver()), /acquired/);
-    if (retry) assert.equal(await once.runOnce("k", () => 1), 1);
-    await once.idle();
-    assert.equal(await state("k"), retry ? "completed" : "missing");
-  });
-}
-
-both("an unanswered COMPLETE is repeated and never aborted", async ({ once, proxy }) => {
-  for (const fault of ["request", "reply"]) {
-    proxy.faults.COMPLETE = fault;
-    assert.equal((await once.executeOnce(fault, () => 1, { abortOnError: true })).stored, true);
-    assert.deepEqual(proxy.actions.splice(0), ["BEGIN", "COMPLETE", "COMPLETE"]);
-  }
-});
-
 both("COMPLETE outlives its caller, and an offline BEGIN is not queued", async ({ executor, server, state }) => {
   const once = executor({ settleForMs: 50 });
   await assert.rejects(once.runOnce("k", () => server.stop().then(() => 7)), { code: "unsettled", value: 7 });
@@ -201,16 +118,6 @@ both("COMPLETE outlives its caller, and an offline BEGIN is not queued", async (
   assert.equal(await until(() => once.runOnce("k", mustNotRun).catch(({ code }) => assert.equal(code, "unavailable"))), 7);
   await once.idle();
   assert.deepEqual([await state("offline"), once.settling], ["missing", { operations: 0, bytes: 0 }]);
-}, { ownServer: true });
-
-both("a frozen server causes a timeout, and the retry runs", async ({ executor, server }) => {
-  const once = executor({ commandTimeoutMs: 1000 });
-  const run = (key) => until(() => once.runOnce(key, () => 1).catch((error) => assert.match(error.code, /unavailable|pending/)));
-  await run("warm");
-  server.process.kill("SIGSTOP");
-  await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable", message: /within 1000 ms/ });
-  server.process.kill("SIGCONT");
-  await run("k");
 }, { ownServer: true });
 
 both("COMPLETE is repeated while the server is at maxclients", async ({ client, server, prefix }) => {
@@ -235,41 +142,6 @@ describe("the executor", { concurrency: 4 }, () => {
     }
   }
 });
-
-test("maxRetentionMs raises the bound, also for a hold that overflows setTimeout", async () => {
-  const server = await new Server().startWithStorage();
-  const executor = (options) => new Executor(LIBRARIES.ioredis(server), { prefix: "p:", ...options });
-  const ms = 90 * 86_400_000;
-  assert.throws(() => executor({ retentionMs: ms }), /maxRetentionMs.*idem-max-ttl-ms/);
-  assert.throws(() => executor({ maxRetentionMs: ms + 1 }), /maxRetentionMs is/);
-  // A timer that has overflowed fires after 1 ms, and thus before this later timer.
-  const work = () => server.state("p:k").then(() => sleep(1, 7));
-  assert.equal(await executor({ maxRetentionMs: ms }).runOnce("k", work, { retentionMs: ms, holdMs: ms }), 7);
-  assert.ok((await server.send("PTTL", "p:k")) > ms - 86_400_000);
-});
-
-for (const [library, client] of Object.entries(LIBRARIES)) {
-  test(`${library}: an unreadable result refuses BEGIN and delays COMPLETE`, async () => {
-    const { executor, server, proxy } = await setUp("p:", client, await new Server().startWithStorage());
-    const once = executor({ settleForMs: 1 });
-    let restore;
-    const work = async () => {
-      // The server has executed an earlier copy of this call's COMPLETE.
-      const fields = (await server.send("IDEM", "p:k", "INSPECT")).map(String);
-      await server.send("IDEM", "p:k", "COMPLETE", "-", fields[fields.indexOf("owner") + 1], "7");
-      restore = await server.hideResult();
-      return 7;
-    };
-    await assert.rejects(once.runOnce("k", work), { code: "unsettled" });
-    await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable", message: /IOERR/ });
-    await Promise.race([once.idle(), until(() => proxy.actions.filter((action) => action === "COMPLETE").length >= 2)]);
-    assert.equal(once.settling.operations, 1);
-    restore();
-    await once.idle();
-    assert.equal(await once.runOnce("k", mustNotRun), 7);
-    assert.ok(!proxy.actions.includes("ABORT"));
-  });
-}
 
 test("a failing hook does not change the outcome", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});

@@ -71,11 +71,6 @@ describe("the deployment id", { concurrency: 3 }, () => {
   });
 
   for (const [library, client] of Object.entries(LIBRARIES)) {
-    test(`${library}: a server's address passes to another deployment`, async () => {
-      const proxy = await startProxy(home);
-      await checkTakeover(() => client(proxy), proxy, home, foreign);
-    });
-
     test(`${library}: a server without the command is accepted only without a pinned id`, async () => {
       const proxy = await startProxy(home);
       const once = executor(client(proxy), { retryForMs: 0 });

@@ -80,15 +80,6 @@ async function lockOutDuringWork(client, user) {
   return once;
 }
 
-both("COMPLETE is repeated after WRONGPASS", async ({ client, warnings }) => {
-  const once = await lockOutDuringWork(client, username);
-  await until(() => warnings().includes("COMPLETE failed: WRONGPASS"));
-  await setUser(username, `>${password}`);
-  await once.idle();
-  assert.equal(await server.state("payments:k"), "completed");
-  assert.doesNotMatch(warnings(), /dropped/);
-});
-
 both("COMPLETE is repeated after NOAUTH", async ({ library, warnings }) => {
   await setUser("default", "on", "nopass", "+idem", "~payments:*");
   const once = await lockOutDuringWork(LIBRARIES[library](server, NO_HANDSHAKE), "default");

@@ -105,18 +105,16 @@ export class Server {
 
 /**
  * Forwards to `server` and lists the IDEM actions in `actions`. `faults[action]` breaks the connection at the next such
- * command: "reply" drops the reply, and "request" withholds the command until `deliver()`. `begins` lists the
- * arguments of each BEGIN from its owner on. The proxy itself answers the next BEGINs with the errors in `refusals`.
+ * command: "reply" drops the reply, and "request" drops the command.
  * New connections go to `target`, and `cut()` closes the open ones. With `hidesDeployment`, the server lacks that command.
  */
 export async function startProxy(server) {
-  const proxy = { host: HOST, port: nextPort++, target: server, actions: [], begins: [], refusals: [], faults: {} };
-  const connect = () => net.connect(proxy.target.port, proxy.target.host).on("error", () => {}).unref();
+  const proxy = { host: HOST, port: nextPort++, target: server, actions: [], faults: {} };
   const clients = [];
   proxy.cut = () => clients.splice(0).forEach((client) => client.destroy());
   const listener = net.createServer((client) => {
     clients.push(client);
-    const upstream = connect().on("close", () => client.destroy());
+    const upstream = net.connect(proxy.target.port, proxy.target.host).on("error", () => {}).unref().on("close", () => client.destroy());
     let fault;
     client.unref().on("error", () => {}).on("close", () => upstream.destroy());
     upstream.on("data", (data) => (fault ? client.destroy() : client.write(data)));
@@ -127,12 +125,8 @@ export async function startProxy(server) {
         fault ??= proxy.faults[action];
         delete proxy.faults[action];
       }
-      const [, begin] = /BEGIN\r\n\S+\r\n\S+\r\n(.*)/s.exec(data.toString("latin1")) ?? [];
-      if (begin) proxy.begins.push(begin.match(/^\w+/gm));
-      if (begin && !fault && proxy.refusals.length > 0) return void client.write(`-${proxy.refusals.shift()}\r\n`);
-      if (fault !== "request") return void upstream.write(data);
-      proxy.deliver = () => buffer(connect().ref().end(data));
-      client.destroy();
+      if (fault === "request") client.destroy();
+      else upstream.write(data);
     });
   });
   await once(listener.listen(proxy.port, HOST).unref(), "listening");
