@@ -2,11 +2,20 @@
  * `new Redis()` or `new Cluster()` of ioredis, or `createClient()`, `createSentinel()` or `createCluster()` of node-redis.
  * The package opens its own connections with the client's options, so the client need not be connected.
  */
-export interface Client {
-  duplicate(): unknown;
+export type Client = { duplicate(): unknown } | MemoryStore;
+
+/** Replaces the client and the server in tests. It keeps its records in the process. */
+export class MemoryStore {
+  /** `maxRetentionMs` stands for the server's `idem-max-ttl-ms`: at most 90 days. Default: 7 days. */
+  constructor(options?: { maxRetentionMs?: number });
+  /** Moves the store's clock, which otherwise stands still. This ends holds and retentions, but fires no timer of a running call. */
+  advance(ms: number): void;
+  /** Runs an IDEM command, such as `["IDEM", key, "INSPECT"]`. Bulk strings are Buffers, and a map is a flat array. */
+  send(command: readonly Bytes[]): Promise<unknown>;
 }
 
 export type Bytes = string | Uint8Array;
+type Awaitable<T> = T | PromiseLike<T>;
 
 /** The type of a value after `JSON.stringify` and `JSON.parse`. For example, a Date becomes a string. */
 export type Json<T> = unknown extends T ? T : T extends undefined | void ? null : JsonProperty<T>;
@@ -20,12 +29,12 @@ type JsonProperty<T> = unknown extends T ? T
 
 /** Converts values to at most 4 MiB and back. The codec must preserve the values. */
 export interface Codec {
-  encode(value: unknown): Bytes | PromiseLike<Bytes>;
+  encode(value: unknown): Awaitable<Bytes>;
   decode(bytes: Uint8Array): unknown;
 }
 
-/** `signal` aborts when the hold ends. The work must then stop. */
-export type Work<T> = (context: { signal: AbortSignal }) => T | PromiseLike<T>;
+/** `signal` aborts when the hold is lost. The work must then stop, for example with `signal.throwIfAborted()`. */
+export type Work<T> = (context: { signal: AbortSignal }) => Awaitable<T>;
 
 export interface Abandoned {
   /** The owner token of the worker that died or hangs. */
@@ -56,13 +65,47 @@ export interface CallOptions<T = unknown> {
   fingerprint?: Bytes;
   /** How long the work may take: 1 ms up to the retention. Default: 60 s, or the retention if that is shorter. */
   holdMs?: number;
+  /** How long to renew the hold while the work runs: 0 up to the retention minus the hold. Default: 0. */
+  renewForMs?: number;
   /** How long the server keeps the record: 1 ms to `maxRetentionMs`. Default: one day. */
   retentionMs?: number;
-  /** Releases the key when the work throws. Enable it only if failed work has no effect. Default: false. */
+  /** Releases the key when the work throws within its hold. Enable it only if failed work has no effect. Default: false. */
   abortOnError?: boolean;
   /** Finds out whether abandoned work took effect. `key` has no prefix. An exception goes to the caller. */
-  resolveAbandoned?: (abandoned: Abandoned & { key: Bytes }) => Resolution<T> | PromiseLike<Resolution<T>>;
+  resolveAbandoned?: (abandoned: Abandoned & { key: Bytes }) => Awaitable<Resolution<T>>;
 }
+
+export interface OperationOptions<T = unknown> extends CallOptions<T> {
+  /** Promises that all effects are in steps, so a call takes over an abandoned operation. Excludes `abortOnError` and `resolveAbandoned`. */
+  resumable?: boolean;
+}
+
+/** An abandoned step without one of these options fails with the code `abandoned`. A step cannot have both. */
+export interface StepOptions<T = unknown> {
+  /** Promises that a second run is harmless, even at the same time. A failed or abandoned step then runs again. Default: false. */
+  repeatable?: boolean;
+  /** Finds out whether the abandoned step took effect. An exception becomes the `cause` of the error `abandoned`. */
+  resolveAbandoned?: (abandoned: Abandoned & { key: Bytes; step: string }) => Awaitable<Resolution<T>>;
+}
+
+/** One attempt of an operation. A name has 1 to 64 characters of `A-Za-z0-9_.:-`. */
+export interface Operation<C extends Codec | undefined = undefined> {
+  /** The key of the call, without the prefix. */
+  readonly key: Bytes;
+  /** The fencing token, below 2^63. A later attempt never has a lower one. */
+  readonly fence: bigint;
+  /** Aborts when the hold of the operation or of a step is lost. */
+  readonly signal: AbortSignal;
+  /** Returns an idempotency key for a provider: a UUID that is equal in every attempt and language. */
+  derive(name: string): string;
+  /**
+   * Returns the value of `work`, which ran now or in an earlier attempt. Steps may run concurrently, each name once per attempt.
+   * The operation can continue after an error of `work` and after `no_effect`. Any other error ends the attempt.
+   */
+  step<T>(name: string, work: Work<T>, options?: StepOptions<T>): Promise<Stored<T, C>>;
+}
+
+export type OperationWork<T, C extends Codec | undefined = undefined> = (operation: Operation<C>) => Awaitable<T>;
 
 export interface BeginOptions {
   /** The server's reply to `DEPLOYMENT`: 32 lower-case hexadecimal digits. Other deployments are refused. Default: the first id seen. */
@@ -73,18 +116,40 @@ export interface BeginOptions {
   waitMs?: number;
 }
 
-export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<CallOptions, "fingerprint">, BeginOptions {
+/** A ring gives `destroyed` only for a key that is gone for good. An exception counts as `unavailable`. */
+export type MissingKey = "destroyed" | "unavailable";
+
+/** The keys for encryption. A secret has 32 bytes. An id has 1 to 128 printable ASCII characters without spaces. */
+export interface KeyRing {
+  /** The secret for fingerprints. It must never change. */
+  readonly fingerprintSecret: Uint8Array;
+  /** Returns the key for new results. `fullKey` is a Buffer with the prefix and the key. Each call asks once, before BEGIN. */
+  current(fullKey: Uint8Array): Awaitable<{ id: string; secret: Uint8Array } | MissingKey>;
+  /** Returns the secret for a stored result. */
+  lookup(id: string): Awaitable<Uint8Array | MissingKey>;
+}
+
+export interface EncryptionOptions {
+  /** Encrypts results, and hides fingerprints. Keys stay readable. */
+  keyRing?: KeyRing;
+  /** The path of a key file, instead of `keyRing`. The file is read once, at construction. */
+  keyFile?: string;
+  /** Accepts the records from before the ring. Set it for one retention. Default: false. */
+  allowPlaintext?: boolean;
+}
+
+export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<OperationOptions, "fingerprint">, BeginOptions, EncryptionOptions {
   /** Starts every key. No executor's prefix may start with another's. The client's `keyPrefix` is not applied. */
   prefix: Bytes;
   /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
   maxRetentionMs?: number;
-  /** How long a call waits for `resolveAbandoned`, for the codec and for COMPLETE. Settling continues after that. Default: 30 s. */
+  /** How long a call waits for `resolveAbandoned`, the codec, the key ring and COMPLETE. Settling continues after that. Default: 30 s. */
   settleForMs?: number;
-  /** The time limit for connecting, and for each reply. Default: 6 s. */
+  /** The time limit for connecting, and for each reply. Default: 2.5 s for a Sentinel or cluster client, otherwise 6 s. */
   commandTimeoutMs?: number;
   /** Default: JSON. */
   codec?: C;
-  /** A hook for metrics. `aborted` means that `abortOnError` released a key. */
+  /** A hook for metrics. Steps do not call it. `aborted` means that `abortOnError` or NoEffect released a key. */
   onOutcome?: (outcome: Outcome<unknown>["outcome"] | "aborted") => void;
 }
 
@@ -98,6 +163,10 @@ export class Executor<C extends Codec | undefined = undefined> {
   runOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Stored<T, C>>;
   /** Like `runOnce`, but `pending`, `abandoned` and `conflict` are outcomes. In these cases, the work did not run. */
   executeOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Outcome<Stored<T, C>>>;
+  /** Like `runOnce`, but the work gets an operation. The prefix and the key must not contain `#`. The call waits for its running steps. */
+  runOperation<T>(key: Bytes, work: OperationWork<T, C>, options?: OperationOptions<T>): Promise<Stored<T, C>>;
+  /** Like `executeOnce`, but the work gets an operation. */
+  executeOperation<T>(key: Bytes, work: OperationWork<T, C>, options?: OperationOptions<T>): Promise<Outcome<Stored<T, C>>>;
   /** Waits until all calls have ended and all lost replies are settled, then closes the connection. */
   idle(): Promise<void>;
   readonly settling: Settling;
@@ -106,7 +175,11 @@ export class Executor<C extends Codec | undefined = undefined> {
 /** A call ended without a completed operation. README.md explains the codes. */
 export class NotCompleted extends Error {
   private constructor();
-  readonly code: "pending" | "abandoned" | "conflict" | "unavailable" | "hold_ended" | "unsettled" | "undecodable";
+  readonly code:
+    | "pending" | "abandoned" | "conflict" | "unavailable" | "no_effect"
+    | "hold_lost" | "unsettled" | "undecodable" | "key_destroyed" | "key_unavailable";
+  /** The name of the step that failed. */
+  readonly step?: string;
   /** The value of the work, for `unsettled`. */
   readonly value?: unknown;
   /** Set for `abandoned`. */
@@ -115,10 +188,18 @@ export class NotCompleted extends Error {
   readonly since?: Date;
 }
 
-/** The work ran, but its value is over 4 MiB or cannot be encoded. The record stays pending. Do not retry the call. */
+/** The work ran, but its value is over 4 MiB or cannot be encoded, or the server rejects it. The record stays pending. Do not retry the call. */
 export class Unstorable extends Error {
   private constructor();
   readonly value: unknown;
+  /** The name of the step that failed. */
+  readonly step?: string;
 }
+
+/** Work throws this error when it certainly had no effect. The innermost step or call releases its key, and fails with `no_effect`. */
+export class NoEffect extends Error {}
+
+/** A fingerprint that is equal in all languages: the SHA-256 of a string, or of sorted JSON. Throws a TypeError for a value such as a Map. */
+export function digest(value: unknown): string;
 
 export {};

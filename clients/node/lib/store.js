@@ -4,15 +4,21 @@
 const { LOOKUP_MS, driverFactory } = require("./drivers.js");
 const { Identity } = require("./identity.js");
 const { Router } = require("./router.js");
+const { PrimarySearch } = require("./search.js");
 const { inTime } = require("./timeout.js");
 
 /** The store closes a connection that was unused for this time, so applications need not close it. */
 const UNUSED_MS = 10_000;
+const SERVER_TIMEOUT_MS = 6000;
+/** By default, a cluster replaces a paused primary after 2 s. */
+const CLUSTER_TIMEOUT_MS = 2500;
 const REDIRECTS_MAX = 5;
 /** After these error replies, another node may be the primary, or only a new connection can log in. */
 const RECONNECT_AFTER = ["READONLY", "NOREPLICAS", "LOADING", "CLUSTERDOWN", "MOVED", "NOAUTH"];
 /** After these error replies, a later BEGIN can succeed. */
 const RETRY_AFTER = ["READONLY", "NOREPLICAS", "MISCONF", "LOADING", "CLUSTERDOWN", "MOVED"];
+/** For other commands than BEGIN, these error replies count as no reply. */
+const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "MOVED", "NOAUTH", "IOERR"];
 /** The next step for an error reply. */
 const ADVICE = [
   [/^NOTLS /, "; use rediss://"],
@@ -36,6 +42,7 @@ class StoreError extends Error {
     /** The first word of the server's error reply, if there was one. */
     this.reply = sent ? word : undefined;
     this.allowsRetry = word === undefined || RETRY_AFTER.includes(word);
+    this.isFinal = this.reply !== undefined && !TRANSIENT.includes(this.reply);
     this.mayHaveRun = sent && !isReply;
   }
 }
@@ -43,35 +50,42 @@ class StoreError extends Error {
 class Store {
   /** The only node, unless there is a router. */
   #node;
+  #sentinels;
   #router;
   #timeoutMs;
   #identity;
-  /** Selects the sentinel to ask first. A sentinel of another deployment would otherwise hide the others. */
-  #failedConnections = 0;
   /** Each node's connection for new commands. A replaced connection stays open until its commands have ended. */
   #current = new Map();
 
   constructor(client, timeoutMs, identity = new Identity()) {
-    const { create, shards, followsCluster } = driverFactory(client);
-    this.followsCluster = followsCluster;
+    const { create, sentinels, shards } = driverFactory(client);
+    this.followsCluster = create === undefined;
     this.#node = { address: "", create };
+    this.#sentinels = sentinels?.map(({ address, create }) => ({ address, create: () => this.#checked(create()) }));
     this.#router = shards && new Router({ seeds: shards.seeds, readMap: async (seed) => this.#checkMap(await shards.readMap(seed)) });
-    this.#timeoutMs = timeoutMs;
+    this.#timeoutMs = timeoutMs ?? (this.followsCluster ? CLUSTER_TIMEOUT_MS : SERVER_TIMEOUT_MS);
     this.#identity = identity;
+  }
+
+  /** Returns a driver that connects only to the pinned deployment. */
+  #checked(driver) {
+    return { ...driver, connect: () => this.#identity.connect(driver) };
   }
 
   /** A map from another deployment would replace all known nodes. */
   async #checkMap(map) {
     const driver = map.createSource();
-    await inTime("deployment id", LOOKUP_MS, this.#identity.connect(driver)).finally(() => closeIfUnused({ commands: 0, driver }));
+    await inTime("deployment id", LOOKUP_MS, this.#identity.connect(driver)).finally(() => driver.close());
     return map;
   }
 
-  async begin({ key, fingerprint, owner, retentionMs, holdMs, retryable }) {
-    const options = [...(holdMs === undefined ? [] : ["HOLD", String(holdMs)]), ...(retryable ? ["RETRYABLE"] : [])];
+  async begin({ key, fingerprint, owner, retentionMs, holdMs, retryable, wantsFence }) {
+    const options = [...(holdMs === undefined ? [] : ["HOLD", String(holdMs)]), ...(retryable ? ["RETRYABLE"] : []), ...(wantsFence ? ["FENCE"] : [])];
     const reply = await this.send(["IDEM", key, "BEGIN", fingerprint, owner, String(retentionMs), ...options]);
     const state = String(reply?.[0]);
-    if (!Array.isArray(reply) || reply.length !== BEGIN_REPLY_LENGTHS[state]) throw unexpectedReply("BEGIN");
+    const hasFence = state === "acquired" && wantsFence;
+    if (!Array.isArray(reply) || reply.length !== (hasFence ? 2 : BEGIN_REPLY_LENGTHS[state])) throw unexpectedReply("BEGIN");
+    if (hasFence) return { state, fence: BigInt(String(reply[1])) };
     if (state === "completed") return { state, result: reply[1] };
     if (state === "abandoned") return { state, owner: reply[1], since: new Date(Number(reply[2].toString())) };
     return { state };
@@ -85,15 +99,23 @@ class Store {
     return toBoolean("ABORT", await this.send(["IDEM", key, "ABORT", fingerprint, owner]));
   }
 
-  /** Follows MOVED among shards. A node that replies MOVED has not run the command. */
-  async send(command) {
-    if (!this.#router) return this.#sendTo(this.#node, command);
+  async extend({ key, fingerprint, owner, holdMs }, isWanted) {
+    const reply = await this.send(["IDEM", key, "EXTEND", fingerprint, owner, "HOLD", String(holdMs)], isWanted);
+    return reply === undefined ? undefined : toBoolean("EXTEND", reply);
+  }
+
+  /**
+   * Follows MOVED among shards. A node that replies MOVED has not run the command.
+   * Connecting takes time, so `isWanted()` can still withdraw the command. The reply is then undefined.
+   */
+  async send(command, isWanted = () => true) {
+    if (!this.#router) return this.#sendTo(this.#node, command, isWanted);
     for (let redirects = 0, slot; ; redirects++) {
       const node = await this.#router.owner(command[1], slot).catch((cause) => {
         throw new StoreError(cause, { sent: false, address: "no node has sent a slot map" });
       });
       try {
-        return await this.#sendTo(node, command);
+        return await this.#sendTo(node, command, isWanted);
       } catch (error) {
         if (error.reply !== "MOVED" || redirects === REDIRECTS_MAX) throw error;
         slot = Number(error.cause.message.split(" ")[1]);
@@ -101,7 +123,7 @@ class Store {
     }
   }
 
-  async #sendTo(node, command) {
+  async #sendTo(node, command, isWanted) {
     const { address } = node;
     const open = this.#current.get(address);
     if (open?.connected && !open.driver.isReady()) this.#disconnect(address);
@@ -111,6 +133,7 @@ class Store {
     let sent = false;
     try {
       await connection.ready;
+      if (!isWanted()) return undefined;
       sent = true;
       return await inTime("reply", this.#timeoutMs, connection.driver.send(command));
     } catch (cause) {
@@ -140,22 +163,17 @@ class Store {
   }
 
   #connect({ address, create }) {
-    const driver = create(this.#failedConnections);
+    const driver = this.#sentinels ? new PrimarySearch(this.#sentinels) : this.#checked(create());
     const connection = { driver, commands: 0, connected: false };
-    connection.ready = inTime("connection", this.#timeoutMs, this.#identity.connect(driver)).then(() => (connection.connected = true));
-    connection.ready.catch(() => this.#failedConnections++);
+    connection.ready = inTime("connection", this.#timeoutMs, driver.connect()).then(() => (connection.connected = true));
     connection.unused = setTimeout(() => this.#disconnect(address), UNUSED_MS).unref();
     this.#current.set(address, connection);
     return connection;
   }
 }
 
-async function closeIfUnused({ commands, driver }) {
-  try {
-    if (commands === 0) await driver.close();
-  } catch {
-    // node-redis throws when the connection is already closed.
-  }
+function closeIfUnused({ commands, driver }) {
+  if (commands === 0) driver.close();
 }
 
 function toBoolean(action, reply) {

@@ -1,14 +1,17 @@
 // This file is only compiled.
 import v8 from "node:v8";
 import express, { type Request, type Response } from "express";
-import { Executor, NotCompleted, Unstorable } from "idemd";
+import { Executor, MemoryStore, NoEffect, NotCompleted, Unstorable, digest } from "idemd";
 import { idempotency, keepBody, skippedOnReplay } from "idemd/express";
 import { Cluster, Redis } from "ioredis";
 
 const once = new Executor(new Redis(), { prefix: "p:", deployment: "0".repeat(32), retryForMs: 1, waitMs: 1, maxRetentionMs: 7_776_000_000 });
+new Executor(new MemoryStore({ maxRetentionMs: 1 }), { prefix: "p:" });
 new Executor(new Cluster([]), { prefix: "p:" });
 // @ts-expect-error: The prefix is required.
 new Executor(new Redis(), {});
+
+new Executor(new Redis(), { prefix: "p:", keyRing: { fingerprintSecret: Buffer.alloc(32), current: async () => "destroyed" as const, lookup: () => Buffer.alloc(32) } });
 
 const value = await once.runOnce("k", async ({ signal }) => ({ at: new Date(), flags: [signal.aborted] }));
 value satisfies { at: string; flags: boolean[] };
@@ -25,11 +28,23 @@ if (result.outcome === "executed") result.value satisfies number;
 once.runOnce("k", () => 1).catch((error: unknown) => error instanceof NotCompleted && error.code === "pending");
 once.runOnce("k", () => 1n).catch((error: unknown) => error instanceof Unstorable && error.value);
 
+const paid = await once.runOperation("k", async ({ fence, derive, step }) => {
+  fence satisfies bigint;
+  (await step("a", ({ signal }) => new Date(+signal.aborted), { repeatable: true })) satisfies string;
+  return step("b", () => derive("bank"), { resolveAbandoned: ({ step }) => ({ action: "complete", value: step }) });
+}, { fingerprint: digest([1]), renewForMs: 1, resumable: true });
+paid satisfies string;
+await exact.executeOperation("k", async ({ step }) => (await step("a", () => new Date())).getTime());
+// @ts-expect-error: Work without an operation has no steps to resume.
+once.runOnce("k", () => Promise.reject(new NoEffect("refused", { cause: 1 })), { resumable: true });
+
 const idempotent = idempotency<Request, Response>(new Redis(), {
   namespace: "shop",
   principal: (req) => req.get("user"),
   scope: () => "acme",
   deployment: "0".repeat(32),
+  keyFile: "keys.json",
+  allowPlaintext: true,
   keyHeader: "X-Key",
   replayHeaders: ["Location"],
   retryForMs: 1,
