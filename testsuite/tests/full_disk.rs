@@ -214,6 +214,31 @@ fn holds_end_on_a_full_disk() {
     server.stop();
 }
 
+#[test]
+fn extensions_stop_at_half_of_the_completion_spare() {
+    let Some(fixture) = Fixture::new("full-extend", 12 * MIB) else {
+        return;
+    };
+    let server = fixture.start();
+    let mut client = server.client();
+    acquire(&mut client, 2);
+    client.ask("IDEM job BEGIN f o 3600000 HOLD 600000");
+    fixture.wait_for_log_bytes(8 * MIB);
+    fixture.fill();
+    set_until_refused(&mut client);
+    assert_eq!(client.ask("IDEM job EXTEND f o HOLD 700000"), Value::Int(1));
+    let replies = exec(
+        &mut client,
+        &["IDEM job EXTEND f o HOLD 800000", "IDEM 0 ABORT f o"],
+    );
+    assert_eq!(replies, Value::Array(vec![Value::Int(1); 2]));
+    assert_eq!(complete(&mut client, 1, 3 << 20), Value::Int(1));
+    assert_refused(&client.ask("IDEM job EXTEND f o HOLD 900000"));
+    assert_refused(&exec(&mut client, &["IDEM job EXTEND f o TTL 7200000"]));
+    assert_eq!(client.ask("IDEM job COMPLETE f o r"), Value::Int(1));
+    server.stop();
+}
+
 /// Both EpochStart and the cut file need space from the completion spare.
 #[test]
 fn a_start_truncates_the_tail_of_a_full_segment_on_a_full_disk() {

@@ -389,8 +389,25 @@ impl Batch {
 
     /// The file length of the completion spare to create, while none is ready.
     pub fn wants_completion_spare(&self) -> Option<u64> {
-        let bytes = self.spares.regular_bytes.max(COMPLETION_BYTES);
-        self.spares.completion_spare().is_none().then_some(bytes)
+        self.spares
+            .completion_spare()
+            .is_none()
+            .then_some(self.completion_spare_bytes())
+    }
+
+    /// The file length of a new completion spare.
+    pub fn completion_spare_bytes(&self) -> u64 {
+        self.spares.regular_bytes.max(COMPLETION_BYTES)
+    }
+
+    /// The free bytes of the open group's segment, if the last reservation is used in full.
+    pub fn free_bytes(&self) -> u64 {
+        let record_bytes = self.open_bytes() + self.reserved;
+        let free = match self.placement(record_bytes) {
+            Some(Placement::Spare(spare)) => spare.bytes - SEGMENT_HEADER,
+            _ => self.segment_bytes - self.offset,
+        };
+        free.saturating_sub(needed_bytes(record_bytes))
     }
 
     /// The space for completions that remains if the last reservation is used in full.

@@ -7,6 +7,8 @@
 //! | leaves the completion spare | is granted | is granted |
 //! | needs the completion spare | takes it if no other spare can be allocated | needs another spare |
 //! | finds no completion spare | is granted if it leaves room for essential records | needs a new completion spare |
+//!
+//! EXTEND counts as a completion while more than half of the completion spare is free.
 
 use idem_engine::{Log, Reservation};
 use idem_protocol::lsn::Lsn;
@@ -33,8 +35,8 @@ pub(crate) struct ServerLog {
     pub(super) space: Space,
     /// Groups that were closed early and are not submitted yet.
     pub(super) closed: Vec<Group>,
-    /// This primary depends on a member whose disk is full. That member's remaining space is kept for completions.
-    members_lack_space: bool,
+    /// Since this lsn, the primary depends on a member whose disk is full. That member's space is kept for completions.
+    members_lack_space: Option<Lsn>,
 }
 
 impl ServerLog {
@@ -43,7 +45,7 @@ impl ServerLog {
             batch,
             space,
             closed: Vec::new(),
-            members_lack_space: false,
+            members_lack_space: None,
         }
     }
 
@@ -65,7 +67,7 @@ impl ServerLog {
 
     /// Rejects or allows the writes other than completions.
     pub(super) fn limit_to_completions(&mut self, is_limited: bool) {
-        self.members_lack_space = is_limited;
+        self.members_lack_space = is_limited.then(|| self.members_lack_space.unwrap_or(self.appended()));
     }
 
     /// Whether the wal thread is stalled or an allocation has failed.
@@ -140,7 +142,7 @@ impl ServerLog {
 
 impl Log for ServerLog {
     fn reserve(&mut self, record_bytes: u64) -> Reservation {
-        if self.members_lack_space {
+        if self.members_lack_space.is_some() {
             return Reservation::NoSpace;
         }
         self.reserve_with_headroom(record_bytes)
@@ -149,6 +151,24 @@ impl Log for ServerLog {
     /// A member that lacks space gets it back only if its records expire.
     fn reserve_expiry(&mut self) -> Reservation {
         self.reserve_with_headroom(RECORD_HEADER_BYTES as u64)
+    }
+
+    fn reserve_extension(&mut self, record_bytes: u64) -> Reservation {
+        let half_bytes = self.batch.completion_spare_bytes() / 2;
+        // A member does not report its free bytes. Frames and seals can double the size of small records.
+        if self
+            .members_lack_space
+            .is_some_and(|since| 2 * self.appended().bytes_since(since) >= half_bytes)
+        {
+            return Reservation::NoSpace;
+        }
+        match self.reserve_with_headroom(record_bytes) {
+            Reservation::NoSpace => match self.reserve_completion(record_bytes) {
+                Reservation::Granted if self.batch.free_bytes() <= half_bytes => Reservation::NoSpace,
+                reservation => reservation,
+            },
+            reservation => reservation,
+        }
     }
 
     fn reserve_completion(&mut self, record_bytes: u64) -> Reservation {

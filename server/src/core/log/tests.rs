@@ -24,7 +24,7 @@ fn log(segment: u64, free: u64, spares: &[u64]) -> ServerLog {
         batch: Batch::new(position, GROUP_BYTES_MAX),
         space: Space::default(),
         closed: Vec::new(),
-        members_lack_space: false,
+        members_lack_space: None,
     };
     log.batch.set_segment_bytes(segment * MIB);
     spares.iter().for_each(|size| add_spare(&mut log, size * MIB));
@@ -89,4 +89,45 @@ fn a_completion_falls_back_to_a_small_spare() {
         [log.reserve(100), log.reserve_completion(100)],
         [NoSpace, Granted]
     );
+}
+
+#[test]
+fn an_extension_leaves_half_of_the_completion_spare() {
+    for (mut log, expected) in [
+        (log(1, 0, &[5]), Granted),
+        (log(1, 3, &[]), Granted),
+        (log(1, 2, &[]), NoSpace),
+        (log(64, 0, &[64]), Granted),
+        (log(64, 33, &[]), Granted),
+        (log(64, 32, &[]), NoSpace),
+    ] {
+        log.space.failed(MIB, Instant::now());
+        let found = [
+            log.reserve(100),
+            log.reserve_extension(100),
+            log.reserve_completion(100),
+        ];
+        assert_eq!(found, [NoSpace, expected, Granted]);
+    }
+}
+
+#[test]
+fn an_extension_leaves_half_of_the_spare_of_a_full_member() {
+    let (mut log, value) = (log(1, 4, &[1, 5]), vec![0; 1 << 20]);
+    let record = Record::StringPut {
+        key: b"k",
+        deadline: idem_protocol::Deadline::NONE,
+        value: &value,
+    };
+    for expected in [Granted, Granted, NoSpace] {
+        log.limit_to_completions(true);
+        assert_eq!(
+            [log.reserve(100), log.reserve_extension(100)],
+            [NoSpace, expected]
+        );
+        assert_eq!(log.reserve_completion(record.encoded_len()), Granted);
+        log.append(UnixMs::ZERO, 0, &record);
+    }
+    log.limit_to_completions(false);
+    assert_eq!(log.reserve_extension(100), Granted);
 }
