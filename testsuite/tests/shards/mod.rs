@@ -4,6 +4,7 @@ mod adoption;
 mod commands;
 mod faults;
 mod libraries;
+mod long_operations;
 mod moves;
 mod room;
 

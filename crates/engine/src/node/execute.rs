@@ -24,7 +24,7 @@ use super::exec::aborted;
 use super::host::Host;
 use super::reserve::{Attempt, Shortage, reserve};
 use super::role::READ_ONLY;
-use crate::counters::ErrorCode;
+use crate::counters::{ErrorCode, IdemMetric};
 use crate::decide::call::Call;
 use crate::decide::decide;
 use crate::decision::{Decision, Effects, Scratch};
@@ -231,6 +231,12 @@ impl Node {
         self.counters.count_command(error);
         if let Some(metric) = effects.metric {
             self.counters.count(metric);
+            // A copy's hold lasts longer by its time in transit. The target would revive a hold that this reply has ended.
+            if matches!(metric, IdemMetric::Abandoned | IdemMetric::RefusedExtend)
+                && let Some(export) = &mut self.export
+            {
+                export.note_key(&self.keyspace, call.arg(1), call.arg(1).len() as u64);
+            }
         }
         if let Some(hold_until_ms) = effects.resolved_hold_ms {
             self.note_resolved(call, hold_until_ms, host);

@@ -126,8 +126,15 @@ impl Export {
             records
                 .iter()
                 .for_each(|(_, record)| self.note(keyspace, &record));
-        } else if let Some(key) = record.key()
-            && self.slots.contains(slot(key))
+        } else if let Some(key) = record.key() {
+            self.note_key(keyspace, key, record.encoded_len());
+        }
+    }
+
+    /// Sends the key again, if it belongs to the move and the pass has visited it.
+    #[cold]
+    pub(crate) fn note_key(&mut self, keyspace: &Keyspace, key: &[u8], record_bytes: u64) {
+        if self.slots.contains(slot(key))
             && self
                 .position
                 .is_none_or(|position| keyspace.position_of_key(key) < position)
@@ -138,7 +145,7 @@ impl Export {
                 ValueRef::Spilled(reference) => reference.value_bytes.into(),
                 ValueRef::Hash(hash) => hash.heap_bytes() as u64,
             });
-            self.queue(key, record.encoded_len().max(value_bytes));
+            self.queue(key, record_bytes.max(value_bytes));
         }
     }
 
