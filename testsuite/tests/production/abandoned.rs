@@ -12,12 +12,18 @@ fn the_figures_follow_the_state_on_every_node_and_after_a_restart() {
     let mut primary = Node::primary(options());
     let replica = Node::replica(primary.address, options());
     primary.ask("IDEM running BEGIN f o 600000 HOLD 500000; IDEM late BEGIN f o 900000 HOLD 1");
+    primary.ask("MULTI; IDEM renewed BEGIN f o 600000 HOLD 1; IDEM renewed EXTEND f o HOLD 500000; EXEC");
     primary.ask("SELECT 3; IDEM soon BEGIN f o 800000 HOLD 1");
     let deadline = primary.ask("SELECT 3; PEXPIRETIME soon").replace("OK; :", "");
     for node in [&primary, &replica] {
         node.wait_for("idem_abandoned_records", "2");
         assert_eq!(node.info("idem_abandoned_nearest_deadline_ms"), deadline);
         assert_eq!(node.info("idem_abandoned"), "0");
+    }
+    primary.ask("SELECT 3; IDEM soon EXTEND f o TTL 2000000");
+    let deadline = primary.ask("PEXPIRETIME late").replace(':', "");
+    for node in [&primary, &replica] {
+        node.wait_for("idem_abandoned_nearest_deadline_ms", &deadline);
     }
     primary.kill_and_start();
     primary.wait_for("idem_abandoned_records", "2");

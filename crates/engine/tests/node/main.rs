@@ -6,6 +6,8 @@ mod cases;
 mod commands;
 mod contract;
 mod eviction;
+mod extend;
+mod fence;
 mod group;
 mod hashes;
 mod hold;

@@ -82,7 +82,24 @@ fn probes_allocate_nothing() {
     out.clear();
 
     // Each is a whole command: lookup, decision, reply, counters.
-    let probes: [(&[&[u8]], &[u8]); 19] = [
+    let probes: [(&[&[u8]], &[u8]); 21] = [
+        (
+            &[b"IDEM", b"held", b"EXTEND", b"f", b"o", b"TTL", b"5"],
+            b":1\r\n",
+        ),
+        (
+            &[
+                b"IDEM",
+                b"0",
+                b"BEGIN",
+                b"fingerprint",
+                b"owner",
+                b"5",
+                b"RETRYABLE",
+                b"FENCE",
+            ],
+            b"*2\r\n$8\r\nacquired\r\n",
+        ),
         (held, b"*3\r\n$9\r\nabandoned\r\n$1\r\no\r\n$4\r\n1005\r\n"),
         (
             &[b"IDEM", b"0", b"BEGIN", b"fingerprint", b"other", b"5"],
