@@ -26,6 +26,7 @@ mod cli;
 mod cmd;
 mod compare;
 mod exit;
+mod extension;
 mod line;
 mod log;
 mod marker;

@@ -100,6 +100,45 @@ fn invalid_transitions_are_reported_with_location_and_key() {
     }
 }
 
+#[test]
+fn only_a_record_that_extend_can_write_is_an_extension() {
+    let held = |ms| IdemState::Held {
+        until_ms: START_MS + ms,
+    };
+    let (pending, far) = (IdemState::Pending, 7_776_000_051);
+    // The state before, with the deadline 9000. Then the record's time, state, deadline, fingerprint and owner.
+    for (before, ms, after, deadline, fingerprint, owner, is_valid) in [
+        (held(100), 99, held(101), 9_000, FP, OWNER, true),
+        (held(100), 50, held(9_000), 9_000, FP, OWNER, true),
+        (held(100), 200, held(100), 9_001, FP, OWNER, true),
+        (pending, 50, pending, far - 1, FP, OWNER, true),
+        (pending, 50, pending, far, FP, OWNER, false),
+        (held(100), 100, held(200), 9_000, FP, OWNER, false),
+        (held(100), 50, held(99), 9_000, FP, OWNER, false),
+        (held(100), 50, held(100), 9_000, FP, OWNER, false),
+        (held(100), 50, held(9_001), 9_000, FP, OWNER, false),
+        (held(100), 50, held(100), 8_999, FP, OWNER, false),
+        (held(100), 50, held(200), 9_001, FP, OWNER, false),
+        (held(100), 50, pending, 9_001, FP, OWNER, false),
+        (pending, 50, held(200), 9_000, FP, OWNER, false),
+        (held(100), 50, held(200), 9_000, &b"other"[..], OWNER, false),
+        (held(100), 50, held(200), 9_000, FP, &b"other"[..], false),
+    ] {
+        let mut log = TestLog::new(0);
+        log.group(&[
+            (1, 0, put(b"k", before, 9_000)),
+            (ms, 0, idem(b"k", deadline, after, fingerprint, owner, b"")),
+        ]);
+        deep(&log, if is_valid { 0 } else { 8 });
+        let sandbox = Sandbox::copy_of(&log);
+        let second = if is_valid { "extended" } else { "acquired" };
+        assert_eq!(sandbox.column("history data k", 0, "event"), ["acquired", second]);
+        if is_valid {
+            assert_eq!(sandbox.column("pending data", 0, "since_ms"), [START_MS + 1]);
+        }
+    }
+}
+
 /// Generates valid transitions.
 #[derive(Default)]
 struct Generator(BTreeMap<Vec<u8>, (u64, IdemState)>);

@@ -12,6 +12,7 @@ use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::snapshot;
 
 use crate::exit::{Exit, Result, retry_if_overtaken};
+use crate::extension::is_extension;
 use crate::line::Line;
 use crate::log::{Log, Part};
 use crate::output::{Output, note};
@@ -25,6 +26,7 @@ Columns: lsn, time (UTC), event, database, details.
 
 Events:
   acquired, completed, aborted  a successful IDEM BEGIN, COMPLETE or ABORT
+  extended                      IDEM EXTEND moved the hold or the deadline; without the log before it: acquired
   expired                       the log's time passed the deadline (there is no record)
   set, overwritten              a string was stored; overwritten: over an IDEM record
   fields_set, fields_removed    a hash changed
@@ -179,7 +181,7 @@ impl KeyTimeline<'_> {
             self.databases.insert(part.db);
         }
         for &db in self.databases.iter().filter(|db| part.changes_db(**db)) {
-            if let Some(event) = self.event_name(db, &part.record) {
+            if let Some(event) = self.event_name(db, &part.record, raw.time) {
                 let mut line = Line::new(raw, part, self.args.values);
                 (line.event, line.db, line.key) = (Some(event), Some(db), Some(key));
                 out.print(&line)?;
@@ -194,9 +196,14 @@ impl KeyTimeline<'_> {
         Ok(())
     }
 
-    fn event_name(&self, db: u8, record: &Record<'_>) -> Option<&'static str> {
+    fn event_name(&self, db: u8, record: &Record<'_>, time: UnixMs) -> Option<&'static str> {
         let before = self.keyspace.get(db, &self.args.key.0);
         Some(match record {
+            Record::IdempotencyPut { record, deadline, .. }
+                if before.is_some_and(|before| is_extension(before, *record, *deadline, time)) =>
+            {
+                "extended"
+            }
             Record::IdempotencyPut { record, .. } => match record.state {
                 IdemState::Pending | IdemState::Held { .. } => "acquired",
                 IdemState::Completed => "completed",

@@ -22,7 +22,8 @@ Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner, e
 quoted where needed, so that you can paste them at the redis-cli prompt.
 
 If the retained log no longer holds the BEGIN, its time is unknown (null in JSON). These operations come first, and \
---older-than never hides them. Operations that had expired at the time of the newest record are not listed.
+--older-than never hides them. An operation with a retained EXTEND shows the time of the first one instead. \
+Operations that had expired at the time of the newest record are not listed.
 
 Example:
   walctl pending /var/lib/idemd --older-than 5m --prefix order:";
@@ -123,6 +124,7 @@ fn pending_operations<'a>(state: &'a State, prefix: &[u8]) -> Vec<Operation<'a>>
 fn find_begins(source: &Source, end: Lsn, operations: &mut [Operation<'_>]) -> Result<()> {
     let keys = operations.iter().map(|operation| (operation.db, operation.key.0));
     let index: HashMap<_, usize> = keys.zip(0..).collect();
+    let mut deadlines = vec![None::<Deadline>; operations.len()];
     let mut log = Log::open(source, Lsn::ZERO..end)?.salvage(true);
     while !index.is_empty()
         && let Some(next) = log.next_record()?
@@ -131,14 +133,27 @@ fn find_begins(source: &Source, end: Lsn, operations: &mut [Operation<'_>]) -> R
             continue;
         };
         for part in entry.parts() {
-            if let Record::IdempotencyPut { key, record, .. } = part.record
-                && let Some(&at) = index.get(&(part.db, key))
-            {
-                let operation = &mut operations[at];
-                let is_begin = record.state.is_pending()
-                    && (record.owner, record.fingerprint) == (operation.owner.0, operation.fingerprint.0);
-                operation.since_ms = is_begin.then_some(entry.raw.time.get());
-                operation.begin_lsn = is_begin.then_some(entry.raw.lsn);
+            let Some(&at) = part.key().and_then(|key| index.get(&(part.db, key))) else {
+                continue;
+            };
+            let operation = &mut operations[at];
+            match part.record {
+                Record::IdempotencyPut { record, deadline, .. }
+                    if record.state.is_pending()
+                        && (record.owner, record.fingerprint)
+                            == (operation.owner.0, operation.fingerprint.0) =>
+                {
+                    // While the attempt's earlier record is live, this is an EXTEND.
+                    let earlier = deadlines[at].replace(deadline);
+                    if earlier.is_none_or(|earlier| earlier.has_expired(entry.raw.time)) {
+                        (operation.since_ms, operation.begin_lsn) =
+                            (Some(entry.raw.time.get()), Some(entry.raw.lsn));
+                    }
+                }
+                Record::IdempotencyPut { .. } | Record::Delete { .. } => {
+                    (operation.since_ms, operation.begin_lsn, deadlines[at]) = (None, None, None);
+                }
+                _ => {}
             }
         }
     }

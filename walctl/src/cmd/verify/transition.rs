@@ -9,6 +9,7 @@ use idem_protocol::shard::Step;
 use idem_protocol::slot::slot;
 use idem_protocol::wal::Record;
 
+use crate::extension::is_extension;
 use crate::log::Part;
 use crate::state::{State, idem_record};
 
@@ -36,6 +37,9 @@ pub(super) fn check(state: &State, part: &Part<'_>) -> Option<InvalidTransition>
     }
     let invalid = |kind, message| Some(InvalidTransition { kind, message });
     let entry = state.get(part.db, key);
+    if entry.is_some_and(|entry| is_extension(entry, record, deadline, state.time)) {
+        return None;
+    }
     let stored = entry.and_then(|entry| state.read(part.db, key, entry.reference()?).ok()?.ok());
     let loaded = stored
         .as_deref()
@@ -43,9 +47,10 @@ pub(super) fn check(state: &State, part: &Part<'_>) -> Option<InvalidTransition>
     let before = loaded.or_else(|| entry.and_then(idem_record));
     let ttl_ms = deadline.get().saturating_sub(state.time.get());
     match record.state {
-        IdemState::Pending | IdemState::Held { .. } if entry.is_some() => {
-            invalid("begun_while_live", "BEGIN on a key that already exists")
-        }
+        IdemState::Pending | IdemState::Held { .. } if entry.is_some() => invalid(
+            "begun_while_live",
+            "BEGIN on a key that already exists, or an EXTEND that its record does not allow",
+        ),
         IdemState::Pending | IdemState::Held { .. } if !(1..=TTL_MS_CEILING).contains(&ttl_ms) => invalid(
             "deadline_out_of_bounds",
             "BEGIN with a TTL outside 1 ms to 90 days",
