@@ -110,7 +110,7 @@ impl Operation {
         is_http(&self.key).then(|| derive(&self.key, &self.record.fingerprint, GATEWAY_PURPOSE))
     }
 
-    /// COMPLETE or ABORT with this attempt's tokens. The server rejects it if another attempt has the key by then.
+    /// COMPLETE, ABORT or EXTEND with this attempt's tokens. The server rejects it if another attempt has the key by then.
     pub(crate) fn as_owner(&self, action: &str) -> Cmd {
         let mut command = idem(&self.key, action);
         command

@@ -33,7 +33,7 @@ users:
     +cluster|slots +cluster|shards +cluster|nodes +cluster|info +command
     +subscribe +psubscribe &+* &[-+]sdown &[-+]odown &switch-master &+slave &+sentinel &+slave-reconf-done &__Booksleeve_MasterChanged
   gateway: ~idem:http:* +idem +ping +info +select +sentinel +client|setinfo +cluster|slots
-  operator: ~* &* +@all -@write +idem +pexpire -debug -idemrepl
+  operator: ~* &* +@all -@write +idem -debug -idemrepl
 # Your own Secret, instead of `users`. Its keys are users.acl, cluster.secret, operator.password and gateway.password.
 existingSecret: ""
 # A Secret with tls.crt, tls.key and ca.crt. It turns on mutual TLS for clients and nodes.

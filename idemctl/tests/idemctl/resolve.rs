@@ -63,11 +63,8 @@ fn a_repeat_is_harmless_and_keep_never_shortens() {
     let node = server();
     abandon(&node, ["k"]);
     check(&idemctl(&node, "resolve ADDR k --keep 1s"), 0, "expires in 23h");
-    check(
-        &idemctl(&node, "resolve ADDR --prefix '' --keep 90d"),
-        0,
-        "1 kept",
-    );
+    check(&idemctl(&node, "resolve ADDR k --keep 8d"), 1, "idem-max-ttl-ms");
+    check(&idemctl(&node, "resolve ADDR --prefix '' --keep 7d"), 0, "1 kept");
     check(
         &idemctl(&node, "resolve ADDR k --completed - < /dev/null"),
         1,
@@ -88,7 +85,7 @@ fn a_repeat_is_harmless_and_keep_never_shortens() {
         2,
         "inspect its result",
     );
-    check(&idemctl(&node, "inspect ADDR k"), 0, "in 89d 23h");
+    check(&idemctl(&node, "inspect ADDR k"), 0, "in 6d 23h");
     assert_eq!(begin(&node, b"k"), ("completed".into(), b"not json".to_vec()));
 }
 

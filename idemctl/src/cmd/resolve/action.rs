@@ -1,6 +1,5 @@
 //! Applies one decision to one operation, and names the outcome.
 
-use idem_client::redis;
 use serde::Serialize;
 
 use crate::exit::Result;
@@ -89,8 +88,7 @@ pub(super) async fn apply(
         ),
         Action::Abort => (operation.as_owner("ABORT"), "aborted", "would-abort"),
         Action::Keep { ms } => (
-            // PEXPIRE takes no owner, so it can also extend a newer attempt. A later deadline never causes a second run.
-            redis::cmd("PEXPIRE").arg((key, *ms, "GT")).clone(),
+            operation.as_owner("EXTEND").arg(("TTL", *ms)).clone(),
             "kept",
             "would-keep",
         ),

@@ -65,7 +65,7 @@ pub(crate) struct Args {
     /// Free the key, so that a retry runs the operation.
     #[arg(long, conflicts_with = "prefix")]
     abort: bool,
-    /// Keep the operation for at least this long from now, such as 12h or 3d; at most 90d.
+    /// Keep the operation for at least this long from now, such as 12h or 3d; at most the server's idem-max-ttl-ms.
     #[arg(long, value_name = "DURATION", value_parser = keep_ms)]
     keep: Option<u64>,
     /// Act on KEY although it has no hold, or its hold has not ended.

@@ -149,12 +149,12 @@ fn the_documented_rules_allow_each_job_and_protect_the_records() {
     for (user, allowed, denied) in [
         (
             "payments",
-            "IDEM payments:1 BEGIN f o 9000; INFO; ROLE; SENTINEL MASTERS; PSUBSCRIBE [-+]sdown",
+            "IDEM payments:1 BEGIN f o 9000; IDEM payments:1 EXTEND f o HOLD 1; INFO; ROLE; SENTINEL MASTERS; PSUBSCRIBE [-+]sdown",
             "SUBSCRIBE news",
         ),
         (
             "operator",
-            "IDEM payments:1 ABORT f o; ACL LOAD; CONFIG SET timeout 0; FAILOVER",
+            "IDEM payments:1 EXTEND f o TTL 1; IDEM payments:1 ABORT f o; ACL LOAD; CONFIG SET timeout 0; FAILOVER",
             "IDEMREPL 1",
         ),
         (
@@ -170,6 +170,7 @@ fn the_documented_rules_allow_each_job_and_protect_the_records() {
             "DEL payments:1",
             "SET payments:1 x",
             "PERSIST payments:1",
+            "PEXPIRE payments:1 1",
             "FLUSHALL",
         ] {
             check(&mut client, call, "-NOPERM");
