@@ -78,6 +78,7 @@ fn no_seed_breaks_an_invariant_of_two_shards() {
     let coverage = run_seeds(seeds_from(rng::seed(0), seeds), true);
     assert!(coverage.moves > seeds && coverage.cancelled_moves > seeds && coverage.paused_requests > seeds);
     assert!(coverage.inherited_moves > seeds / 20);
+    assert!(coverage.tokens.min(coverage.extensions).min(coverage.abandoned) > seeds);
 }
 
 #[test]
@@ -99,6 +100,7 @@ fn no_seed_breaks_an_invariant() {
         coverage.removed_result_files,
     ];
     assert!(coverage.replies > 100 * seeds && coverage.epochs > 2 * seeds);
+    assert!(coverage.tokens.min(coverage.extensions).min(coverage.abandoned) > seeds);
     assert!(rare.iter().all(|count| *count > seeds / 20));
     assert!(coverage.forced_failovers <= seeds / 10);
 }

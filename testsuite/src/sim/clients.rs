@@ -10,6 +10,9 @@ use crate::rng::Rng;
 /// The lifetime of every fourth key. The other keys outlive the run, but not a jump to another machine's wall clock.
 pub(super) const SHORT_TTL_MS: u64 = 3000;
 const LONG_TTL_MS: u64 = 600_000;
+/// The hold and the lifetime of a job. EXTEND asks for the same times again.
+pub(super) const HOLD_MS: u64 = 1500;
+pub(super) const JOB_TTL_MS: u64 = 5000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -17,6 +20,18 @@ pub(super) enum Action {
     /// The owner that received `acquired` stores its own name as the result.
     Complete,
     Inspect,
+    /// The remaining actions are those of jobs. This is a BEGIN with HOLD, RETRYABLE and FENCE.
+    Claim,
+    /// The same BEGIN again, as after a lost reply.
+    ClaimAgain,
+    /// EXTEND with HOLD.
+    Renew,
+    /// EXTEND with TTL.
+    Keep,
+    /// The worker's own ABORT.
+    Release,
+    /// The ABORT after `abandoned`.
+    Resolve,
 }
 
 #[derive(Clone, Debug)]
@@ -35,6 +50,12 @@ impl Command {
             Action::Begin => format!("IDEM {key} BEGIN fingerprint {owner} {ttl_ms}"),
             Action::Complete => format!("IDEM {key} COMPLETE fingerprint {owner} {owner}"),
             Action::Inspect => format!("IDEM {key} INSPECT"),
+            Action::Claim | Action::ClaimAgain => {
+                format!("IDEM {key} BEGIN fingerprint {owner} {JOB_TTL_MS} HOLD {HOLD_MS} RETRYABLE FENCE")
+            }
+            Action::Renew => format!("IDEM {key} EXTEND fingerprint {owner} HOLD {HOLD_MS}"),
+            Action::Keep => format!("IDEM {key} EXTEND fingerprint {owner} TTL {JOB_TTL_MS}"),
+            Action::Release | Action::Resolve => format!("IDEM {key} ABORT fingerprint {owner}"),
         }
     }
 }
@@ -56,7 +77,16 @@ pub(super) enum Answer {
     Completed {
         owner: String,
     },
-    /// COMPLETE answered 0, or INSPECT found no key.
+    /// `acquired` with a fencing token.
+    Granted {
+        token: u64,
+    },
+    Abandoned {
+        owner: String,
+    },
+    Extended,
+    Aborted,
+    /// An action answered 0, or INSPECT found no key.
     Absent,
     Found {
         owner: String,
@@ -74,16 +104,26 @@ impl Answer {
         let text = |value: &Value| Some(String::from_utf8_lossy(value.as_bytes()?).into_owned());
         Some(match (command.action, &value) {
             (_, Value::Null | Value::Int(0)) => Answer::Absent,
+            (Action::Renew | Action::Keep, Value::Int(1)) => Answer::Extended,
+            (Action::Release | Action::Resolve, Value::Int(1)) => Answer::Aborted,
             (_, Value::Int(1)) => Answer::Completed {
                 owner: command.owner.clone(),
             },
-            (Action::Begin, Value::Array(words)) => match words.first()?.as_bytes()? {
-                b"acquired" => Answer::Acquired,
-                b"pending" => Answer::Pending,
-                _ => Answer::Completed {
-                    owner: text(words.get(1)?)?,
-                },
-            },
+            (Action::Begin | Action::Claim | Action::ClaimAgain, Value::Array(words)) => {
+                match words.first()?.as_bytes()? {
+                    b"acquired" if command.action != Action::Begin => Answer::Granted {
+                        token: text(words.get(1)?)?.parse().ok()?,
+                    },
+                    b"abandoned" => Answer::Abandoned {
+                        owner: text(words.get(1)?)?,
+                    },
+                    b"acquired" => Answer::Acquired,
+                    b"pending" => Answer::Pending,
+                    _ => Answer::Completed {
+                        owner: text(words.get(1)?)?,
+                    },
+                }
+            }
             _ => Answer::Found {
                 owner: text(value.entry(b"owner")?)?,
                 is_completed: text(value.entry(b"state")?)? == "completed",

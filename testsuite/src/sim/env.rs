@@ -8,7 +8,7 @@ use std::time::Duration;
 use idem_cluster::register::Topology;
 use idem_protocol::UnixMs;
 
-use super::mix::Mix;
+use super::mix::{MACHINES, Mix};
 use super::network::{Network, Packet, Plane};
 use super::rule::Rule;
 use crate::rng::Rng;
@@ -20,6 +20,12 @@ pub struct Coverage {
     pub replies: u64,
     /// Requests that a primary ran after the register had replaced it.
     pub deposed_requests: u64,
+    /// BEGINs that got a fencing token.
+    pub tokens: u64,
+    /// EXTENDs that got `1`.
+    pub extensions: u64,
+    /// BEGINs that got `abandoned`.
+    pub abandoned: u64,
     /// EpochStart records.
     pub epochs: u64,
     /// Rewinds of a diverged log.
@@ -78,6 +84,7 @@ pub(super) struct Env<'a> {
     /// For the bytes of each snapshot, the log before its start. Only the invariants use that log.
     pub(super) replaced_logs: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) coverage: &'a mut Coverage,
+    stepped_back_ms: [u64; MACHINES],
     trace: Option<&'a mut dyn FnMut(&str)>,
     agenda: BinaryHeap<Reverse<(u64, Actor)>>,
 }
@@ -92,6 +99,8 @@ impl<'a> Env<'a> {
     ) -> Self {
         let mut rng = Rng::new(seed).part(shard.unwrap_or(0) as u64);
         let mut mix = Mix::draw(&mut rng);
+        mix.has_jobs = seed % 4 == 2;
+        mix.request_gap_ms /= if mix.has_jobs { 2 } else { 1 };
         // The pause of a move is short, and requests must fall into it.
         mix.request_gap_ms /= if shard.is_some() { 4 } else { 1 };
         let mut env = Env {
@@ -104,6 +113,7 @@ impl<'a> Env<'a> {
             topologies: Vec::new(),
             replaced_logs: BTreeMap::new(),
             coverage,
+            stepped_back_ms: [0; MACHINES],
             trace,
             agenda: BinaryHeap::new(),
         };
@@ -131,7 +141,14 @@ impl<'a> Env<'a> {
     }
 
     pub(super) fn wall_time(&self, machine: usize) -> UnixMs {
-        UnixMs::new(1_700_000_000_000 + self.now + self.mix.skew_ms[machine])
+        UnixMs::new(1_700_000_000_000 + self.now + self.mix.skew_ms[machine] - self.stepped_back_ms[machine])
+    }
+
+    /// Only a start reads the wall clock. A step forward is not a fault that the cluster tolerates: it ends holds early.
+    pub(super) fn step_clock_back(&mut self, machine: usize) {
+        if self.mix.has_jobs {
+            self.stepped_back_ms[machine] += self.rng.pick(&[0, 300, 3_600_000]);
+        }
     }
 
     /// Wakes `actor` after `low..=high` milliseconds, and returns that time.

@@ -33,6 +33,8 @@ pub(super) fn machine_at(voter: &Address) -> usize {
 pub(super) struct Mix {
     /// The last machine holds no data.
     pub(super) has_witness: bool,
+    /// Half of the requests belong to jobs. The seed decides, so that the other seeds keep their known failures.
+    pub(super) has_jobs: bool,
     pub(super) page_bytes: usize,
     /// The server's options of these names.
     pub(super) result_memory_bytes: u64,
@@ -71,6 +73,7 @@ impl Mix {
     pub(super) fn draw(rng: &mut Rng) -> Mix {
         Mix {
             has_witness: rng.chance(30),
+            has_jobs: false,
             page_bytes: rng.pick(&[512, 4096]),
             result_memory_bytes: rng.pick(&[1, 1, 200]),
             snapshot_wal_bytes: rng.pick(&[1000, 8000]),

@@ -11,6 +11,8 @@
 //! completely. Finally one fault begins and stays, and the cluster must take writes again. Each seed also chooses its
 //! own kinds of faults and its own latencies, because a uniform mix hides the bugs that need one fault several times.
 //!
+//! In every fourth seed, workers also renew holds and ask for fencing tokens, and wall clocks step back at starts.
+//!
 //! A run with shards has two such clusters. `deployment` describes it.
 //!
 //! # Real code
@@ -40,6 +42,7 @@ mod deployment;
 mod env;
 mod faults;
 mod invariants;
+mod jobs;
 mod machine;
 mod mix;
 mod network;

@@ -4,10 +4,13 @@ use idem_cluster::register::{Register, Topology, Voter};
 use idem_cluster::role::Change;
 use idem_protocol::ClusterId;
 
-use super::clients::Clients;
+use super::clients::{Answer, Clients};
 use super::env::{Actor, Env};
 use super::faults::{Faults, inject_lasting};
-use super::invariants::{Acquisitions, Checker, Violation, liveness, named, state_equals_replay};
+use super::invariants::{
+    Acquisitions, Checker, Times, Tokens, Violation, liveness, named, state_equals_replay,
+};
+use super::jobs::Jobs;
 use super::machine::Machine;
 use super::mix::{HEALED_AT, MACHINES, Noise, address, name};
 use super::register::Raft;
@@ -17,6 +20,9 @@ use super::register::Raft;
 pub(super) struct Callers {
     pub(super) clients: Clients,
     pub(super) acquisitions: Acquisitions,
+    jobs: Jobs,
+    tokens: Tokens,
+    times: Times,
 }
 
 /// One cluster.
@@ -198,11 +204,17 @@ impl<'a> World<'a> {
                     ),
                 );
                 env.coverage.replies += 1;
+                env.coverage.tokens += u64::from(matches!(reply.answer, Answer::Granted { .. }));
+                env.coverage.extensions += u64::from(reply.answer == Answer::Extended);
+                env.coverage.abandoned += u64::from(matches!(reply.answer, Answer::Abandoned { .. }));
                 self.checker.check_reply(&reply, &process.log)?;
                 named(
                     "at_most_one_acquired",
                     callers.acquisitions.check(&reply, env.now),
                 )?;
+                named("tokens_never_fall", callers.tokens.check(&reply, env.now))?;
+                named("times_never_shrink", callers.times.check(&reply, env.now))?;
+                callers.jobs.receive(&reply);
                 callers.clients.receive(reply, env.now);
             }
             if let Some(lsn) = process
@@ -254,7 +266,13 @@ impl<'a> World<'a> {
                 .as_mut()
                 .filter(|process| !process.engine.is_replica() && !process.is_full())
             {
-                let command = callers.clients.next_command(&mut env.rng);
+                let command = if env.mix.has_jobs && !callers.clients.only_writes && env.rng.chance(50) {
+                    callers.jobs.next_command(&mut env.rng)
+                } else {
+                    callers.clients.next_command(&mut env.rng)
+                };
+                callers.tokens.note_sent(&command);
+                callers.times.note_sent(&command);
                 process
                     .requests
                     .push_back(self.checker.request(command, &callers.acquisitions, env.now));

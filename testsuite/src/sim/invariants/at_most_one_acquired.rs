@@ -9,7 +9,7 @@ use crate::invariants::at_most_one_acquired::{History, Observation};
 use crate::sim::clients::{Answer, Reply, SHORT_TTL_MS};
 
 /// A replica stores its clock offset in steps of a second.
-const CLOCK_ERROR_MS: u64 = 1000;
+pub(super) const CLOCK_ERROR_MS: u64 = 1000;
 
 #[derive(Default)]
 pub(in crate::sim) struct Acquisitions {
@@ -46,7 +46,8 @@ impl Acquisitions {
             Answer::Absent if request.stage.begun => {
                 return Err(format!("{} was begun, and then absent", command.key));
             }
-            Answer::Absent => return Ok(()),
+            // Only jobs get the other answers, and their keys expire.
+            _ => return Ok(()),
         };
         self.lasting.record(&command.key, &request.stage, observation)
     }

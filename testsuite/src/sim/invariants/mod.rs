@@ -14,6 +14,8 @@ mod replica_is_prefix;
 mod reply_reveals_only_durable;
 mod revealed;
 pub(super) mod state_equals_replay;
+mod times_never_shrink;
+mod tokens_never_fall;
 
 use idem_cluster::register::Register;
 use idem_engine::Session;
@@ -22,6 +24,8 @@ use idem_protocol::shard::Ownership;
 use idem_protocol::wal::scan;
 
 pub(super) use self::at_most_one_acquired::Acquisitions;
+pub(super) use self::times_never_shrink::Times;
+pub(super) use self::tokens_never_fall::Tokens;
 use super::clients::{Command, Reply, Request};
 use super::machine::Machine;
 use super::mix::MACHINES;
@@ -118,6 +122,7 @@ impl Checker {
             "reply_reveals_only_durable",
             reply_reveals_only_durable::check(reply, versions, log),
         )?;
+        named("times_never_shrink", times_never_shrink::in_log(versions))?;
         named("no_stale_read", no_stale_read::check(reply, versions))?;
         named("completed_has_deadline", completed_has_deadline::in_reply(reply))?;
         named(

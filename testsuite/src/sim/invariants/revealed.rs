@@ -17,10 +17,12 @@ pub(super) struct Version {
     pub(super) owner: String,
     pub(super) is_completed: bool,
     pub(super) deadline_ms: u64,
+    pub(super) hold_until_ms: Option<u64>,
+    pub(super) time_ms: u64,
     /// The record is a copy from another shard.
     pub(super) is_imported: bool,
-    /// A move has removed the key.
-    is_removed: bool,
+    /// A move or an ABORT has removed the key.
+    pub(super) is_removed: bool,
 }
 
 impl Version {
@@ -28,8 +30,12 @@ impl Version {
     pub(super) fn explains(&self, reply: &Reply) -> bool {
         let command = &reply.request.command;
         match &reply.answer {
+            Answer::Aborted => self.is_removed && self.owner == command.owner,
             answer if self.is_removed => *answer == Answer::Absent,
-            Answer::Acquired => !self.is_completed && self.owner == command.owner,
+            Answer::Abandoned { owner } => !self.is_completed && self.owner == *owner,
+            Answer::Acquired | Answer::Granted { .. } | Answer::Extended => {
+                !self.is_completed && self.owner == command.owner
+            }
             Answer::Pending => !self.is_completed,
             Answer::Completed { owner } => self.is_completed && self.owner == *owner,
             Answer::Absent => command.expires,
@@ -79,7 +85,9 @@ impl Revealed {
                         is_completed: record.state == IdemState::Completed,
                         deadline_ms: deadline.get(),
                         is_imported: import.is_some_and(|open| open.slots.contains(slot(key))),
-                        is_removed: false,
+                        hold_until_ms: record.state.hold_until_ms(),
+                        time_ms: raw.time.get(),
+                        is_removed: record.state == IdemState::Aborted,
                     };
                     (key, version)
                 }
