@@ -120,7 +120,7 @@ impl Checker {
         let versions = self.revealed.versions(&reply.request.command.key);
         named(
             "reply_reveals_only_durable",
-            reply_reveals_only_durable::check(reply, versions, log),
+            reply_reveals_only_durable::check(reply, versions, log, self.revealed.time_ms),
         )?;
         named("times_never_shrink", times_never_shrink::in_log(versions))?;
         named("no_stale_read", no_stale_read::check(reply, versions))?;

@@ -51,6 +51,8 @@ impl Version {
 #[derive(Default)]
 pub(super) struct Revealed {
     pub(super) log: Vec<u8>,
+    /// The time of its last record.
+    pub(super) time_ms: u64,
     /// The length that the primary of each epoch has revealed.
     pub(super) lengths: BTreeMap<u64, usize>,
     pub(super) ownership: Option<Ownership>,
@@ -69,6 +71,7 @@ impl Revealed {
         self.log.extend_from_slice(new);
         for (_, raw) in scan::records(new) {
             let end = raw.end();
+            self.time_ms = raw.time.get();
             let (key, version) = match raw.decode() {
                 Ok(Record::IdempotencyPut {
                     key,
