@@ -16,7 +16,8 @@ use http::header::{EXPECT, LOCATION, TRAILER};
 use http::uri::Authority;
 use http::{HeaderValue, Method, Request, StatusCode};
 use idem_http::{
-    ConfigError, Effect, IdempotencyLayer, LayerBody, OperationKey, RETENTION_CEILING, Unfinished,
+    ConfigError, Effect, Encryption, IdempotencyLayer, KeyFile, LayerBody, OperationKey, RETENTION_CEILING,
+    Unfinished,
 };
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -88,6 +89,10 @@ impl Covered {
         if let Some(retry_for) = options.retry_for {
             builder = builder.retry_for(retry_for);
         }
+        let encryption = encryption(options)?;
+        if let Some(encryption) = &encryption {
+            builder = builder.encryption(encryption.clone());
+        }
         if let Some(url) = &options.resolve_url {
             let resolver = Arc::new(Resolver::new(url, certificates, options));
             builder = builder.resolve_abandoned(move |abandoned| Arc::clone(&resolver).resolve(abandoned));
@@ -100,7 +105,7 @@ impl Covered {
         Ok(Covered {
             callers: Callers::new(certificates, options),
             layer: builder.build().map_err(|error| explain(&error))?,
-            redirects: Redirects::new(store, options),
+            redirects: Redirects::new(store, encryption, options),
             backend: Arc::new(Backend {
                 upstream,
                 release_status,
@@ -164,6 +169,16 @@ impl Covered {
         self.layer.idle().await;
         self.redirects.settler.idle().await;
     }
+}
+
+fn encryption(options: &Options) -> Result<Option<Encryption>, String> {
+    let file = options
+        .encryption_key_file
+        .as_ref()
+        .map(KeyFile::read)
+        .transpose();
+    let file = file.map_err(|error| format!("--encryption-key-file: {error}"))?;
+    Ok(file.map(|file| Encryption::new(file).allow_plaintext(options.allow_plaintext)))
 }
 
 /// Names the option that has the layer's invalid setting.

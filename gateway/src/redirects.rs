@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use http::header::LOCATION;
 use http::{Response, StatusCode};
-use idem_client::{Admission, Error, Settler, SettlerOptions};
+use idem_client::{Admission, Encryption, Error, Settler, SettlerOptions};
 use idem_http::{OperationKey, Reused};
 
 use crate::config::Options;
@@ -22,22 +22,28 @@ pub(crate) struct Released(pub(crate) OperationKey);
 pub(crate) struct Redirects {
     store: ReloadableStore,
     pub(crate) settler: Settler<ReloadableStore>,
+    encryption: Option<Encryption>,
     retention: Duration,
 }
 
 impl Redirects {
-    pub(crate) fn new(store: ReloadableStore, options: &Options) -> Redirects {
+    pub(crate) fn new(
+        store: ReloadableStore,
+        encryption: Option<Encryption>,
+        options: &Options,
+    ) -> Redirects {
         // A failover must not lose the record. After a second, COMPLETE continues without the response.
         let settling = SettlerOptions {
             settle_for: Duration::from_secs(1),
             retry_for: options.retry_for,
             wait: Duration::ZERO,
             instrumented: false,
-            encryption: None,
+            encryption: encryption.clone(),
         };
         Redirects {
             settler: Settler::new(store.clone(), settling),
             store,
+            encryption,
             retention: options.retention,
         }
     }
@@ -45,13 +51,13 @@ impl Redirects {
     /// Stores a released redirect, or replaces a conflict with the redirect that the same request got before.
     pub(crate) async fn apply(&self, reply: Reply) -> Reply {
         let result = if let Some(Reused(operation)) = reply.extensions().get() {
-            self.recall(&key(operation)).await
+            self.recall(&self.key(operation)).await
         } else if let Some(Released(operation)) = reply.extensions().get()
             && reply.status().is_redirection()
             && let Some(location) = reply.headers().get(LOCATION)
         {
             let redirect = [reply.status().as_str().as_bytes(), location.as_bytes()].concat();
-            self.remember(&key(operation), redirect).await.map(|()| None)
+            self.remember(&self.key(operation), redirect).await.map(|()| None)
         } else {
             return reply;
         };
@@ -61,16 +67,16 @@ impl Redirects {
         result.ok().flatten().unwrap_or(reply)
     }
 
-    async fn remember(&self, key: &str, redirect: Vec<u8>) -> Result<(), Error> {
+    async fn remember(&self, key: &[u8], redirect: Vec<u8>) -> Result<(), Error> {
         if let Admission::Acquired(attempt) = self.begin(key).await? {
             attempt.complete(redirect.into()).await?;
         }
         Ok(())
     }
 
-    async fn recall(&self, key: &str) -> Result<Option<Reply>, Error> {
+    async fn recall(&self, key: &[u8]) -> Result<Option<Reply>, Error> {
         // Only BEGIN returns the result. INSPECT comes first, so that an ordinary conflict writes nothing.
-        if self.store.current().inspect(key.as_bytes()).await?.is_none() {
+        if self.store.current().inspect(key).await?.is_none() {
             return Ok(None);
         }
         match self.begin(key).await? {
@@ -80,18 +86,20 @@ impl Redirects {
         }
     }
 
-    async fn begin(&self, key: &str) -> Result<Admission<ReloadableStore>, Error> {
-        let mut claim = self
-            .settler
-            .claim(key.as_bytes(), b"-", self.retention, None)
-            .await?;
+    async fn begin(&self, key: &[u8]) -> Result<Admission<ReloadableStore>, Error> {
+        let mut claim = self.settler.claim(key, b"-", self.retention, None).await?;
         self.settler.begin(&mut claim).await
     }
-}
 
-/// The key has the hash tag of the operation's own key, and so its shard.
-fn key(operation: &OperationKey) -> String {
-    format!("{}:{}", operation.storage_key(), operation.derive("redirect"))
+    /// The key has the hash tag of the operation's own key, and so its shard.
+    fn key(&self, operation: &OperationKey) -> Vec<u8> {
+        let mut request = operation.derive("redirect").into_bytes();
+        // Keys stay readable, and a plain hash would confirm a guess of the request.
+        if let Some(encryption) = &self.encryption {
+            request = encryption.fingerprint(&request);
+        }
+        [operation.storage_key().as_bytes(), b":", &request].concat()
+    }
 }
 
 /// `redirect` is the three digits of the status, and then the `Location`.

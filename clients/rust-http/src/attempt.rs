@@ -5,7 +5,7 @@
 //!        ├─ pending ───▶ 409 with Retry-After
 //!        ├─ abandoned ─▶ 409, or the resolver decides: replay, BEGIN again, or 409
 //!        ├─ completed ─▶ replay
-//!        ├─ error ─────▶ 503
+//!        ├─ error ─────▶ 503, or 500 if the stored response cannot be decrypted
 //!        └─ acquired ──▶ handler ─┬─ panic, timeout, unstorable response ─▶ 500; the record stays pending
 //!                                 ├─ response with an `Effect` ───────────▶ the response; ABORT for `Effect::None`
 //!                                 └─ response ─▶ COMPLETE ─┬─ 1 ──────────▶ the response
@@ -28,7 +28,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response, response};
 use http_body::Body;
-use idem_client::{Admission, Attempt, Error, Resolution, Store};
+use idem_client::{Admission, Attempt, Claim, Error, ErrorKind, Resolution, Store};
 use idem_http_format::envelope::{StoredResponse, first_response};
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
@@ -75,7 +75,7 @@ pub(crate) async fn run<S, Inner, RequestBody, B>(
     policy: Arc<Policy<S>>,
     operation: OperationKey,
     inner: Inner,
-    request: Request<Bytes>,
+    mut request: Request<Bytes>,
 ) -> Result<Finished<B>, Inner::Error>
 where
     S: Store,
@@ -84,7 +84,7 @@ where
 {
     let settings = &policy.settings;
     let problem = |outcome, problem| Ok(Finished::problem(outcome, problem, settings));
-    match admit(&policy, &operation, &request).await {
+    match admit(&policy, &operation, &mut request).await {
         Ok(Admission::Acquired(attempt)) => run_handler(settings, attempt, inner, request).await,
         Ok(Admission::Pending) => problem(Outcome::Pending, Problem::Pending),
         Ok(Admission::Abandoned(_)) => problem(Outcome::Abandoned, Problem::Abandoned),
@@ -104,17 +104,23 @@ where
     }
 }
 
-/// Sends BEGIN. If the operation is abandoned, applies the decision of the resolver.
+/// Sends BEGIN. If the operation is abandoned, applies the decision of the resolver. Adds the operation to `request`.
 async fn admit<S: Store>(
     policy: &Policy<S>,
     key: &OperationKey,
-    request: &Request<Bytes>,
+    request: &mut Request<Bytes>,
 ) -> Result<Admission<S>, (Outcome, Problem)> {
     let settings = &policy.settings;
-    let unavailable = |command, error| {
+    let refused = |command, error| {
         log_store_error(settings, command, &error);
-        (Outcome::Unavailable, Problem::StoreUnavailable)
+        match error.kind() {
+            ErrorKind::KeyDestroyed => (Outcome::Failed, Problem::KeyDestroyed),
+            ErrorKind::Undecryptable => (Outcome::Failed, Problem::Undecryptable),
+            ErrorKind::KeyUnavailable => (Outcome::Unavailable, Problem::KeyUnavailable),
+            _ => (Outcome::Unavailable, Problem::StoreUnavailable),
+        }
     };
+    let operation = |claim: &Claim| key.stored_with(claim.fingerprint());
     let (storage_key, fingerprint) = (key.storage_key().as_bytes(), key.fingerprint().as_bytes());
     let claim = policy.settler.claim(
         storage_key,
@@ -122,14 +128,15 @@ async fn admit<S: Store>(
         settings.retention,
         Some(settings.effective_hold()),
     );
-    let mut claim = claim.await.map_err(|error| unavailable("BEGIN", error))?;
+    let mut claim = claim.await.map_err(|error| refused("BEGIN", error))?;
     let admission = policy.settler.begin(&mut claim).await;
-    let admission = admission.map_err(|error| unavailable("BEGIN", error))?;
+    let admission = admission.map_err(|error| refused("BEGIN", error))?;
+    request.extensions_mut().insert(operation(&claim));
     let (Admission::Abandoned(abandoned), Some(resolver)) = (&admission, &settings.resolver) else {
         return Ok(admission);
     };
     let found = AbandonedRequest {
-        operation: key.clone(),
+        operation: operation(&claim),
         request: request.clone(),
         since: abandoned.since,
     };
@@ -145,7 +152,8 @@ async fn admit<S: Store>(
         Ok(Err(error)) => return Err((Outcome::Failed, Problem::Unstorable(error))),
     };
     let admission = policy.settler.resolve(&mut claim, abandoned, resolution).await;
-    admission.map_err(|error| unavailable("resolve", error))
+    request.extensions_mut().insert(operation(&claim));
+    admission.map_err(|error| refused("resolve", error))
 }
 
 async fn run_handler<S, Inner, RequestBody, B>(

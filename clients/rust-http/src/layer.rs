@@ -10,7 +10,7 @@ use std::time::Duration;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Response, StatusCode};
 use http_body::Body;
-use idem_client::{Resolution, Settler, SettlerOptions, Store};
+use idem_client::{Encryption, Resolution, Settler, SettlerOptions, Store};
 use idem_http_format::headers::STORED_HEADERS;
 use idem_http_format::limits::FIELD_BYTES_MAX;
 use tokio::sync::Semaphore;
@@ -285,6 +285,15 @@ impl<S: Store> Builder<S> {
         self
     }
 
+    /// Encrypts the stored responses and the fingerprints. Default: off.
+    ///
+    /// A destroyed key or a response that cannot be decrypted gives 500, and an unavailable key gives 503. The handler
+    /// does not run in these cases.
+    pub fn encryption(mut self, encryption: Encryption) -> Self {
+        self.settings.encryption = Some(encryption);
+        self
+    }
+
     /// Enables the span `idempotent_request`, the counter `idem_http_outcomes_total`, the metrics of the
     /// [`Settler`](idem_client::Settler), and warnings about store errors. They contain no request data. Default: off.
     pub fn instrument(mut self, on: bool) -> Self {
@@ -307,7 +316,7 @@ impl<S: Store> Builder<S> {
             retry_for: settings.retry_for,
             wait: settings.wait,
             instrumented: settings.instrumented,
-            encryption: None,
+            encryption: settings.encryption.clone(),
         };
         let policy = Policy {
             settler: Settler::new(self.store, settling),

@@ -73,7 +73,7 @@ mod resolver;
 mod service;
 
 pub use extensions::{Effect, Reused, Unfinished};
-pub use idem_client::{RETENTION_CEILING, RETENTION_MAX, Resolution};
+pub use idem_client::{Encryption, KeyFile, RETENTION_CEILING, RETENTION_MAX, Resolution};
 pub use idem_http_format::envelope::{decode_response, encode_response};
 pub use idem_http_format::hash::STORAGE_PREFIX;
 pub use idem_http_format::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};

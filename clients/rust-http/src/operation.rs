@@ -20,7 +20,11 @@ use idem_http_format::hash::{GATEWAY_PURPOSE, derive};
 /// }
 /// ```
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct OperationKey(Arc<Parts>);
+pub struct OperationKey {
+    parts: Arc<Parts>,
+    /// The fingerprint in the record, if encryption has changed it.
+    stored_fingerprint: Option<Arc<[u8]>>,
+}
 
 #[derive(PartialEq, Eq, Hash)]
 struct Parts {
@@ -30,23 +34,34 @@ struct Parts {
 
 impl OperationKey {
     pub(crate) fn new(storage_key: String, fingerprint: String) -> OperationKey {
-        OperationKey(Arc::new(Parts {
-            storage_key,
-            fingerprint,
-        }))
+        OperationKey {
+            parts: Arc::new(Parts {
+                storage_key,
+                fingerprint,
+            }),
+            stored_fingerprint: None,
+        }
+    }
+
+    /// The same operation, whose record has this fingerprint.
+    pub(crate) fn stored_with(&self, fingerprint: &[u8]) -> OperationKey {
+        OperationKey {
+            parts: Arc::clone(&self.parts),
+            stored_fingerprint: (fingerprint != self.fingerprint().as_bytes()).then(|| fingerprint.into()),
+        }
     }
 
     /// The key of the record in the store. Log it to find the record later.
     pub fn storage_key(&self) -> &str {
-        &self.0.storage_key
+        &self.parts.storage_key
     }
 
     pub(crate) fn fingerprint(&self) -> &str {
-        &self.0.fingerprint
+        &self.parts.fingerprint
     }
 
     /// Derives an idempotency key for one downstream call: SHA-256 over storage key, fingerprint and `purpose`, as 64
-    /// lower-case hexadecimal digits.
+    /// lower-case hexadecimal digits. Encryption does not change it.
     ///
     /// Use a different `purpose` for each call in a handler. Do not change it while clients may still retry.
     pub fn derive(&self, purpose: &str) -> String {
@@ -58,15 +73,23 @@ impl OperationKey {
     }
 
     /// The value of idem-gateway's header `Idempotency-Operation`. Backends store it, so it must never change.
+    ///
+    /// It depends on the fingerprint in the record, because idemctl must compute the same value from that record.
     pub fn gateway_id(&self) -> String {
-        self.derive(GATEWAY_PURPOSE)
+        let fingerprint = self
+            .stored_fingerprint
+            .as_deref()
+            .unwrap_or(self.fingerprint().as_bytes());
+        derive(self.storage_key().as_bytes(), fingerprint, GATEWAY_PURPOSE)
     }
 }
 
 /// Omits the fingerprint, because it would allow testing guesses of the request.
 impl fmt::Debug for OperationKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("OperationKey").field(&self.0.storage_key).finish()
+        f.debug_tuple("OperationKey")
+            .field(&self.parts.storage_key)
+            .finish()
     }
 }
 
@@ -97,6 +120,13 @@ mod tests {
         ];
         let distinct: std::collections::HashSet<_> = keys.iter().collect();
         assert_eq!(distinct.len(), keys.len());
+    }
+
+    /// A provider must still recognize a retry after the application has turned encryption on.
+    #[test]
+    fn encryption_does_not_change_the_derived_key() {
+        let plain = key("a", "b");
+        assert_eq!(plain.stored_with(b"hmac").derive("c"), plain.derive("c"));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
-use idem_client::{RETENTION_CEILING, RETENTION_MAX, Settler};
+use idem_client::{Encryption, RETENTION_CEILING, RETENTION_MAX, Settler};
 use idem_http_format::headers::{can_mark_replay, can_store, is_private};
 use idem_http_format::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 use tokio::sync::Semaphore;
@@ -105,6 +105,7 @@ pub(crate) struct Settings {
     pub(crate) problem_base: String,
     pub(crate) store_status: StatusFilter,
     pub(crate) instrumented: bool,
+    pub(crate) encryption: Option<Encryption>,
 }
 
 impl Default for Settings {
@@ -130,6 +131,7 @@ impl Default for Settings {
             problem_base: "urn:idem:http:problem:".to_owned(),
             store_status: Box::new(|_| true),
             instrumented: false,
+            encryption: None,
         }
     }
 }

@@ -37,6 +37,9 @@ pub(crate) enum Problem {
     TooManyInFlight,
     /// BEGIN failed, or its reply was lost.
     StoreUnavailable,
+    KeyUnavailable,
+    KeyDestroyed,
+    Undecryptable,
     Pending,
     /// The hold of the first attempt has ended, and its effect is unknown.
     Abandoned,
@@ -109,6 +112,7 @@ impl Problem {
             Problem::Pending
             | Problem::TooManyInFlight
             | Problem::StoreUnavailable
+            | Problem::KeyUnavailable
             | Problem::CompletionUnknown => {
                 headers.insert(RETRY_AFTER, HeaderValue::from(settings.retry_after_seconds));
             }
@@ -129,6 +133,7 @@ impl Problem {
             Problem::TooManyInFlight
             | Problem::StoreUnavailable
             | Problem::CompletionUnknown
+            | Problem::KeyUnavailable
             | Problem::Interrupted => StatusCode::SERVICE_UNAVAILABLE,
             Problem::Reused if settings.profile == Profile::Ietf => StatusCode::UNPROCESSABLE_ENTITY,
             Problem::Pending | Problem::Abandoned | Problem::Reused => StatusCode::CONFLICT,
@@ -136,6 +141,8 @@ impl Problem {
             | Problem::InvalidPrincipal
             | Problem::InvalidScope
             | Problem::CallerPanicked
+            | Problem::KeyDestroyed
+            | Problem::Undecryptable
             | Problem::Envelope(_)
             | Problem::Unstorable(_)
             | Problem::Timeout
@@ -195,6 +202,11 @@ impl Problem {
             Problem::Body(RequestError::Broken) => "The request body ended early. The handler did not run.",
             Problem::TooManyInFlight => "Too many requests are in flight. The handler did not run.",
             Problem::StoreUnavailable => "The idempotency store is unavailable. The handler did not run.",
+            Problem::KeyUnavailable => "The encryption key is unavailable. The handler did not run.",
+            Problem::KeyDestroyed => {
+                "The encryption key was destroyed, so its stored responses are erased. The handler did not run."
+            }
+            Problem::Undecryptable => "The stored response cannot be decrypted. The handler did not run.",
             Problem::Pending => {
                 "The first request is still running or has failed. Retry later with the same key and request."
             }

@@ -203,7 +203,6 @@ where
         return Err(Problem::NestedLayer);
     }
     parts.extensions.insert(CoveredKey(key));
-    parts.extensions.insert(operation.clone());
     // A retry may accept other encodings, and a missing header would allow all. An outer compression layer has already
     // seen the client's value.
     parts

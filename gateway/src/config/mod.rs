@@ -96,6 +96,9 @@ fn check(options: &Options) -> Result<(), &'static str> {
             "--scope header=NAME reads the answer of the auth-url, so it needs --principal auth-url=URL",
         );
     }
+    if options.allow_plaintext && options.encryption_key_file.is_none() {
+        return Err("--allow-plaintext needs --encryption-key-file");
+    }
     if options.store.len() > 1 && options.cluster_name.is_none() && !options.store_shards {
         return Err("several --store addresses need --cluster-name or --store-shards");
     } else if options.cluster_name.is_some() && options.store_shards {

@@ -87,6 +87,13 @@ pub(crate) struct Options {
     /// A key that is reused for another request gets 409 (standard) or 422 (ietf)
     #[arg(long, value_name = "NAME", default_value = "standard", value_parser = profile())]
     pub(crate) profile: Profile,
+    /// Encrypt the stored responses and the fingerprints with the keys in this JSON file. The gateway reads it only at its start
+    #[arg(long, value_name = "FILE")]
+    pub(crate) encryption_key_file: Option<PathBuf>,
+    /// Also accept the records that were written without --encryption-key-file. Set it for one retention
+    #[arg(long, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
+          default_missing_value = "yes", value_parser = values::switch)]
+    pub(crate) allow_plaintext: bool,
     /// Keep each response this long. More than 7 days needs idemd's idem-max-ttl-ms
     #[arg(long = "retention-ms", value_name = "MS", default_value = "86400000", value_parser = milliseconds(1))]
     pub(crate) retention: Duration,

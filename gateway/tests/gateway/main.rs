@@ -8,6 +8,7 @@ mod clients;
 mod contract;
 mod deployment;
 mod differential;
+mod encryption;
 mod hostile;
 mod http2;
 mod kills;

@@ -71,6 +71,11 @@ fn an_invalid_option_is_named() {
         ),
         ("--retention-ms 5 --hold-ms 6", "--hold-ms: hold is 6ms"),
         ("--response-timeout-ms 0", "--response-timeout-ms"),
+        ("--allow-plaintext yes", "needs --encryption-key-file"),
+        (
+            "--encryption-key-file missing.json",
+            "--encryption-key-file: the key file missing.json",
+        ),
         ("--skip hooks", "a path such as"),
         ("--tls-cert-file a.pem", "--tls-key-file"),
         ("--tls-cert-file a.pem --tls-key-file missing.pem", "a.pem"),
@@ -95,6 +100,13 @@ fn an_invalid_option_is_named() {
         std::fs::write(file.path(), text).unwrap();
         assert_refused(&format!("--config {}", file.path().display()), words);
     }
+    std::fs::write(file.path(), r#"{"keys": {"a": "Zq9x"}}"#).unwrap();
+    let flags = format!(
+        "{} --encryption-key-file {}",
+        valid.join(" "),
+        file.path().display()
+    );
+    assert_refused(&flags, "64 hexadecimal digits");
 }
 
 #[test]

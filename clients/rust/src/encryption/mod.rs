@@ -80,8 +80,13 @@ impl Encryption {
         }
     }
 
+    /// The id of the key that has encrypted `stored`, or `None` if `stored` is not an encrypted result of a known version.
+    pub fn key_id(stored: &[u8]) -> Option<&str> {
+        format::key_id(stored).ok()
+    }
+
     /// The fingerprint that the server gets. A plain hash of a card number and an amount could be guessed.
-    pub(crate) fn fingerprint(&self, plain: &[u8]) -> Vec<u8> {
+    pub fn fingerprint(&self, plain: &[u8]) -> Vec<u8> {
         if plain == Fingerprint::NONE.as_bytes() {
             return plain.to_vec();
         }

@@ -24,6 +24,11 @@ pub struct Claim {
 }
 
 impl Claim {
+    /// The fingerprint that the server gets. During the migration to encryption, BEGIN can change it.
+    pub fn fingerprint(&self) -> &[u8] {
+        &self.fingerprint
+    }
+
     /// The claim of this operation's step.
     pub(crate) fn step(&self, name: &str) -> Claim {
         Claim {
