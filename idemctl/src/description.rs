@@ -1,6 +1,7 @@
 //! Everything that is stored under a key, for `idemctl inspect` and for the console's search.
 
 use idem_cli::text::Time;
+use idem_client::Encryption;
 use idem_client::redis::{self, RedisResult};
 use idem_http_format::envelope::decode_response;
 use idem_protocol::Deadline;
@@ -21,8 +22,12 @@ pub(crate) struct Description {
     db: u8,
     key: Vec<u8>,
     pub(crate) operation: Option<Operation>,
-    /// `None` while the operation is pending, or if the user may not read the result.
-    result: Option<Vec<u8>>,
+    /// `None` while the operation is pending, or if the user may not read the result or cannot decrypt it.
+    pub(crate) result: Option<Vec<u8>>,
+    /// The key that has encrypted the result.
+    encryption_key_id: Option<String>,
+    /// The reason why the key file does not decrypt the result.
+    pub(crate) decryption_error: Option<idem_client::Error>,
 }
 
 #[derive(Serialize)]
@@ -41,12 +46,36 @@ enum Json {
         result_bytes: u64,
         result: Option<String>,
         #[serde(skip_serializing_if = "Option::is_none")]
+        encryption_key_id: Option<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
         gateway_id: Option<String>,
     },
 }
 
-pub(crate) async fn describe(primary: &mut Primary, db: u8, key: &[u8]) -> Result<Description> {
-    primary.retry(async |session| read(session, db, key).await).await
+pub(crate) async fn describe(
+    primary: &mut Primary,
+    db: u8,
+    key: &[u8],
+    encryption: Option<&Encryption>,
+) -> Result<Description> {
+    let mut description = primary
+        .retry(async |session| read(session, db, key).await)
+        .await?;
+    let ciphertext = description
+        .result
+        .take_if(|_| description.encryption_key_id.is_some());
+    if let (Some(ciphertext), Some(encryption), Some(operation)) =
+        (ciphertext, encryption, &description.operation)
+    {
+        match encryption
+            .decrypt(key, &operation.record.fingerprint, ciphertext)
+            .await
+        {
+            Ok(result) => description.result = Some(result),
+            Err(error) => description.decryption_error = Some(error),
+        }
+    }
+    Ok(description)
 }
 
 async fn read(session: &mut Session, db: u8, key: &[u8]) -> RedisResult<Description> {
@@ -69,6 +98,8 @@ async fn read(session: &mut Session, db: u8, key: &[u8]) -> RedisResult<Descript
         db,
         key: key.to_vec(),
         operation,
+        encryption_key_id: result.as_deref().and_then(Encryption::key_id).map(str::to_owned),
+        decryption_error: None,
         result,
     })
 }
@@ -111,6 +142,11 @@ impl Description {
             format!("in {left}, at {deadline}; the operation can then run again"),
         ));
         if operation.is_completed() {
+            rows.extend(
+                self.encryption_key_id
+                    .iter()
+                    .map(|id| ("encrypted", format!("under the key {}", escaped(id)))),
+            );
             rows.extend(self.result_rows(record.result_bytes));
         }
         rows
@@ -118,10 +154,12 @@ impl Description {
 
     fn result_rows(&self, bytes: u64) -> Vec<(&'static str, String)> {
         let Some(result) = &self.result else {
-            return vec![(
-                "result",
-                format!("{}; the user needs +get to read it", counted(bytes, "byte")),
-            )];
+            let reason = match (&self.decryption_error, &self.encryption_key_id) {
+                (Some(error), _) => error.to_string(),
+                (None, Some(_)) => "idemctl inspect needs --encryption-key-file to read it".to_owned(),
+                (None, None) => "the user needs +get to read it".to_owned(),
+            };
+            return vec![("result", format!("{}; {reason}", counted(bytes, "byte")))];
         };
         match is_http(&self.key)
             .then(|| decode_response(result.clone()))
@@ -154,6 +192,7 @@ impl Description {
                 ttl_ms: operation.ttl_ms(),
                 result_bytes: operation.record.result_bytes,
                 result: self.result.as_ref().map(escaped),
+                encryption_key_id: self.encryption_key_id.as_ref().map(escaped),
                 gateway_id: operation.gateway_id(),
             },
         }

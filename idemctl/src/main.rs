@@ -33,6 +33,7 @@ mod dialer;
 mod exit;
 mod health;
 mod identity;
+mod key_file;
 mod operation;
 mod output;
 mod primary;

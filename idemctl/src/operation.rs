@@ -1,7 +1,7 @@
 //! One operation as the server has described it.
 
-use idem_client::Inspection;
 use idem_client::redis::{self, Cmd};
+use idem_client::{Encryption, Inspection};
 use idem_http_format::hash::{GATEWAY_PURPOSE, STORAGE_PREFIX, derive};
 use serde::Serialize;
 
@@ -93,6 +93,11 @@ impl Operation {
             Some(until_ms) if until_ms <= self.now_ms() => State::Abandoned,
             _ => State::Pending,
         }
+    }
+
+    /// Whether the attempt's worker encrypts its results.
+    pub(crate) fn is_encrypting(&self) -> bool {
+        self.record.owner.starts_with(Encryption::OWNER_PREFIX)
     }
 
     /// The hold in words.

@@ -84,7 +84,9 @@ class Settler {
   }
 
   async #beginWithNewToken(operation, retryEnd) {
-    const attempt = { ...operation, owner: randomBytes(16).toString("hex"), retryable: this.#retryForMs > 0, unanswered: false };
+    // The prefix keeps idemctl from completing the record with plaintext.
+    const owner = (operation.encryptionKey ? "enc-" : "") + randomBytes(16).toString("hex");
+    const attempt = { ...operation, owner, retryable: this.#retryForMs > 0, unanswered: false };
     const { reply, error, repeated } = await this.#beginUntilAnswered(attempt, retryEnd);
     // The local deadline ends after the server's deadline.
     attempt.deadline = performance.now() + operation.retentionMs;

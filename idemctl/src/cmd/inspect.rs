@@ -4,17 +4,20 @@ use idem_cli::parse::{self, Bytes};
 
 use crate::deployment::{Deployment, Target};
 use crate::description::describe;
-use crate::exit::{Exit, Result};
+use crate::exit::{Error, Exit, Result};
+use crate::key_file::KeyFileFlag;
 use crate::output::Output;
 use crate::primary::Primary;
 
 const HELP: &str = "\
 The text shows the first 2,000 bytes of the result, and --json shows all of it. The result needs the permission +get. \
-The state is completed, pending, abandoned or missing.";
+The state is completed, pending, abandoned or missing. The exit code is 2 if the key file does not decrypt the result.";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
+    #[command(flatten)]
+    key_file: KeyFileFlag,
     #[command(flatten)]
     target: Target,
     /// The whole key, including the executor's prefix.
@@ -26,13 +29,18 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
+    let encryption = args.key_file.read()?;
     let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
-    let description = describe(&mut primary, args.db, &args.operation.0).await?;
+    let description = describe(&mut primary, args.db, &args.operation.0, encryption.as_ref()).await?;
     let lines: Vec<_> = description
         .rows()
         .into_iter()
         .map(|(name, value)| format!("{name:11}  {value}"))
         .collect();
     out.print(&description.json(), lines.join("\n"))?;
-    Ok(Exit::Fine)
+    // JSON has no field for the reason.
+    match description.decryption_error {
+        Some(error) if out.is_json => Err(Error::unresolved(error.to_string())),
+        error => Ok(Exit::fine_if(error.is_none())),
+    }
 }

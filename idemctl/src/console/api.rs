@@ -112,7 +112,7 @@ impl Api {
             .map_or(Ok(0), |db| db.parse())
             .map_err(|_| Error::new("the database must be 0 to 255"))?;
         let (mut primary, arguments) = self.primary();
-        let description = describe(&mut primary, db, &key).await?;
+        let description = describe(&mut primary, db, &key, None).await?;
         let abandoned = description
             .operation
             .as_ref()
@@ -152,10 +152,15 @@ fn commands(operation: &Operation, arguments: &str) -> Vec<(&'static str, String
     } else {
         "FILE"
     };
+    let key_file = if operation.is_encrypting() {
+        " --encryption-key-file KEYS"
+    } else {
+        ""
+    };
     vec![
         (
             "If the work took effect",
-            format!("{resolve} --completed {result}"),
+            format!("{resolve} --completed {result}{key_file}"),
         ),
         (
             "If it did not, and the worker has stopped",

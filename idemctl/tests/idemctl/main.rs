@@ -4,6 +4,7 @@
 
 mod cluster;
 mod console;
+mod encryption;
 mod identity;
 mod incident;
 mod pending;

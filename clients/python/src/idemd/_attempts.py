@@ -68,7 +68,9 @@ class Attempt:
         return self.hold_start + self.hold_ms / 1000 * (0.95 if self.renew_for_ms else 1)
 
     def new_owner(self) -> None:
-        self.owner, self.tries, self.unanswered = secrets.token_hex(16).encode(), 0, False
+        # The prefix keeps idemctl from completing the record with plaintext.
+        prefix = b"enc-" if self.encryption_key else b""
+        self.owner, self.tries, self.unanswered = prefix + secrets.token_hex(16).encode(), 0, False
 
 
 class Attempts:

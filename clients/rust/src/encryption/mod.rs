@@ -80,6 +80,10 @@ impl Encryption {
         }
     }
 
+    /// Begins the owner token of each attempt that will encrypt its result. A pending record has no other sign of that, and
+    /// idemctl must not complete it with plaintext.
+    pub const OWNER_PREFIX: &'static [u8] = b"enc-";
+
     /// The id of the key that has encrypted `stored`, or `None` if `stored` is not an encrypted result of a known version.
     pub fn key_id(stored: &[u8]) -> Option<&str> {
         format::key_id(stored).ok()

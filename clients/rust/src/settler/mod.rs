@@ -287,12 +287,13 @@ impl<S: Store> Settler<S> {
         };
         let mut pauses = Pauses::within(self.retry_for);
         loop {
-            let owner = OwnerToken::random()?;
-            let mut attempt = self.attempt(claim, owner.as_bytes())?;
+            let prefix = self.encryption.as_ref().map(|_| Encryption::OWNER_PREFIX);
+            let owner = [prefix.unwrap_or_default(), OwnerToken::random()?.as_bytes()].concat();
+            let mut attempt = self.attempt(claim, &owner)?;
             match attempt.begin(options, &mut pauses).await? {
                 // The hold has ended. Another caller may already have resolved the record and run the work.
                 Begin::Acquired { .. } if attempt.has_hold_ended() => {}
-                Begin::Abandoned(abandoned) if abandoned.owner == owner.as_bytes() => {}
+                Begin::Abandoned(abandoned) if abandoned.owner == owner => {}
                 Begin::Acquired { .. } => return Ok(Admission::Acquired(attempt)),
                 Begin::Pending => return Ok(Admission::Pending),
                 Begin::Abandoned(abandoned) => return Ok(Admission::Abandoned(abandoned)),

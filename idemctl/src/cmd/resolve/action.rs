@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use super::result;
+use crate::description::describe;
 use crate::exit::Result;
 use crate::operation::{Name, Operation, State, db_flag};
 use crate::output::{Output, duration, key_word, word};
@@ -77,15 +79,19 @@ pub(super) async fn apply(
     primary: &mut Primary,
     operation: &Operation,
     action: &Action,
+    encryption: Option<&idem_client::Encryption>,
     is_dry_run: bool,
 ) -> Result<Outcome> {
     let (db, key) = (operation.db, &operation.key[..]);
     let (command, done, planned) = match action {
-        Action::Complete(result) => (
-            operation.as_owner("COMPLETE").arg(&result[..]).clone(),
-            "completed",
-            "would-complete",
-        ),
+        Action::Complete(result) => match result::encrypt(operation, result, encryption).await {
+            Ok(stored) => (
+                operation.as_owner("COMPLETE").arg(stored).clone(),
+                "completed",
+                "would-complete",
+            ),
+            Err(reason) => return Ok(Outcome::unresolved("unchanged", reason)),
+        },
         Action::Abort => (operation.as_owner("ABORT"), "aborted", "would-abort"),
         Action::Keep { ms } => (
             operation.as_owner("EXTEND").arg(("TTL", *ms)).clone(),
@@ -113,6 +119,13 @@ pub(super) async fn apply(
             detail: Some(format!("expires in {}", duration(now.ttl_ms()))),
             ..Outcome::resolved(done)
         },
+        // Each run encrypts to other bytes, so the server cannot recognize a repeat.
+        (Some(_), Action::Complete(result))
+            if encryption.is_some()
+                && describe(primary, db, key, encryption).await?.result.as_ref() == Some(result) =>
+        {
+            Outcome::resolved(done)
+        }
         (Some(_), _) => Outcome::unresolved(
             "unchanged",
             "another client has completed the operation; inspect its result",

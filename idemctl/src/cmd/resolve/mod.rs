@@ -17,6 +17,7 @@ use self::action::{Action, Outcome, apply, inspect};
 use self::ask::Program;
 use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Exit, Result};
+use crate::key_file::KeyFileFlag;
 use crate::operation::State;
 use crate::output::{Output, counted, key_word, note};
 use crate::primary::Primary;
@@ -83,6 +84,8 @@ pub(crate) struct Args {
     /// Also ask about keys that a shell would change, and about long keys. The program must read stdin exactly.
     #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
     binary_keys: bool,
+    #[command(flatten)]
+    key_file: KeyFileFlag,
     /// Print what would happen, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -119,6 +122,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
 }
 
 async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
+    let encryption = args.key_file.read()?;
     let action = match (&args.completed, args.keep) {
         (Some(path), _) => {
             let response = args
@@ -165,7 +169,16 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
                 operation.hold()
             ),
         ),
-        Some(operation) => apply(&mut primary, &operation, &action, args.dry_run).await?,
+        Some(operation) => {
+            apply(
+                &mut primary,
+                &operation,
+                &action,
+                encryption.as_ref(),
+                args.dry_run,
+            )
+            .await?
+        }
     };
     outcome.print(db, key, out)?;
     Ok(Exit::fine_if(outcome.is_resolved))
@@ -182,6 +195,7 @@ async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
             "with --ask, --prefix must be empty or end with an ASCII separator, such as `order:`",
         ));
     }
+    let encryption = args.key_file.read()?;
     let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
     let query = Query {
         db: args.db,
@@ -228,7 +242,16 @@ async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
     let (mut counts, mut unresolved) = (BTreeMap::<_, u64>::new(), found.total);
     while let Some((operation, decision)) = decisions.next().await {
         let outcome = match decision? {
-            Ok(action) => apply(&mut primary, operation, &action, args.dry_run).await?,
+            Ok(action) => {
+                apply(
+                    &mut primary,
+                    operation,
+                    &action,
+                    encryption.as_ref(),
+                    args.dry_run,
+                )
+                .await?
+            }
             Err(reason) => Outcome::unresolved("unknown", reason),
         };
         outcome.print(operation.db, &operation.key, out)?;

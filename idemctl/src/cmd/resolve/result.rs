@@ -6,12 +6,13 @@ use std::path::Path;
 
 use hyper::Response;
 use hyper::header::CONTENT_TYPE;
+use idem_client::Encryption;
 use idem_http_format::envelope::{decode_response, encode_response};
 use idem_protocol::idem::RESULT_BYTES_MAX;
 use serde::de::IgnoredAny;
 
 use crate::exit::{Error, Result};
-use crate::operation::is_http;
+use crate::operation::{Operation, is_http};
 
 /// Reads a file or stdin, up to one byte beyond the largest result.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
@@ -50,6 +51,28 @@ pub(super) fn encode(
             let stored = response.body(bytes.into()).ok().filter(|_| status < 600).and_then(encode_response);
             stored.ok_or_else(|| "a response needs a status of 200 to 599, a valid content type and a body of at most 1 MiB; 204, 205 and 304 have no body".into())
         }
+    }
+}
+
+/// The bytes for COMPLETE. Without `encryption`, they are `result` itself.
+pub(super) async fn encrypt(
+    operation: &Operation,
+    result: &[u8],
+    encryption: Option<&Encryption>,
+) -> std::result::Result<Vec<u8>, String> {
+    let Some(encryption) = encryption else {
+        if operation.is_encrypting() {
+            return Err("its worker encrypts results; pass --encryption-key-file".to_owned());
+        }
+        return Ok(result.to_vec());
+    };
+    let key = encryption.current_key(&operation.key).await;
+    match key.and_then(|key| key.encrypt(&operation.key, &operation.record.fingerprint, result)) {
+        Ok(stored) if stored.len() <= RESULT_BYTES_MAX => Ok(stored),
+        Ok(_) => Err(format!(
+            "the encrypted result has more than {RESULT_BYTES_MAX} bytes"
+        )),
+        Err(error) => Err(error.to_string()),
     }
 }
 

@@ -70,6 +70,7 @@ fn the_format_equals_the_vectors(scene: &mut Scene) {
     for event in ["began s", "stepped s 1", "error no_effect"] {
         call.expect(event);
     }
+    assert!(scene.field("k#s", "owner").starts_with("enc-"));
     scene.use_own_agent(Library::Rust);
     let mut call = encrypting(scene).run_with("k", fields);
     call.step("s", "").expect("began");

@@ -1,0 +1,99 @@
+//! `--encryption-key-file` of `resolve` and `inspect`.
+
+use std::fs;
+use std::time::Duration;
+
+use idem_client::{Encryption, IdempotentExecutor, KeyFile, RedisStore};
+use idem_harness::nodes::{Node, options};
+use idem_protocol::idem::RESULT_BYTES_MAX;
+use serde_json::json;
+
+use crate::support::{abandon, check, idemctl, install, json_lines};
+
+/// A server with two key files. The second one has destroyed the key of the first.
+fn server() -> Node {
+    let (node, secret) = (Node::primary(options()), "1".repeat(64));
+    for (name, current, keys) in [
+        ("keys", "old", json!({"old": secret})),
+        ("rotated", "new", json!({"old": null, "new": secret})),
+    ] {
+        let file = json!({"fingerprint_secret": secret, "current": current, "keys": keys});
+        fs::write(node.dir.path().join(name), file.to_string()).unwrap();
+    }
+    fs::write(node.dir.path().join("result"), "\"receipt\"").unwrap();
+    node
+}
+
+#[tokio::test]
+async fn a_worker_replays_the_results_that_resolve_has_encrypted() {
+    let node = server();
+    let encryption = Encryption::new(KeyFile::read(node.dir.path().join("keys")).unwrap());
+    let fingerprint = String::from_utf8(encryption.fingerprint(b"request")).unwrap();
+    for key in ["pay:1", "pay:2"] {
+        node.ask(&format!("IDEM {key} BEGIN {fingerprint} enc-dead 600000 HOLD 1"));
+    }
+    abandon(&node, ["large"]);
+    install(&node.dir.path().join("ask"), "echo done; cat result");
+    fs::write(node.dir.path().join("large"), vec![b'1'; RESULT_BYTES_MAX]).unwrap();
+    for arguments in ["pay:1 --completed result", "--prefix pay: --ask ./ask"] {
+        let output = idemctl(&node, &format!("resolve ADDR {arguments}"));
+        check(&output, 2, "pass --encryption-key-file");
+    }
+    for (arguments, code, text) in [
+        ("pay:1 --completed result", 0, "completed"),
+        ("pay:1 --completed result", 0, "completed"),
+        ("pay:1 --completed keys", 2, "another client has completed"),
+        ("--prefix pay: --ask ./ask", 0, "1 completed"),
+        ("large --completed large", 2, "the encrypted result has more than"),
+    ] {
+        check(
+            &idemctl(
+                &node,
+                &format!("resolve ADDR {arguments} --encryption-key-file keys"),
+            ),
+            code,
+            text,
+        );
+    }
+    let store = RedisStore::open(format!("redis://{}", node.address).as_str()).unwrap();
+    let once = IdempotentExecutor::builder(store, "pay:").retry_for(Duration::from_secs(60));
+    let once = once.encryption(encryption).build().unwrap();
+    for key in ["1", "2"] {
+        let again = once.run_once(key, "request", None, async || {
+            Ok::<_, ()>("a second run".to_owned())
+        });
+        assert_eq!(again.await.unwrap(), "receipt");
+    }
+}
+
+#[test]
+fn inspect_decrypts_a_result_or_names_its_key() {
+    let (node, key) = (server(), "idem:http:v1:a");
+    abandon(&node, [key]);
+    let resolve = format!("resolve ADDR {key} --completed result --http-status 201 --encryption-key-file");
+    check(
+        &idemctl(&node, &format!("{resolve} result")),
+        1,
+        "--encryption-key-file: the key file result",
+    );
+    check(&idemctl(&node, &format!("{resolve} keys")), 0, "completed");
+    let inspect = |flags| idemctl(&node, &format!("inspect ADDR {key} {flags}"));
+    check(
+        &inspect("--encryption-key-file keys"),
+        0,
+        "status       201\nbody         \"receipt\"",
+    );
+    check(&inspect("--encryption-key-file rotated"), 2, "key was destroyed");
+    check(
+        &inspect("--encryption-key-file rotated --json"),
+        2,
+        "key was destroyed",
+    );
+    check(&inspect(""), 0, "encrypted    under the key old");
+    check(&inspect(""), 0, "needs --encryption-key-file");
+    let line = &json_lines(&inspect("--json"))[0];
+    assert_eq!(
+        (&line["result"], &line["encryption_key_id"]),
+        (&json!(null), &json!("old"))
+    );
+}
