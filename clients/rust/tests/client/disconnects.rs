@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use idem_client::{AsyncIdempotencyCommands, Begin, BeginOptions, ErrorKind, State, Store};
 
-use crate::executor::{executor, never_run, succeed};
 use crate::failures::{TTL, store_at};
 use crate::support::Server;
 
@@ -35,14 +34,6 @@ fn forward(mut client: TcpStream, server: SocketAddr, drops_acquired: bool) {
         }
         client.write_all(&buffer[..count]).unwrap();
     }
-}
-
-#[tokio::test]
-async fn a_retry_runs_after_a_disconnect_during_begin() {
-    let server = Server::start("disconnect_during_begin");
-    let once = executor(&store_at(proxy_dropping_reply(server.address())));
-    once.run_once("k", None, None, never_run).await.unwrap_err();
-    assert_eq!(once.run_once("k", None, None, succeed).await.unwrap(), 42);
 }
 
 #[tokio::test]

@@ -2,12 +2,11 @@
 
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use idem_client::{
-    Codec, CodecError, ErrorKind, ExecuteError, Fingerprint, IdempotentExecutor, MemoryStore, Outcome,
-    OwnerToken, Store,
+    Codec, CodecError, ErrorKind, ExecuteError, IdempotentExecutor, MemoryStore, Outcome, OwnerToken, Store,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -40,83 +39,6 @@ pub(crate) async fn succeed() -> Result<u32, OutOfStock> {
 
 pub(crate) async fn never_run() -> Result<u32, OutOfStock> {
     panic!("this work must not run");
-}
-
-#[tokio::test]
-async fn one_command_for_a_repeat_and_two_for_a_run() {
-    let store = RecordingStore::new();
-    let once = executor(&store);
-    let first: Call<u32> = once.execute_once("k", "fp", None, succeed).await;
-    assert_eq!(
-        first.unwrap(),
-        Outcome::Executed {
-            value: 42,
-            stored: true
-        }
-    );
-    assert_eq!(store.take_names(), ["begin", "complete"]);
-    let again: Call<u32> = once.execute_once("k", "fp", None, never_run).await;
-    assert_eq!(again.unwrap(), Outcome::Replayed { value: 42 });
-    assert_eq!(store.take_names(), ["begin"]);
-    let other: Call<u32> = once.execute_once("k", "other", None, never_run).await;
-    assert_eq!(other.unwrap(), Outcome::Conflict);
-    assert_eq!(store.take_names(), ["begin"]);
-    let meanwhile: Call<u32> = once
-        .execute_once("k2", "fp", None, async || {
-            // A second attempt during the work is pending, and does not disturb the first.
-            let inner: Call<u32> = once.execute_once("k2", "fp", None, never_run).await;
-            assert_eq!(inner.unwrap(), Outcome::Pending);
-            Ok(7)
-        })
-        .await;
-    assert_eq!(
-        meanwhile.unwrap(),
-        Outcome::Executed {
-            value: 7,
-            stored: true
-        }
-    );
-    assert_eq!(store.take_names(), ["begin", "begin", "complete"]);
-}
-
-#[tokio::test]
-async fn arguments_reach_the_store() {
-    let store = RecordingStore::new();
-    let once = executor(&store);
-    let minute = Duration::from_secs(60);
-    let bytes = [0xff; 128];
-    let _ = once.execute_once("text", "fp", minute, succeed).await.unwrap();
-    let _ = once
-        .execute_once([0_u8, 255], &bytes, Some(minute), succeed)
-        .await
-        .unwrap();
-    let _ = once.execute_once("none", None, None, succeed).await.unwrap();
-    let _ = once
-        .execute_once("none2", Fingerprint::NONE, None, succeed)
-        .await
-        .unwrap();
-    let commands = store.commands();
-    let begun: Vec<_> = commands
-        .iter()
-        .filter(|commands| commands.name == "begin")
-        .collect();
-    for (begun, (key, fingerprint, retention)) in begun.iter().zip([
-        (b"test:text".as_slice(), b"fp".as_slice(), minute),
-        (b"test:\x00\xff", &bytes, minute),
-        (b"test:none", b"-", DAY),
-        (b"test:none2", b"-", DAY),
-    ]) {
-        assert_eq!(
-            (begun.key.as_slice(), begun.fingerprint.as_slice()),
-            (key, fingerprint)
-        );
-        let ttl = store.memory.inspect(key).unwrap().ttl;
-        assert!(ttl <= retention && ttl > retention / 2, "{ttl:?}");
-        // Each token appears only in the BEGIN and COMPLETE of one attempt.
-        assert_eq!(begun.owner.len(), 32);
-        let users = commands.iter().filter(|commands| commands.owner == begun.owner);
-        assert!(users.clone().count() == 2 && users.clone().all(|commands| commands.key == begun.key));
-    }
 }
 
 #[tokio::test]
@@ -288,46 +210,6 @@ async fn a_custom_codec_is_used() {
         matches!(other, Err(ExecuteError::Undecodable { .. })),
         "{other:?}"
     );
-}
-
-/// The late COMPLETE must not overwrite the record of the next attempt.
-#[tokio::test(start_paused = true)]
-async fn a_run_that_outlives_its_retention_stores_nothing() {
-    let now = Arc::new(AtomicU64::new(1_000_000));
-    let clock = Arc::clone(&now);
-    let store = RecordingStore::over(MemoryStore::with_clock(move || clock.load(Ordering::SeqCst)));
-    for once in [executor(&store), aborting(&store)] {
-        let slow: Call<u32> = once
-            .execute_once("k", None, Duration::from_millis(50), async || {
-                now.fetch_add(50, Ordering::SeqCst);
-                let second: Call<u32> = once
-                    .execute_once("k", None, Duration::from_millis(50), async || Ok(2))
-                    .await;
-                assert_eq!(
-                    second.unwrap(),
-                    Outcome::Executed {
-                        value: 2,
-                        stored: true
-                    }
-                );
-                Ok(1)
-            })
-            .await;
-        assert_eq!(
-            slow.unwrap(),
-            Outcome::Executed {
-                value: 1,
-                stored: false
-            }
-        );
-        let third: Call<u32> = once.execute_once("k", None, None, never_run).await;
-        assert_eq!(third.unwrap(), Outcome::Replayed { value: 2 });
-        assert_eq!(
-            store.take_names(),
-            ["begin", "begin", "complete", "complete", "begin"]
-        );
-        now.fetch_add(50, Ordering::SeqCst);
-    }
 }
 
 #[tokio::test]

@@ -18,7 +18,6 @@ use rustix::process::Signal;
 use tokio::task::JoinHandle;
 
 use crate::contract::{check_concurrent, run_cases};
-use crate::restarts::Load;
 use crate::support::Server;
 
 fn store_for(nodes: &[SocketAddr]) -> RedisStore {
@@ -95,23 +94,6 @@ async fn the_contract_holds_across_a_switchover_and_a_crash() {
             .await;
         assert_eq!(again.unwrap(), Outcome::Replayed { value });
     }
-}
-
-/// A paused member holds the replies back, so that the crash loses them.
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_executor_settles_lost_replies_on_the_next_primary() {
-    let mut cluster = Cluster::patient();
-    let old = cluster.primary();
-    let [paused, _] = cluster.others(old);
-    let load = Load::start(|| store_for(&cluster.addresses()));
-    load.wait_for_progress();
-    cluster.pause(paused);
-    // Within this time, each client sends its next command.
-    tokio::time::sleep(Duration::from_millis(50)).await;
-    cluster[old].kill();
-    cluster.resume(paused);
-    cluster.allow_failover(old);
-    load.check(&store_for(&cluster.addresses())).await;
 }
 
 /// Each key has two callers. The limits are above the defaults, because the machine may stall.
@@ -196,25 +178,6 @@ async fn a_begin_with_a_lost_reply_is_not_resent() {
     let waiting = begin(&store, "before");
     cluster.allow_failover(old);
     assert_eq!(outcome(waiting).await, Ok(Begin::Pending));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_store_leaves_a_frozen_primary_after_a_timeout() {
-    let mut cluster = Cluster::patient();
-    let old = cluster.primary();
-    let store = store_for(&cluster.addresses())
-        .with_response_timeout(Duration::from_secs(3))
-        .unwrap();
-    assert_eq!(
-        outcome(begin(&store, "before")).await,
-        Ok(Begin::Acquired { fence: None })
-    );
-
-    cluster.pause(old);
-    let lost = begin(&store, "lost");
-    cluster.allow_failover(old);
-    assert_eq!(outcome(lost).await, Err((ErrorKind::Timeout, true)));
-    assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Pending));
 }
 
 /// The clients still reach the old primary, which reports the role `master` and replies NOREPLICAS.

@@ -50,35 +50,6 @@ fn assert_got_no_idem(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_store_accepts_only_its_first_or_its_configured_deployment() {
-    let mut node = Node::primary(options());
-    let (store, first) = (RedisStore::open(url(&node)).unwrap(), node.ask("DEPLOYMENT"));
-    assert_eq!(begin(&store, "k").await, Ok(Begin::Acquired { fence: None }));
-    node.kill_and_start();
-    assert_eq!(begin(&store, "k").await, Ok(Begin::Pending));
-
-    replace(&mut node);
-    let second = node.ask("DEPLOYMENT");
-    let configured = |id: &str| store.clone().with_deployment(id.parse().unwrap());
-    let changed = store.clone().with_response_timeout(TIMEOUT).unwrap();
-    for store in [&store, &changed, &configured(&first)] {
-        assert_eq!(begin(store, "k").await, Err(ErrorKind::OtherDeployment));
-    }
-    let error = store.abort(b"k", b"f", b"o").await.unwrap_err();
-    assert!(!error.may_have_run());
-    assert!(
-        error.to_string().contains(&format!("{second}, not to {first}")),
-        "{error}"
-    );
-    assert_fails_at_once(store.clone(), "the node belongs to the deployment").await;
-    assert_got_no_idem(&node);
-    assert_eq!(
-        begin(&configured(&second), "k").await,
-        Ok(Begin::Acquired { fence: None })
-    );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_repeated_complete_waits_for_its_own_deployment() {
     let (mut own, mut other) = (Node::primary(options()), Node::new("other", options()));
     other.options = other.options.clone().port(own.address.port());

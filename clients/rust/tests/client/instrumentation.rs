@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::{Arc, Mutex};
 
-use idem_client::{ErrorKind, IdempotentExecutor};
+use idem_client::{ErrorKind, IdempotentExecutor, WorkError};
 use metrics::{Counter, CounterFn, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -127,6 +127,23 @@ fn outcomes_are_counted_without_leaking_keys_or_values() {
     assert!(!text.contains("secret"), "{text}");
     // ABORT failed five times in two ways. Each way is logged as a warning once.
     assert_eq!(warnings, 2, "{text}");
+}
+
+#[tokio::test]
+async fn the_span_of_a_step_has_only_its_outcome() {
+    let logs = CapturedLogs::default();
+    let _guard = capture(&logs);
+    let once = IdempotentExecutor::builder(RecordingStore::new(), "secret:");
+    let (once, refused) = (once.build().unwrap(), async || {
+        Err::<u8, _>(WorkError::no_effect("secret"))
+    });
+    let call = once.run_operation("secret", None, None, async |op| {
+        Ok(op.step("secret", refused).await?)
+    });
+    call.await.unwrap_err();
+    let (text, _) = logs.0.lock().unwrap().clone();
+    assert!(text.contains("idem_step") && text.contains("no_effect"), "{text}");
+    assert!(!text.contains("secret"), "{text}");
 }
 
 #[tokio::test]

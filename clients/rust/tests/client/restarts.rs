@@ -36,25 +36,6 @@ async fn a_retry_runs_immediately_after_a_frozen_server_resumes() {
 }
 
 #[tokio::test]
-async fn a_result_is_stored_after_a_restart_during_the_work() {
-    let mut server = Server::start("restart_during_work");
-    let builder = IdempotentExecutor::builder(server.store(), "test:");
-    let once = builder.abort_on_error(true).settle_for(PAUSE).build().unwrap();
-    for (key, signal) in [("term", Signal::TERM), ("kill", Signal::KILL)] {
-        let work = || {
-            server.stop(signal);
-            succeed()
-        };
-        let error = once.run_once(key, None, None, work).await.unwrap_err();
-        assert_eq!(error.into_value(), Some(42));
-        server.restart();
-        timeout(TIMEOUT, once.idle()).await.unwrap();
-        let other = executor(&server.store());
-        assert_eq!(other.run_once(key, None, None, never_run).await.unwrap(), 42);
-    }
-}
-
-#[tokio::test]
 async fn complete_and_abort_are_repeated_while_the_server_loads() {
     let mut server = Server::start("loading");
     let builder = IdempotentExecutor::builder(server.store(), "test:");

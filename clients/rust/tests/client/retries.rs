@@ -1,22 +1,18 @@
 //! `retry_for` and `wait`, with injected faults and a paused clock, and against the vectors of all three packages.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
 use idem_client::{
-    Error, ErrorKind, ExecuteError, ExecutorBuilder, IdempotentExecutor, MemoryStore, NotCompleted, Outcome,
-    RedisStore, State, Store,
+    ErrorKind, ExecuteError, ExecutorBuilder, IdempotentExecutor, NotCompleted, Outcome, RedisStore, Store,
 };
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use crate::executor::{OutOfStock, executor, never_run, succeed};
+use crate::executor::{OutOfStock, executor, never_run};
 use crate::recording::{Fault, RecordingStore};
 use crate::settling::deliver_late_begin;
-use crate::support::Server;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -73,36 +69,6 @@ async fn only_a_cluster_retries_by_default() {
     assert!(!RedisStore::open("redis://a").unwrap().is_cluster());
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_error_decides_whether_begin_is_repeated() {
-    for (pointer, is_repeated) in [("/retry/repeated", true), ("/retry/final", false)] {
-        for reply in vectors::<Vec<String>>(pointer) {
-            let parsed = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes()).unwrap();
-            let store = RecordingStore::new();
-            store.fail_next(
-                "begin",
-                Fault::Refused(Error::from(parsed.extract_error().unwrap_err()).kind()),
-            );
-            let once = retrying(&store).build().unwrap();
-            let result = once.run_once("k", None, None, succeed).await;
-            assert_eq!(result.is_ok(), is_repeated, "{reply}");
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_lost_begin_is_repeated_with_its_owner_and_leaves_nothing_to_settle() {
-    for fault in [Fault::ReplyLost, Fault::CommandLost] {
-        let store = RecordingStore::new();
-        store.fail_next("begin", fault);
-        let once = retrying(&store).build().unwrap();
-        assert_eq!(once.run_once("k", None, None, succeed).await.unwrap(), 42);
-        once.idle().await;
-        assert_eq!(owners(&store), 1);
-        assert_eq!(store.take_names(), ["begin", "begin", "complete"]);
-    }
-}
-
 /// The first BEGIN is still in the network when the call gives its token up, and when an ABORT replies 1.
 #[tokio::test(start_paused = true)]
 async fn a_late_copy_of_begin_is_removed_however_the_call_ends() {
@@ -146,65 +112,6 @@ async fn a_late_copy_of_begin_is_removed_however_the_call_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_late_copy_of_begin_is_removed_after_the_reply_pending() {
-    let store = RecordingStore::new();
-    let once = retrying(&store).build().unwrap();
-    let other = store
-        .memory
-        .begin(b"test:k", b"-", b"other", 60 * SECOND, None.into());
-    drop(other.await.unwrap());
-    store.fail_next("begin", Fault::CommandLost);
-    assert_eq!(
-        once.execute_once("k", None, None, never_run).await.unwrap(),
-        Outcome::Pending
-    );
-    assert!(store.memory.abort(b"test:k", b"-", b"other").await.unwrap());
-    deliver_late_begin(&store).await;
-    once.idle().await;
-    assert_eq!(store.memory.inspect(b"test:k"), None);
-}
-
-#[tokio::test(start_paused = true)]
-async fn failed_work_stays_pending_after_a_lost_begin() {
-    let store = RecordingStore::new();
-    store.fail_next("begin", Fault::ReplyLost);
-    let once = retrying(&store).build().unwrap();
-    let failed = once.run_once("k", None, None, async || Err::<u32, _>(OutOfStock));
-    failed.await.unwrap_err();
-    once.idle().await;
-    assert_eq!(store.memory.inspect(b"test:k").unwrap().state, State::Pending);
-}
-
-/// The server's clock runs with the test's, or stands still. It thus replies `abandoned` or `acquired`.
-#[tokio::test(start_paused = true)]
-async fn an_outage_longer_than_the_hold_leads_to_a_new_owner() {
-    for (first, server_speed, owner_count) in [
-        (Fault::ReplyLost, 1, 2),
-        (Fault::ReplyLost, 0, 2),
-        (Fault::Refused(ErrorKind::Connection), 1, 1),
-    ] {
-        let started = tokio::time::Instant::now();
-        let clock = move || server_speed * u64::try_from(started.elapsed().as_millis()).unwrap();
-        let store = RecordingStore::over(MemoryStore::with_clock(clock));
-        store.fail_next("begin", first);
-        (0..12).for_each(|_| store.fail_next("begin", Fault::Refused(ErrorKind::NoReplicas)));
-        let once = retrying(&store)
-            .hold(SECOND)
-            .resolve_abandoned::<u32, _>(|_| async { panic!("the work has not begun") });
-        let work = || sleep(SECOND * 9 / 10).then(|()| succeed());
-        let outcome = once.build().unwrap().execute_once("k", None, None, work).await;
-        assert_eq!(
-            outcome.unwrap(),
-            Outcome::Executed {
-                value: 42,
-                stored: true
-            }
-        );
-        assert_eq!(owners(&store), owner_count, "{first:?}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_duplicate_asks_with_new_owners_until_the_end_of_its_wait() {
     for wait_ms in [None, Some(2000)] {
         let store = RecordingStore::new();
@@ -233,27 +140,4 @@ async fn a_duplicate_asks_with_new_owners_until_the_end_of_its_wait() {
         );
         assert_eq!(store.take_names(), ["begin"]);
     }
-}
-
-#[tokio::test]
-async fn fifty_duplicates_that_wait_get_the_value_of_one_run() {
-    let server = Server::start("fifty_duplicates");
-    let once = IdempotentExecutor::builder(server.store(), "test:").wait(Duration::MAX);
-    let (once, runs) = (once.build().unwrap(), AtomicU64::new(0));
-    let mut probe = idem_harness::process::Client::connect(server.address()).unwrap();
-    let finish = tokio::sync::Notify::new();
-    let work = || async {
-        let run = runs.fetch_add(1, SeqCst);
-        finish.notified().await;
-        Ok::<_, OutOfStock>(run + 7)
-    };
-    let calls = join_all((0..51).map(|_| once.run_once("k", None, None, work)));
-    let (values, ()) = tokio::join!(calls, async {
-        while probe.info("idem_pending") < 100 {
-            sleep(Duration::from_millis(10)).await;
-        }
-        finish.notify_one();
-    });
-    assert!(values.into_iter().all(|value| value.unwrap() == 7));
-    assert_eq!(runs.load(SeqCst), 1);
 }

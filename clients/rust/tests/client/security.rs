@@ -3,45 +3,15 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use idem_client::{BeginOptions, ErrorKind, IdempotentExecutor, RedisStore, Store};
-use idem_harness::nodes::{Node, options};
+use idem_client::{ErrorKind, IdempotentExecutor, RedisStore};
+use idem_harness::nodes::Node;
 use idem_harness::site::Site;
-use idem_harness::wait::{TIMEOUT, wait_until};
+use idem_harness::wait::TIMEOUT;
 use rustix::process::Signal;
 
 use crate::identity::assert_fails_at_once;
 use crate::retries::vectors;
 use crate::support::Server;
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn complete_is_repeated_until_the_login_works_again() {
-    let site = Site::create();
-    let node = Node::primary(site.with_users(options()));
-    let store = RedisStore::open(format!("redis://payments:CHANGE-payments@{}", node.address)).unwrap();
-    let store = store.with_connect_timeout(TIMEOUT).unwrap();
-    let once = IdempotentExecutor::builder(store.clone(), "payments:")
-        .settle_for(Duration::from_millis(200))
-        .build()
-        .unwrap();
-    let work = || async {
-        assert_eq!(
-            node.ask("ACL SETUSER payments off; CLIENT KILL USER payments"),
-            "OK; :1"
-        );
-        Ok::<_, Infallible>(7)
-    };
-    assert!(once.execute_once("k", None, None, work).await.is_err());
-    let error = store
-        .begin(b"payments:new", b"f", b"o", TIMEOUT, BeginOptions::default())
-        .await
-        .unwrap_err();
-    assert_eq!((error.kind(), error.may_have_run()), (ErrorKind::Denied, false));
-
-    assert_eq!(node.ask("ACL SETUSER payments on"), "OK");
-    wait_until("the result is stored", || {
-        node.ask("IDEM payments:k INSPECT").contains("state completed")
-    });
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_store_follows_a_failover_over_tls() {

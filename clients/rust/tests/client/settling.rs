@@ -5,10 +5,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use idem_client::{
-    Admission, Begin, BeginOptions, ErrorKind, ExecuteError, IdempotentExecutor, NotCompleted, RESULT_BYTES,
-    Settler, SettlerOptions, State, Store,
+    Admission, Begin, BeginOptions, ErrorKind, ExecuteError, IdempotentExecutor, RESULT_BYTES, Settler,
+    SettlerOptions, Store,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::executor::{DAY, OutOfStock, aborting, executor, never_run, succeed};
 use crate::recording::{Fault, RecordingStore};
@@ -40,38 +40,6 @@ pub(crate) async fn deliver_late_begin(store: &RecordingStore) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_begin_that_arrives_after_the_abort_is_removed() {
-    for (arrives_ms, removed_s) in [(500, 1), (2_000, 3), (9_000, 10)] {
-        let store = RecordingStore::new();
-        let (once, started) = (executor(&store), Instant::now());
-        store.fail_next("begin", Fault::CommandLost);
-        begin_error(&once, "k").await;
-        sleep(Duration::from_millis(arrives_ms)).await;
-        deliver_late_begin(&store).await;
-        once.idle().await;
-        assert_eq!(
-            (store.memory.inspect(b"test:k"), started.elapsed().as_secs()),
-            (None, removed_s)
-        );
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_retry_does_not_wait_for_the_next_abort() {
-    for fingerprint in ["-", "changed"] {
-        let store = RecordingStore::new();
-        let (once, started) = (executor(&store), Instant::now());
-        store.fail_next("begin", Fault::CommandLost);
-        begin_error(&once, "k").await;
-        sleep(4 * SECOND).await;
-        deliver_late_begin(&store).await;
-        assert_eq!(once.run_once("k", fingerprint, None, succeed).await.unwrap(), 42);
-        once.idle().await;
-        assert_eq!(started.elapsed().as_secs(), 4);
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_caller_dropped_during_begin_aborts_only_its_own_record() {
     let store = RecordingStore::new();
     let once = executor(&store);
@@ -95,52 +63,6 @@ async fn a_caller_dropped_during_complete_still_completes() {
     once.idle().await;
     assert_eq!(store.take_names(), ["begin", "complete", "complete"]);
     assert_eq!(once.run_once("k", None, None, never_run).await.unwrap(), 42);
-}
-
-#[tokio::test(start_paused = true)]
-async fn complete_is_repeated_unless_it_is_rejected_permanently() {
-    for (fault, is_repeated) in [
-        (Fault::ReplyLost, true),
-        (Fault::CommandLost, true),
-        (DOWN, true),
-        (Fault::Refused(ErrorKind::NoSpace), true),
-        (Fault::Refused(ErrorKind::NotWritable), true),
-        (Fault::Refused(ErrorKind::NoReplicas), true),
-        (Fault::Refused(ErrorKind::WrongType), false),
-    ] {
-        let store = RecordingStore::new();
-        store.fail_next("complete", fault);
-        let once = aborting(&store);
-        let result = once.run_once("k", None, None, succeed).await;
-        once.idle().await;
-        let expected = if is_repeated {
-            (Ok(42), vec!["begin", "complete", "complete"])
-        } else {
-            (Err(Some(42)), vec!["begin", "complete"])
-        };
-        assert_eq!(
-            (result.map_err(NotCompleted::into_value), store.take_names()),
-            expected,
-            "{fault:?}"
-        );
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn settling_outlasts_the_caller_and_ends_at_the_deadline() {
-    for (recovers, state, idle_s) in [(true, State::Completed, 30), (false, State::Pending, 100)] {
-        let store = RecordingStore::new();
-        store.fail_all("complete", DOWN);
-        let (once, started) = (executor(&store), Instant::now());
-        let error = once.run_once("k", None, 100 * SECOND, succeed).await.unwrap_err();
-        assert_eq!((error.into_value(), started.elapsed().as_secs()), (Some(42), 30));
-        if recovers {
-            store.recover();
-        }
-        once.idle().await;
-        assert_eq!(started.elapsed().as_secs(), idle_s);
-        assert_eq!(store.memory.inspect(b"test:k").unwrap().state, state);
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,8 +5,19 @@
 #![allow(warnings, clippy::all, reason = "idem-client has the lints")]
 
 // `cargo xtask tidy` does not see the generated sources.
-use {bytes as _, futures_util as _, getrandom as _, idem_protocol as _, idem_tls_errors as _, metrics as _};
-use {redis as _, ring as _, serde as _, serde_json as _, thiserror as _, tokio as _, tracing as _};
+use bytes as _;
+use futures_util as _;
+use getrandom as _;
+use idem_protocol as _;
+use idem_tls_errors as _;
+use metrics as _;
+use redis as _;
+use ring as _;
+use serde as _;
+use serde_json as _;
+use thiserror as _;
+use tokio as _;
+use tracing as _;
 
 include!(concat!(env!("OUT_DIR"), "/lib.rs"));
 
