@@ -39,6 +39,7 @@ mod output;
 mod primary;
 mod scan;
 mod shards;
+mod steps;
 mod survey;
 mod waiting;
 

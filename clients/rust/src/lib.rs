@@ -112,4 +112,5 @@ pub mod internal {
     pub use crate::diagnosis::{diagnose, is_at_maxclients, tls_problem};
     pub use crate::routing::redirect;
     pub use crate::search::{Search, is_working};
+    pub use crate::settler::split_step_key;
 }

@@ -1,17 +1,20 @@
 //! `idemctl pending`: lists unfinished operations.
 
 use idem_cli::parse::{self, Bytes};
+use serde::Serialize;
 
 use crate::deployment::{Deployment, Target};
 use crate::exit::{Exit, Result};
-use crate::operation::db_flag;
+use crate::operation::{Fields, db_flag};
 use crate::output::{Output, counted, duration, key_word, note, table, to_json, word};
 use crate::primary::Primary;
 use crate::scan::{Query, scan};
+use crate::steps::beside_operations;
 
 const HELP: &str = "\
 The list has only the keys that the user may read. Keys are quoted where needed, so that you can paste them into \
-`idemctl resolve`. JSON fields: key, owner, fingerprint, hold_until_ms, deadline_ms, and db unless it is 0.";
+`idemctl resolve`. A step follows its operation. JSON fields: key, owner, fingerprint, hold_until_ms, deadline_ms, db \
+unless it is 0, and step for such a step.";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -32,6 +35,14 @@ pub(crate) struct Args {
     target: Target,
 }
 
+#[derive(Serialize)]
+struct Line<'a> {
+    #[serde(flatten)]
+    fields: Fields,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    step: Option<&'a str>,
+}
+
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let query = Query {
         db: args.db,
@@ -40,18 +51,18 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         limit: args.limit,
     };
     let found = scan(&mut Primary::find(Deployment::new(&args.target)?).await?, &query).await?;
+    let rows = beside_operations(&found.operations);
     if out.is_json {
-        out.lines(
-            found
-                .operations
-                .iter()
-                .map(|operation| to_json(&operation.fields())),
-        )?;
-    } else if !found.operations.is_empty() {
-        let rows = found.operations.iter().map(|operation| {
+        out.lines(rows.iter().map(|row| {
+            let (fields, step) = (row.record.fields(), row.step);
+            to_json(&Line { fields, step })
+        }))?;
+    } else if !rows.is_empty() {
+        let rows = rows.iter().map(|row| {
+            let (operation, indent) = (row.record, row.step.map_or("", |_| "  "));
             [
-                key_word(&operation.key) + &db_flag(operation.db),
-                word(operation.state()),
+                format!("{indent}{}{}", key_word(&operation.key), db_flag(operation.db)),
+                word(operation.state()) + row.step.map_or("", |_| " step"),
                 operation.hold(),
                 duration(operation.ttl_ms()),
                 key_word(&operation.record.owner),

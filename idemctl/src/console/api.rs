@@ -15,6 +15,7 @@ use crate::operation::{Operation, State, db_flag, is_http};
 use crate::output::{escaped, key_word};
 use crate::primary::Primary;
 use crate::scan::{Query, scan};
+use crate::steps::beside_operations;
 use crate::survey::{Info, Survey};
 
 /// The page lists this many abandoned operations.
@@ -87,8 +88,10 @@ impl Api {
             limit: LISTED_MAX,
         };
         let found = scan(&mut self.primary().0, &query).await?;
-        let operations = found.operations.iter().map(|operation| {
+        let operations = beside_operations(&found.operations).into_iter().map(|row| {
+            let operation = row.record;
             json!({
+                "step": row.step,
                 "key": escaped(&operation.key[..operation.key.len().min(KEY_BYTES_MAX)]),
                 "is_truncated": operation.key.len() > KEY_BYTES_MAX,
                 "db": operation.db,

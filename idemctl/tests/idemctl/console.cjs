@@ -104,6 +104,10 @@ async function main(browser) {
   await Promise.all([sees("#abandoned td", keys[2]), sees("#problems", "3 operations"), runLoad(redis, screenshots ? 8 : 0)]);
   await sees("#abandoned tr", /7h 5\dm$/);
   await checkLayout(page, "abandoned");
+  // A step follows its operation, although it expires last.
+  await redis.call("IDEM", `${keys[0]}#ledger`, "BEGIN", "f", "o", 2 * DAY_MS, "HOLD", 1);
+  await sees("#abandoned tbody tr:nth-child(2)", `step ${keys[0]}#ledger`);
+  keys.push(`${keys[0]}#ledger`);
   await redis.call("IDEM", HOSTILE, "BEGIN", "f", HOSTILE, DAY_MS, "HOLD", 1);
   await page.locator("#abandoned button", { hasText: HOSTILE_TEXT }).press("Enter");
   await page.locator("dialog .command", { hasText: "--abort" }).getByRole("button").press("Enter");

@@ -9,6 +9,7 @@ mod identity;
 mod incident;
 mod pending;
 mod resolve;
+mod steps;
 mod support;
 mod tls;
 mod truth;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::encryption::Key;
 use crate::fingerprint::{hex, sha256};
+use crate::validate;
 
 /// The arguments of BEGIN without the owner, and the key for the result. [`Settler::claim`](super::Settler::claim) creates it.
 #[derive(Clone)]
@@ -21,6 +22,13 @@ pub struct Claim {
     pub(super) wait: Duration,
     pub(crate) fence: bool,
     pub(super) encryption_key: Option<Key>,
+}
+
+/// The key of the operation and the name, if `key` has the form of a step's key.
+pub fn split_step_key(key: &[u8]) -> Option<(&[u8], &str)> {
+    let at = key.iter().position(|byte| *byte == b'#')?;
+    let name = str::from_utf8(&key[at + 1..]).ok()?;
+    validate::name(name).is_ok().then_some((&key[..at], name))
 }
 
 impl Claim {

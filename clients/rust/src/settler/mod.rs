@@ -32,7 +32,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 pub use attempt::Attempt;
-pub use claim::Claim;
+pub use claim::{Claim, split_step_key};
 pub(crate) use pauses::Pauses;
 pub(crate) use report::count_outcome;
 

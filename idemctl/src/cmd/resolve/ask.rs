@@ -17,6 +17,7 @@ use super::result;
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::output::escaped;
+use crate::steps::may_be_step;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// A longer first line is no answer. Output that is cut off therefore always has too large a result.
@@ -34,6 +35,7 @@ pub(super) struct Program<'a> {
     pub(super) prefix_bytes: usize,
     pub(super) accepts_raw: bool,
     pub(super) reads_binary_keys: bool,
+    pub(super) knows_steps: bool,
 }
 
 impl Program<'_> {
@@ -48,6 +50,11 @@ impl Program<'_> {
             return Ok(Err(format!(
                 "the key has a NUL, a newline, a backslash, outer whitespace or over {VARIABLE_BYTES_MAX} bytes; pass --binary-keys if the program reads stdin exactly"
             )));
+        }
+        // No provider has seen the order `17#ledger`, so the answer would be `not-done`.
+        if may_be_step(operation) && !self.knows_steps {
+            let reason = "the key is that of a step; pass --steps if the program answers for KEY#STEP";
+            return Ok(Err(reason.to_owned()));
         }
         // Clients choose the keys, so a key never reaches a shell or a command line.
         let child = Command::new(self.path)

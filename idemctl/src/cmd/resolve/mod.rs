@@ -84,6 +84,9 @@ pub(crate) struct Args {
     /// Also ask about keys that a shell would change, and about long keys. The program must read stdin exactly.
     #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
     binary_keys: bool,
+    /// Also ask about steps. The program must know that their keys end with `#` and the step's name.
+    #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
+    steps: bool,
     #[command(flatten)]
     key_file: KeyFileFlag,
     /// Print what would happen, and change nothing.
@@ -226,6 +229,7 @@ async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
         prefix_bytes: prefix.len(),
         accepts_raw: args.raw,
         reads_binary_keys: args.binary_keys,
+        knows_steps: args.steps,
     });
     let decide = async |operation| match (&program, args.keep) {
         (Some(program), _) => (operation, program.ask(operation).await),

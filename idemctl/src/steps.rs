@@ -1,0 +1,36 @@
+//! Recognizes the steps of operations. A step is an ordinary record whose key is its operation's key, `#`, and a name.
+
+use std::collections::HashMap;
+
+use idem_client::internal::split_step_key;
+
+use crate::operation::Operation;
+
+/// One line of a list.
+pub(crate) struct Row<'a> {
+    pub(crate) record: &'a Operation,
+    /// The name of a step. Its operation is the nearest earlier row without one.
+    pub(crate) step: Option<&'a str>,
+}
+
+/// Moves each step behind its operation, if the list has that operation. The order is otherwise unchanged.
+pub(crate) fn beside_operations(list: &[Operation]) -> Vec<Row<'_>> {
+    let keys = list.iter().map(|record| (record.db, &record.key[..]));
+    let positions: HashMap<_, usize> = keys.zip(0..).collect();
+    let mut rows = Vec::from_iter(list.iter().zip(0..).map(|(record, position)| {
+        let parent = split_step_key(&record.key)
+            .and_then(|(key, name)| Some((*positions.get(&(record.db, key))?, name)));
+        let (position, step) = parent.map_or((position, None), |(position, name)| (position, Some(name)));
+        (position, Row { record, step })
+    }));
+    rows.sort_by_key(|(position, row)| (*position, row.step.is_some()));
+    rows.into_iter().map(|(_, row)| row).collect()
+}
+
+/// Whether a library can have written the record as a step, whose fingerprint is always a SHA-256.
+pub(crate) fn may_be_step(operation: &Operation) -> bool {
+    let fingerprint = &operation.record.fingerprint;
+    split_step_key(&operation.key).is_some()
+        && fingerprint.len() == 64
+        && fingerprint.iter().all(u8::is_ascii_hexdigit)
+}
