@@ -42,7 +42,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Show a crash and its recovery, a failover, and a dead worker whose operation is resolved. Takes seconds after
+    /// Show a crash and its recovery, a failover, and dead workers whose operations get finished. Takes seconds after
     /// the build.
     Demo,
     /// Compare the performance of idemd and redis-server. `cargo xtask bench --help` lists the options.

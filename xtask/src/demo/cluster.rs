@@ -9,6 +9,7 @@ use idem_protocol::resp::value::Value;
 
 use super::client::{TIMEOUT, bulks, expect};
 use super::output::{say, title};
+use super::payment;
 use super::server::Server;
 use crate::failure::Failure;
 
@@ -25,7 +26,7 @@ struct Cluster<'a> {
     entries: Vec<String>,
 }
 
-pub(super) fn show(idemd: &Path, idemctl: &Path, root: &Path) -> Result<(), Failure> {
+pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> Result<(), Failure> {
     title("6. Start a cluster of three nodes")?;
     let (cluster, mut nodes) = Cluster::start(idemd, idemctl, root)?;
     let any = nodes.iter().map(Server::address).collect::<Vec<_>>().join(",");
@@ -82,13 +83,13 @@ pub(super) fn show(idemd: &Path, idemctl: &Path, root: &Path) -> Result<(), Fail
     idemctl("status $ADDR --wait", 0)?;
 
     title("8. A worker charges the card and dies before COMPLETE")?;
-    let mut worker = nodes[cluster.primary(&any, &nodes)?].connect()?;
+    let mut dying = nodes[cluster.primary(&any, &nodes)?].connect()?;
     expect(
-        &mut worker,
+        &mut dying,
         &begin("order:2002", "attempt-d3ad"),
         &bulks(&["acquired"]),
     )?;
-    drop(worker);
+    drop(dying);
     say("\nNo client retries. After the hold of one second, the server still reports the operation:")?;
     cluster.wait_for(&any, "the abandoned operation", |status| {
         (status["operations"]["abandoned"] == 1).then_some(())
@@ -106,7 +107,8 @@ pub(super) fn show(idemd: &Path, idemctl: &Path, root: &Path) -> Result<(), Fail
         &mut client,
         &begin("order:2002", "attempt-1e55"),
         &bulks(&["completed", FOUND_RECEIPT]),
-    )
+    )?;
+    payment::show(worker, client.address())
 }
 
 impl<'a> Cluster<'a> {

@@ -6,11 +6,12 @@
 //!   walctl verify, dump ◀─ SIGTERM ◀─ the duplicate again ◀─ every acknowledged write ◀─ start ◀┘
 //! ```
 //!
-//! [`cluster`] continues with three nodes. A failed check ends the demo with a one-line error and keeps the data directory.
+//! [`cluster`] and [`payment`] continue with three nodes. A failed check ends the demo with a one-line error and keeps the data directory.
 
 mod client;
 mod cluster;
 mod output;
+mod payment;
 mod recovery;
 mod server;
 mod walctl;
@@ -36,11 +37,12 @@ const RESULT: &str = r#"{"charge":"ch_42","paid":true}"#;
 /// Builds the binaries and runs the demo in a temporary directory.
 pub(crate) fn run() -> Result<(), Failure> {
     let [idemd, walctl, idemctl] = programs()?;
+    let worker = idemd.with_file_name("examples/payment");
     let directory =
         TempDir::with_prefix("idemd-demo-").map_err(Failure::io("creating a temporary directory"))?;
     let begun = Instant::now();
     match show(&idemd, &walctl, directory.path())
-        .and_then(|()| cluster::show(&idemd, &idemctl, directory.path()))
+        .and_then(|()| cluster::show(&idemd, &idemctl, &worker, directory.path()))
     {
         Ok(()) => {
             let seconds = begun.elapsed().as_secs_f64();
@@ -62,9 +64,9 @@ pub(crate) fn run() -> Result<(), Failure> {
 }
 
 fn programs() -> Result<[PathBuf; 3], Failure> {
-    say("Building idemd, walctl and idemctl.")?;
+    say("Building idemd, walctl, idemctl and a worker.")?;
     // An example selects the features of the tests, so `cargo test --workspace` reuses this build.
-    let flags = ["--example", "xtask"];
+    let flags = ["--example", "payment"];
     binaries::build(&flags, &[], ["idemd", "walctl", "idemctl"])
 }
 
