@@ -26,11 +26,13 @@ fn copy(folder: &Path, out: &Path, bugs: &[&str]) -> io::Result<()> {
             copy(&name, out, bugs)?;
             continue;
         }
-        // `include!` accepts no inner attribute.
-        let source = fs::read_to_string(path)?;
-        let lines = source.split_inclusive('\n');
-        let source =
-            String::from_iter(lines.filter(|line| !line.starts_with("//!") && !line.starts_with("#![")));
+        // `include!` accepts no inner attribute, and `cargo test --doc` would run the examples against this copy.
+        let is_code = |line: &&str| {
+            !["//!", "///", "#!["]
+                .iter()
+                .any(|start| line.trim().starts_with(start))
+        };
+        let source = String::from_iter(fs::read_to_string(path)?.split_inclusive('\n').filter(is_code));
         fs::write(out.join(&name), inject(source, &name, bugs))?;
     }
     Ok(())

@@ -17,6 +17,9 @@ const THREADS: usize = 12;
 
 /// Runs each case with its library, and returns whether it has passed. A failed case prints its reason.
 pub fn run(runs: &[(Library, Case)]) -> Vec<bool> {
+    // `cargo test` calls this function from several threads, and one run already loads two cores.
+    static ONLY_RUN: Mutex<()> = Mutex::new(());
+    let _only_run = ONLY_RUN.lock();
     let (server, agents) = (Node::primary(options()), Mutex::new(HashMap::new()));
     let (next, passed) = (AtomicUsize::new(0), Mutex::new(vec![false; runs.len()]));
     let run_one = |index: usize| {

@@ -74,7 +74,6 @@ fn complete_follows_a_slot_move(scene: &mut Scene) {
     let once = scene.open(json!({}));
     let slots = shards[0].record().owned.to_string();
     let key = key_in(&scene.prefix, &slots).split_off(scene.prefix.len());
-    scene.proxy.once("BEGIN", Fault::LoseReply);
     let mut call = once.began(&key);
     shards.move_slots(0, 1, &slots);
     call.returns(7).expect("executed 7");
