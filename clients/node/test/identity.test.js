@@ -44,7 +44,8 @@ async function checkTakeover(createClient, proxy, home, foreign) {
   const [ours, theirs] = [await idOf(home), await idOf(foreign)];
   const refusal = new RegExp(`:\\d+ belongs to the deployment ${theirs}, not to ${ours}; check the address, or after a restore, restart`);
   const once = executor(createClient(), { prefix: `${proxy.port}:`, retryForMs: 0, settleForMs: 1 });
-  const warned = nextWarning(new RegExp(`COMPLETE failed: .*:(${proxy.port}|${home.port}) belongs to`));
+  // node-redis also asks a sentinel through the proxy, and the foreign node then names itself.
+  const warned = nextWarning(new RegExp(`COMPLETE failed: .*:(${proxy.port}|${home.port}|${foreign.port}) belongs to`));
   const work = async () => {
     proxy.target = foreign;
     proxy.cut();
