@@ -52,12 +52,18 @@ class Encryption {
    * A step has both already.
    */
   async begin(given, send) {
-    if (!this.#ring || given.encryptionKey) return [await send(given), given];
+    const record = !this.#ring || given.encryptionKey ? given : await this.#protect(given);
+    const reply = await send(record);
+    if (reply.state !== "conflict" || record.otherFingerprint === undefined) return [reply, record];
+    const other = { ...record, fingerprint: record.otherFingerprint, otherFingerprint: record.fingerprint };
+    return [await send(other), other];
+  }
+
+  /** During a migration, `otherFingerprint` is the one to try after `conflict`. */
+  async #protect(given) {
     const plain = { ...given, encryptionKey: await this.#currentKey(given.key) };
-    if (String(given.fingerprint) === "-") return [await send(plain), plain];
-    const hidden = { ...plain, fingerprint: createHmac("sha256", this.#ring.fingerprintSecret).update(given.fingerprint).digest("hex") };
-    const reply = await send(hidden);
-    return reply.state === "conflict" && this.#allowPlaintext ? [await send(plain), plain] : [reply, hidden];
+    if (String(given.fingerprint) === "-") return plain;
+    return { ...plain, fingerprint: this.#hide(given.fingerprint), otherFingerprint: this.#allowPlaintext ? given.fingerprint : undefined };
   }
 
   encrypt(record, result) {
@@ -85,10 +91,14 @@ class Encryption {
     }
   }
 
+  #hide(fingerprint) {
+    return createHmac("sha256", this.#ring.fingerprintSecret).update(fingerprint).digest("hex");
+  }
+
   async #currentKey(fullKey) {
     const { id, secret } = await this.#ask("current", Buffer.from(fullKey), (key) => isKeyId(key?.id) && isSecret(key.secret), "the current key");
     // The ring may erase its own copy during the work.
-    return { id, secret: Buffer.from(secret) };
+    return { id, secret: Buffer.from(secret), mark: `enc-${this.#hide("owner").slice(0, 8)}-` };
   }
 
   async #ask(method, argument, isValid, what) {

@@ -4,10 +4,10 @@
 const MESSAGES = {
   pending: "another call is running the work, or a run has failed; retry later",
   abandoned: "the worker of this operation died or hangs; check whether its work took effect, then resolve it",
-  conflict: "the key was used with another fingerprint; use a new key for new work",
+  conflict: "the key was used with another fingerprint or key ring; only a new request may use a new key",
   unavailable: "the store failed, and the work did not run; retry later",
   no_effect: "the work failed without an effect; retry later",
-  hold_lost: "the work lost its hold and may still take effect",
+  hold_lost: "the work lost its hold and may still take effect; see holdMs and renewForMs",
   unsettled: "the work ran, but the store has not confirmed its value; retry later",
   undecodable: "the stored value cannot be decoded, and the work did not run; check the codec and the prefix",
   key_destroyed: "the encryption key no longer exists, and the work did not run; do not retry",
@@ -21,7 +21,7 @@ class NotCompleted extends Error {
     super(MESSAGES[code] + (cause?.message ? ` (${cause.message})` : ""), cause ? { cause } : {});
     Object.assign(this, { code }, details);
     // Loggers print enumerable properties, and the value can be large or secret.
-    Object.defineProperty(this, "value", { value });
+    Object.defineProperty(this, "value", { value, configurable: true });
   }
 }
 
@@ -31,7 +31,7 @@ class Unstorable extends Error {
 
   constructor(value, cause) {
     super(`the work ran, but its value cannot be stored (${cause?.message}); fix the cause, and do not retry`, { cause });
-    Object.defineProperty(this, "value", { value });
+    Object.defineProperty(this, "value", { value, configurable: true });
   }
 }
 
@@ -70,6 +70,8 @@ function kindOf(error) {
 /** Adds the step to an error that the package has created. */
 function inStep(error, step) {
   const message = `step ${step}: ${error.message}`;
+  // The caller would take the step's value for that of the operation.
+  if (error.value !== undefined) Object.defineProperty(error, "value", { value: undefined });
   return Object.assign(error, { step, stack: error.stack.replace(error.message, () => message), message });
 }
 

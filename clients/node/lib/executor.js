@@ -102,7 +102,7 @@ class Executor {
     const { abortOnError, resumable, resolveAbandoned, ...call } = this.#callOptions(options);
     validate.type("work", work, "function");
     if (resumable && !operation) throw new TypeError("resumable needs work with steps; call runOperation or executeOperation");
-    const record = { ...call, key: this.#fullKey(key, operation), wantsFence: operation !== undefined };
+    const record = { ...call, resumable, key: this.#fullKey(key, operation), wantsFence: operation !== undefined };
     const run = (attempt, hold) => operation?.run(work, attempt, hold) ?? WorkFailed.wrap(() => work({ signal: hold.signal }));
     const resolve = resumable ? runAgain : resolveAbandoned && ((abandoned) => resolveAbandoned({ key, ...abandoned }));
     const onAborted = () => this.#settings.onOutcome("aborted");

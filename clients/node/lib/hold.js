@@ -31,6 +31,11 @@ class Hold {
     this.#marginMs = renewForMs > 0 ? holdMs / 20 : 0;
     this.#renewalEnd = holdEnd - holdMs + renewForMs;
     this.#startAt(holdEnd - holdMs);
+    // The timer has not fired yet just after a pause of the process.
+    this.#controller.signal.throwIfAborted = () => {
+      if (this.isLost) this.lose();
+      AbortSignal.prototype.throwIfAborted.call(this.signal);
+    };
   }
 
   get signal() {

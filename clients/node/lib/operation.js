@@ -59,8 +59,12 @@ class Operation {
     });
     const members = { derive: (name) => derive(attempt.key, name), step: (...args) => this.#step(...args) };
     const working = WorkFailed.wrap(() => work({ key: this.#key, fence: attempt.fence, signal, ...members }));
-    await Promise.allSettled([working]);
+    const [{ status }] = await Promise.allSettled([working]);
     this.#hasReturned = true;
+    const [unawaited] = this.#running.values();
+    if (status === "fulfilled" && this.#running.size > 0) {
+      this.failure ??= inStep(new TypeError("the work has returned before this step; await each step"), String(unawaited));
+    }
     await Promise.allSettled(this.#running.keys());
     if (this.failure) throw this.failure;
     return working;
@@ -82,7 +86,7 @@ class Operation {
 
   async #execute(name, work, options) {
     checkName(name);
-    if (this.#names.has(name)) throw new TypeError("this attempt has already used the name; number the steps of a loop");
+    if (this.#names.has(name)) throw new TypeError("this attempt has already used the name; give each effect its own name, and leave retries to the next attempt");
     this.#names.add(name);
     validate.type("work", work, "function");
     const hold = this.#hold;
@@ -94,10 +98,12 @@ class Operation {
   }
 
   #record(name) {
-    const { key, fingerprint, retentionMs, holdMs, renewForMs, encryptionKey } = this.#attempt;
+    const { key, fingerprint, otherFingerprint, retentionMs, holdMs, renewForMs, encryptionKey } = this.#attempt;
+    const ofStep = (ofOperation) => sha256("step\0", ofOperation).toString("hex");
     return {
       key: Buffer.concat([key, Buffer.from(`#${name}`)]),
-      fingerprint: sha256("step\0", fingerprint).toString("hex"),
+      fingerprint: ofStep(fingerprint),
+      otherFingerprint: otherFingerprint && ofStep(otherFingerprint),
       retentionMs,
       holdMs,
       renewForMs,

@@ -49,7 +49,11 @@ class Runner {
   }
 
   async #resolve(record, reply, resolve) {
-    const resolution = await this.#call("resolveAbandoned", () => resolve({ owner: reply.owner, since: reply.since }));
+    const abandoned = { owner: reply.owner, since: reply.since };
+    const resolution = await this.#call("resolveAbandoned", () => resolve(abandoned)).catch((cause) => {
+      // NoEffect would abort the step or the call around this one.
+      throw cause instanceof NoEffect ? new NotCompleted("abandoned", { cause, ...abandoned }) : cause;
+    });
     if (validate.action(resolution) === "unknown") return reply;
     // A stored result is final, so a misspelled field must not store null.
     if (resolution.action === "complete" && !("value" in resolution)) {

@@ -84,8 +84,8 @@ class Settler {
   }
 
   async #beginWithNewToken(operation, retryEnd) {
-    // The prefix keeps idemctl from completing the record with plaintext.
-    const owner = (operation.encryptionKey ? "enc-" : "") + randomBytes(16).toString("hex");
+    // idemctl needs the marks before the random part to resolve the record correctly.
+    const owner = (operation.encryptionKey?.mark ?? "") + (operation.resumable ? "resumable-" : "") + randomBytes(16).toString("hex");
     const attempt = { ...operation, owner, retryable: this.#retryForMs > 0, unanswered: false };
     const { reply, error, repeated } = await this.#beginUntilAnswered(attempt, retryEnd);
     // The local deadline ends after the server's deadline.

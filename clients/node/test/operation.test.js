@@ -41,11 +41,15 @@ test("steps run concurrently, and the attempt outlasts them", async () => {
   assert.deepEqual(await once.runOperation("k", ({ step }) => Promise.all([step("slow", mustNotRun), step("bad", () => 2)])), [1, 2]);
 });
 
-test("a step that fails after the work has returned prevents COMPLETE", async () => {
+test("work that returns before its step does not complete", async () => {
   const { once, commands } = setUp();
-  const call = once.runOperation("k", ({ step }) => void step("s", () => nextTurn(1n)).catch(() => {}));
-  await assert.rejects(call, { name: "Unstorable", step: "s", value: 1n, message: /^step s: /, stack: /step s: / });
-  assert.deepEqual(commands, ["BEGIN k", "BEGIN k#s"]);
+  const call = once.runOperation("k", ({ step }) => void step("s", () => nextTurn(1)).catch(() => {}));
+  await assert.rejects(call, { name: "TypeError", step: "s", message: /^step s: .*await each step/, stack: /step s: / });
+  assert.ok(!commands.includes("COMPLETE k"));
+});
+
+test("throwIfAborted reads the clock", async (t) => {
+  await assert.rejects(setUp().once.runOnce("k", ({ signal }) => (block(t, 60_000), signal.throwIfAborted())), { code: "hold_lost" });
 });
 
 test("a failed step cancels a step that waits, and no step begins after the call", async () => {
@@ -65,6 +69,15 @@ test("an error of another call is an ordinary error of the work", async () => {
   const inner = () => once.runOnce("inner", () => Promise.reject(new NoEffect("refused")));
   assert.equal(await once.runOperation("k", ({ step }) => step("s", inner).catch(({ code }) => code)), "no_effect");
   assert.deepEqual(commands.filter((command) => command.startsWith("ABORT")), ["ABORT inner"]);
+});
+
+test("the NoEffect of another call's resolver aborts nothing", async () => {
+  const { once, store, commands } = setUp();
+  await assert.rejects(once.runOnce("inner", fail), failure);
+  store.advance(60_000);
+  const inner = () => once.runOnce("inner", mustNotRun, { resolveAbandoned: () => Promise.reject(new NoEffect("refused")) });
+  await assert.rejects(once.runOnce("k", inner), { code: "abandoned" });
+  assert.ok(!commands.includes("ABORT k"));
 });
 
 test("after a blocked event loop, no step begins and abortOnError sends nothing", async (t) => {

@@ -70,12 +70,11 @@ def test_on_outcome_counts_and_its_failure_hides_no_value(executor, server):
     assert outcomes == ["executed", "replayed", "conflict"]
 
 
-@pytest.mark.parametrize("error", [TimeoutError, KeyboardInterrupt])
-def test_abort_on_error_lets_the_retry_run(executor, server, error):
+def test_abort_on_error_covers_ctrl_c(executor, server):
     outcomes = []
     once = executor(server.url, abort_on_error=True, on_outcome=outcomes.append)
-    with pytest.raises(error):
-        once.run_once("k", lambda: fail(error))
+    with pytest.raises(KeyboardInterrupt):
+        once.run_once("k", lambda: fail(KeyboardInterrupt))
     assert once.run_once("k", lambda: 1) == 1
     assert outcomes == ["aborted", "executed"]
 

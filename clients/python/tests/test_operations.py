@@ -6,6 +6,7 @@ import pickle
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from types import SimpleNamespace
 
 import celery
@@ -84,6 +85,47 @@ def test_threads_cannot_share_a_step_name():
     assert len(runs) <= 1
 
 
+def test_work_that_returns_before_its_step_does_not_complete():
+    async def work(op):
+        op.step("s", never).close()  # a missing await, without its warning
+
+    store = MemoryStore()
+    with pytest.raises(idemd.InvalidStepError, match="await or join"):
+        asyncio.run(AsyncExecutor(store, prefix="t:").run_operation("k", work))
+    assert Executor(store, prefix="t:").execute_once("k", never) == Pending()
+
+
+def test_a_failed_gather_waits_for_its_running_step():
+    store, began = MemoryStore(), asyncio.Event()
+
+    async def slow():
+        began.set()
+        return await asyncio.sleep(0.1, 1)
+
+    async def refused():
+        await began.wait()
+        raise idemd.NoEffect
+
+    once = AsyncExecutor(store, prefix="t:")
+    with pytest.raises(idemd.AbortedError):
+        asyncio.run(once.run_operation("k", lambda op: asyncio.gather(op.step("a", slow), op.step("b", refused))))
+    store.advance(60)
+    assert Executor(store, prefix="t:", resumable=True).run_operation("k", lambda op: op.step("a", never)) == 1
+
+
+def test_a_frozen_exception_passes_through():
+    @dataclass(frozen=True)
+    class DeclinedError(Exception):
+        pass
+
+    with pytest.raises(DeclinedError):
+        Executor(MemoryStore(), prefix="t:").run_operation("k", lambda op: op.step("s", lambda: fail(DeclinedError())))
+
+
+def test_digest_sorts_the_text_of_keys():
+    assert idemd.digest({9: "a", 10: "b"}) == idemd.digest('{"10":"b","9":"a"}')
+
+
 def test_an_operation_ends_with_its_work():
     once, kept = Executor(MemoryStore(), prefix="t:"), []
     once.run_operation("k", kept.append)
@@ -95,6 +137,7 @@ def test_an_operation_ends_with_its_work():
     ("step", "kind"),
     [
         (lambda op: op.step("s", asyncio.sleep), "invalid"),
+        (lambda op: op.step("s", lambda op: 1), "invalid"),
         (lambda op: op.step("s", never, repeatable=True, resolve_abandoned=never), "invalid"),
         (lambda op: op.step("s", object), "unstorable"),
         (lambda op: op.step("outer", lambda: op.step("s", lambda: fail(idemd.NoEffect))), "no_effect"),
@@ -115,7 +158,7 @@ def test_a_resolver_cannot_abort_the_operation_around_it():
     with pytest.raises(ZeroDivisionError):
         once.run_operation("k", lambda op: op.step("s", lambda: 1 / 0))
     store.advance(60)
-    with pytest.raises(TypeError, match="return RunAgain"):
+    with pytest.raises(TypeError, match="return None"):
         once.run_operation("k", lambda op: op.step("s", never, resolve_abandoned=lambda *_: fail(idemd.NoEffect)))
     assert once.execute_operation("k", never) == Pending()
 
@@ -209,7 +252,7 @@ sys.modules.update(opentelemetry=None, cryptography=None)
 import idemd, pytest
 assert idemd.Executor(idemd.MemoryStore(), prefix="t:").run_operation("k", lambda op: op.step("s", int)) == 0
 ring = types.SimpleNamespace(fingerprint_secret=bytes(32), current=print, lookup=print)
-with pytest.raises(ImportError, match="install idemd.encryption"):
+with pytest.raises(ImportError, match="pip install cryptography"):
     idemd.Executor(idemd.MemoryStore(), prefix="t:", key_ring=ring)
 """
     assert spawn(sys.executable, "-c", code).wait(PATIENCE) == 0

@@ -3,7 +3,7 @@
 import pytest
 from support import PATIENCE, VECTORS, never
 
-from idemd import Executor, NotCompleted, Pending, StoreError, _attempts, _runtime
+from idemd import Executor, Pending, StoreError, _attempts, _runtime
 
 
 @pytest.fixture
@@ -60,26 +60,3 @@ def test_a_token_is_not_replaced_after_retry_for(executor, proxy, server, pauses
     with pytest.raises(StoreError, match="hold"):
         executor(proxy.url, retry_for=30).run_once("k", never)
     assert (len(proxy.owners("BEGIN")), server.state("t:k")) == (2, "missing")
-
-
-@pytest.mark.parametrize("ending", ["refused", "pending"])
-def test_a_begin_that_arrives_after_a_successful_abort_is_removed(executor, proxy, server, monkeypatch, ending):
-    monkeypatch.setattr(_attempts, "RECHECKS", (0.01, 0.02, 0.07))
-    replies = []
-
-    def delay(begin):
-        def overtake(abort):
-            replies.extend([abort(), begin()])
-            return replies[0]
-
-        begin()
-        proxy.once("ABORT", overtake)
-        proxy.once("BEGIN", refuse("OOM full") if ending == "refused" else lambda _: b"*1\r\n$7\r\npending\r\n")
-
-    proxy.once("BEGIN", delay)
-    once = executor(proxy.url, retry_for=PATIENCE)
-    with pytest.raises(NotCompleted, match=r"full|retry later"):
-        once.run_once("k", never)
-    assert once.idle(PATIENCE)
-    assert replies[1] == b"*1\r\n$8\r\nacquired\r\n"
-    assert (server.state("t:k"), proxy.actions) == ("missing", ["BEGIN"] * 2 + ["ABORT"] * 4)

@@ -110,6 +110,7 @@ pub mod internal {
     #[cfg(feature = "tls")]
     pub use crate::connect::read_certificates;
     pub use crate::diagnosis::{diagnose, is_at_maxclients, tls_problem};
+    pub use crate::owner::OwnerMarks;
     pub use crate::routing::redirect;
     pub use crate::search::{Search, is_working};
     pub use crate::settler::split_step_key;

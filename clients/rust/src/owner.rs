@@ -5,6 +5,7 @@ use std::io::Write;
 use crate::error::{Error, ErrorKind};
 
 const RANDOM_BYTES: usize = 16;
+pub(crate) const RING_MARK_BYTES: usize = 8;
 
 /// Identifies one attempt: 128 random bits, as 32 hexadecimal digits.
 ///
@@ -48,6 +49,40 @@ impl AsRef<[u8]> for OwnerToken {
 impl std::fmt::Debug for OwnerToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("OwnerToken(…)")
+    }
+}
+
+/// The facts that an executor writes before its random token. A pending record has no other place for them, and idemctl needs them
+/// to resolve it correctly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OwnerMarks<'a> {
+    /// [`Encryption::mark`](crate::Encryption::mark), if the attempt encrypts its result.
+    pub ring: Option<&'a [u8]>,
+    /// The next call takes the operation over.
+    pub is_resumable: bool,
+}
+
+impl<'a> OwnerMarks<'a> {
+    /// Any other owner has no marks.
+    pub fn of(owner: &'a [u8]) -> OwnerMarks<'a> {
+        let ring = owner.strip_prefix(b"enc-").and_then(|rest| {
+            let (ring, rest) = rest.split_at_checked(RING_MARK_BYTES)?;
+            Some((Some(ring), rest.strip_prefix(b"-")?))
+        });
+        let (ring, rest) = ring.unwrap_or((None, owner));
+        let is_resumable = rest.starts_with(b"resumable-");
+        OwnerMarks { ring, is_resumable }
+    }
+
+    pub(crate) fn before(self, token: OwnerToken) -> Vec<u8> {
+        let mut owner = self
+            .ring
+            .map_or(Vec::new(), |ring| [b"enc-", ring, b"-"].concat());
+        if self.is_resumable {
+            owner.extend(b"resumable-");
+        }
+        owner.extend(token.as_bytes());
+        owner
     }
 }
 

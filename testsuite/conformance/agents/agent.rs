@@ -4,6 +4,7 @@
 
 use std::collections::HashMap;
 use std::error::Error;
+use std::fmt::{Debug, Display};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +46,7 @@ pub(crate) fn main() {
                     executors.insert(id, executor);
                     print(json!({"event": "opened"}));
                 }
-                Err(error) => print(failure("invalid", &*error)),
+                Err(error) => print(failure("invalid", &error)),
             }),
             "digest" => CALL.sync_scope(call, || {
                 print(json!({"event": "digest", "value": idem_client::digest(&request["value"]).unwrap()}));
@@ -111,7 +112,8 @@ fn open(store: &Value, options: &Value) -> Result<Executor, Box<dyn Error>> {
                 let encryption = Encryption::new(KeyFile::read(path)?);
                 builder.encryption(encryption.allow_plaintext(options["allow_plaintext"] == true))
             }
-            _ => builder,
+            ("prefix" | "resolver" | "allow_plaintext", ..) => builder,
+            _ => panic!("the option {name} is unknown or invalid"),
         };
     }
     if options["resolver"] == true {
@@ -135,11 +137,7 @@ async fn answer(once: Executor, request: Value) -> Value {
             json!({"key": String::from_utf8_lossy(operation.key()), "fence": operation.fence().to_string()});
         work(Some(operation), began)
     };
-    let plain = || async {
-        work(None, json!({}))
-            .await
-            .map_err(|_| std::io::Error::other("failed"))
-    };
+    let plain = || work(None, json!({}));
     match (request["operation"] == true, request["value_only"] == true) {
         (false, false) => outcome(once.execute_once(key, fingerprint, retention, plain).await),
         (false, true) => value(once.run_once(key, fingerprint, retention, plain).await),
@@ -220,7 +218,7 @@ async fn resolve(abandoned: AbandonedOperation) -> Resolution<Value> {
     }
 }
 
-fn outcome<E: Error + 'static>(result: Result<Outcome<Value>, ExecuteError<Value, E>>) -> Value {
+fn outcome<E: Debug + Display>(result: Result<Outcome<Value>, ExecuteError<Value, E>>) -> Value {
     match result {
         Ok(Outcome::Executed { value, stored }) => {
             json!({"event": "executed", "value": value, "stored": stored})
@@ -235,7 +233,7 @@ fn outcome<E: Error + 'static>(result: Result<Outcome<Value>, ExecuteError<Value
     }
 }
 
-fn value<E: Error + 'static>(result: Result<Value, NotCompleted<Value, E>>) -> Value {
+fn value<E: Debug + Display>(result: Result<Value, NotCompleted<Value, E>>) -> Value {
     let error = match result {
         Ok(value) => return json!({"event": "value", "value": value}),
         Err(error) => error,
@@ -248,7 +246,7 @@ fn value<E: Error + 'static>(result: Result<Value, NotCompleted<Value, E>>) -> V
     event
 }
 
-fn failure(kind: &str, error: &(dyn Error + 'static)) -> Value {
-    let causes = std::iter::successors(Some(error), |error| Error::source(*error)).map(ToString::to_string);
-    json!({"event": "error", "kind": kind, "message": Vec::from_iter(causes).join(": ")})
+/// The debug form has the causes.
+fn failure(kind: &str, error: &(impl Debug + Display)) -> Value {
+    json!({"event": "error", "kind": kind, "message": format!("{error}: {error:?}")})
 }

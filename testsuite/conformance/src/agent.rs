@@ -40,7 +40,10 @@ impl Agent {
         };
         std::thread::spawn(move || {
             while let Ok(line) = process.next_line(Duration::MAX) {
-                let event: Value = serde_json::from_str(&line).expect("an agent prints only JSON");
+                let Ok(event) = serde_json::from_str::<Value>(&line) else {
+                    eprintln!("the agent of {library:?} has printed a line that is not JSON: {line}");
+                    break;
+                };
                 let routes = routes.lock().unwrap();
                 if let Some(route) = routes
                     .as_ref()

@@ -25,6 +25,15 @@ pub enum Library {
 }
 
 impl Library {
+    /// The library's language.
+    pub fn language(self) -> &'static str {
+        match self {
+            Library::Rust | Library::Broken(_) => "Rust",
+            Library::Python | Library::Asyncio => "Python",
+            Library::Ioredis | Library::NodeRedis => "JavaScript",
+        }
+    }
+
     /// The reason why the agent cannot run on this machine, if any.
     pub fn missing(self) -> Option<String> {
         match self {

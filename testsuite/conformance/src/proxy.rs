@@ -1,6 +1,7 @@
 //! A proxy that records IDEM commands, and injects a fault into chosen ones.
 //!
-//! Each connection has one command in flight, so each reply belongs to a known command.
+//! Each connection has one command in flight, so each reply belongs to a known command. A delay thus also delays the
+//! later commands of a multiplexed connection.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -21,8 +22,8 @@ pub(crate) enum Fault {
     LoseReply,
     /// The server gets nothing more from this connection, which stays open.
     Silence,
-    /// The client gets this error, and the server gets nothing.
-    Refuse(String),
+    /// The client gets these bytes, and the server gets nothing.
+    Reply(String),
     /// The proxy waits before the command, and again before the reply.
     Delay(Duration, Duration),
     /// The server runs the command twice, and the client gets the second reply.
@@ -31,7 +32,7 @@ pub(crate) enum Fault {
 
 impl Fault {
     pub(crate) fn refuse(error: &str) -> Fault {
-        Fault::Refuse(error.to_owned())
+        Fault::Reply(format!("-{error}\r\n"))
     }
 }
 
@@ -180,7 +181,7 @@ impl Proxy {
                         Some(Fault::LoseCommand) => return Ok(()),
                         Some(Fault::LoseReply) => return exchange(&mut server, &bytes).map(drop),
                         Some(Fault::Silence) => return io::copy(client, &mut io::sink()).map(drop),
-                        Some(Fault::Refuse(error)) => format!("-{error}\r\n").into_bytes(),
+                        Some(Fault::Reply(reply)) => reply.into_bytes(),
                         Some(Fault::Repeat) => {
                             exchange(&mut server, &bytes).and(exchange(&mut server, &bytes))?
                         }

@@ -24,7 +24,7 @@ use idem_harness::wait::{TIMEOUT, wait_up_to};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-const HOLD_MS: u64 = 2000;
+const HOLD_MS: usize = 2000;
 /// The calls that run at once.
 const DRIVERS: u64 = 12;
 /// A driver gives up a silent worker, whose work then hangs.
@@ -45,7 +45,8 @@ struct Worker {
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     Kill,
-    Pause,
+    /// For this many milliseconds.
+    Pause(usize),
     /// The worker's write to the ledger arrives after a successor has finished the payment.
     PauseUntilPaid,
 }
@@ -56,6 +57,7 @@ struct Payment {
     attempts: Vec<(u64, Library)>,
     results: BTreeSet<String>,
     is_receipt_assumed: bool,
+    has_had_fault: bool,
 }
 
 struct Shop {
@@ -96,12 +98,12 @@ impl Shop {
         }
         agent.process.signal(Signal::STOP);
         self.queue.lock().unwrap().push_front(id);
-        if fault == Fault::PauseUntilPaid {
+        if let Fault::Pause(ms) = fault {
+            sleep(Duration::from_millis(ms as u64));
+        } else {
             wait_up_to(6 * TIMEOUT, "a successor has paid", || {
                 self.with(id, |payment| !payment.results.is_empty())
             });
-        } else {
-            sleep(Duration::from_millis(id * 37 % (2 * HOLD_MS)));
         }
         agent.process.signal(Signal::CONT);
     }
@@ -117,19 +119,19 @@ impl Shop {
             return (began["event"] == "replayed").then(|| began["value"].clone());
         }
         let fence: u64 = began["fence"].as_str().unwrap().parse().unwrap();
-        let is_first = self.with(id, |payment| {
-            payment.attempts.push((fence, worker.library));
-            payment.attempts.len() == 1
-        });
+        self.with(id, |payment| payment.attempts.push((fence, worker.library)));
         // Each step has three points: before it, before its effect, and after its effect.
         let fault = match id % quick_or_long(10, 25) {
-            1 if is_first => Some((Fault::Kill, rng.index(9))),
-            4 if is_first => Some((Fault::Pause, rng.index(9))),
-            7 if is_first && id % 50 == 7 => Some((Fault::PauseUntilPaid, 4)),
+            1 => Some((Fault::Kill, rng.index(9))),
+            4 => Some((Fault::Pause(rng.index(2 * HOLD_MS)), rng.index(9))),
+            7 if id % 20 == 7 => Some((Fault::PauseUntilPaid, 4)),
             _ => None,
         };
         let pass = |point| {
-            if let Some((fault, _)) = fault.filter(|(_, at)| *at == point) {
+            // Another payment's fault can end this attempt early. The next attempt then has this fault.
+            if let Some((fault, _)) = fault.filter(|(_, at)| *at == point)
+                && !self.with(id, |payment| std::mem::replace(&mut payment.has_had_fault, true))
+            {
                 self.inject(fault, worker, id);
             }
         };
@@ -306,16 +308,11 @@ fn every_payment_ends_and_no_step_has_two_effects() {
     let overtaken = "SELECT count(*) FROM effects early JOIN effects late USING (payment) WHERE early.number < late.number \
                      AND early.fence > late.fence AND early.step IN ('ledger', 'fence') AND late.step IN ('ledger', 'fence')";
     assert_eq!(database.row(overtaken), "0");
-    let language = |library| match library {
-        Library::Asyncio => Library::Python,
-        Library::NodeRedis => Library::Ioredis,
-        other => other,
-    };
     let is_mixed = |payment: &&Payment| {
         payment
             .attempts
             .iter()
-            .any(|(_, by)| language(*by) != language(payment.attempts[0].1))
+            .any(|(_, by)| by.language() != payment.attempts[0].1.language())
     };
     let (mixed, refused) = (
         payments.values().filter(is_mixed).count(),

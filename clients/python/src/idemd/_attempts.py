@@ -48,7 +48,10 @@ class Attempt:
     retention_ms: int
     hold_ms: int
     renew_for_ms: int = 0
+    other_fingerprint: bytes | None = None
+    """During the migration to encryption: the fingerprint to try after `conflict`."""
     fenced: bool = False
+    resumable: bool = False
     step: str | None = None
     check: Callable[[], None] | None = None
     """Raises if the step must no longer begin."""
@@ -67,10 +70,10 @@ class Attempt:
         """A renewed hold ends a twentieth early, because timers are late and clocks differ."""
         return self.hold_start + self.hold_ms / 1000 * (0.95 if self.renew_for_ms else 1)
 
-    def new_owner(self) -> None:
-        # The prefix keeps idemctl from completing the record with plaintext.
-        prefix = b"enc-" if self.encryption_key else b""
-        self.owner, self.tries, self.unanswered = prefix + secrets.token_hex(16).encode(), 0, False
+    def new_owner(self, ring_mark: bytes) -> None:
+        """idemctl needs the marks before the random part to resolve the record correctly."""
+        marks = ring_mark + (b"resumable-" if self.resumable else b"")
+        self.owner, self.tries, self.unanswered = marks + secrets.token_hex(16).encode(), 0, False
 
 
 class Attempts:
@@ -107,16 +110,18 @@ class Attempts:
 
     async def begin(self, attempt: Attempt, resolve: Resolver) -> Begin:
         """Raises an `IdemError` or the exception of `resolve`. The work must then not run."""
-        if attempt.step is not None:
-            # A step has the encryption key of its operation, and a fingerprint that is already hidden.
-            return await self._begin_and_wait(attempt, resolve, attempt.hold_ms / 1000)
-        plain = attempt.fingerprint
-        attempt.encryption_key = await self._encryption.current(attempt.key)
-        attempt.fingerprint = self._encryption.fingerprint(plain)
-        reply = await self._begin_and_wait(attempt, resolve, self._wait)
-        if isinstance(reply, Conflict) and self._encryption.allow_plaintext and attempt.fingerprint != plain:
-            attempt.fingerprint = plain
-            return await self._begin_and_wait(attempt, resolve, self._wait)
+        wait = attempt.hold_ms / 1000
+        # A step has the encryption key of its operation, and fingerprints that are already hidden.
+        if attempt.step is None:
+            wait, plain = self._wait, attempt.fingerprint
+            attempt.encryption_key = await self._encryption.current(attempt.key)
+            attempt.fingerprint = self._encryption.fingerprint(plain)
+            if self._encryption.allow_plaintext and attempt.fingerprint != plain:
+                attempt.other_fingerprint = plain
+        reply = await self._begin_and_wait(attempt, resolve, wait)
+        if isinstance(reply, Conflict) and attempt.other_fingerprint:
+            attempt.fingerprint, attempt.other_fingerprint = attempt.other_fingerprint, attempt.fingerprint
+            return await self._begin_and_wait(attempt, resolve, wait)
         return reply
 
     async def _begin_and_wait(self, attempt: Attempt, resolve: Resolver, wait: float) -> Begin:
@@ -203,7 +208,7 @@ class Attempts:
         while True:
             if attempt.check:
                 attempt.check()
-            attempt.new_owner()
+            attempt.new_owner(self._encryption.mark())
             reply = await self._repeat_begin(attempt, until)
             if isinstance(reply, Acquired):
                 if monotonic() < attempt.hold_until:

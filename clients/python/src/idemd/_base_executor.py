@@ -16,7 +16,7 @@ from ._outcomes import Outcome
 from ._runner import ResolveAbandoned, Runner, run_again
 from ._runtime import Asyncio, Runtime
 from ._task_key import TaskKeys
-from ._tracing import span
+from ._tracing import Span
 from ._validate import DAY, WEEK, Duration
 
 HOLD_MS_DEFAULT = 60_000
@@ -126,10 +126,12 @@ class BaseExecutor:
     async def _execute(
         self, key: str, work: Callable[..., Any], fingerprint: str | bytes | None, options: CallOptions
     ) -> Outcome[Any]:
-        with span("idem_execute_once") as traced:
+        with Span("idem_execute_once") as traced:
             validate.work(work, may_be_async=self._runtime_class is Asyncio)
+            validate.arguments(work, takes_operation=options.operation is not None)
             resolver = self._resolver(options.resumable, options.operation is not None)
             attempt = self._new_attempt(key, fingerprint, options)
+            attempt.resumable = resolver is run_again
             traced.outcome = "work"
             outcome = await self._runner.begin(attempt, key, resolver) or await self._run(attempt, key, work, options)
             traced.outcome = type(outcome).__name__.lower()

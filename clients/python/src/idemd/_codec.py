@@ -42,6 +42,11 @@ def digest(request: Any) -> str:
     return hashlib.sha256(request.encode() if isinstance(request, str) else request).hexdigest()
 
 
+def _name(name: Any) -> Any:
+    """Other languages sort the text of a key, so 10 precedes 9."""
+    return json.dumps(name, allow_nan=False) if isinstance(name, int | float | None) else name
+
+
 def _plain(value: Any) -> Any:
     """Equal values get the same text: a database may return 1.50 for 1.5, or a time in another zone."""
     match value:
@@ -61,7 +66,7 @@ def _plain(value: Any) -> Any:
         case list() | tuple():
             return [_plain(each) for each in value]
         case dict():
-            plain = {_plain(name): _plain(each) for name, each in value.items()}
+            plain = {_name(_plain(name)): _plain(each) for name, each in value.items()}
             if len(plain) < len(value):
                 raise ValueError("digest got a dict in which two keys have the same text; use keys of one type")
             return plain

@@ -61,12 +61,16 @@ class Encryption:
             # Otherwise the first import would fail only after the work.
             _cipher(bytes(SECRET_BYTES), bytes(SALT_BYTES))
         except ImportError as error:
-            raise ImportError("encryption needs the package cryptography; install idemd[encryption]") from error
+            raise ImportError("encryption needs the package cryptography; run pip install cryptography") from error
 
     def fingerprint(self, fingerprint: bytes) -> bytes:
         if self._ring is None or fingerprint == b"-":
             return fingerprint
         return hmac.digest(self._fingerprint_secret, fingerprint, "sha256").hex().encode()
+
+    def mark(self) -> bytes:
+        """The start of each owner token."""
+        return b"" if self._ring is None else b"enc-%s-" % self.fingerprint(b"owner")[:8]
 
     async def current(self, key: bytes) -> EncryptionKey | None:
         if self._ring is None:

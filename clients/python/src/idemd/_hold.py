@@ -9,7 +9,7 @@ from time import monotonic
 
 from ._errors import HoldExpiredError
 
-NOT_RENEWED = "its time has passed"
+NOT_RENEWED = "the work outlasted hold and renew_for, or no EXTEND succeeded in time"
 
 
 class Hold:
@@ -17,6 +17,8 @@ class Hold:
 
     def __init__(self, end: float = math.inf) -> None:
         self.cause = NOT_RENEWED
+        self.failure: Exception | None = None
+        """The error of the step that has ended the attempt."""
         self.renew_until = 0.0
         """No EXTEND is sent after this time, for the call or for a step."""
         self.watchers: dict[object, Callable[[], None]] = {}

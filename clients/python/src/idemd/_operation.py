@@ -3,20 +3,19 @@
 import asyncio
 import hashlib
 import re
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any, TypeVar, cast
 from uuid import UUID
 
 from . import _validate as validate
 from ._attempts import Attempt
-from ._errors import HoldExpiredError, InvalidStepError, name_step
+from ._errors import HoldExpiredError, InvalidStepError, NotStoredError, UnsettledError, name_step
 from ._hold import Hold
 from ._outcomes import Abandoned, Resolution
 from ._runner import ResolveAbandoned, Runner, run_again, value_of
 from ._runtime import Blocking
-from ._tracing import span
+from ._tracing import Span
 
 T = TypeVar("T")
 
@@ -26,7 +25,8 @@ class BaseOperation:
         self._runner, self._key, self._attempt, self._hold = runner, key, attempt, hold
         self._runtime = runner.attempts.runtime
         self._steps: dict[str, Attempt] = {}
-        self._failure: Exception | None = None
+        self._unfinished: set[str] = set()
+        self._working: set[str] = set()
         self._ended = False
 
     @property
@@ -62,21 +62,45 @@ class BaseOperation:
         """Runs the operation's work. The error that ended the attempt replaces the work's value or exception."""
         try:
             value = await self._runtime.call(partial(work, self), self._hold)
+            for name in self._unfinished.copy():
+                self._end(name, InvalidStepError("the work has returned before this step; await or join each step"))
         except Exception:
-            if self._failure is None:
+            await self._outlast_steps()
+            if self._hold.failure is None:
                 raise
         finally:
             self._ended = True
-        if self._failure is not None:
-            raise self._failure
+        if self._hold.failure is not None:
+            await self._outlast_steps()
+            raise self._hold.failure
         return value
 
-    async def _step(
+    async def _outlast_steps(self) -> None:
+        """`asyncio.gather` raises while its other steps run. Without renewal, they would become abandoned."""
+        self._ended = True
+        while self._working and not self._hold.lost:
+            await self._runtime.sleep(0.01)
+
+    def _step(
+        self, name: str, work: Callable[[], Any], repeatable: bool, resolver: ResolveAbandoned | None
+    ) -> Coroutine[Any, Any, Any]:
+        """The step counts as unfinished from this call on, so a missing `await` cannot complete the operation."""
+
+        async def run() -> Any:
+            try:
+                return await self._traced_step(name, work, repeatable, resolver)
+            finally:
+                self._unfinished.discard(str(name))
+
+        self._unfinished.add(str(name))
+        return run()
+
+    async def _traced_step(
         self, name: str, work: Callable[[], Any], repeatable: bool, resolver: ResolveAbandoned | None
     ) -> Any:
-        with span("idem_step") as traced:
+        with Span("idem_step") as traced:
             traced.outcome = "work"
-            with self._ending_on_error(name):
+            try:
                 attempt = self._new_step(name, work, repeatable, resolver)
                 if outcome := await self._runner.begin(attempt, self._key, run_again if repeatable else resolver):
                     traced.outcome = "replayed"
@@ -86,6 +110,10 @@ class BaseOperation:
                 except Exception:
                     await self._runner.attempts.abort(attempt)
                     raise
+            except Exception as error:
+                self._end(name, error)
+                raise
+            self._working.add(name)
             try:
                 value = await self._run_step(name, attempt, work, repeatable)
             except (HoldExpiredError, asyncio.CancelledError) as error:
@@ -93,17 +121,22 @@ class BaseOperation:
                     traced.outcome = "hold_lost"
                     self._end(name, error if isinstance(error, HoldExpiredError) else self._hold.error())
                 raise
+            finally:
+                self._working.discard(name)
             traced.outcome = "executed"
             return value
 
     async def _run_step(self, name: str, attempt: Attempt, work: Callable[[], Any], repeatable: bool) -> Any:
         runner, hold = self._runner, self._hold
         value = await runner.work(attempt, hold, partial(self._runtime.call, work, hold), repeatable)
-        with self._ending_on_error(name):
+        try:
             executed = await runner.complete(attempt, value)
             if not executed.stored:
                 hold.lose(attempt.key)
                 raise hold.error()
+        except Exception as error:
+            self._end(name, error)
+            raise
         return executed.value
 
     def _new_step(
@@ -113,6 +146,7 @@ class BaseOperation:
         try:
             key = b"%s#%s" % (parent.key, _name(name))
             validate.work(work, may_be_async=may_be_async)
+            validate.arguments(work, takes_operation=False)
             validate.callback("resolve_abandoned", resolver, may_be_async=may_be_async)
             if validate.flag("repeatable", repeatable) and resolver:
                 raise ValueError("a repeatable step never asks resolve_abandoned; remove one of them")
@@ -120,38 +154,35 @@ class BaseOperation:
             raise InvalidStepError(str(error)) from None
         attempt = Attempt(
             key,
-            hashlib.sha256(b"step\0" + parent.fingerprint).hexdigest().encode(),
+            _step_fingerprint(parent.fingerprint),
             parent.retention_ms,
             parent.hold_ms,
             renew_for_ms=parent.renew_for_ms,
+            other_fingerprint=parent.other_fingerprint and _step_fingerprint(parent.other_fingerprint),
             step=name,
             check=self._check_step,
             encryption_key=parent.encryption_key,
         )
         # `setdefault` lets only one of several threads win.
         if self._steps.setdefault(name, attempt) is not attempt:
-            raise InvalidStepError("this attempt has used the name before; number the steps of a loop")
+            advice = "give each effect its own name, and leave retries to the next attempt"
+            raise InvalidStepError(f"this attempt has used the name before; {advice}")
         return attempt
 
     def _check_step(self) -> None:
         if self._ended:
             raise InvalidStepError("the call has ended; use an operation only inside its work")
-        if self._failure is not None:
-            raise self._failure
+        if self._hold.failure is not None:
+            raise self._hold.failure
         self.check()
-
-    @contextmanager
-    def _ending_on_error(self, name: str) -> Iterator[None]:
-        try:
-            yield
-        except Exception as error:
-            self._end(name, error)
-            raise
 
     def _end(self, name: str, error: Exception) -> None:
         name_step(error, name)
-        if self._failure is None:
-            self._failure = error
+        if isinstance(error, UnsettledError | NotStoredError):
+            # The caller would take the step's value for that of the operation.
+            error.value = None
+        if self._hold.failure is None:
+            self._hold.failure = error
 
 
 class Operation(BaseOperation):
@@ -178,16 +209,20 @@ class Operation(BaseOperation):
 class AsyncOperation(BaseOperation):
     """What the work of `AsyncExecutor.run_operation` receives. Tasks of one loop can share it until the work ends."""
 
-    async def step(
+    def step(
         self,
         name: str,
         work: Callable[[], Awaitable[T]],
         *,
         repeatable: bool = False,
         resolve_abandoned: Callable[[str, Abandoned], Resolution[T] | Awaitable[Resolution[T]]] | None = None,
-    ) -> T:
+    ) -> Coroutine[Any, Any, T]:
         """Like `Operation.step`. The executor cancels `work` when the hold is lost."""
-        return cast(T, await self._step(name, work, repeatable, resolve_abandoned))
+        return self._step(name, work, repeatable, resolve_abandoned)
+
+
+def _step_fingerprint(of_operation: bytes) -> bytes:
+    return hashlib.sha256(b"step\0" + of_operation).hexdigest().encode()
 
 
 def _name(name: str) -> bytes:

@@ -1,13 +1,11 @@
 """Renews the hold of one record while its work runs.
 
-Each record has its own thread or task, so neither the settler nor another record can delay its EXTEND.
+Each record has its own thread or task, so the settler cannot delay its EXTEND.
 """
 
 import logging
 import math
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from time import monotonic
 
 from ._attempts import Attempt, Attempts, growing_pauses
@@ -18,38 +16,32 @@ from ._runtime import Sleep
 log = logging.getLogger("idemd")
 
 
-@contextmanager
-def holding(attempts: Attempts, attempt: Attempt, hold: Hold) -> Iterator[None]:
+class Renewal:
     """Makes the attempt's record a part of `hold`, and renews it if the attempt has `renew_for_ms`."""
-    renewal, stop = _Renewal(attempts, attempt, hold), None
-    hold.set_end(attempt.key, attempt.hold_until)
-    if attempt.step is None:
-        hold.renew_until = attempt.hold_start + attempt.renew_for_ms / 1000
-    try:
-        if attempt.renew_for_ms:
-            stop = attempts.runtime.spawn(renewal.run)
-        yield
-    finally:
-        if attempt.step is None:
-            hold.renew_until = 0
-        renewal.end()
-        if stop:
-            stop()
 
-
-class _Renewal:
     def __init__(self, attempts: Attempts, attempt: Attempt, hold: Hold) -> None:
         self._attempts, self._attempt, self._hold = attempts, attempt, hold
         self._ended = False
         # A late reply must not add a finished step to the hold again.
         self._ending = threading.Lock()
 
-    def end(self) -> None:
+    def __enter__(self) -> None:
+        attempt = self._attempt
+        self._hold.set_end(attempt.key, attempt.hold_until)
+        if attempt.step is None:
+            self._hold.renew_until = attempt.hold_start + attempt.renew_for_ms / 1000
+        self._stop = self._attempts.runtime.spawn(self._run) if attempt.renew_for_ms else None
+
+    def __exit__(self, *_: object) -> None:
+        if self._attempt.step is None:
+            self._hold.renew_until = 0
         with self._ending:
             self._ended = True
             self._hold.set_end(self._attempt.key, math.inf)
+        if self._stop:
+            self._stop()
 
-    async def run(self, sleep: Sleep) -> None:
+    async def _run(self, sleep: Sleep) -> None:
         attempt, runtime, pauses = self._attempt, self._attempts.runtime, growing_pauses()
         while True:
             await sleep(attempt.hold_start + attempt.hold_ms / 3000 - monotonic())

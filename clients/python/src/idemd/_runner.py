@@ -31,7 +31,7 @@ from ._outcomes import (
     Resolution,
     RunAgain,
 )
-from ._renewal import holding
+from ._renewal import Renewal
 from ._validate import RESULT_BYTES_MAX
 
 T = TypeVar("T")
@@ -53,7 +53,7 @@ class Runner:
 
     async def work(self, attempt: Attempt, hold: Hold, work: Callable[[], Awaitable[T]], abort_on_error: bool) -> T:
         try:
-            with holding(self.attempts, attempt, hold):
+            with Renewal(self.attempts, attempt, hold):
                 return await work()
         except NoEffect as error:
             await self._abort(attempt)
@@ -63,7 +63,7 @@ class Runner:
             raise aborted from error
         except BaseException:
             # After a lost hold, a resolver may be deciding. Work in a thread also survives its cancellation.
-            if abort_on_error and not hold.lost:
+            if abort_on_error and not hold.lost and hold.failure is None:
                 await self._abort(attempt)
             raise
 
@@ -88,7 +88,7 @@ class Runner:
             resolution = await self.attempts.runtime.call(partial(resolver, key, abandoned))
         except NoEffect as error:
             # It would abort the operation around this step.
-            raise TypeError("resolve_abandoned raised NoEffect; return RunAgain() instead") from error
+            raise TypeError("resolve_abandoned raised NoEffect; return None if the outcome is unknown") from error
         if isinstance(resolution, Completed):
             return Completed(self._round_trip(attempt, resolution.value)[0])
         return cast(Resolution[bytes], resolution)
@@ -126,4 +126,6 @@ def value_of(outcome: Outcome[T]) -> T:
         case Abandoned():
             raise AbandonedError("an earlier call left no result; check its effect in resolve_abandoned", outcome)
         case Conflict():
-            raise ConflictError("the key was used with another fingerprint; use a new key for a new request")
+            raise ConflictError(
+                "the key was used with another fingerprint or key ring; only a new request may use a new key"
+            )

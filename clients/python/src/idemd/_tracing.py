@@ -1,8 +1,7 @@
 """OpenTelemetry spans, if that package is installed. A span has only an outcome: keys and errors can be personal."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import ExitStack
+from typing import Self
 
 from ._errors import IdemError
 
@@ -15,23 +14,22 @@ else:
     _tracer = trace.get_tracer("idemd")
 
 
-@dataclass
 class Span:
-    outcome: str = "invalid"
-    """The outcome so far. It stays after an exception that is not an `IdemError`."""
+    """The work's exception must not pass through a `@contextmanager`, which fails for a frozen dataclass."""
 
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self.outcome = "invalid"
+        """The outcome so far. It stays after an exception that is not an `IdemError`."""
 
-@contextmanager
-def span(name: str) -> Iterator[Span]:
-    own = Span()
-    if _tracer is None:
-        yield own
-        return
-    with _tracer.start_as_current_span(name, record_exception=False, set_status_on_exception=False) as current:
-        try:
-            yield own
-        except IdemError as error:
-            own.outcome = error.kind
-            raise
-        finally:
-            current.set_attribute("outcome", own.outcome)
+    def __enter__(self) -> Self:
+        self._open = ExitStack()
+        self._span = self._open.enter_context(_tracer.start_as_current_span(self._name)) if _tracer else None
+        return self
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if self._span is not None:
+            self._span.set_attribute("outcome", error.kind if isinstance(error, IdemError) else self.outcome)
+            if error is not None:
+                self._span.set_status(trace.StatusCode.ERROR)
+        self._open.close()

@@ -21,7 +21,7 @@ def milliseconds(name: str, duration: Duration, max_ms: int = DURATION_MS_MAX, a
     ms = 1000.0 * (duration.total_seconds() if isinstance(duration, timedelta) else duration)
     # The conversion from seconds can put the bound itself slightly above `max_ms`.
     is_above_max = ms > max_ms + 1e-4
-    if is_above_max or not (ms >= 1 and math.isclose(ms, round(ms), rel_tol=0, abs_tol=1e-4)):
+    if is_above_max or duration is True or not (ms >= 1 and math.isclose(ms, round(ms), rel_tol=0, abs_tol=1e-4)):
         expected = f"0.001 seconds to {max_ms / DAY_MS:g} days in whole milliseconds"
         raise ValueError(f"{name} is {duration!r}, expected {expected}{advice_above_max if is_above_max else ''}")
     return round(ms)
@@ -99,6 +99,16 @@ def work(function: object, *, may_be_async: bool) -> None:
         raise TypeError("Executor cannot run an async function; use AsyncExecutor")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError("a generator would do its work after the call has ended; return a list")
+
+
+def arguments(function: object, *, takes_operation: bool) -> None:
+    """After BEGIN, the same `TypeError` would leave the record pending."""
+    if inspect.isfunction(function):
+        try:
+            inspect.signature(function, follow_wrapped=False).bind(*[None] * takes_operation)
+        except TypeError:
+            expected = "one argument, the operation" if takes_operation else "no argument"
+            raise TypeError(f"work must take {expected}") from None
 
 
 def fingerprint(value: str | bytes | None) -> bytes:

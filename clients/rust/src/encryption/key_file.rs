@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use serde_json::Value;
 
-use super::key_ring::{Key, KeyError, KeyRing, Secret};
+use super::key_ring::{Key, KeyError, KeyRing, Secret, is_key_id};
 use crate::error::Error;
 
 /// A key ring from a JSON file, which the gateway, idemctl and the other libraries read too.
@@ -42,6 +42,9 @@ fn parse(bytes: &[u8]) -> Result<KeyFile, String> {
         serde_json::from_slice(bytes).map_err(|error| format!("line {} is not valid JSON", error.line()))?;
     let mut secrets = BTreeMap::new();
     for (id, value) in file["keys"].as_object().ok_or("`keys` must be an object")? {
+        if !is_key_id(id.as_bytes()) {
+            return Err("a key id must have 1 to 128 printable ASCII characters without spaces".to_owned());
+        }
         let secret =
             (!value.is_null()).then(|| secret(value).ok_or("each key must be null or 64 hexadecimal digits"));
         secrets.insert(id.clone(), secret.transpose()?);

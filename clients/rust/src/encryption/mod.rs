@@ -19,6 +19,7 @@ pub use key_ring::{Key, KeyError, KeyRing, Secret};
 
 use crate::error::{Error, ErrorKind};
 use crate::fingerprint::{Fingerprint, hex};
+use crate::owner::RING_MARK_BYTES;
 
 /// A key ring and its options. Cheap to clone.
 ///
@@ -80,9 +81,10 @@ impl Encryption {
         }
     }
 
-    /// Begins the owner token of each attempt that will encrypt its result. A pending record has no other sign of that, and
-    /// idemctl must not complete it with plaintext.
-    pub const OWNER_PREFIX: &'static [u8] = b"enc-";
+    /// Eight hexadecimal digits that identify the ring in an owner token.
+    pub fn mark(&self) -> Vec<u8> {
+        self.fingerprint(b"owner")[..RING_MARK_BYTES].to_vec()
+    }
 
     /// The id of the key that has encrypted `stored`, or `None` if `stored` is not an encrypted result of a known version.
     pub fn key_id(stored: &[u8]) -> Option<&str> {

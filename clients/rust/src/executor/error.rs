@@ -36,7 +36,7 @@ pub enum ExecuteError<T, E> {
         #[source]
         cause: Option<Error>,
     },
-    /// A step could not run, or could not store its value. The operation stays pending, unless `abort_on_error` removed it.
+    /// A step could not run, or could not store its value. The operation stays pending.
     #[error("the step `{name}`: {reason}")]
     Step {
         /// The name of the step. Its key is the operation's key, `#` and this name.
@@ -163,7 +163,7 @@ pub enum NotCompleted<T, E> {
         since: SystemTime,
     },
     /// The key was used with another fingerprint. A retry does not help.
-    #[error("the key was used with another fingerprint; use a new key")]
+    #[error("the key was used with another fingerprint or key ring; only a new request may use a new key")]
     Conflict,
     /// The work or the store failed.
     #[error(transparent)]

@@ -82,6 +82,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
     ) -> Result<T, NotCompleted<T, E>>
     where
         T: Serialize + DeserializeOwned,
+        E: 'static,
         W: FnOnce() -> F,
         F: Future<Output = Result<T, E>>,
     {
@@ -102,6 +103,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
     ) -> Result<Outcome<T>, ExecuteError<T, E>>
     where
         T: Serialize + DeserializeOwned,
+        E: 'static,
         W: FnOnce() -> F,
         F: Future<Output = Result<T, E>>,
     {
@@ -112,7 +114,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         let plan = self
             .plan(key.as_ref(), fingerprint.into(), retention.into())
             .await?;
-        self.run(plan, |_| async { work().await.map_err(ExecuteError::Work) })
+        self.run(plan, |_| async { work().await.map_err(work_error::classify) })
             .await
     }
 
@@ -173,7 +175,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
             return Err(ExecuteError::Refused(Error::invalid(text)));
         }
         let mut plan = self.plan(key, fingerprint.into(), retention.into()).await?;
-        plan.claim.fence = true;
+        (plan.claim.fence, plan.claim.is_resumable) = (true, options.resumable);
         let work = |grant: Grant| async move {
             let Some((fence, hold)) = grant.fence.zip(grant.hold) else {
                 let error = Error::new(ErrorKind::Protocol, "the store has sent no fencing token", true);

@@ -1,9 +1,9 @@
 //! The operation that the work receives: its fencing token, its derived keys and its steps.
 
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::ready;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -35,7 +35,8 @@ pub struct Operation<S, C = Json> {
 
 #[derive(Default)]
 struct Steps {
-    names: HashSet<String>,
+    /// Each name of this attempt. The step runs as long as its future keeps the `Arc`.
+    names: BTreeMap<String, Weak<()>>,
     /// The first error that has ended the attempt, with its step.
     failure: Option<(String, NotCompleted<(), SharedError>)>,
 }
@@ -145,7 +146,8 @@ impl<S: Store, C: Codec> Operation<S, C> {
         D: Future<Output = Resolution<T>>,
         F: Future<Output = Result<T, E>>,
     {
-        let result = match self.admit(name) {
+        let running = Arc::new(());
+        let result = match self.admit(name, Arc::downgrade(&running)) {
             Ok(()) => {
                 let plan = Plan {
                     claim: self.claim.step(name),
@@ -162,7 +164,15 @@ impl<S: Store, C: Codec> Operation<S, C> {
                         .await
                         .map(|value| self.runner.codec.encode(&value))
                 };
-                let work = |_| async { work().await.map_err(|error| error.into().into_execute_error()) };
+                let work = |_| async {
+                    // Another step can end the attempt while this one waits for BEGIN.
+                    if self.steps().failure.is_some() {
+                        return Err(ExecuteError::NoEffect(
+                            Arc::new(StepError::AttemptEnded) as SharedError
+                        ));
+                    }
+                    work().await.map_err(|error| error.into().into_execute_error())
+                };
                 self.runner.run(plan, resolver, work).await
             }
             Err(error) => Err(error),
@@ -188,7 +198,7 @@ impl<S: Store, C: Codec> Operation<S, C> {
         Err(StepError::AttemptEnded)
     }
 
-    fn admit<T>(&self, name: &str) -> Result<(), ExecuteError<T, SharedError>> {
+    fn admit<T>(&self, name: &str, running: Weak<()>) -> Result<(), ExecuteError<T, SharedError>> {
         let mut steps = self.steps();
         if self.hold.is_lost() {
             return Err(ExecuteError::HoldExpired { cause: None });
@@ -196,15 +206,23 @@ impl<S: Store, C: Codec> Operation<S, C> {
         validate::name(name).map_err(ExecuteError::Refused)?;
         let reason = match steps.failure.is_some() {
             true => "an earlier step has ended the attempt",
-            false if steps.names.insert(name.to_owned()) => return Ok(()),
-            false => "the attempt has used this name before; number the steps of a loop",
+            false if steps.names.insert(name.to_owned(), running).is_none() => return Ok(()),
+            false => {
+                "the attempt has used this name before; give each effect its own name, and leave retries to the next attempt"
+            }
         };
         Err(ExecuteError::Refused(Error::invalid(reason)))
     }
 
     /// Combines the end of the work with the failures of its steps. Work that ignores one must not complete the operation.
     pub(super) fn finish<T>(&self, result: Result<T, WorkError>) -> Result<T, ExecuteError<T, SharedError>> {
-        match self.steps().failure.take() {
+        let running = |steps: &Steps| {
+            let (name, _) = steps.names.iter().find(|(_, step)| step.strong_count() > 0)?;
+            let error = Error::invalid("the work has returned before this step; await its task");
+            Some((name.clone(), NotCompleted::Failed(ExecuteError::Refused(error))))
+        };
+        let failure = self.steps().failure.take();
+        match failure.or_else(|| running(&self.steps()).filter(|_| result.is_ok())) {
             None => result.map_err(WorkError::into_execute_error),
             Some((name, reason)) => Err(ExecuteError::Step {
                 name,

@@ -208,7 +208,12 @@ async fn run_work<S: Store, T, E, F: Future<Output = Result<T, ExecuteError<T, E
         Some(Err(panic)) => Err(panic),
         None => Ok(lost()),
     };
-    let aborts = may_abort || matches!(failure, Ok(ExecuteError::NoEffect(_)));
+    let aborts = match failure {
+        Ok(ExecuteError::NoEffect(_)) => true,
+        // An abandoned or unsettled step may have had its effect.
+        Ok(ExecuteError::Step { .. }) => false,
+        _ => may_abort,
+    };
     attempt.set_abort_on_drop(aborts);
     if aborts {
         drop(attempt.abort().await);

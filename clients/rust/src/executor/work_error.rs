@@ -1,10 +1,13 @@
 //! The errors that the work of an operation returns and receives.
 
+use std::any::Any;
 use std::error::Error;
+use std::fmt;
+use std::mem::take;
 
 use super::error::{ExecuteError, SharedError};
 
-/// The failure of an operation's work, or of a step's work. `?` converts any error into it.
+/// The failure of work. `?` converts any error into it. An operation's work must return this type, and other work may.
 #[derive(Debug)]
 pub struct WorkError {
     error: SharedError,
@@ -22,12 +25,38 @@ impl WorkError {
         }
     }
 
-    pub(super) fn into_execute_error<T>(self) -> ExecuteError<T, SharedError> {
-        if self.has_no_effect {
+    /// The application's error.
+    pub fn into_inner(self) -> SharedError {
+        self.error
+    }
+
+    /// Only the innermost step or call sees the mark, so that passing the error on aborts nothing else.
+    fn take_no_effect(&mut self) -> bool {
+        take(&mut self.has_no_effect)
+    }
+
+    pub(super) fn into_execute_error<T>(mut self) -> ExecuteError<T, SharedError> {
+        if self.take_no_effect() {
             ExecuteError::NoEffect(self.error)
         } else {
             ExecuteError::Work(self.error)
         }
+    }
+}
+
+/// Work without an operation has its own error type, which can be [`WorkError`].
+pub(super) fn classify<T, E: 'static>(mut error: E) -> ExecuteError<T, E> {
+    let any: &mut dyn Any = &mut error;
+    if any.downcast_mut().is_some_and(WorkError::take_no_effect) {
+        ExecuteError::NoEffect(error)
+    } else {
+        ExecuteError::Work(error)
+    }
+}
+
+impl fmt::Display for WorkError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.error.fmt(f)
     }
 }
 

@@ -14,13 +14,14 @@ pub struct Claim {
     /// The fingerprint that the server gets.
     pub(crate) fingerprint: Vec<u8>,
     /// During the migration to encryption: the fingerprint to try after `conflict`.
-    pub(super) plain_fingerprint: Option<Vec<u8>>,
+    pub(super) other_fingerprint: Option<Vec<u8>>,
     pub(crate) retention: Duration,
     /// At most the retention.
     pub(crate) hold: Option<Duration>,
     /// How long the call asks again after `pending`.
     pub(super) wait: Duration,
     pub(crate) fence: bool,
+    pub(crate) is_resumable: bool,
     pub(super) encryption_key: Option<Key>,
 }
 
@@ -39,13 +40,15 @@ impl Claim {
 
     /// The claim of this operation's step.
     pub(crate) fn step(&self, name: &str) -> Claim {
+        // A collision with the key of another request is thus a conflict, and never a wrong result.
+        let of_step = |fingerprint: &[u8]| hex(&sha256(&[b"step\0", fingerprint])).into_bytes();
         Claim {
             key: [&self.key, &b"#"[..], name.as_bytes()].concat().into(),
-            // A collision with the key of another request is thus a conflict, and never a wrong result.
-            fingerprint: hex(&sha256(&[b"step\0", &self.fingerprint])).into_bytes(),
-            plain_fingerprint: None,
+            fingerprint: of_step(&self.fingerprint),
+            other_fingerprint: self.other_fingerprint.as_deref().map(of_step),
             wait: self.hold.unwrap_or_default(),
             fence: false,
+            is_resumable: false,
             ..self.clone()
         }
     }

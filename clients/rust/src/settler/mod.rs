@@ -39,7 +39,7 @@ pub(crate) use report::count_outcome;
 use crate::encryption::{Encryption, is_encrypted};
 use crate::error::{Error, ErrorKind};
 use crate::outcome::{Abandoned, Begin, BeginOptions};
-use crate::owner::OwnerToken;
+use crate::owner::{OwnerMarks, OwnerToken};
 use crate::store::Store;
 use crate::validate;
 use backlog::Backlog;
@@ -185,18 +185,20 @@ impl<S: Store> Settler<S> {
         let mut claim = Claim {
             key: key.into(),
             fingerprint: fingerprint.to_vec(),
-            plain_fingerprint: None,
+            other_fingerprint: None,
             retention,
             hold: hold.map(|hold| hold.min(retention)),
             wait: self.wait,
             fence: false,
+            is_resumable: false,
             encryption_key: None,
         };
         if let Some(encryption) = &self.encryption {
             // After the work, a failure of the ring would lose the result.
             claim.encryption_key = Some(encryption.current_key(key).await?);
             claim.fingerprint = encryption.fingerprint(fingerprint);
-            claim.plain_fingerprint = encryption.allows_plaintext.then(|| fingerprint.to_vec());
+            claim.other_fingerprint = (encryption.allows_plaintext && claim.fingerprint != fingerprint)
+                .then(|| fingerprint.to_vec());
         }
         Ok(claim)
     }
@@ -207,13 +209,16 @@ impl<S: Store> Settler<S> {
     /// Too many operations are unsettled ([`ErrorKind::Overloaded`]), BEGIN fails, its reply arrives after the hold, or the
     /// stored result cannot be decrypted. The caller must not run the work.
     pub async fn begin(&self, claim: &mut Claim) -> Result<Admission<S>, Error> {
-        let mut pauses = Pauses::within(claim.wait);
+        let (mut pauses, mut has_tried_both) = (Pauses::within(claim.wait), false);
         loop {
             match self.settle_and_begin(claim).await? {
                 Admission::Pending if pauses.sleep().await => {}
-                Admission::Conflict => match claim.plain_fingerprint.take() {
-                    Some(plain) if plain != claim.fingerprint => claim.fingerprint = plain,
-                    _ => return Ok(Admission::Conflict),
+                Admission::Conflict => match claim.other_fingerprint.as_mut().filter(|_| !has_tried_both) {
+                    Some(other) => {
+                        std::mem::swap(other, &mut claim.fingerprint);
+                        has_tried_both = true;
+                    }
+                    None => return Ok(Admission::Conflict),
                 },
                 Admission::Completed(stored) => {
                     return self.decrypt(claim, stored).await.map(Admission::Completed);
@@ -285,10 +290,14 @@ impl<S: Store> Settler<S> {
             retryable: !self.retry_for.is_zero(),
             fence: claim.fence,
         };
+        let ring = self.encryption.as_ref().map(Encryption::mark);
+        let marks = OwnerMarks {
+            ring: ring.as_deref(),
+            is_resumable: claim.is_resumable,
+        };
         let mut pauses = Pauses::within(self.retry_for);
         loop {
-            let prefix = self.encryption.as_ref().map(|_| Encryption::OWNER_PREFIX);
-            let owner = [prefix.unwrap_or_default(), OwnerToken::random()?.as_bytes()].concat();
+            let owner = marks.before(OwnerToken::random()?);
             let mut attempt = self.attempt(claim, &owner)?;
             match attempt.begin(options, &mut pauses).await? {
                 // The hold has ended. Another caller may already have resolved the record and run the work.

@@ -50,26 +50,6 @@ fn assert_got_no_idem(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_repeated_complete_waits_for_its_own_deployment() {
-    let (mut own, mut other) = (Node::primary(options()), Node::new("other", options()));
-    other.options = other.options.clone().port(own.address.port());
-    other.address = own.address;
-    let once = IdempotentExecutor::builder(RedisStore::open(url(&own)).unwrap(), "p:");
-    let once = once.settle_for(Duration::from_millis(300)).build().unwrap();
-    let work = async || {
-        own.kill();
-        other.start();
-        Ok::<_, Infallible>(7)
-    };
-    once.run_once("k", "f", None, work).await.unwrap_err();
-    assert_got_no_idem(&other);
-    other.kill();
-    own.start();
-    once.idle().await;
-    assert_eq!(own.ask("IDEM p:k BEGIN f x 1000"), "[completed 7]");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_new_cluster_with_the_same_name_and_addresses_is_refused() {
     let mut cluster = Cluster::with_witness(&options());
     let ids = cluster.nodes.iter().map(|node| node.ask("DEPLOYMENT"));

@@ -17,6 +17,7 @@ mod failures;
 mod hold;
 mod identity;
 mod instrumentation;
+mod operations;
 mod recording;
 mod restarts;
 mod retries;

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use idem_harness::nodes::options;
 use idem_harness::testdir::TestDir;
 use idem_harness::walctl;
 use serde_json::{Value, json};
@@ -19,6 +20,7 @@ list!(encryption:
     a_moved_or_damaged_result_is_an_error,
     a_repeated_complete_has_the_same_bytes,
     plaintext_needs_the_migration_option,
+    a_migration_finds_the_steps_of_a_plain_attempt,
     a_bad_key_file_is_refused,
 );
 
@@ -70,7 +72,8 @@ fn the_format_equals_the_vectors(scene: &mut Scene) {
     for event in ["began s", "stepped s 1", "error no_effect"] {
         call.expect(event);
     }
-    assert!(scene.field("k#s", "owner").starts_with("enc-"));
+    let mark = vectors("/encryption/owner_mark");
+    assert!(scene.field("k#s", "owner").starts_with(mark.as_str().unwrap()));
     scene.use_own_agent(Library::Rust);
     let mut call = encrypting(scene).run_with("k", fields);
     call.step("s", "").expect("began");
@@ -78,7 +81,9 @@ fn the_format_equals_the_vectors(scene: &mut Scene) {
 }
 
 fn no_file_contains_a_result(scene: &mut Scene) {
-    let node = scene.use_own_server();
+    let cluster = scene.use_cluster(&options());
+    let node = &cluster[cluster.settle()];
+    scene.server = node.address;
     let once = try_open(scene, json!({}), json!({"resolver": true})).unwrap();
     let mut call = once.run_with("k", json!({"operation": true, "fingerprint": "secret-card"}));
     call.step("s", "").returns("secret-step").returns("secret-result");
@@ -112,8 +117,8 @@ fn no_file_contains_a_result(scene: &mut Scene) {
             backup.to_str().unwrap(),
         ],
     );
-    node.stop();
-    for directory in [&node.data, &backup] {
+    cluster.stop_and_compare();
+    for directory in [&cluster[0].data, &cluster[1].data, &cluster[2].data, &backup] {
         assert!(contains(directory, b"public-result") && !contains(directory, b"secret-"));
     }
 }
@@ -171,7 +176,8 @@ fn a_repeated_complete_has_the_same_bytes(scene: &mut Scene) {
     let once = encrypting(scene);
     scene.proxy.once("COMPLETE", Fault::LoseReply);
     once.executes("a");
-    let first = last_result(scene);
+    let (first, completes) = (last_result(scene), scene.proxy.commands("COMPLETE"));
+    assert_eq!(completes[0], completes[1]);
     once.executes("b");
     // A repeated salt would repeat the AES key and its nonce.
     assert_ne!(first[13..45], last_result(scene)[13..45]);
@@ -196,6 +202,21 @@ fn plaintext_needs_the_migration_option(scene: &mut Scene) {
         run(&plain, &new).expect(refusal);
         run(&strict, &new).expect("replayed 7");
     }
+}
+
+/// After an abort, the operation gets the hidden fingerprint, but its step still has the plain one.
+fn a_migration_finds_the_steps_of_a_plain_attempt(scene: &mut Scene) {
+    let fields = json!({"operation": true, "fingerprint": "f"});
+    let mut call = scene.open(json!({})).run_with("k", fields.clone());
+    call.step("s", "").returns(1);
+    for event in ["began", "began s", "stepped s 1"] {
+        call.expect(event);
+    }
+    scene.resolve("k", None);
+    let migrating = try_open(scene, json!({}), json!({"allow_plaintext": true})).unwrap();
+    let mut call = migrating.run_with("k", fields);
+    call.step("s", "").expect("began");
+    call.expect("stepped s 1");
 }
 
 fn a_bad_key_file_is_refused(scene: &mut Scene) {

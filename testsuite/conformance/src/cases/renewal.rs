@@ -161,6 +161,8 @@ fn renewal_ends_with_the_work(scene: &mut Scene) {
         .proxy
         .once("COMPLETE", Fault::Delay(Duration::ZERO, 2 * SECOND));
     once.executes("done");
+    let commands = scene.proxy.take();
+    assert!(commands.ends_with("COMPLETE"), "{commands}");
     scene.wait_until_abandoned("failed");
 }
 

@@ -65,7 +65,7 @@ fn a_refused_begin_needs_no_abort(scene: &mut Scene) {
     for code in ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "IOERR"] {
         scene
             .proxy
-            .once("BEGIN", Fault::Refuse(format!("{code} refused")));
+            .once("BEGIN", Fault::refuse(&format!("{code} refused")));
         once.run("k").expect("error store");
     }
     once.idle().expect("idle");
@@ -88,7 +88,7 @@ fn a_failed_abort_is_repeated_and_hides_no_error(scene: &mut Scene) {
 fn complete_is_repeated_with_the_same_bytes(scene: &mut Scene) {
     let once = scene.open(json!({"abort_on_error": true}));
     let codes = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "IOERR"];
-    let refusals = codes.map(|code| Fault::Refuse(format!("{code} refused")));
+    let refusals = codes.map(|code| Fault::refuse(&format!("{code} refused")));
     for (key, fault) in [Fault::LoseCommand, Fault::LoseReply]
         .into_iter()
         .chain(refusals)

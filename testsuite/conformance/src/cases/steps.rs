@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use idem_harness::shards::key_in;
+use idem_harness::wait::wait_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -13,11 +15,14 @@ use crate::scene::{Scene, vector_list};
 
 list!(steps:
     a_step_is_renewed_with_its_operation,
+    a_step_is_renewed_across_a_slot_move,
     a_paused_worker_begins_no_step_and_has_a_lower_token,
+    a_token_keeps_63_bits,
     another_language_resumes_after_a_kill,
     a_step_is_aborted_unrun_after_the_hold,
     a_step_waits_for_its_twin,
     an_abandoned_step_ends_the_attempt,
+    abort_on_error_ignores_the_error_of_a_step,
     an_abandoned_step_needs_a_decision,
     an_unstored_step_ends_the_attempt,
     a_step_of_another_request_is_a_conflict,
@@ -67,6 +72,30 @@ fn a_step_is_renewed_with_its_operation(scene: &mut Scene) {
     scene.wait_until_abandoned("k");
 }
 
+fn a_step_is_renewed_across_a_slot_move(scene: &mut Scene) {
+    let shards = scene.use_shards(&[1, 1]);
+    let slots = shards[0].record().owned.to_string();
+    // The hash tag puts the operation and its first step on the source.
+    let key = format!("{{{}}}", key_in("", &slots));
+    let once = scene.open(json!({"hold_ms": 6000, "renew_for_ms": 600_000}));
+    let mut call = once.operating(&key);
+    call.step("s", "").expect("began s");
+    shards.move_slots(0, 1, &slots);
+    wait_until("the target has renewed both records twice", || {
+        shards[1].primary().info("idem_extended").parse::<u64>().unwrap() >= 4
+    });
+    call.returns(1).expect("stepped s 1");
+    call.returns(7).expect("executed 7");
+}
+
+/// A token of a slot that has often moved does not fit a floating-point number.
+fn a_token_keeps_63_bits(scene: &mut Scene) {
+    let token = (1 << 63) - 1;
+    let reply = format!("*2\r\n$8\r\nacquired\r\n$19\r\n{token}\r\n");
+    scene.proxy.once("BEGIN", Fault::Reply(reply));
+    assert_eq!(fence(&scene.open(json!({})).operate("k").expect("began")), token);
+}
+
 fn a_paused_worker_begins_no_step_and_has_a_lower_token(scene: &mut Scene) {
     let successor = scene.open(json!({"resumable": true}));
     let agent = scene.use_own_agent(scene.library);
@@ -106,6 +135,8 @@ fn another_language_resumes_after_a_kill(scene: &mut Scene) {
     // A failed attempt stays pending, so that operators see it.
     successor.operating("failed").tell("fail").expect("error work");
     successor.operate("failed").expect("pending");
+    let is_marked = |key| scene.field(key, "owner").starts_with("resumable-");
+    assert!(is_marked("failed") && !is_marked("k#second"));
 }
 
 /// The step's BEGIN is answered after the operation's hold, and within its own.
@@ -148,6 +179,15 @@ fn an_abandoned_step_ends_the_attempt(scene: &mut Scene) {
     assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s");
 }
 
+/// The step may have had its effect, so its operation must stay visible.
+fn abort_on_error_ignores_the_error_of_a_step(scene: &mut Scene) {
+    abandon_step(scene, "k");
+    let once = scene.open(json!({"abort_on_error": true}));
+    once.operating("k").step("s", "").returns(7).outcome();
+    once.idle().expect("idle");
+    assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s");
+}
+
 fn an_abandoned_step_needs_a_decision(scene: &mut Scene) {
     // The resolver of the operation knows nothing about its steps.
     let once = scene.open(json!({"resolver": true}));
@@ -185,8 +225,8 @@ fn an_unstored_step_ends_the_attempt(scene: &mut Scene) {
         .always("COMPLETE#s", Fault::refuse("MISCONF The disk is full"));
     let mut call = scene.open(json!({"settle_for_ms": 200})).operating("unsettled");
     call.step("s", "").expect("began s");
-    let error = call.returns(1).returns(7).outcome();
-    assert_eq!([&error["kind"], &error["step"]], ["unsettled", "s"]);
+    // The error has no value, because the caller would take it for that of the operation.
+    call.returns(1).ends("error unsettled s");
     scene.proxy.heal();
     scene.wait_for("unsettled#s", "completed");
 
@@ -223,8 +263,9 @@ fn only_a_repeatable_step_is_aborted_after_a_failure(scene: &mut Scene) {
 
 fn no_effect_aborts_only_the_innermost_record(scene: &mut Scene) {
     let once = scene.open(json!({}));
+    once.began("k").tell("no_effect").expect("error no_effect");
     once.operating("k").tell("no_effect").expect("error no_effect");
-    assert_eq!(scene.proxy.take(), "BEGIN ABORT");
+    assert_eq!(scene.proxy.take(), "BEGIN ABORT BEGIN ABORT");
     let mut call = once.operating("k");
     call.step("s", "").tell("no_effect").expect("began s");
     call.expect("step_error no_effect s");
