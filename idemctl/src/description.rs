@@ -12,6 +12,7 @@ use crate::exit::Result;
 use crate::operation::{Fields, Name, Operation, State, db_flag, is_http};
 use crate::output::{counted, duration, escaped, key_word, word};
 use crate::primary::{Primary, Session};
+use crate::steps::deadline_warning;
 
 /// The bytes of a result that the text shows.
 const SHOWN_BYTES_MAX: usize = 2000;
@@ -111,8 +112,13 @@ impl Description {
 
     /// The description in words.
     pub(crate) fn rows(&self) -> Vec<(&'static str, String)> {
+        let is_resumable = self
+            .operation
+            .as_ref()
+            .is_some_and(|operation| operation.marks().is_resumable);
         let meaning = match self.state() {
             State::Completed => "a retry gets the stored result",
+            State::Abandoned if is_resumable => "its worker has died or hangs, and the next retry resumes it",
             State::Abandoned => "its worker has died or hangs, and its work may have taken effect",
             State::Pending => "a worker has begun it and has not completed it",
             State::Missing => {
@@ -136,10 +142,13 @@ impl Description {
             let at = record.hold_until_ms.map(|ms| format!(", at {}", time(ms)));
             rows.push(("hold", operation.hold() + &at.unwrap_or_default()));
         }
+        let warning = Some(deadline_warning(operation))
+            .filter(|_| !operation.is_completed())
+            .unwrap_or_default();
         let (left, deadline) = (duration(operation.ttl_ms()), time(record.deadline_ms));
         rows.push((
             "deadline",
-            format!("in {left}, at {deadline}; the operation can then run again"),
+            format!("in {left}, at {deadline}; the operation can then run again{warning}"),
         ));
         if operation.is_completed() {
             rows.extend(

@@ -1,7 +1,8 @@
 //! One operation as the server has described it.
 
+use idem_client::Inspection;
+use idem_client::internal::OwnerMarks;
 use idem_client::redis::{self, Cmd};
-use idem_client::{Encryption, Inspection};
 use idem_http_format::hash::{GATEWAY_PURPOSE, STORAGE_PREFIX, derive};
 use serde::Serialize;
 
@@ -95,9 +96,8 @@ impl Operation {
         }
     }
 
-    /// Whether the attempt's worker encrypts its results.
-    pub(crate) fn is_encrypting(&self) -> bool {
-        self.record.owner.starts_with(Encryption::OWNER_PREFIX)
+    pub(crate) fn marks(&self) -> OwnerMarks<'_> {
+        OwnerMarks::of(&self.record.owner)
     }
 
     /// The hold in words.

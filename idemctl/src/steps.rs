@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use idem_client::internal::split_step_key;
 
 use crate::operation::Operation;
+use crate::output::word;
 
 /// One line of a list.
 pub(crate) struct Row<'a> {
     pub(crate) record: &'a Operation,
-    /// The name of a step. Its operation is the nearest earlier row without one.
+    /// The name of a step that follows its operation.
     pub(crate) step: Option<&'a str>,
 }
 
@@ -33,4 +34,23 @@ pub(crate) fn may_be_step(operation: &Operation) -> bool {
     split_step_key(&operation.key).is_some()
         && fingerprint.len() == 64
         && fingerprint.iter().all(u8::is_ascii_hexdigit)
+}
+
+/// The state for a list, such as `abandoned step`.
+pub(crate) fn state_in_words(row: &Row<'_>) -> String {
+    let kind = match row.record.marks().is_resumable {
+        true => ", resumable",
+        false if row.step.is_some() || may_be_step(row.record) => " step",
+        false => "",
+    };
+    word(row.record.state()) + kind
+}
+
+/// A takeover and `--keep` move the deadline of one record. The finished steps of its operation keep theirs.
+pub(crate) fn deadline_warning(operation: &Operation) -> &'static str {
+    if operation.marks().is_resumable || may_be_step(operation) {
+        "; finished steps can run again earlier, one retention after the first attempt"
+    } else {
+        ""
+    }
 }

@@ -6,10 +6,10 @@ use serde::Serialize;
 use crate::deployment::{Deployment, Target};
 use crate::exit::{Exit, Result};
 use crate::operation::{Fields, db_flag};
-use crate::output::{Output, counted, duration, key_word, note, table, to_json, word};
+use crate::output::{Output, counted, duration, key_word, note, table, to_json};
 use crate::primary::Primary;
 use crate::scan::{Query, scan};
-use crate::steps::beside_operations;
+use crate::steps::{beside_operations, state_in_words};
 
 const HELP: &str = "\
 The list has only the keys that the user may read. Keys are quoted where needed, so that you can paste them into \
@@ -62,7 +62,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
             let (operation, indent) = (row.record, row.step.map_or("", |_| "  "));
             [
                 format!("{indent}{}{}", key_word(&operation.key), db_flag(operation.db)),
-                word(operation.state()) + row.step.map_or("", |_| " step"),
+                state_in_words(row),
                 operation.hold(),
                 duration(operation.ttl_ms()),
                 key_word(&operation.record.owner),

@@ -155,7 +155,7 @@ fn commands(operation: &Operation, arguments: &str) -> Vec<(&'static str, String
     } else {
         "FILE"
     };
-    let key_file = if operation.is_encrypting() {
+    let key_file = if operation.marks().ring.is_some() {
         " --encryption-key-file KEYS"
     } else {
         ""

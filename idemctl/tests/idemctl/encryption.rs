@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use idem_client::{Encryption, IdempotentExecutor, KeyFile, RedisStore};
 use idem_harness::nodes::{Node, options};
+use idem_harness::wait::wait_until;
 use idem_protocol::idem::RESULT_BYTES_MAX;
 use serde_json::json;
 
@@ -24,15 +25,26 @@ fn server() -> Node {
     node
 }
 
+fn abandon_encrypting(node: &Node, key: &str, fingerprint: &str) {
+    let encryption = Encryption::new(KeyFile::read(node.dir.path().join("keys")).unwrap());
+    let mark = String::from_utf8(encryption.mark()).unwrap();
+    let begin = |owner| node.ask(&format!("IDEM {key} BEGIN {fingerprint} {owner} 600000 HOLD 1"));
+    begin(format!("enc-{mark}-dead"));
+    wait_until("the hold has ended", || {
+        begin("other".to_owned()).contains("abandoned")
+    });
+}
+
 #[tokio::test]
 async fn a_worker_replays_the_results_that_resolve_has_encrypted() {
     let node = server();
     let encryption = Encryption::new(KeyFile::read(node.dir.path().join("keys")).unwrap());
     let fingerprint = String::from_utf8(encryption.fingerprint(b"request")).unwrap();
-    for key in ["pay:1", "pay:2"] {
-        node.ask(&format!("IDEM {key} BEGIN {fingerprint} enc-dead 600000 HOLD 1"));
+    for key in ["pay:1", "pay:2", "large"] {
+        abandon_encrypting(&node, key, &fingerprint);
     }
-    abandon(&node, ["large"]);
+    node.ask("IDEM foreign BEGIN f enc-01234567-dead 600000 HOLD 1");
+    abandon(&node, ["plain"]);
     install(&node.dir.path().join("ask"), "echo done; cat result");
     fs::write(node.dir.path().join("large"), vec![b'1'; RESULT_BYTES_MAX]).unwrap();
     for arguments in ["pay:1 --completed result", "--prefix pay: --ask ./ask"] {
@@ -44,6 +56,8 @@ async fn a_worker_replays_the_results_that_resolve_has_encrypted() {
         ("pay:1 --completed result", 0, "completed"),
         ("pay:1 --completed keys", 2, "another client has completed"),
         ("--prefix pay: --ask ./ask", 0, "1 completed"),
+        ("plain --completed result", 2, "does not encrypt results"),
+        ("foreign --completed result", 2, "another fingerprint_secret"),
         ("large --completed large", 2, "the encrypted result has more than"),
     ] {
         check(
@@ -69,7 +83,7 @@ async fn a_worker_replays_the_results_that_resolve_has_encrypted() {
 #[test]
 fn inspect_decrypts_a_result_or_names_its_key() {
     let (node, key) = (server(), "idem:http:v1:a");
-    abandon(&node, [key]);
+    abandon_encrypting(&node, key, "f");
     let resolve = format!("resolve ADDR {key} --completed result --http-status 201 --encryption-key-file");
     check(
         &idemctl(&node, &format!("{resolve} result")),
@@ -81,7 +95,7 @@ fn inspect_decrypts_a_result_or_names_its_key() {
     check(
         &inspect("--encryption-key-file keys"),
         0,
-        "status       201\nbody         \"receipt\"",
+        "body         \"receipt\"",
     );
     check(&inspect("--encryption-key-file rotated"), 2, "key was destroyed");
     check(

@@ -26,21 +26,33 @@ fn a_step_follows_its_operation() {
             ["a#other", null]
         ])
     );
-    check(&idemctl(&node, "pending ADDR"), 0, "\n  a#late ");
+    check(&idemctl(&node, "pending ADDR"), 0, "\n  'a#late' ");
     check(&idemctl(&node, "pending ADDR"), 0, " pending step ");
 }
 
 #[test]
-fn a_program_gets_a_step_only_if_it_knows_steps() {
+fn a_program_gets_a_step_or_a_resumable_operation_only_if_it_knows_steps() {
     let node = Node::primary(options());
     node.ask(&format!(
         "IDEM pay:1#ledger BEGIN {} o 600000 HOLD 1",
         "a".repeat(64)
     ));
+    node.ask("IDEM pay:1 BEGIN f resumable-o 600000 HOLD 1");
     abandon(&node, ["pay:invoice#7"]);
+    check(&idemctl(&node, "pending ADDR"), 0, "abandoned, resumable");
+    check(
+        &idemctl(&node, "inspect ADDR pay:1"),
+        0,
+        "the next retry resumes it",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR pay:1 --keep 1d"),
+        0,
+        "finished steps can run again earlier",
+    );
     install(&node.dir.path().join("ask"), "echo not-done");
     let resolve = "resolve ADDR --prefix pay: --ask ./ask";
     check(&idemctl(&node, resolve), 2, "pass --steps");
     assert_eq!(node.ask("EXISTS pay:invoice#7"), ":0");
-    check(&idemctl(&node, &format!("{resolve} --steps")), 0, "1 aborted");
+    check(&idemctl(&node, &format!("{resolve} --steps")), 0, "2 aborted");
 }

@@ -8,6 +8,7 @@ use crate::exit::Result;
 use crate::operation::{Name, Operation, State, db_flag};
 use crate::output::{Output, duration, key_word, word};
 use crate::primary::Primary;
+use crate::steps::deadline_warning;
 
 #[derive(Debug)]
 pub(super) enum Action {
@@ -116,7 +117,11 @@ pub(super) async fn apply(
             )
         },
         (Some(now), Action::Keep { .. }) if !now.is_completed() => Outcome {
-            detail: Some(format!("expires in {}", duration(now.ttl_ms()))),
+            detail: Some(format!(
+                "expires in {}{}",
+                duration(now.ttl_ms()),
+                deadline_warning(&now)
+            )),
             ..Outcome::resolved(done)
         },
         // Each run encrypts to other bytes, so the server cannot recognize a repeat.

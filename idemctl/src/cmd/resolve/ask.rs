@@ -56,6 +56,12 @@ impl Program<'_> {
             let reason = "the key is that of a step; pass --steps if the program answers for KEY#STEP";
             return Ok(Err(reason.to_owned()));
         }
+        // The provider has seen the first step, so the answer would be `done`, and the other steps would never run.
+        if operation.marks().is_resumable && !self.knows_steps {
+            let reason =
+                "the operation is resumable; retry it, or pass --steps if the program checks all its steps";
+            return Ok(Err(reason.to_owned()));
+        }
         // Clients choose the keys, so a key never reaches a shell or a command line.
         let child = Command::new(self.path)
             .env_remove(PASSWORD_VARIABLE)

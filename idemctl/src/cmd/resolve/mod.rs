@@ -84,7 +84,8 @@ pub(crate) struct Args {
     /// Also ask about keys that a shell would change, and about long keys. The program must read stdin exactly.
     #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
     binary_keys: bool,
-    /// Also ask about steps. The program must know that their keys end with `#` and the step's name.
+    /// Also ask about steps and resumable operations. A step's key ends with `#` and its name. `done` for an operation skips
+    /// its remaining steps.
     #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
     steps: bool,
     #[command(flatten)]

@@ -60,11 +60,17 @@ pub(super) async fn encrypt(
     result: &[u8],
     encryption: Option<&Encryption>,
 ) -> std::result::Result<Vec<u8>, String> {
-    let Some(encryption) = encryption else {
-        if operation.is_encrypting() {
-            return Err("its worker encrypts results; pass --encryption-key-file".to_owned());
+    // A stored result is final, so it must be one that the worker can read.
+    let encryption = match (encryption, operation.marks().ring) {
+        (None, None) => return Ok(result.to_vec()),
+        (Some(encryption), Some(ring)) if encryption.mark() == ring => encryption,
+        (Some(_), Some(_)) => {
+            return Err("its worker has a key file with another fingerprint_secret".to_owned());
         }
-        return Ok(result.to_vec());
+        (None, Some(_)) => return Err("its worker encrypts results; pass --encryption-key-file".to_owned()),
+        (Some(_), None) => {
+            return Err("its worker does not encrypt results; omit --encryption-key-file".to_owned());
+        }
     };
     let key = encryption.current_key(&operation.key).await;
     match key.and_then(|key| key.encrypt(&operation.key, &operation.record.fingerprint, result)) {
