@@ -220,7 +220,7 @@ options! {
     "result-memory-bytes" "SIZE", default "256mb", MUTABLE
         => result_memory_bytes: u64 as Size(0, 1 << 50);
 
-    /// Longest ttl_ms that BEGIN accepts (at most 7776000000, which is 90 days)
+    /// Longest ttl_ms that BEGIN and EXTEND accept (at most 7776000000, which is 90 days)
     "idem-max-ttl-ms" "MS", default "604800000", MUTABLE
         => idem_max_ttl_ms: u64 as Number(1, TTL_MS_CEILING);
 
