@@ -5,7 +5,7 @@ import sys
 import uuid
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "clients/python/src"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "clients/python/src"))
 from idemd import Executor, digest
 
 once = Executor([f"redis://{node}" for node in os.environ["IDEMD_NODES"].split(",")], prefix="payments:")
