@@ -95,7 +95,7 @@ fn inspect_decrypts_a_result_or_names_its_key() {
     check(
         &inspect("--encryption-key-file keys"),
         0,
-        "body         \"receipt\"",
+        "status       201\nheader       content-length: 9\nbody         \"receipt\"",
     );
     check(&inspect("--encryption-key-file rotated"), 2, "key was destroyed");
     check(
