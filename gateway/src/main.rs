@@ -65,6 +65,6 @@ fn main() -> ExitCode {
         Err(Failure::Runtime(message)) => (1, message),
         Err(Failure::Usage(message)) => (2, message),
     };
-    let _ = writeln!(std::io::stderr(), "idem-gateway: {message}");
+    let _ = std::io::stderr().write_all(format!("idem-gateway: {message}\n").as_bytes());
     ExitCode::from(code)
 }

@@ -41,9 +41,9 @@ impl Output {
     }
 }
 
-/// Prints a message on stderr. Unlike `eprintln!`, it does not panic when stderr is closed.
+/// Prints a message on stderr, in one write. Unlike `eprintln!`, it does not panic when stderr is closed.
 pub(crate) fn note(message: impl Display) {
-    let _ = writeln!(io::stderr(), "idemctl: {message}");
+    let _ = io::stderr().write_all(format!("idemctl: {message}\n").as_bytes());
 }
 
 pub(crate) fn to_json(value: &impl Serialize) -> String {

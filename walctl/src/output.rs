@@ -26,7 +26,9 @@ macro_rules! object {
 pub(crate) use {note, object};
 
 pub(crate) fn write_note(message: fmt::Arguments<'_>) {
-    let _ = progress::suspend(|| writeln!(io::stderr(), "walctl: {message}"));
+    // stderr has no buffer. With `writeln!`, a reader of the log could see half of the line.
+    let line = format!("walctl: {message}\n");
+    let _ = progress::suspend(|| io::stderr().write_all(line.as_bytes()));
 }
 
 /// Named fields in a fixed order. Null fields are omitted. The text form has one field per line.

@@ -96,3 +96,19 @@ fn a_closed_pipe_is_success() {
         );
     }
 }
+
+/// A reader of the log must never see half of a message. A datagram socket keeps the boundaries of writes.
+#[test]
+fn a_message_takes_one_write() {
+    let (stderr, reader) = std::os::unix::net::UnixDatagram::pair().unwrap();
+    std::process::Command::new(env!("CARGO_BIN_EXE_walctl"))
+        .args(["stat", "no-such-directory"])
+        .stderr(std::os::fd::OwnedFd::from(stderr))
+        .output()
+        .unwrap();
+    reader.set_nonblocking(true).unwrap();
+    let mut first = [0; 4096];
+    let length = reader.recv(&mut first).unwrap();
+    let first = String::from_utf8_lossy(&first[..length]);
+    assert!(first.starts_with("walctl: ") && first.ends_with('\n'), "{first}");
+}

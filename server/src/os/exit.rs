@@ -36,10 +36,8 @@ pub fn end_at_once(reason: &str) -> ! {
         std::thread::park();
     }
     // This bypasses the logger because another thread may hold the logger's lock.
-    let _ = writeln!(
-        std::io::stderr(),
-        "FATAL {reason}; the server exits without sending further replies"
-    );
+    let line = format!("FATAL {reason}; the server exits without sending further replies\n");
+    let _ = std::io::stderr().write_all(line.as_bytes());
     std::process::exit(Exit::Failure as i32)
 }
 

@@ -74,6 +74,6 @@ fn use_small_pages() {
 
 /// Prints the reason for an exit on stderr, regardless of the log level.
 fn fail(exit: Exit, message: &str) -> Exit {
-    let _ = writeln!(std::io::stderr(), "idemd: {message}");
+    let _ = std::io::stderr().write_all(format!("idemd: {message}\n").as_bytes());
     exit
 }
