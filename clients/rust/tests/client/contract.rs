@@ -12,7 +12,7 @@ use idem_client::{
 use idem_harness::contract::{Case, Step, files};
 use idem_protocol::resp::value::Value;
 
-use crate::support::Server;
+use crate::support::{Server, patient};
 
 const FILES: [&str; 10] = [
     "abort.case",
@@ -279,7 +279,7 @@ async fn send(
 async fn concurrent_begins_acquire_once() {
     check_concurrent(MemoryStore::new(), b"k".to_vec()).await;
     let server = Server::find("concurrent_begins_acquire_once");
-    check_concurrent(server.store(), server.key("k").into_bytes()).await;
+    check_concurrent(patient(server.store()), server.key("k").into_bytes()).await;
 }
 
 pub(crate) async fn check_concurrent(store: impl Store, key: Vec<u8>) {

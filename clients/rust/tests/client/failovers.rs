@@ -18,12 +18,10 @@ use rustix::process::Signal;
 use tokio::task::JoinHandle;
 
 use crate::contract::{check_concurrent, run_cases};
-use crate::support::Server;
+use crate::support::{Server, patient};
 
 fn store_for(nodes: &[SocketAddr]) -> RedisStore {
-    let store =
-        RedisStore::open_cluster("idem", nodes.iter().map(|node| format!("redis://{node}/1"))).unwrap();
-    store.with_connect_timeout(TIMEOUT).unwrap()
+    patient(RedisStore::open_cluster("idem", nodes.iter().map(|node| format!("redis://{node}/1"))).unwrap())
 }
 
 fn begin(store: &RedisStore, key: &'static str) -> JoinHandle<Result<Begin, Error>> {

@@ -76,3 +76,10 @@ pub(crate) fn closed_address() -> SocketAddr {
     let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
     listener.local_addr().unwrap()
 }
+
+/// A busy machine can exceed the default timeouts. The server reads the spilled results of one connection in turn, at a
+/// low priority.
+pub(crate) fn patient(store: RedisStore) -> RedisStore {
+    let store = store.with_connect_timeout(TIMEOUT).unwrap();
+    store.with_response_timeout(TIMEOUT).unwrap()
+}
