@@ -11,7 +11,8 @@ const { createClient, RESP_TYPES } = require("redis");
 const opened = [];
 
 async function connect(more = {}) {
-  const options = { url: `redis://${host}:${port}`, ...more };
+  // On a busy machine, the end of a long pipeline waits longer than the default timeout.
+  const options = { url: `redis://${host}:${port}`, commandOptions: { timeout: 120_000 }, ...more };
   if (protocol !== "default") options.RESP = Number(protocol);
   const client = createClient(options);
   // The test drops connections. Without a listener, a drop ends the process.

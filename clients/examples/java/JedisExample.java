@@ -7,7 +7,7 @@ import redis.clients.jedis.exceptions.*;
 
 /** Charges each order once, with Jedis. ../README.md describes the input and the environment. */
 public class JedisExample {
-    static final Duration RETENTION = Duration.ofDays(1), HOLD = Duration.ofMinutes(1), RETRY_FOR = Duration.ofSeconds(15);
+    static final Duration RETENTION = Duration.ofDays(1), HOLD = Duration.ofMinutes(1), RETRY_FOR = Duration.ofSeconds(50);
     static final String TEMPORARY = "(READONLY|NOREPLICAS|MISCONF|LOADING|CLUSTERDOWN) .*";
     static final UnifiedJedis SERVER = connect(System.getenv());
 

@@ -11,7 +11,7 @@ import java.util.concurrent.*;
 
 /** Charges each order once, with Lettuce. ../README.md describes the input and the environment. */
 public class LettuceExample {
-    static final Duration RETENTION = Duration.ofDays(1), HOLD = Duration.ofMinutes(1), RETRY_FOR = Duration.ofSeconds(15);
+    static final Duration RETENTION = Duration.ofDays(1), HOLD = Duration.ofMinutes(1), RETRY_FOR = Duration.ofSeconds(50);
     static final String TEMPORARY = "(READONLY|NOREPLICAS|MISCONF|LOADING|CLUSTERDOWN) .*";
     static final boolean IS_SHARDED = System.getenv("IDEMD_SHARDS") != null;
     static final RedisClient CLIENT = RedisClient.create();

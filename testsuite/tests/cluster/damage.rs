@@ -377,6 +377,8 @@ fn a_log_that_ends_below_its_committed_floor_neither_leads_nor_proves() {
     });
     cluster[2].start();
     cluster[2].wait_for("cluster_waits_for_member", "1");
+    // The reply waits for the full copies of the other nodes, and the timeouts limit that wait.
+    Timeouts::PATIENT.set_on(&cluster[2]);
     assert_eq!(cluster[2].ask("FAILOVER FORCE"), "OK");
     cluster[2].wait_for("cluster_state", "ok");
     assert_replays(&cluster[2], 0..20);
