@@ -1,0 +1,182 @@
+package idemd
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+)
+
+// claim is one owner token for a record.
+type claim struct {
+	*record
+	fingerprint string // The record's fingerprint can change during a migration.
+	owner       string
+	start       time.Time // The local hold starts before the server's hold.
+	deadline    time.Time // The local deadline ends after the server's deadline.
+	begins      int
+	unanswered  bool // A BEGIN with this token may still arrive.
+	fence       int64
+}
+
+type beginReply struct {
+	state     string
+	grant     *claim  // for "acquired"
+	result    string  // for "completed"
+	abandoned Attempt // for "abandoned"
+}
+
+func (r *record) newClaim(owner string) *claim {
+	return &claim{record: r, fingerprint: r.fingerprint, owner: owner, deadline: time.Now().Add(r.retention)}
+}
+
+// newOwner returns a random token. idemctl needs its marks to resolve the record correctly.
+func (r *record) newOwner() string {
+	owner := rand.Text()
+	if r.resumable {
+		owner = "resumable-" + owner
+	}
+	if r.encryption != nil {
+		owner = r.encryption.mark + owner
+	}
+	return owner
+}
+
+func (c *claim) command(action string, args ...string) command {
+	words := append(make([]string, 0, 10), "IDEM", c.key, action, c.fingerprint, c.owner)
+	return command{words: append(words, args...)}
+}
+
+// begin repeats BEGIN while the record is pending and the caller wants to wait.
+func (r *record) begin(ctx context.Context) (beginReply, *Error) {
+	waitEnd := time.Now().Add(r.wait)
+	for pauses := 0; ; pauses++ {
+		reply, err := r.ask(ctx)
+		if err != nil {
+			return reply, fail(ErrStore, err)
+		}
+		if reply.state != "pending" || !time.Now().Before(waitEnd) {
+			return reply, nil
+		}
+		sleep(ctx, min(backoff(pauses), time.Until(waitEnd)))
+	}
+}
+
+func (r *record) ask(ctx context.Context) (beginReply, error) {
+	unsettled, err := r.settler.admit(r.key)
+	if err != nil {
+		return beginReply{}, err
+	}
+	retryEnd := time.Now().Add(r.retryFor)
+	reply, err := r.beginWithNewToken(ctx, retryEnd)
+	if err != nil || len(unsettled) == 0 || reply.state == "acquired" || reply.state == "completed" {
+		return reply, err
+	}
+	// An unsettled command of this executor may block the key. No resolver may overrule that command.
+	for _, job := range unsettled {
+		if _, err := r.settler.try(ctx, job); err != nil {
+			if reply.state == "abandoned" {
+				reply.state = "pending"
+			}
+			return reply, nil
+		}
+	}
+	return r.beginWithNewToken(ctx, retryEnd)
+}
+
+func (r *record) beginWithNewToken(ctx context.Context, retryEnd time.Time) (beginReply, error) {
+	for {
+		c := r.newClaim(r.newOwner())
+		reply, err := c.beginUntilAnswered(ctx, retryEnd)
+		c.deadline = time.Now().Add(r.retention)
+		if reply.grant != nil && time.Since(c.start) < r.usableHold() {
+			return reply, nil
+		}
+		if reply.grant == nil && reply.abandoned.Owner != c.owner {
+			if c.unanswered {
+				r.settler.start(c.abortJob(), errNotTried)
+			}
+			return reply, err
+		}
+		// The hold has ended, so another worker may already have resolved the record.
+		if answered := c.abort(); !answered || c.begins == 1 || time.Now().After(retryEnd) {
+			return beginReply{}, errors.New("the reply to BEGIN arrived after the hold had ended")
+		}
+	}
+}
+
+func (c *claim) beginUntilAnswered(ctx context.Context, retryEnd time.Time) (beginReply, error) {
+	begin := c.command("BEGIN", milliseconds(c.retention), "HOLD", milliseconds(c.hold))
+	if c.retryFor > 0 {
+		begin.words = append(begin.words, "RETRYABLE")
+	}
+	if c.wantsFence {
+		begin.words = append(begin.words, "FENCE")
+	}
+	if err := c.cancelled(ctx); err != nil {
+		return beginReply{}, err
+	}
+	for {
+		if !c.unanswered {
+			c.start = time.Now()
+		}
+		c.begins++
+		raw, err := c.settler.store.send(ctx, begin)
+		if err == nil {
+			return c.parseBegin(raw)
+		}
+		c.unanswered = c.unanswered || mayHaveRun(err)
+		if !allowsBeginAgain(err) || !time.Now().Before(retryEnd) {
+			return beginReply{}, err
+		}
+		sleep(ctx, min(backoff(c.begins-1), time.Until(retryEnd)))
+		if reason := c.cancelled(ctx); reason != nil {
+			return beginReply{}, fmt.Errorf("%w; the last error was: %w", reason, err)
+		}
+	}
+}
+
+func (c *claim) parseBegin(raw any) (beginReply, error) {
+	reply := beginReply{state: item[string](raw, 0)}
+	length := 1
+	var err error
+	switch reply.state {
+	case "pending", "conflict":
+	case "completed":
+		length, reply.result = 2, item[string](raw, 1)
+	case "acquired":
+		reply.grant = c
+		if c.wantsFence {
+			length = 2
+			c.fence, err = strconv.ParseInt(item[string](raw, 1), 10, 64)
+		}
+	case "abandoned":
+		var since int64
+		since, err = strconv.ParseInt(item[string](raw, 2), 10, 64)
+		length = 3
+		reply.abandoned = Attempt{Key: c.callKey, Step: c.step, Owner: item[string](raw, 1), Since: time.UnixMilli(since), prefix: c.prefix}
+	default:
+		err = errUnexpectedReply
+	}
+	if items, _ := raw.([]any); err != nil || len(items) != length {
+		c.unanswered = true
+		return beginReply{}, errUnexpectedReply
+	}
+	return reply, nil
+}
+
+func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+
+// backoff grows from 10 to 250 ms.
+func backoff(pauses int) time.Duration {
+	return min(10*time.Millisecond<<min(pauses, 5), 250*time.Millisecond)
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}

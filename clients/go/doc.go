@@ -1,0 +1,22 @@
+// Package idemd runs work once per key, with an idemd server.
+//
+// Open a [Store], create an [Executor] with [New], and pass the work to [Run].
+// The first call with a key runs the work and stores its value. Later calls return that value.
+//
+// The hold is how long the work may take. The retention is how long the server keeps the record.
+// The fingerprint covers every field that affects the work; [Digest] computes one.
+//
+// # Contexts
+//
+// The work runs on the caller's goroutine. Its context ends with the caller's context, or with the cause [ErrHoldLost].
+// A value that the work returns is stored in both cases.
+// A call that is cancelled before its work starts frees the key.
+//
+// # Failures
+//
+// Failed work may have taken effect, so its record stays pending. A panic propagates, and has the same result.
+// After the hold, the record is abandoned, and a [Resolver] or an operator decides about it.
+// Work that certainly had no effect returns [NoEffect] to free the key.
+//
+// Calls and constructors fail with an [*Error]. Stores and executors are safe for concurrent use.
+package idemd

@@ -1,0 +1,159 @@
+package idemd
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"strings"
+	"time"
+)
+
+// NoFingerprint says that the key alone identifies the work. A call with other arguments then gets the first result.
+const NoFingerprint = "-"
+
+const (
+	tokenBytesMax  = 128
+	resultBytesMax = 4 << 20
+	keyBytesMax    = 16<<20 - len("#") - nameBytesMax
+)
+
+// Executor has the settings for calls, and repeats commands whose reply was lost. Create one for each kind of work.
+type Executor struct {
+	prefix   string
+	defaults settings
+	settler  *settler
+}
+
+// New returns an executor whose keys begin with prefix, such as "charge:". It opens no connection.
+//
+// Give each kind of work its own prefix, so that a refund never replays a charge.
+// An empty prefix or a wrong option is [ErrInvalid].
+func New(store Store, prefix string, options ...Option) (*Executor, error) {
+	if store == nil || reflect.ValueOf(store).IsZero() {
+		return nil, invalid("the store is nil")
+	}
+	if prefix == "" {
+		return nil, invalid("the prefix is empty; pass a prefix that only this kind of work uses")
+	}
+	s := settings{hold: time.Minute, retention: day, maxRetention: week, settleFor: 30 * time.Second, codec: jsonCodec{}}
+	if store.hasFailover() {
+		s.retryFor = 15 * time.Second
+	}
+	for _, option := range options {
+		option.apply(&s)
+	}
+	checked := s
+	if err := checked.check(); err != nil {
+		return nil, err
+	}
+	s.hasHold = false
+	return &Executor{prefix: prefix, defaults: s, settler: newSettler(store, s.logger)}, nil
+}
+
+// Idle waits until no call runs and no command needs a repeat. It returns ctx.Err() if ctx ends first.
+func (e *Executor) Idle(ctx context.Context) error { return e.settler.idle(ctx) }
+
+// Close rejects new calls with [ErrStore], and waits like [Executor.Idle] for the time of [WithSettleFor].
+// It then stops the executor's goroutines. An error means that keys may stay pending.
+//
+// Close the store afterwards.
+func (e *Executor) Close() error { return e.settler.close(e.defaults.settleFor) }
+
+// Run returns the value of work, which runs in this call or ran in an earlier call with this key.
+// Every other outcome is an [*Error], so a consumer can acknowledge its message if the error is nil.
+//
+// The key must not be empty. The fingerprint has 1 to 128 bytes: pass a [Digest] or [NoFingerprint].
+// The value passes through the [Codec], and may have 4 MiB when it is encoded.
+func Run[T any](ctx context.Context, e *Executor, key, fingerprint string, work func(context.Context) (T, error), options ...CallOption) (T, error) {
+	return valueOf(Execute(ctx, e, key, fingerprint, work, options...))
+}
+
+// Execute is like [Run], but returns an [Outcome]. A nil error does not mean that the work has run.
+func Execute[T any](ctx context.Context, e *Executor, key, fingerprint string, work func(context.Context) (T, error), options ...CallOption) (Outcome[T], error) {
+	return call(ctx, e, &record{callKey: key, fingerprint: fingerprint}, work, options)
+}
+
+// RunOperation is like [Run], and passes an [Operation] to the work. The prefix and the key must not contain '#'.
+func RunOperation[T any](ctx context.Context, e *Executor, key, fingerprint string, work func(context.Context, Operation) (T, error), options ...CallOption) (T, error) {
+	return valueOf(ExecuteOperation(ctx, e, key, fingerprint, work, options...))
+}
+
+// ExecuteOperation is like [RunOperation], but returns an [Outcome]. A nil error does not mean that the work has run.
+func ExecuteOperation[T any](ctx context.Context, e *Executor, key, fingerprint string, work func(context.Context, Operation) (T, error), options ...CallOption) (Outcome[T], error) {
+	if work == nil {
+		return nil, invalid("the work is nil")
+	}
+	return call(ctx, e, &record{callKey: key, fingerprint: fingerprint, wantsFence: true}, func(ctx context.Context) (T, error) {
+		return work(ctx, Operation{Key: key, Fence: scopeOf(ctx).root.fence, prefix: e.prefix})
+	}, options)
+}
+
+func call[T any](ctx context.Context, e *Executor, r *record, work func(context.Context) (T, error), options []CallOption) (Outcome[T], error) {
+	r.settings, r.settler, r.prefix, r.key = e.defaults, e.settler, e.prefix, e.prefix+r.callKey
+	for _, option := range options {
+		option(&r.settings)
+	}
+	outcome, err := traced(ctx, r.tracer, "idem_execute_once", func(ctx context.Context) (Outcome[T], *Error) {
+		if err := r.checkCall(); err != nil {
+			return nil, err
+		}
+		if !e.settler.enter(scopeOf(ctx) != nil) {
+			return nil, fail(ErrStore, errors.New("the executor is closed"))
+		}
+		defer e.settler.leave()
+		if r.resumable {
+			r.resolver = Resolver[T](runAgain[T])
+		}
+		if err := r.protect(ctx); err != nil {
+			return nil, err
+		}
+		return execute(ctx, r, work)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return outcome, nil
+}
+
+func (r *record) checkCall() *Error {
+	switch {
+	case r.callKey == "" || len(r.key) > keyBytesMax:
+		return invalid("the key has %d bytes, expected 1 to %d", len(r.callKey), keyBytesMax-len(r.prefix))
+	case r.fingerprint == "" || len(r.fingerprint) > tokenBytesMax:
+		return invalid("the fingerprint has %d bytes, expected 1 to 128; pass a Digest or NoFingerprint", len(r.fingerprint))
+	case r.resumable && !r.wantsFence:
+		return invalid("WithResumable needs work with steps; call RunOperation or ExecuteOperation")
+	case r.wantsFence && strings.Contains(r.key, "#"):
+		return fail(ErrInvalid, errSeparator)
+	}
+	return r.check()
+}
+
+func valueOf[T any](outcome Outcome[T], err error) (zero T, _ error) {
+	if err != nil {
+		return zero, err
+	}
+	value, failure := outcome.result()
+	if failure != nil {
+		return zero, failure
+	}
+	return value, nil
+}
+
+func traced[T any](ctx context.Context, tracer Tracer, span string, run func(context.Context) (Outcome[T], *Error)) (outcome Outcome[T], err *Error) {
+	if tracer == nil {
+		return run(ctx)
+	}
+	ctx, end := tracer(ctx, span)
+	defer func() {
+		switch {
+		case err != nil:
+			end(string(err.Kind), true)
+		case outcome != nil:
+			end(outcome.String(), false)
+		default: // a panic or runtime.Goexit
+			end(string(ErrWork), true)
+		}
+	}()
+	return run(ctx)
+}

@@ -1,0 +1,198 @@
+package idemd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// MemoryStore is a [Store] for tests. It keeps records in the process, and only [MemoryStore.Advance] moves its clock.
+// The zero value is an empty store.
+type MemoryStore struct {
+	// MaxRetention stands for the server's idem-max-ttl-ms. Zero means 7 days. Set it before the first call.
+	MaxRetention time.Duration
+
+	mu      sync.Mutex
+	now     int64 // All times are Unix milliseconds.
+	records map[string]*memoryRecord
+}
+
+type memoryRecord struct {
+	fingerprint, owner, result string
+	completed                  bool
+	deadline, holdUntil        int64 // holdUntil is 0 without a hold.
+}
+
+// Advance moves the clock by the whole milliseconds of d, which ends holds and retentions. It panics if d is negative.
+// The context of running work follows the real clock, as with a paused worker.
+func (m *MemoryStore) Advance(d time.Duration) {
+	if d < 0 {
+		panic("idemd: Advance needs a duration of 0 or more")
+	}
+	m.lock()
+	defer m.mu.Unlock()
+	m.now += d.Milliseconds()
+	maps.DeleteFunc(m.records, func(_ string, r *memoryRecord) bool { return m.now >= r.deadline })
+}
+
+func (m *MemoryStore) lock() {
+	m.mu.Lock()
+	if m.records == nil {
+		m.now, m.records = time.Now().UnixMilli(), map[string]*memoryRecord{}
+	}
+}
+
+func (m *MemoryStore) hasFailover() bool { return false }
+
+func (m *MemoryStore) send(_ context.Context, c command) (any, error) {
+	m.lock()
+	defer m.mu.Unlock()
+	reply, err := m.run(c.words)
+	switch {
+	case err != nil:
+		return nil, &storeError{address: "memory", code: "ERR", sent: true, cause: fmt.Errorf("ERR %w", err)}
+	case reply == true:
+		return int64(1), nil
+	case reply == false:
+		return int64(0), nil
+	}
+	return reply, nil
+}
+
+var (
+	// The least and the most words of each command.
+	arities  = map[string][2]int{"BEGIN": {6, 10}, "COMPLETE": {6, 6}, "ABORT": {5, 5}, "EXTEND": {7, 7}, "INSPECT": {3, 3}}
+	errArity = errors.New("wrong number of arguments for IDEM")
+)
+
+func (m *MemoryStore) run(words []string) (any, error) {
+	if len(words) < 3 {
+		return nil, errArity
+	}
+	key, action := words[1], strings.ToUpper(words[2])
+	r := m.records[key]
+	switch arity, ok := arities[action]; {
+	case !ok:
+		return nil, errors.New("unknown action; expected BEGIN, COMPLETE, ABORT, EXTEND or INSPECT")
+	case len(words) < arity[0] || len(words) > arity[1]:
+		return nil, errArity
+	case action == "INSPECT":
+		return m.inspect(r), nil
+	}
+	fingerprint, owner, args := words[3], words[4], words[5:]
+	if min(len(fingerprint), len(owner)) < 1 || max(len(fingerprint), len(owner)) > tokenBytesMax {
+		return nil, errors.New("fingerprint and owner must have 1 to 128 bytes")
+	}
+	isOwn := r != nil && r.fingerprint == fingerprint && r.owner == owner
+	isPending := isOwn && !r.completed
+	switch action {
+	case "BEGIN":
+		return m.begin(key, fingerprint, owner, args)
+	case "EXTEND":
+		return m.extend(r, isPending, strings.ToLower(args[0]), args[1])
+	case "ABORT":
+		if isPending {
+			delete(m.records, key)
+		}
+		return isPending, nil
+	}
+	if len(args[0]) > resultBytesMax {
+		return nil, fmt.Errorf("result must have at most %d bytes", resultBytesMax)
+	}
+	if isPending {
+		r.completed, r.result, r.holdUntil = true, args[0], 0
+	}
+	return isOwn && r.result == args[0], nil
+}
+
+func (m *MemoryStore) begin(key, fingerprint, owner string, args []string) (any, error) {
+	ttl, err := parseTime("ttl_ms", args[0], m.ttlMax())
+	var holdUntil int64
+	has := map[string]bool{}
+	for i := 1; i < len(args) && err == nil; i++ {
+		option := strings.ToUpper(args[i])
+		switch {
+		case has[option] || option != "HOLD" && option != "RETRYABLE" && option != "FENCE":
+			err = errors.New("syntax error; expected HOLD hold_ms, RETRYABLE or FENCE, each once")
+		case option == "HOLD" && i+1 == len(args):
+			err = errArity
+		case option == "HOLD":
+			i++
+			holdUntil, err = parseTime("hold_ms", args[i], ttl)
+			holdUntil += m.now
+		}
+		has[option] = true
+	}
+	switch r := m.records[key]; {
+	case err != nil:
+		return nil, err
+	case r == nil:
+		m.records[key] = &memoryRecord{fingerprint: fingerprint, owner: owner, deadline: m.now + ttl, holdUntil: holdUntil}
+	case r.fingerprint != fingerprint:
+		return []any{"conflict"}, nil
+	case r.completed:
+		return []any{"completed", r.result}, nil
+	case m.isAbandoned(r) && has["HOLD"]:
+		return []any{"abandoned", r.owner, strconv.FormatInt(r.holdUntil, 10)}, nil
+	case m.isAbandoned(r) || !has["RETRYABLE"] || r.owner != owner:
+		return []any{"pending"}, nil
+	}
+	if has["FENCE"] {
+		return []any{"acquired", strconv.FormatInt(m.now, 10)}, nil
+	}
+	return []any{"acquired"}, nil
+}
+
+func (m *MemoryStore) extend(r *memoryRecord, isPending bool, kind, word string) (bool, error) {
+	if kind != "hold" && kind != "ttl" {
+		return false, errors.New("syntax error; expected HOLD hold_ms or TTL ttl_ms")
+	}
+	ms, err := parseTime(kind+"_ms", word, m.ttlMax())
+	switch end := m.now + ms; {
+	case err != nil || !isPending:
+		return false, err
+	case kind == "ttl":
+		r.deadline = max(r.deadline, end)
+	case m.isAbandoned(r) || end > r.deadline:
+		return false, nil
+	case r.holdUntil != 0:
+		r.holdUntil = max(r.holdUntil, end)
+	}
+	return true, nil
+}
+
+func (m *MemoryStore) inspect(r *memoryRecord) any {
+	if r == nil {
+		return nil
+	}
+	state := "pending"
+	if r.completed {
+		state = "completed"
+	}
+	fields := []any{"state", state, "fingerprint", r.fingerprint, "owner", r.owner,
+		"deadline_ms", r.deadline, "ttl_ms", r.deadline - m.now, "result_bytes", int64(len(r.result))}
+	if r.holdUntil != 0 {
+		fields = append(fields, "hold_until_ms", r.holdUntil)
+	}
+	return fields
+}
+
+func (m *MemoryStore) isAbandoned(r *memoryRecord) bool {
+	return r.holdUntil != 0 && m.now >= r.holdUntil
+}
+
+func (m *MemoryStore) ttlMax() int64 { return cmp.Or(m.MaxRetention, week).Milliseconds() }
+
+func parseTime(name, word string, most int64) (int64, error) {
+	ms, _ := strconv.ParseInt(word, 10, 64)
+	if ms < 1 || ms > most || strconv.FormatInt(ms, 10) != word {
+		return 0, fmt.Errorf("value is not an integer or out of range: %s is 1 to %d", name, most)
+	}
+	return ms, nil
+}

@@ -1,0 +1,145 @@
+package idemd
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+)
+
+const (
+	day          = 24 * time.Hour
+	week         = 7 * day
+	retentionMax = 90 * day
+)
+
+// Option configures an [Executor]. Each duration must be a whole number of milliseconds.
+type Option interface{ apply(*settings) }
+
+// CallOption configures one call. As an [Option] of [New], it sets the default for all calls.
+type CallOption func(*settings)
+
+type executorOption func(*settings)
+
+func (o CallOption) apply(s *settings)     { o(s) }
+func (o executorOption) apply(s *settings) { o(s) }
+
+type settings struct {
+	hold, retention, maxRetention, renewFor time.Duration
+	retryFor, wait, settleFor               time.Duration
+	abortOnError, resumable, allowPlaintext bool
+	hasHold, hasRing                        bool
+	resolver                                any // a Resolver[T]
+	codec                                   Codec
+	ring                                    KeyRing
+	logger                                  *slog.Logger
+	tracer                                  Tracer
+}
+
+// WithHold sets how long the work may take: 1 ms up to the retention.
+// The default is one minute, or the retention if that is shorter.
+func WithHold(d time.Duration) CallOption {
+	return func(s *settings) { s.hold, s.hasHold = d, true }
+}
+
+// WithRetention sets how long the server keeps a record: 1 ms up to [WithMaxRetention]. The default is 24 hours.
+// A retry after the retention runs the work again.
+func WithRetention(d time.Duration) CallOption { return func(s *settings) { s.retention = d } }
+
+// WithRenewFor renews the hold until the work has run for d. The sum of d and the hold is at most the retention.
+// The default, 0, turns renewal off.
+func WithRenewFor(d time.Duration) CallOption { return func(s *settings) { s.renewFor = d } }
+
+// WithWait sets how long a duplicate waits for the result of a pending attempt: 0 to 90 days. The default is 0.
+func WithWait(d time.Duration) CallOption { return func(s *settings) { s.wait = d } }
+
+// WithAbortOnError frees the key after any error or panic of the work, unless the hold is lost.
+// Use it only if failed work never has an effect, even when it is cancelled. Otherwise use [NoEffect].
+func WithAbortOnError() CallOption { return func(s *settings) { s.abortOnError = true } }
+
+// WithResumable promises that all effects of the work are in steps. A call then takes over an abandoned operation.
+// It needs [RunOperation] or [ExecuteOperation], and excludes [WithAbortOnError] and [WithResolver].
+func WithResumable() CallOption { return func(s *settings) { s.resumable = true } }
+
+// WithResolver decides about abandoned calls, but not about their steps. A call with another T fails with [ErrInvalid].
+func WithResolver[T any](resolver Resolver[T]) CallOption {
+	return func(s *settings) { s.resolver = resolver }
+}
+
+// WithCodec replaces the default [Codec] for a call and its steps.
+func WithCodec(codec Codec) CallOption { return func(s *settings) { s.codec = codec } }
+
+// WithMaxRetention sets the limit for retentions: 1 ms to 90 days. The default is 7 days.
+// The server's idem-max-ttl-ms must allow the retention too.
+func WithMaxRetention(d time.Duration) Option {
+	return executorOption(func(s *settings) { s.maxRetention = d })
+}
+
+// WithRetryFor sets how long a call repeats BEGIN during an outage: 0 to 90 days.
+// The default is 15 s for a cluster or shards, and otherwise 0.
+func WithRetryFor(d time.Duration) Option {
+	return executorOption(func(s *settings) { s.retryFor = d })
+}
+
+// WithSettleFor sets how long a call waits for COMPLETE before [ErrUnsettled]: 1 ms to 7 days. The default is 30 s.
+// It also limits a resolver, the key ring and [Executor.Close].
+func WithSettleFor(d time.Duration) Option {
+	return executorOption(func(s *settings) { s.settleFor = d })
+}
+
+// WithKeyRing encrypts results and hides fingerprints. Keys stay readable. The ring must not be nil.
+func WithKeyRing(ring KeyRing) Option {
+	return executorOption(func(s *settings) { s.ring, s.hasRing = ring, true })
+}
+
+// WithAllowPlaintext accepts records from before [WithKeyRing]. Remove it one retention after the migration.
+func WithAllowPlaintext() Option {
+	return executorOption(func(s *settings) { s.allowPlaintext = true })
+}
+
+// WithLogger sets the logger for background failures, such as a dropped result. The default is [slog.Default].
+func WithLogger(logger *slog.Logger) Option {
+	return executorOption(func(s *settings) { s.logger = logger })
+}
+
+// WithTracer reports each call and step to tracer. The package idemotel has a tracer for OpenTelemetry.
+func WithTracer(tracer Tracer) Option {
+	return executorOption(func(s *settings) { s.tracer = tracer })
+}
+
+// Tracer starts the span "idem_execute_once" or "idem_step". The executor calls end once, also after a panic.
+// The outcome is the name of an [Outcome], or a [Kind] if failed is true.
+type Tracer func(ctx context.Context, span string) (_ context.Context, end func(outcome string, failed bool))
+
+// check also shortens an inherited hold to the retention.
+func (s *settings) check() *Error {
+	if !s.hasHold {
+		s.hold = min(s.hold, s.retention)
+	}
+	switch {
+	case s.codec == nil:
+		return invalid("WithCodec needs a codec, not nil")
+	case s.hasRing && (s.ring == nil || len(s.ring.FingerprintSecret()) != secretBytes):
+		return invalid("WithKeyRing needs a ring with a fingerprint secret of 32 bytes")
+	case s.allowPlaintext && !s.hasRing:
+		return invalid("WithAllowPlaintext needs WithKeyRing")
+	case s.resumable && (s.abortOnError || s.resolver != nil):
+		return invalid("WithResumable excludes WithAbortOnError and WithResolver; give the steps their own resolvers")
+	}
+	return cmp.Or(
+		checkRange("WithMaxRetention", s.maxRetention, time.Millisecond, retentionMax, ""),
+		checkRange("WithRetention", s.retention, time.Millisecond, s.maxRetention, "; WithMaxRetention sets that limit"),
+		checkRange("WithHold", s.hold, time.Millisecond, s.retention, ", the retention"),
+		checkRange("WithRenewFor", s.renewFor, 0, s.retention-s.hold, "; the renewal and the hold must fit the retention"),
+		checkRange("WithRetryFor", s.retryFor, 0, retentionMax, ""),
+		checkRange("WithWait", s.wait, 0, retentionMax, ""),
+		checkRange("WithSettleFor", s.settleFor, time.Millisecond, week, ""),
+	)
+}
+
+func checkRange(option string, d, least, most time.Duration, note string) *Error {
+	if d < least || d > most || d%time.Millisecond != 0 {
+		return invalid("%s is %v, expected whole milliseconds from %v to %v%s", option, d, least, most, note)
+	}
+	return nil
+}

@@ -1,0 +1,89 @@
+package idemd
+
+import (
+	"context"
+	"time"
+)
+
+// Outcome is one of [Executed], [Replayed], [Pending], [Abandoned] and [Conflict]. Use a type switch.
+type Outcome[T any] interface {
+	// String names the outcome. It omits the value.
+	String() string
+	result() (T, *Error)
+}
+
+// Executed means that the work ran in this call.
+type Executed[T any] struct {
+	Value  T    // Value has passed through the codec, so it equals the value of a replay.
+	Stored bool // Stored is false if the record had expired, or was deleted or resolved.
+}
+
+// Replayed means that the work ran before.
+type Replayed[T any] struct {
+	Value T // Value is the stored value.
+}
+
+// Pending means that another attempt is running, or has failed and still has its hold.
+type Pending[T any] struct{}
+
+// Abandoned means that the hold of an attempt has ended without a result.
+type Abandoned[T any] struct{ Attempt }
+
+// Conflict means that the key was used with another fingerprint.
+type Conflict[T any] struct{}
+
+// String returns "executed".
+func (Executed[T]) String() string { return "executed" }
+
+// String returns "replayed".
+func (Replayed[T]) String() string { return "replayed" }
+
+// String returns "pending".
+func (Pending[T]) String() string { return "pending" }
+
+// String returns "abandoned".
+func (Abandoned[T]) String() string { return "abandoned" }
+
+// String returns "conflict".
+func (Conflict[T]) String() string { return "conflict" }
+
+func (o Executed[T]) result() (T, *Error)       { return o.Value, nil }
+func (o Replayed[T]) result() (T, *Error)       { return o.Value, nil }
+func (Pending[T]) result() (zero T, _ *Error)   { return zero, fail(ErrPending, nil) }
+func (Abandoned[T]) result() (zero T, _ *Error) { return zero, fail(ErrAbandoned, nil) }
+func (Conflict[T]) result() (zero T, _ *Error)  { return zero, fail(ErrConflict, nil) }
+
+// Attempt describes an abandoned attempt.
+type Attempt struct {
+	Key   string    // Key is the key of the call, without the prefix.
+	Step  string    // Step is the name of the step, or empty.
+	Owner string    // Owner is the attempt's token.
+	Since time.Time // Since is the end of the hold, on the server's clock.
+
+	prefix string
+}
+
+// Derive returns the result of the attempt's [Operation.Derive].
+func (a Attempt) Derive(name string) (string, error) { return derive(a.prefix+a.Key, name) }
+
+// Resolver finds out whether an abandoned attempt took effect. Its value counts only with [Completed].
+//
+// Its context ends after the time of [WithSettleFor]. After an error, the call fails with [ErrAbandoned] and wraps that error.
+type Resolver[T any] func(ctx context.Context, abandoned Attempt) (T, Resolution, error)
+
+// Resolution is the decision of a [Resolver].
+type Resolution int
+
+const (
+	// Unknown leaves the record abandoned.
+	Unknown Resolution = iota
+	// Completed stores the resolver's value as the result.
+	Completed
+	// RunAgain aborts the attempt and runs the work. ABORT does not stop the old worker.
+	// Choose RunAgain only if that worker can no longer act, or if the provider deduplicates.
+	RunAgain
+)
+
+func runAgain[T any](context.Context, Attempt) (zero T, _ Resolution, _ error) {
+	return zero, RunAgain, nil
+}

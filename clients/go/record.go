@@ -1,0 +1,194 @@
+package idemd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+)
+
+// record describes the IDEM record of a call or a step. This file takes it from BEGIN to COMPLETE.
+type record struct {
+	settings
+	settler          *settler
+	prefix, callKey  string
+	key, fingerprint string // as the server stores them
+	otherFingerprint string // During a migration, BEGIN tries this fingerprint after a conflict.
+	encryption       *encryptionKey
+	wantsFence       bool
+
+	// Only a step has these fields.
+	step   string
+	parent *scope
+}
+
+func execute[T any](ctx context.Context, r *record, work func(context.Context) (T, error)) (Outcome[T], *Error) {
+	resolver, _ := r.resolver.(Resolver[T])
+	if r.resolver != nil && resolver == nil {
+		return nil, invalid("the resolver is nil or has another type than %T", resolver)
+	}
+	if work == nil {
+		return nil, invalid("the work is nil")
+	}
+	if _, isJSON := r.codec.(jsonCodec); isJSON {
+		if err := checkResultType(reflect.TypeFor[T]()); err != nil {
+			return nil, fail(ErrInvalid, err)
+		}
+	}
+
+	reply, err := r.begin(ctx)
+	if err == nil && reply.state == "conflict" && r.otherFingerprint != "" {
+		r.fingerprint, r.otherFingerprint = r.otherFingerprint, r.fingerprint
+		reply, err = r.begin(ctx)
+	}
+	if err == nil && reply.state == "abandoned" && resolver != nil {
+		reply, err = resolve(ctx, r, reply, resolver)
+	}
+	if err != nil {
+		return nil, err
+	}
+	switch reply.state {
+	case "acquired":
+		value, err := perform(ctx, reply.grant, work)
+		if err != nil {
+			return nil, err
+		}
+		return storeValue(reply.grant, value)
+	case "completed":
+		return replay[T](ctx, r, reply.result)
+	case "abandoned":
+		return Abandoned[T]{reply.abandoned}, nil
+	case "conflict":
+		return Conflict[T]{}, nil
+	}
+	return Pending[T]{}, nil
+}
+
+func resolve[T any](ctx context.Context, r *record, reply beginReply, resolver Resolver[T]) (beginReply, *Error) {
+	limited, cancel := context.WithTimeout(ctx, r.settleFor)
+	defer cancel()
+	value, resolution, err := resolver(limited, reply.abandoned)
+	if err != nil {
+		return reply, fail(ErrAbandoned, fmt.Errorf("the resolver failed: %w", err))
+	}
+	old := r.newClaim(reply.abandoned.Owner)
+	switch resolution {
+	case RunAgain:
+		old.abort()
+	case Completed:
+		result, _, err := encode(r, value)
+		if err != nil {
+			return reply, fail(ErrAbandoned, fmt.Errorf("the resolver's value cannot be stored: %w", err))
+		}
+		stored, err := old.complete(result)
+		if err != nil {
+			return reply, fail(ErrStore, err)
+		}
+		if stored {
+			return beginReply{state: "completed", result: result}, nil
+		}
+	default:
+		return reply, nil
+	}
+	return r.begin(ctx)
+}
+
+// perform runs the work under its hold, and sends ABORT where that is safe.
+func perform[T any](ctx context.Context, c *claim, work func(context.Context) (T, error)) (value T, failure *Error) {
+	scope := c.parent
+	if scope == nil {
+		var cancel context.CancelCauseFunc
+		ctx, cancel = context.WithCancelCause(ctx)
+		defer cancel(nil)
+		scope = newScope(c, cancel)
+	}
+	ctx = &workContext{ctx, scope}
+	hold := scope.startHold(c)
+	if err := c.cancelled(ctx); err != nil {
+		hold.end()
+		c.abort()
+		return value, fail(ErrStore, err)
+	}
+
+	// The deferred function also runs after a panic or runtime.Goexit.
+	err := errDidNotReturn
+	defer func() {
+		if c.parent == nil {
+			failure = scope.finish(err)
+		}
+		loss := scope.loss()
+		hold.end()
+		switch {
+		case failure != nil || err == nil:
+		case !mayHaveEffect(err):
+			c.abort()
+			failure = fail(ErrNoEffect, err)
+		case loss != nil:
+			// A resolver may already be deciding about the record, so no ABORT follows.
+			failure = fail(ErrHoldLost, fmt.Errorf("%w; the work returned: %w", loss, err))
+		default:
+			if c.abortOnError {
+				c.abort()
+			}
+			failure = fail(ErrWork, err)
+		}
+	}()
+	value, err = work(ctx)
+	return value, nil
+}
+
+var errDidNotReturn = errors.New("the work did not return")
+
+// cancelled returns the reason why the work must not start, or nil.
+func (r *record) cancelled(ctx context.Context) error {
+	if r.parent != nil {
+		if err := r.parent.ended(); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func storeValue[T any](c *claim, original T) (Outcome[T], *Error) {
+	result, value, err := encode(c.record, original)
+	if err != nil {
+		return nil, &Error{Kind: ErrUnstorable, cause: err, value: func() any { return original }}
+	}
+	stored, err := c.complete(result)
+	if err == nil {
+		return Executed[T]{value, stored}, nil
+	}
+	failure := &Error{Kind: ErrUnsettled, cause: err, value: func() any { return value }}
+	if isFinal(err) {
+		failure.Kind = ErrUnstorable
+	}
+	return nil, failure
+}
+
+// encode also decodes the value, so that the first call returns the same value as a replay.
+func encode[T any](r *record, value T) (result string, decoded T, err error) {
+	plain, err := marshal(r.codec, value)
+	if err != nil {
+		return "", decoded, err
+	}
+	if result, err = r.encrypt(plain); err != nil {
+		return "", decoded, err
+	}
+	if len(result) > resultBytesMax {
+		return "", decoded, fmt.Errorf("the result has %d bytes, expected at most %d", len(result), resultBytesMax)
+	}
+	decoded, err = unmarshal[T](r.codec, plain)
+	return result, decoded, err
+}
+
+func replay[T any](ctx context.Context, r *record, result string) (Outcome[T], *Error) {
+	plain, failure := r.decrypt(ctx, []byte(result))
+	if failure != nil {
+		return nil, failure
+	}
+	value, err := unmarshal[T](r.codec, plain)
+	if err != nil {
+		return nil, fail(ErrUndecodable, err)
+	}
+	return Replayed[T]{value}, nil
+}

@@ -1,0 +1,209 @@
+package idemd
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"net"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// RedisStore connects to an idemd server, a cluster or shards. It opens up to 100 connections to each node, on demand.
+//
+// It accepts no go-redis client of the application, because such a client resends commands.
+type RedisStore struct {
+	seeds       []string
+	clusterName string
+	sharded     bool
+	username    string
+	password    secret
+	database    int
+	tls         *tls.Config
+	timeout     time.Duration
+
+	ctx        context.Context // It ends with Close.
+	stop       context.CancelFunc
+	goroutines sync.WaitGroup
+
+	mu         sync.Mutex
+	deployment string
+	pools      map[string]*pool // by address
+	routes     routes
+	suspects   map[string]bool // the addresses that have failed since the last search
+	search     *search         // the running search for primaries, if any
+	searchedAt time.Time
+}
+
+// StoreOption configures a [RedisStore].
+type StoreOption func(*RedisStore) *Error
+
+// WithLogin sets the user and the password, which then need no escaping. It overrides the login in the URLs.
+func WithLogin(username, password string) StoreOption {
+	return func(s *RedisStore) *Error {
+		s.username, s.password = username, newSecret(password)
+		return nil
+	}
+}
+
+// WithTLS sets the CAs and the client certificate. It needs rediss:// URLs. The default trusts the system's CAs.
+func WithTLS(config *tls.Config) StoreOption {
+	return func(s *RedisStore) *Error {
+		if config == nil || s.tls == nil {
+			return invalid("WithTLS needs a configuration and rediss:// URLs")
+		}
+		s.tls = config.Clone()
+		return nil
+	}
+}
+
+var deploymentPattern = regexp.MustCompile(`^[0-9a-f]{32}$`)
+
+// WithDeployment sets the id that each node must have: 32 lowercase hexadecimal digits, as "idemctl status" prints them.
+// Another deployment would run every operation again. By default, the store pins the first id that it sees.
+func WithDeployment(id string) StoreOption {
+	return func(s *RedisStore) *Error {
+		if !deploymentPattern.MatchString(id) {
+			return invalid("WithDeployment needs a deployment id of 32 lowercase hexadecimal digits")
+		}
+		s.deployment = id
+		return nil
+	}
+}
+
+// WithTimeout limits each command, each connect and each search for a primary: whole milliseconds from 1 ms to 7 days.
+// The default is 6 s for a server, and 2.5 s for a cluster or shards.
+func WithTimeout(d time.Duration) StoreOption {
+	return func(s *RedisStore) *Error {
+		s.timeout = d
+		return checkRange("WithTimeout", d, time.Millisecond, week, "")
+	}
+}
+
+// Open returns a store for one server. It opens no connection, so its only error is [ErrInvalid].
+//
+// The URL is redis://[user:password@]host[:port][/database], or rediss:// for TLS. The default port is 6379.
+func Open(url string, options ...StoreOption) (*RedisStore, error) {
+	return open(&RedisStore{timeout: 6 * time.Second}, []string{url}, options)
+}
+
+// By default, a cluster replaces a paused primary after 2 s.
+const failoverTimeout = 2500 * time.Millisecond
+
+// OpenCluster is like [Open], and follows the primary of the cluster with this cluster-name.
+// List every node. The URLs may differ only in host and port.
+func OpenCluster(name string, urls []string, options ...StoreOption) (*RedisStore, error) {
+	if name == "" {
+		return nil, invalid("the cluster's name is empty; pass the nodes' cluster-name")
+	}
+	return open(&RedisStore{clusterName: name, timeout: failoverTimeout}, urls, options)
+}
+
+// OpenShards is like [Open], and sends each key to the primary of its shard.
+// List several nodes. The URLs may differ only in host and port.
+func OpenShards(urls []string, options ...StoreOption) (*RedisStore, error) {
+	return open(&RedisStore{sharded: true, timeout: failoverTimeout}, urls, options)
+}
+
+func open(s *RedisStore, urls []string, options []StoreOption) (*RedisStore, error) {
+	if err := s.parseURLs(urls); err != nil {
+		return nil, err
+	}
+	for _, option := range options {
+		if err := option(s); err != nil {
+			return nil, err
+		}
+	}
+	s.pools, s.suspects = map[string]*pool{}, map[string]bool{}
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	return s, nil
+}
+
+// An unescaped /, ? or # would move a part of the password into the address.
+var urlPattern = regexp.MustCompile(`^rediss?://[^/?#]+(/\d{0,4})?$`)
+
+// parseURLs drops the errors of net/url, because they quote the password.
+func (s *RedisStore) parseURLs(urls []string) *Error {
+	if len(urls) == 0 {
+		return invalid("the list of URLs is empty")
+	}
+	var first *url.URL
+	for i, text := range urls {
+		u, err := url.Parse(text)
+		if err != nil || !urlPattern.MatchString(text) || u.Hostname() == "" {
+			return invalid("URL %d is not redis[s]://[user:password@]host[:port][/database]; percent-encode the password, or use WithLogin", i+1)
+		}
+		first = cmp.Or(first, u)
+		if u.Scheme != first.Scheme || u.User.String() != first.User.String() || u.Path != first.Path {
+			return invalid("URL %d has another scheme, login or database than URL 1", i+1)
+		}
+		s.seeds = append(s.seeds, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")))
+	}
+	password, _ := first.User.Password()
+	s.username, s.password = first.User.Username(), newSecret(password)
+	s.database, _ = strconv.Atoi(strings.TrimPrefix(first.Path, "/")) // An empty path selects 0.
+	if first.Scheme == "rediss" {
+		s.tls = &tls.Config{}
+	}
+	return nil
+}
+
+// String lists the configured addresses.
+func (s *RedisStore) String() string { return "idemd at " + strings.Join(s.seeds, ", ") }
+
+// Close stops the store's goroutines and closes its connections. A running command closes its connection when it ends.
+// Close the executors first. The error is always nil.
+func (s *RedisStore) Close() error {
+	s.mu.Lock()
+	s.stop()
+	for _, p := range s.pools {
+		p.close()
+	}
+	s.mu.Unlock()
+	s.goroutines.Wait()
+	return nil
+}
+
+func (s *RedisStore) hasFailover() bool { return s.sharded || s.clusterName != "" }
+
+func (s *RedisStore) send(ctx context.Context, c command) (any, error) {
+	if !s.hasFailover() {
+		return s.sendTo(ctx, s.seeds[0], c)
+	}
+	address, err := s.primary(ctx, c.key())
+	if err != nil {
+		return nil, err
+	}
+	const redirectsMax = 5
+	for redirects := 0; ; redirects++ {
+		reply, err := s.sendTo(ctx, address, c)
+		if !needsReconnect(err) {
+			return reply, err
+		}
+		// A cancelled command counts too. Otherwise callers with short deadlines would never leave a paused primary.
+		s.suspect(address)
+		// A node that replies MOVED has not run the command.
+		if address = movedTo(err); address == "" || !s.sharded || redirects == redirectsMax {
+			return nil, err
+		}
+	}
+}
+
+func (s *RedisStore) sendTo(ctx context.Context, address string, c command) (any, error) {
+	s.mu.Lock()
+	if s.ctx.Err() != nil {
+		s.mu.Unlock()
+		return nil, errClosed
+	}
+	p := s.pools[address]
+	if p == nil {
+		p = &pool{store: s, address: address, turns: make(chan struct{}, connectionsMax)}
+		s.pools[address] = p
+	}
+	s.mu.Unlock()
+	return p.send(ctx, c)
+}

@@ -1,0 +1,288 @@
+package idemd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	backlogJobsMax   = 1024
+	backlogBytesMax  = 64 << 20
+	jobOverheadBytes = 8 << 10 // mostly the stack of the job's goroutine
+)
+
+// settler repeats COMPLETE and ABORT until the server replies or the record expires. No caller's context reaches it.
+type settler struct {
+	store      Store
+	logger     *slog.Logger
+	ctx        context.Context // It ends with Close.
+	stop       context.CancelFunc
+	goroutines sync.WaitGroup
+
+	mu         sync.Mutex
+	jobs       map[string][]*job // by key
+	unanswered int
+	bytes      int
+	active     int           // calls and jobs
+	becameIdle chan struct{} // nil until Idle waits
+	closing    bool
+	warned     map[string]time.Time // by message
+}
+
+// job is a COMPLETE or an ABORT that needs repeats.
+type job struct {
+	command
+	deadline  time.Time
+	pauses    []time.Duration // the pauses after replies, while a late BEGIN can arrive
+	mayReturn bool            // A late BEGIN can create the record again, so the reply 1 is not final.
+
+	answered  bool
+	confirmed chan struct{} // It gets a value after a final reply 1.
+	done      chan struct{} // It is closed when reply and err are set.
+	reply     bool
+	err       error
+}
+
+func newSettler(store Store, logger *slog.Logger) *settler {
+	ctx, stop := context.WithCancel(context.Background())
+	return &settler{store: store, logger: logger, ctx: ctx, stop: stop, jobs: map[string][]*job{}, warned: map[string]time.Time{}}
+}
+
+// complete reports whether the result is stored. After settleFor it fails, and the repeats continue.
+func (c *claim) complete(result string) (bool, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), c.settleFor)
+	defer cancel()
+	complete := c.command("COMPLETE", result)
+	stored, err := sendForBool(ctx, c.settler.store, complete)
+	// A resolver has sent no BEGIN with this token, and loses no result.
+	if err == nil && !stored && c.begins > 0 {
+		c.settler.logDropped(errRecordGone)
+	}
+	if err == nil || isFinal(err) {
+		return stored, err
+	}
+	j := &job{command: complete, deadline: c.deadline}
+	c.settler.start(j, err)
+	select {
+	case <-j.done:
+		return j.reply, j.err
+	case <-ctx.Done():
+		return false, fmt.Errorf("COMPLETE did not succeed within %v: %w", c.settleFor, err)
+	}
+}
+
+// abort waits only for the first ABORT, and reports whether the server has answered it.
+func (c *claim) abort() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), c.settleFor)
+	defer cancel()
+	j := c.abortJob()
+	_, err := sendForBool(ctx, c.settler.store, j.command)
+	if err != nil || c.unanswered {
+		c.settler.start(j, err)
+	}
+	return err == nil
+}
+
+func (c *claim) abortJob() *job {
+	j := &job{command: c.command("ABORT"), deadline: c.deadline}
+	if c.unanswered {
+		j.pauses = []time.Duration{time.Second, 2 * time.Second, 7 * time.Second}
+		j.mayReturn = c.begins > 1
+	}
+	return j
+}
+
+var errRecordGone = errors.New("the record has expired, or was deleted or resolved")
+
+// start repeats j in the background. last is the error of the caller's own try, nil after a reply, or errNotTried.
+func (s *settler) start(j *job, last error) {
+	j.confirmed, j.done = make(chan struct{}, 1), make(chan struct{})
+	s.mu.Lock()
+	isOpen := s.ctx.Err() == nil
+	if isOpen {
+		s.jobs[j.key()] = append(s.jobs[j.key()], j)
+		s.active++
+		s.unanswered++
+		s.bytes += j.size()
+		s.goroutines.Go(func() {
+			defer s.leave()
+			reply, err := s.repeat(j, last)
+			s.remove(j)
+			s.finish(j, reply, err)
+		})
+	}
+	s.mu.Unlock()
+	if !isOpen {
+		s.finish(j, false, errClosed)
+	}
+}
+
+var errNotTried = errors.New("not tried")
+
+func (s *settler) repeat(j *job, err error) (reply bool, _ error) {
+	if err == errNotTried {
+		reply, err = s.try(s.ctx, j)
+	}
+	for tries := 0; ; tries++ {
+		left := time.Until(j.deadline)
+		if left <= 0 || isFinal(err) || err == nil && len(j.pauses) == 0 {
+			return reply, err
+		}
+		pause := 2 * backoff(tries)
+		if err == nil {
+			pause, j.pauses = j.pauses[0], j.pauses[1:]
+			s.markAnswered(j)
+		} else {
+			s.warn(j.action()+" failed, and the executor repeats it", err)
+		}
+		select {
+		case <-j.confirmed:
+			return true, nil
+		case <-s.ctx.Done():
+			return false, errClosed
+		case <-time.After(min(pause, left)):
+		}
+		reply, err = s.try(s.ctx, j)
+	}
+}
+
+// try sends the job's command once. A call with the job's key uses it too.
+func (s *settler) try(ctx context.Context, j *job) (bool, error) {
+	reply, err := sendForBool(ctx, s.store, j.command)
+	if reply && !j.mayReturn {
+		select {
+		case j.confirmed <- struct{}{}:
+		default:
+		}
+	}
+	return reply, err
+}
+
+// markAnswered stops counting an ABORT that only waits for a late BEGIN. Otherwise calls would fail for 10 s after an outage.
+func (s *settler) markAnswered(j *job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !j.answered {
+		j.answered = true
+		s.unanswered--
+	}
+}
+
+func (s *settler) remove(j *job) {
+	s.markAnswered(j)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bytes -= j.size()
+	s.jobs[j.key()] = slices.DeleteFunc(s.jobs[j.key()], func(other *job) bool { return other == j })
+	if len(s.jobs[j.key()]) == 0 {
+		delete(s.jobs, j.key())
+	}
+}
+
+// finish logs a failure, because the caller may have stopped waiting.
+func (s *settler) finish(j *job, reply bool, err error) {
+	if j.action() == "COMPLETE" && !reply {
+		s.logDropped(cmp.Or(err, errRecordGone))
+	} else if err != nil {
+		s.warn("ABORT failed, so its record may stay pending", err)
+	}
+	j.reply, j.err = reply, err
+	close(j.done)
+}
+
+func (j *job) size() int {
+	size := jobOverheadBytes
+	for _, word := range j.words {
+		size += len(word)
+	}
+	return size
+}
+
+// admit fails while the backlog is full. Otherwise it returns the jobs for key.
+func (s *settler) admit(key string) ([]*job, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unanswered >= backlogJobsMax || s.bytes >= backlogBytesMax {
+		return nil, errors.New("too many operations wait for the store")
+	}
+	return slices.Clone(s.jobs[key]), nil
+}
+
+// enter counts a call. While Close waits, running work may still make nested calls.
+func (s *settler) enter(isNested bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closing && (!isNested || s.active == 0 || s.ctx.Err() != nil) {
+		return false
+	}
+	s.active++
+	return true
+}
+
+func (s *settler) leave() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.active--; s.active == 0 && s.becameIdle != nil {
+		close(s.becameIdle)
+		s.becameIdle = nil
+	}
+}
+
+func (s *settler) idle(ctx context.Context) error {
+	s.mu.Lock()
+	if s.active > 0 && s.becameIdle == nil {
+		s.becameIdle = make(chan struct{})
+	}
+	becameIdle := s.becameIdle
+	s.mu.Unlock()
+	if becameIdle == nil {
+		return nil
+	}
+	select {
+	case <-becameIdle:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (s *settler) close(limit time.Duration) error {
+	s.mu.Lock()
+	s.closing = true
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(s.ctx, limit)
+	defer cancel()
+	_ = s.idle(ctx) // The count below says more.
+	s.mu.Lock()
+	unfinished := s.active
+	s.stop()
+	s.mu.Unlock()
+	s.goroutines.Wait()
+	if unfinished > 0 {
+		return fmt.Errorf("idemd: the executor closed with %d unfinished calls and commands; their keys may stay pending", unfinished)
+	}
+	return nil
+}
+
+func (s *settler) logDropped(err error) {
+	cmp.Or(s.logger, slog.Default()).Error("idemd: the work ran, but its result was dropped", "error", err)
+}
+
+// warn logs each message at most once a minute, because repeats would flood the log.
+func (s *settler) warn(message string, err error) {
+	s.mu.Lock()
+	isDue := time.Since(s.warned[message]) > time.Minute
+	if isDue {
+		s.warned[message] = time.Now()
+	}
+	s.mu.Unlock()
+	if isDue {
+		cmp.Or(s.logger, slog.Default()).Warn("idemd: "+message, "error", err)
+	}
+}

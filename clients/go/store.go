@@ -1,0 +1,98 @@
+package idemd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// Store keeps the records. It is a [*RedisStore], or a [*MemoryStore] in tests. Executors can share a store.
+type Store interface {
+	// send runs a command at most once. A reply is a string, an int64, nil, or a []any of replies.
+	send(context.Context, command) (any, error)
+	hasFailover() bool
+}
+
+type command struct {
+	words    []string
+	isWanted func() bool // If set, it can withdraw the command after a slow connect.
+}
+
+func newCommand(words ...string) command { return command{words: words} }
+
+func (c command) key() string    { return c.words[1] }
+func (c command) action() string { return c.words[2] }
+
+var (
+	errClosed          = errors.New("the executor or its store is closed")
+	errUnexpectedReply = errors.New("unexpected reply; check that the server is idemd")
+)
+
+func sendForBool(ctx context.Context, store Store, c command) (bool, error) {
+	reply, err := store.send(ctx, c)
+	if err == nil && reply != int64(0) && reply != int64(1) {
+		err = errUnexpectedReply
+	}
+	return reply == int64(1), err
+}
+
+// item returns an element of an array reply. It returns the zero value if the reply has another form.
+func item[T any](reply any, index int) (value T) {
+	if items, _ := reply.([]any); index < len(items) {
+		value, _ = items[index].(T)
+	}
+	return value
+}
+
+// storeError says how far a failed command got. With any other error, the command was not sent.
+type storeError struct {
+	address string
+	code    string // the first word of the server's error reply, if any
+	sent    bool   // If false, the error belongs to the login or to the search for the primary.
+	cause   error
+}
+
+var advice = map[string]string{
+	"NOTLS":    "; use rediss://",
+	"NOPERM":   "; give the user +idem and a key pattern that covers the prefix",
+	"READONLY": "; unless a failover is running, use the primary's address or OpenCluster",
+	"MOVED":    "; unless slots are moving, use OpenShards",
+}
+
+func (e *storeError) Error() string {
+	return fmt.Sprintf("%v (store: %s)%s", e.cause, e.address, advice[e.code])
+}
+
+func (e *storeError) Unwrap() error { return e.cause }
+
+func classify(err error) (code string, sent bool) {
+	if e, ok := errors.AsType[*storeError](err); ok {
+		return e.code, e.sent
+	}
+	return "", false
+}
+
+// After these codes, another node may be the primary. The empty code means no reply.
+var failoverCodes = []string{"", "READONLY", "NOREPLICAS", "LOADING", "CLUSTERDOWN", "MASTERDOWN", "MOVED"}
+
+func mayHaveRun(err error) bool {
+	code, sent := classify(err)
+	return sent && code == ""
+}
+
+func needsReconnect(err error) bool {
+	code, sent := classify(err)
+	return err != nil && (!sent || code == "NOAUTH" || slices.Contains(failoverCodes, code))
+}
+
+func allowsBeginAgain(err error) bool {
+	code, _ := classify(err)
+	return !errors.Is(err, errClosed) && (code == "MISCONF" || slices.Contains(failoverCodes, code))
+}
+
+// isFinal reports whether a repeat of COMPLETE, ABORT or EXTEND would fail too.
+func isFinal(err error) bool {
+	code, sent := classify(err)
+	return errors.Is(err, errClosed) || sent && !needsReconnect(err) && code != "MISCONF" && code != "OOM" && code != "IOERR"
+}

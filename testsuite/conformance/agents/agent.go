@@ -1,0 +1,292 @@
+// The agent of the Go module. Build it from clients/go. ../README.md describes the protocol.
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"io"
+	"log"
+	"os"
+	"strconv"
+	"sync"
+	"time"
+
+	"idemd.example/idemd"
+)
+
+type fields = map[string]any
+
+type request struct {
+	ID, Executor                    int64
+	Do, Key, Name                   string
+	Fingerprint                     *string
+	Value                           any
+	Operation, Repeatable, Resolver bool
+	ValueOnly                       bool         `json:"value_only"`
+	Retention                       *json.Number `json:"retention_ms"`
+	Block                           *json.Number `json:"block_ms"`
+	Options                         fields
+	Store                           struct {
+		Kind       string
+		URLs       []string
+		Deployment *string
+		Timeout    *json.Number `json:"timeout_ms"`
+		TLS        *struct{ CA, Cert, Key string }
+	}
+}
+
+type executor struct {
+	*idemd.Executor
+	hasResolver bool
+}
+
+// call is a request with its unread instructions.
+type call struct {
+	request
+	instructions chan request
+}
+
+var (
+	executors, calls sync.Map
+	output           = log.New(os.Stdout, "", 0)
+)
+
+func main() {
+	input := json.NewDecoder(os.Stdin)
+	input.UseNumber()
+	handlers := map[string]func(*call) error{"open": (*call).open, "run": (*call).run, "idle": (*call).idle, "digest": (*call).digest}
+	for {
+		var r request
+		if err := input.Decode(&r); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		if handle, ok := handlers[r.Do]; ok {
+			c := &call{r, make(chan request, 64)}
+			calls.Store(r.ID, c)
+			go func() {
+				defer calls.Delete(r.ID)
+				if err := handle(c); err != nil {
+					c.print("error", describe(err))
+				}
+			}()
+		} else if c, ok := calls.Load(r.ID); ok {
+			c.(*call).instructions <- r
+		}
+	}
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
+}
+
+func duration(ms any) time.Duration {
+	return time.Duration(must(ms.(json.Number).Int64())) * time.Millisecond
+}
+
+func describe(err error) fields {
+	failure := err.(*idemd.Error)
+	described := fields{"kind": failure.Kind, "message": err.Error(), "value": failure.Value()}
+	if failure.Step != "" {
+		described["step"] = failure.Step
+	}
+	return described
+}
+
+func (c *call) print(event string, more fields) {
+	more["id"], more["event"] = c.ID, event
+	output.Printf("%s", must(json.Marshal(more)))
+}
+
+func (c *call) openStore() (*idemd.RedisStore, error) {
+	var options []idemd.StoreOption
+	if c.Store.Deployment != nil {
+		options = append(options, idemd.WithDeployment(*c.Store.Deployment))
+	}
+	if c.Store.Timeout != nil {
+		options = append(options, idemd.WithTimeout(duration(*c.Store.Timeout)))
+	}
+	if files := c.Store.TLS; files != nil {
+		config := &tls.Config{RootCAs: x509.NewCertPool()}
+		config.RootCAs.AppendCertsFromPEM(must(os.ReadFile(files.CA)))
+		if files.Cert != "" {
+			config.Certificates = []tls.Certificate{must(tls.LoadX509KeyPair(files.Cert, files.Key))}
+		}
+		options = append(options, idemd.WithTLS(config))
+	}
+	switch c.Store.Kind {
+	case "cluster":
+		return idemd.OpenCluster("idem", c.Store.URLs, options...)
+	case "shards":
+		return idemd.OpenShards(c.Store.URLs, options...)
+	}
+	return idemd.Open(c.Store.URLs[0], options...)
+}
+
+func (c *call) open() error {
+	store, err := c.openStore()
+	if err != nil {
+		return err
+	}
+	var options []idemd.Option
+	for name, value := range c.Options {
+		var d time.Duration
+		if _, ok := value.(json.Number); ok {
+			d = duration(value)
+		}
+		option := map[string]idemd.Option{
+			"hold_ms":          idemd.WithHold(d),
+			"retention_ms":     idemd.WithRetention(d),
+			"max_retention_ms": idemd.WithMaxRetention(d),
+			"retry_for_ms":     idemd.WithRetryFor(d),
+			"wait_ms":          idemd.WithWait(d),
+			"settle_for_ms":    idemd.WithSettleFor(d),
+			"renew_for_ms":     idemd.WithRenewFor(d),
+			"abort_on_error":   idemd.WithAbortOnError(),
+			"resumable":        idemd.WithResumable(),
+			"allow_plaintext":  idemd.WithAllowPlaintext(),
+		}[name]
+		if option != nil && value != nil && value != false {
+			options = append(options, option)
+		}
+	}
+	if path, ok := c.Options["key_file"].(string); ok {
+		ring, err := idemd.ReadKeyFile(path)
+		if err != nil {
+			return err
+		}
+		options = append(options, idemd.WithKeyRing(ring))
+	}
+	prefix, _ := c.Options["prefix"].(string)
+	once, err := idemd.New(store, prefix, options...)
+	if err == nil {
+		executors.Store(c.ID, executor{once, c.Options["resolver"] == true})
+		c.print("opened", fields{})
+	}
+	return err
+}
+
+func (c *call) executor() executor {
+	found, _ := executors.Load(c.Executor)
+	return found.(executor)
+}
+
+func (c *call) idle() error {
+	defer c.print("idle", fields{})
+	return c.executor().Idle(context.Background())
+}
+
+func (c *call) digest() error {
+	c.print("digest", fields{"value": must(idemd.Digest(c.Value))})
+	return nil
+}
+
+func (c *call) run() (err error) {
+	ctx, once, fingerprint := context.Background(), c.executor().Executor, idemd.NoFingerprint
+	if c.Fingerprint != nil {
+		fingerprint = *c.Fingerprint
+	}
+	var options []idemd.CallOption
+	if c.Retention != nil {
+		options = append(options, idemd.WithRetention(duration(*c.Retention)))
+	}
+	if c.executor().hasResolver {
+		options = append(options, idemd.WithResolver(c.resolve))
+	}
+	work := func(ctx context.Context) (any, error) { return c.work(ctx, idemd.Operation{}, fields{}) }
+	operate := func(ctx context.Context, op idemd.Operation) (any, error) {
+		return c.work(ctx, op, fields{"key": op.Key, "fence": strconv.FormatInt(op.Fence, 10)})
+	}
+	var result any
+	switch {
+	case c.ValueOnly && c.Operation:
+		result, err = idemd.RunOperation(ctx, once, c.Key, fingerprint, operate, options...)
+	case c.ValueOnly:
+		result, err = idemd.Run(ctx, once, c.Key, fingerprint, work, options...)
+	case c.Operation:
+		result, err = idemd.ExecuteOperation(ctx, once, c.Key, fingerprint, operate, options...)
+	default:
+		result, err = idemd.Execute(ctx, once, c.Key, fingerprint, work, options...)
+	}
+	if err != nil {
+		return err
+	}
+	switch result := result.(type) {
+	case idemd.Executed[any]:
+		c.print("executed", fields{"value": result.Value, "stored": result.Stored})
+	case idemd.Replayed[any]:
+		c.print("replayed", fields{"value": result.Value})
+	case idemd.Abandoned[any]:
+		c.print("abandoned", fields{"owner": result.Owner})
+	case idemd.Outcome[any]:
+		c.print(result.String(), fields{})
+	default:
+		c.print("value", fields{"value": result})
+	}
+	return nil
+}
+
+func (c *call) resolve(_ context.Context, abandoned idemd.Attempt) (any, idemd.Resolution, error) {
+	c.print("resolving", fields{"owner": abandoned.Owner})
+	next := <-c.instructions
+	return next.Value, map[string]idemd.Resolution{"return": idemd.Completed, "run_again": idemd.RunAgain}[next.Do], nil
+}
+
+func (c *call) work(ctx context.Context, op idemd.Operation, began fields) (any, error) {
+	c.print("began", began)
+	var stepError error
+	for ctx.Err() == nil {
+		var next request
+		select {
+		case next = <-c.instructions:
+		case <-ctx.Done():
+		}
+		switch next.Do {
+		case "return":
+			if next.Block != nil {
+				time.Sleep(duration(*next.Block))
+			}
+			return next.Value, nil
+		case "fail":
+			return nil, errors.New("the provider failed")
+		case "no_effect":
+			return nil, idemd.NoEffect(errors.New("the provider is unreachable"))
+		case "rethrow":
+			return nil, stepError
+		case "derive":
+			c.print("derived", fields{"value": must(op.Derive(next.Name))})
+		case "step":
+			stepError = c.step(ctx, op, next)
+		}
+	}
+	if context.Cause(ctx) == idemd.ErrHoldLost {
+		c.print("signalled", fields{})
+	}
+	return nil, ctx.Err()
+}
+
+func (c *call) step(ctx context.Context, op idemd.Operation, step request) error {
+	var options []idemd.StepOption
+	if step.Repeatable {
+		options = append(options, idemd.Repeatable())
+	}
+	if step.Resolver {
+		options = append(options, idemd.WithStepResolver(c.resolve))
+	}
+	value, err := idemd.Step(ctx, step.Name, func(ctx context.Context) (any, error) {
+		return c.work(ctx, op, fields{"step": step.Name})
+	}, options...)
+	if err != nil {
+		c.print("step_error", describe(err))
+	} else {
+		c.print("stepped", fields{"step": step.Name, "value": value})
+	}
+	return err
+}
