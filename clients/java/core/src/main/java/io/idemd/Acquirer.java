@@ -1,0 +1,163 @@
+package io.idemd;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.idemd.IdemException.Kind;
+import java.time.Instant;
+import java.util.Arrays;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.function.BooleanSupplier;
+import java.util.stream.Stream;
+
+/**
+ * Sends BEGIN for a claim, and aborts each token that may have a record but no work.
+ *
+ * <p>An interrupt ends the pauses, but not the wait for a reply. The acquirer thus sees every grant.
+ */
+final class Acquirer {
+    static final String LATE_GRANT = "the reply to BEGIN arrived after the hold had ended";
+
+    enum State { ACQUIRED, COMPLETED, PENDING, ABANDONED, CONFLICT }
+
+    /** The data is the result of a completed record, or the owner of an abandoned one. */
+    record Reply(State state, Attempt attempt, byte[] data, Instant since) {
+        Reply(State state, Attempt attempt) {
+            this(state, attempt, null, null);
+        }
+    }
+
+    private final Store store;
+    private final Settler settler;
+    private final long retryForMs;
+
+    Acquirer(Store store, Settler settler, long retryForMs) {
+        this.store = store;
+        this.settler = settler;
+        this.retryForMs = retryForMs;
+    }
+
+    /** The guard runs before each BEGIN, and throws if the caller no longer wants a grant. */
+    Reply begin(Claim claim, Runnable guard) {
+        long waitEnd = Time.nowMs() + claim.times().waitMs();
+        for (int pauses = 0; ; pauses++) {
+            Reply reply = ask(claim, guard);
+            long leftMs = waitEnd - Time.nowMs();
+            if (reply.state != State.PENDING || leftMs <= 0) {
+                return reply;
+            }
+            Time.sleep(Math.min(Time.pauseMs(pauses), leftMs));
+        }
+    }
+
+    private Reply ask(Claim claim, Runnable guard) {
+        if (settler.isFull()) {
+            throw new IdemException(Kind.STORE, "too many operations wait for the store");
+        }
+        long retryEnd = Time.nowMs() + retryForMs;
+        List<Settler.Job> earlier = settler.jobsOf(claim.key());
+        Reply reply = beginWithNewToken(claim, guard, retryEnd);
+        if (reply.state == State.ACQUIRED || reply.state == State.COMPLETED) {
+            return reply;
+        }
+        // The record may belong to an unsettled attempt of this executor, which no resolver may overrule.
+        List<Settler.Job> own = Stream.concat(earlier.stream(), settler.jobsOf(claim.key()).stream()).filter(job -> !job.belongsTo(reply.attempt)).distinct().toList();
+        try {
+            own.stream().map(Settler.Job::send).toList().forEach(CompletableFuture::join);
+        } catch (CompletionException e) {
+            return reply.state == State.CONFLICT ? reply : new Reply(State.PENDING, reply.attempt);
+        }
+        return own.isEmpty() ? reply : beginWithNewToken(claim, guard, retryEnd);
+    }
+
+    private Reply beginWithNewToken(Claim claim, Runnable guard, long retryEnd) {
+        while (true) {
+            String owner = claim.ownerMark() + HexFormat.of().formatHex(Encryption.random(16));
+            Attempt attempt = new Attempt(claim, owner.getBytes(UTF_8));
+            Reply reply;
+            try {
+                reply = beginUntilAnswered(attempt, guard, retryEnd);
+            } catch (IdemException e) {
+                abortIfUnanswered(attempt);
+                throw e;
+            }
+            if (reply.state == State.ACQUIRED && Time.nowMs() < Hold.lossMs(claim, attempt.holdStartMs)) {
+                return reply;
+            }
+            boolean isOwn = reply.state == State.ABANDONED && Arrays.equals(reply.data, attempt.owner);
+            if (reply.state != State.ACQUIRED && !isOwn) {
+                abortIfUnanswered(attempt);
+                return reply;
+            }
+            // The hold has ended, so another worker may already have resolved the operation.
+            settler.abort(attempt).join();
+            if (Time.nowMs() >= retryEnd) {
+                throw new IdemException(Kind.STORE, LATE_GRANT);
+            }
+        }
+    }
+
+    private void abortIfUnanswered(Attempt attempt) {
+        if (attempt.isUnanswered) {
+            settler.abort(attempt);
+        }
+    }
+
+    private Reply beginUntilAnswered(Attempt attempt, Runnable guard, long retryEnd) {
+        Claim.Times times = attempt.claim.times();
+        List<byte[]> command = attempt.command("BEGIN", times.retentionMs(), "HOLD", times.holdMs());
+        if (retryForMs > 0) {
+            command.add("RETRYABLE".getBytes(UTF_8));
+        }
+        if (attempt.claim.wantsFence()) {
+            command.add("FENCE".getBytes(UTF_8));
+        }
+        // The hold starts at the write, so connecting and class loading do not shorten it.
+        BooleanSupplier startHold = () -> {
+            if (!attempt.isUnanswered) {
+                attempt.holdStartMs = Time.nowMs();
+            }
+            return true;
+        };
+        while (true) {
+            guard.run();
+            try {
+                return parse(attempt, store.send(command, startHold).join());
+            } catch (CompletionException | StoreFailure e) {
+                StoreFailure failure = StoreFailure.of(e);
+                attempt.isUnanswered |= failure.mayHaveRun();
+                long leftMs = retryEnd - Time.nowMs();
+                if (!failure.allowsAnotherBegin() || leftMs <= 0) {
+                    throw new IdemException(Kind.STORE, failure.getMessage());
+                }
+                Time.sleep(Math.min(Time.pauseMs(attempt.begins), leftMs));
+            } finally {
+                attempt.begins++;
+                attempt.retentionStartMs = Time.nowMs();
+            }
+        }
+    }
+
+    private static Reply parse(Attempt attempt, List<Object> items) {
+        try {
+            return switch (Store.text(items.get(0))) {
+                case "acquired" -> {
+                    attempt.fence = attempt.claim.wantsFence() ? Long.parseLong(Store.text(items.get(1))) : 0;
+                    yield new Reply(State.ACQUIRED, attempt);
+                }
+                case "abandoned" -> {
+                    Instant since = Instant.ofEpochMilli(Long.parseLong(Store.text(items.get(2))));
+                    yield new Reply(State.ABANDONED, attempt, (byte[]) items.get(1), since);
+                }
+                case "completed" -> new Reply(State.COMPLETED, attempt, (byte[]) items.get(1), null);
+                case "pending" -> new Reply(State.PENDING, attempt);
+                case "conflict" -> new Reply(State.CONFLICT, attempt);
+                default -> throw StoreFailure.unexpectedReply();
+            };
+        } catch (RuntimeException e) {
+            throw StoreFailure.unexpectedReply();
+        }
+    }
+}

@@ -1,0 +1,50 @@
+package io.idemd;
+
+import java.time.Duration;
+
+/** Checks arguments. No message quotes a string, because it can be a secret. */
+final class Check {
+    static final long LONGEST_MS = Duration.ofDays(90).toMillis();
+
+    private Check() {}
+
+    static void that(boolean condition, String message) {
+        if (!condition) {
+            throw IdemException.invalid(message);
+        }
+    }
+
+    static <T> T given(String name, T value) {
+        if (value == null) {
+            throw IdemException.invalid(name + " must not be null");
+        }
+        return value;
+    }
+
+    /** Java encodes each lone surrogate as "?", so two different keys could name one record. */
+    static String text(String name, String value) {
+        given(name, value);
+        for (int at = 0; at < value.length(); ) {
+            int point = value.codePointAt(at);
+            if (point >= Character.MIN_SURROGATE && point <= Character.MAX_SURROGATE) {
+                throw IdemException.invalid(name + " must not contain a lone surrogate");
+            }
+            at += Character.charCount(point);
+        }
+        return value;
+    }
+
+    static String filled(String name, String value) {
+        if (text(name, value).isEmpty()) {
+            throw IdemException.invalid(name + " must not be empty");
+        }
+        return value;
+    }
+
+    static long millis(String name, Duration value, long min, long max) {
+        if (given(name, value).compareTo(Duration.ofMillis(min)) < 0 || value.compareTo(Duration.ofMillis(max)) > 0 || value.getNano() % 1_000_000 != 0) {
+            throw IdemException.invalid(name + " is " + value + ", expected " + min + " to " + max + " whole milliseconds");
+        }
+        return value.toMillis();
+    }
+}

@@ -1,0 +1,151 @@
+package io.idemd;
+
+import io.idemd.IdemException.Kind;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicReference;
+
+/**
+ * The hold of a running attempt, and its renewal. An operation and its steps lose their holds together, and for good.
+ *
+ * <p>Each decision reads the clock, because a paused process makes timers late.
+ */
+final class Hold {
+    final Attempt attempt;
+
+    private final Store store;
+    private final Scheduler scheduler;
+    private final Settler settler;
+    /** The operation's hold for a step, and otherwise this hold. */
+    private final Hold root;
+
+    private final List<Signal> signals;
+    private final AtomicReference<String> lossReason;
+    private volatile long lossMs;
+    private volatile long renewalEndMs;
+    private volatile boolean hasEnded;
+    private volatile String lastError;
+    private volatile Future<?> lossTimer;
+    private volatile Future<?> renewalTimer;
+
+    Hold(Store store, Scheduler scheduler, Settler settler, Attempt attempt, Hold parent) {
+        this.store = store;
+        this.scheduler = scheduler;
+        this.settler = settler;
+        this.attempt = attempt;
+        root = parent == null ? this : parent;
+        signals = parent == null ? new CopyOnWriteArrayList<>() : parent.signals;
+        lossReason = parent == null ? new AtomicReference<>() : parent.lossReason;
+        renewalEndMs = attempt.holdStartMs + attempt.claim.times().renewForMs();
+        startAt(attempt.holdStartMs);
+    }
+
+    /** With renewal, the signal comes a twentieth of a hold early. */
+    static long lossMs(Claim claim, long startMs) {
+        Claim.Times times = claim.times();
+        return startMs + times.holdMs() - (times.renewForMs() > 0 ? times.holdMs() / 20 : 0);
+    }
+
+    /** Runs the work under this hold's signal. It throws only WorkFailure. */
+    <T> T run(Work<T, ?> work) {
+        Signal signal = Signal.open();
+        try {
+            try {
+                signals.add(signal);
+                if (isLost()) {
+                    signal.raise();
+                }
+                return work.run();
+            } finally {
+                signal.close();
+                signals.remove(signal);
+            }
+        } catch (Throwable e) {
+            throw new WorkFailure(e, signal.wasDelivered());
+        }
+    }
+
+    boolean isLost() {
+        if (!hasEnded && Time.nowMs() >= lossMs) {
+            String error = lastError;
+            lose(error == null ? "the hold has ended" : "EXTEND failed: " + error);
+        }
+        return root == this ? lossReason.get() != null : root.isLost();
+    }
+
+    boolean hasEnded() { return hasEnded; }
+
+void lose(String reason) {
+        if (lossReason.compareAndSet(null, reason)) {
+            signals.forEach(Signal::raise);
+        }
+    }
+
+    IdemException lossError(Throwable cause) {
+        return new IdemException(Kind.HOLD_LOST, lossReason.get(), cause, null);
+    }
+
+    /** Stops the timers. The later result of {@link #isLost} includes a loss that a late timer has missed. */
+    void end() {
+        isLost();
+        hasEnded = true;
+        cancelTimers();
+    }
+
+    private void cancelTimers() {
+        if (lossTimer != null) {
+            lossTimer.cancel(false);
+        }
+        if (renewalTimer != null) {
+            renewalTimer.cancel(false);
+        }
+    }
+
+    private void startAt(long startMs) {
+        cancelTimers();
+        lossMs = lossMs(attempt.claim, startMs);
+        lossTimer = scheduler.at(lossMs, this::isLost);
+        if (attempt.claim.times().renewForMs() > 0) {
+            renewalTimer = scheduler.at(startMs + attempt.claim.times().holdMs() / 3, () -> renew(0));
+        }
+        if (hasEnded) {
+            cancelTimers();
+        }
+    }
+
+    private boolean mayRenew() {
+        return !hasEnded && !isLost() && Time.nowMs() <= root.renewalEndMs;
+    }
+
+    private void renew(int failures) {
+        if (!mayRenew()) {
+            return;
+        }
+        long startMs = Time.nowMs();
+        List<byte[]> command = attempt.command("EXTEND", "HOLD", attempt.claim.times().holdMs());
+        store.sendForFlag(command, this::mayRenew).whenComplete((isExtended, error) -> {
+            if (hasEnded || isLost()) {
+                return;
+            }
+            if (error != null) {
+                retry(StoreFailure.of(error), failures);
+            } else if (isExtended) {
+                lastError = null;
+                startAt(startMs);
+            } else {
+                lose("the server refused EXTEND: the record was deleted or resolved, or its hold has ended");
+            }
+        });
+    }
+
+    private void retry(StoreFailure failure, int failures) {
+        lastError = failure.getMessage();
+        if (failure.isFinal()) {
+            renewalEndMs = Long.MIN_VALUE;
+            settler.warnOnce("EXTEND failed, so the hold is no longer renewed: " + lastError);
+        } else {
+            scheduler.at(Time.nowMs() + Time.pauseMs(failures), () -> renew(failures + 1));
+        }
+    }
+}

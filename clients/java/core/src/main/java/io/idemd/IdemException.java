@@ -1,0 +1,106 @@
+package io.idemd;
+
+import java.util.Optional;
+
+/** A failure of a call or of a set-up. An exception of the work is not wrapped, unless the attempt had already failed. */
+public final class IdemException extends RuntimeException {
+    private static final long serialVersionUID = 1;
+
+    /** The reasons for a failure. All idemd libraries have the same ones. */
+    public enum Kind {
+        /** An argument or an option is wrong. Do not retry. */
+        INVALID("an argument or an option is wrong"),
+        /** Another attempt is running, or has failed and still has its hold. Retry later. */
+        PENDING("another attempt is running or has failed; retry later"),
+        /** An attempt's hold has ended without a result, and no resolver has decided. Retry after it is resolved. */
+        ABANDONED("an attempt has ended without a result; check whether it took effect, then resolve it"),
+        /** The key was used with another fingerprint. Do not retry. */
+        CONFLICT("the key was used with another fingerprint or key ring; only a new request may use a new key"),
+        /** The work did not run: BEGIN failed, the thread was interrupted, or the executor is closed. Retry later. */
+        STORE("the call got no grant from the store, and the work did not run; retry later"),
+        /** The work threw {@link NoEffectException}, and the library has sent ABORT. Retry later. */
+        NO_EFFECT("the work failed without an effect; retry later"),
+        /** The work lost its hold and then failed. It may have taken effect. Retry later. */
+        HOLD_LOST("the work lost its hold and may have taken effect; see the options hold and renewFor"),
+        /** The work ran, and the library repeats COMPLETE until the executor closes. Retry later. */
+        UNSETTLED("the work ran, but the store has not confirmed its value; retry later"),
+        /** The work ran, but the codec or the server rejects its value. Do not retry. */
+        UNSTORABLE("the work ran, but its value cannot be stored; fix the cause, and do not retry"),
+        /** The work ran before, but its result cannot be decrypted or decoded. Do not retry. */
+        UNDECODABLE("the stored result cannot be decoded, and the work did not run; check the codec and the prefix"),
+        /** The encryption key no longer exists. The work did not run. Do not retry. */
+        KEY_DESTROYED("the encryption key no longer exists, and the work did not run; do not retry"),
+        /** The key ring failed, or does not know the key yet. The work did not run. Retry later. */
+        KEY_UNAVAILABLE("the key ring failed or lacks the encryption key, and the work did not run; retry later");
+
+        private final String text;
+
+        Kind(String text) {
+            this.text = text;
+        }
+    }
+
+    /** The reason. */
+    private final Kind kind;
+    /** The failed step, or null. */
+    private final String step;
+
+    private final transient Object value;
+
+    IdemException(Kind kind, String detail) {
+        this(kind, detail, null, null);
+    }
+
+    IdemException(Kind kind, String detail, Throwable cause, Object value) {
+        this(kind, detail == null ? kind.text : kind.text + " (" + detail + ")", cause, value, null);
+    }
+
+    private IdemException(Kind kind, String message, Throwable cause, Object value, String step) {
+        super(message, withoutNoEffect(cause));
+        this.kind = kind;
+        this.value = value;
+        this.step = step;
+    }
+
+    static IdemException invalid(String message) {
+        return plain(Kind.INVALID, message);
+}
+
+/** Omits the usual text of the kind. */
+static IdemException plain(Kind kind, String message) {
+return new IdemException(kind, message, null, null, null);
+    }
+
+    /** Wraps the failure of a resolver or a key ring. */
+    static IdemException ofCallback(Kind kind, String detail, Throwable cause) {
+        if (cause instanceof InterruptedException) {
+            Thread.currentThread().interrupt();
+        }
+        return new IdemException(kind, detail, cause, null);
+    }
+
+    /** Code that rethrows a cause would otherwise abort an outer call. */
+    private static Throwable withoutNoEffect(Throwable cause) {
+        return cause instanceof NoEffectException ? withoutNoEffect(cause.getCause()) : cause;
+    }
+
+    /** Drops the value, because the caller would take it for that of the operation. */
+    IdemException inStep(String name) {
+        return step != null ? this : new IdemException(kind, "step " + name + ": " + getMessage(), getCause(), null, name);
+    }
+
+    /** {@return the reason for the failure} */
+    public Kind kind() {
+        return kind;
+    }
+
+    /** {@return the name of the step, if a step has failed} */
+    public Optional<String> step() {
+        return Optional.ofNullable(step);
+    }
+
+    /** {@return the work's value for {@code UNSETTLED} and {@code UNSTORABLE}, unless it is null or a step's value} */
+    public Optional<Object> value() {
+        return Optional.ofNullable(value);
+    }
+}

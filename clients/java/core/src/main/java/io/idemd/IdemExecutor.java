@@ -1,0 +1,374 @@
+package io.idemd;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import java.time.Duration;
+import java.util.Objects;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BiFunction;
+import java.util.function.Function;
+
+/**
+ * Runs work once per key, and replays its value to later calls. An application shares one executor among its threads.
+ *
+ * <pre>{@code
+ * var call = Call.of(orderId, Codec.utf8()).fingerprint(Fingerprints.digest(List.of(card, cents)));
+ * String receipt = executor.run(call, () -> bank.charge(card, cents));
+ * }</pre>
+ *
+ * <p>The work runs on the caller's thread. When its hold is lost, the executor interrupts the work, but never a nested
+ * call. The executor clears that interrupt when the work ends. Work that returns anyway still stores its value.
+ *
+ * <p>The caller's own interrupt stays set. Before the work, it fails the call with {@code STORE} and frees the key.
+ * After the work, it does not stop COMPLETE. A thread has only one interrupt status, so an interrupt between the
+ * executor's own and the end of the work is cleared too.
+ */
+public final class IdemExecutor implements AutoCloseable {
+    /** The server's limit, less the longest suffix of a step. */
+    private static final int KEY_BYTES_MAX = (16 << 20) - 65;
+
+    private final String prefix;
+    private final Duration hold;
+    private final Duration retention;
+    private final Duration renewFor;
+    private final long maxRetentionMs;
+    private final long waitMs;
+    private final boolean abortOnError;
+    private final boolean resumable;
+    private final Runner runner;
+    private final AtomicInteger calls = new AtomicInteger();
+    private final AtomicBoolean isClosed = new AtomicBoolean();
+
+    private IdemExecutor(Builder options) {
+        prefix = Check.filled("prefix", options.prefix);
+        hold = Objects.requireNonNullElse(options.hold, Duration.ofSeconds(60));
+        retention = options.retention;
+        renewFor = options.renewFor;
+        maxRetentionMs = Check.millis("maxRetention", options.maxRetention, 1, Check.LONGEST_MS);
+        waitMs = Check.millis("waitFor", options.waitFor, 0, Check.LONGEST_MS);
+        abortOnError = options.abortOnError;
+        resumable = options.resumable;
+        Check.that(!resumable || !abortOnError, "resumable excludes abortOnError");
+        times(options.hold, null, null);
+        runner = new Runner(options.store, new Encryption(options.keyRing, options.allowPlaintext), options.tracer, Check.millis("retryFor", options.retryFor, 0, Check.LONGEST_MS), Check.millis("settleFor", options.settleFor, 1, Check.LONGEST_MS));
+    }
+
+    /**
+     * {@return a builder with the default options}
+     *
+     * @param store the store, which the executor does not close
+     * @param prefix the start of each key, such as {@code "payments:charge:"}; each kind of operation needs its own
+     */
+    public static Builder builder(Store store, String prefix) {
+        return new Builder(Check.given("store", store), prefix);
+    }
+
+    /**
+     * Runs the work, or replays its value. A consumer may acknowledge its message if this method returns.
+     *
+     * @param <T> the type of the value
+     * @param <E> the work's checked exception
+     * @param call the key and its options
+     * @param work the effect
+     * @return the value of work that ran now or before
+     * @throws E if the work fails
+     * @throws IdemException for every other failure or outcome
+     */
+    public <T, E extends Throwable> T run(Call<T> call, Work<T, E> work) throws E {
+        return execute(call, work).orElseThrow();
+    }
+
+    /**
+     * Acts like {@link #run}, but returns the outcome. The work may not be done when this method returns.
+     *
+     * @param <T> the type of the value
+     * @param <E> the work's checked exception
+     * @param call the key and its options
+     * @param work the effect
+     * @return the outcome, which the caller must examine
+     * @throws E if the work fails
+     * @throws IdemException for every other failure
+     */
+    public <T, E extends Throwable> Outcome<T> execute(Call<T> call, Work<T, E> work) throws E {
+        Check.given("work", work);
+        return this.<T, E>call(call, false, (own, span) -> own.run(work));
+    }
+
+    /**
+     * Acts like {@link #run}, for work that needs steps, a fencing token or derived keys.
+     *
+     * @param <T> the type of the value
+     * @param <E> the work's checked exception
+     * @param call the key and its options; the key and the prefix must not contain {@code #}
+     * @param work the effects
+     * @return the value of work that ran now or before
+     * @throws E if the work fails
+     * @throws IdemException for every other failure or outcome
+     */
+    public <T, E extends Throwable> T runOperation(Call<T> call, OperationWork<T, E> work) throws E {
+        return executeOperation(call, work).orElseThrow();
+    }
+
+    /**
+     * Acts like {@link #runOperation}, but returns the outcome. The work may not be done when this method returns.
+     *
+     * @param <T> the type of the value
+     * @param <E> the work's checked exception
+     * @param call the key and its options; the key and the prefix must not contain {@code #}
+     * @param work the effects
+     * @return the outcome, which the caller must examine
+     * @throws E if the work fails
+     * @throws IdemException for every other failure
+     */
+    public <T, E extends Throwable> Outcome<T> executeOperation(Call<T> call, OperationWork<T, E> work) throws E {
+        Check.given("work", work);
+        return this.<T, E>call(call, true, (own, span) -> new Operation(runner, call.key, own, span).run(work));
+    }
+
+    private <T, E extends Throwable> Outcome<T> call(Call<T> call, boolean isOperation, BiFunction<Hold, Tracer.Span, T> body) throws E {
+        Check.given("call", call);
+        Resolver<T> resolver = resumable ? abandoned -> Resolution.runAgain() : call.resolver;
+        var policy = new Runner.Policy<>(call.codec, resolver, abortOnError, null);
+        Function<Tracer.Span, Outcome<T>> inSpan = span -> runner.execute(claim(call, isOperation), policy, own -> body.apply(own, span));
+        calls.incrementAndGet();
+        try {
+            return Signal.deferred(() -> runner.traced("idem_execute_once", null, inSpan));
+        } catch (WorkFailure e) {
+            throw e.<E>unwrap();
+        } finally {
+            calls.decrementAndGet();
+        }
+    }
+
+    private Claim claim(Call<?> call, boolean isOperation) {
+        String key = prefix + call.key;
+        Check.that(key.getBytes(UTF_8).length <= KEY_BYTES_MAX, "the prefix and the key must be shorter than 16 MiB");
+        Check.that(!isOperation || !key.contains("#"), "the prefix and the key of an operation must not contain #");
+        Check.that(!resumable || isOperation, "resumable needs work with steps; call runOperation");
+        Check.that(!resumable || call.resolver == null, "resumable excludes a resolver; give each step its own");
+        Claim.Times times = times(call.hold, call.retention, call.renewFor);
+        Encryption encryption = runner.encryption;
+        String mark = resumable ? encryption.ownerMark + "resumable-" : encryption.ownerMark;
+        return new Claim(key, encryption.fingerprints(call.fingerprint), times, encryption.currentKey(key), mark, isOperation);
+    }
+
+    /** Null selects the executor's option. Only an explicit hold must fit the retention; another one is shortened. */
+    private Claim.Times times(Duration ownHold, Duration ownRetention, Duration ownRenewFor) {
+        long retentionMs = Check.millis("retention (at most maxRetention)", ownRetention == null ? retention : ownRetention, 1, maxRetentionMs);
+        long holdMs = ownHold == null ? Math.min(hold.toMillis(), retentionMs) : Check.millis("hold (at most the retention)", ownHold, 1, retentionMs);
+        long renewForMs = Check.millis("renewFor (at most the retention less the hold)", ownRenewFor == null ? renewFor : ownRenewFor, 0, retentionMs - holdMs);
+        return new Claim.Times(retentionMs, holdMs, renewForMs, waitMs);
+    }
+
+    /**
+     * Waits until no call runs and no COMPLETE or ABORT is unsettled. An interrupt ends the wait, and stays set.
+     *
+     * @param limit the longest wait
+     * @return whether the executor is idle
+     */
+    public boolean awaitIdle(Duration limit) {
+        long limitMs = MILLISECONDS.convert(Check.given("limit", limit));
+        long startMs = Time.nowMs();
+        // Polling keeps a shared lock out of the calls.
+        while (calls.get() > 0 || !runner.settler.isIdle()) {
+            if (Time.nowMs() - startMs >= limitMs || Thread.currentThread().isInterrupted()) {
+                return false;
+            }
+            Time.sleep(10);
+        }
+        return true;
+    }
+
+    /** Calls {@link #close(Duration)} with the option {@code settleFor}. */
+    @Override
+    public void close() {
+        close(Duration.ofMillis(runner.settleForMs));
+    }
+
+    /**
+     * Waits until the executor is idle, and ends its thread. Later calls fail with {@code STORE}. Work that still runs
+     * loses its hold. Unsettled operations become abandoned, and the executor logs each dropped result.
+     *
+     * @param limit the longest wait; only an interrupt during the wait shortens it
+     */
+    public void close(Duration limit) {
+        Check.given("limit", limit);
+        if (isClosed.getAndSet(true)) {
+            return;
+        }
+        // A shutdown often begins with an interrupt, which must not drop results.
+        boolean wasInterrupted = Thread.interrupted();
+        awaitIdle(limit);
+        runner.close();
+        if (wasInterrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    /** The options of an executor. All times are whole milliseconds. */
+    public static final class Builder {
+        private final Store store;
+        private final String prefix;
+        private Duration hold;
+        private Duration retention = Duration.ofDays(1);
+        private Duration maxRetention = Duration.ofDays(7);
+        private Duration renewFor = Duration.ZERO;
+        private Duration retryFor;
+        private Duration waitFor = Duration.ZERO;
+        private Duration settleFor = Duration.ofSeconds(30);
+        private boolean abortOnError;
+        private boolean resumable;
+        private KeyRing keyRing;
+        private boolean allowPlaintext;
+        private Tracer tracer;
+
+        private Builder(Store store, String prefix) {
+            this.store = store;
+            this.prefix = prefix;
+            retryFor = Duration.ofSeconds(store.hasFailover() ? 15 : 0);
+        }
+
+        /**
+         * Sets how long the work may run before its key is abandoned.
+         *
+         * @param hold 1 ms to the retention; 60 s by default
+         * @return this builder
+         */
+        public Builder hold(Duration hold) {
+            this.hold = Check.given("hold", hold);
+            return this;
+        }
+
+        /**
+         * Sets how long the store keeps a record, counted from BEGIN. A later retry runs the work again.
+         *
+         * @param retention 1 ms to {@code maxRetention}; one day by default
+         * @return this builder
+         */
+        public Builder retention(Duration retention) {
+            this.retention = Check.given("retention", retention);
+            return this;
+        }
+
+        /**
+         * Sets the longest retention, which the server's {@code idem-max-ttl-ms} must allow too.
+         *
+         * @param maxRetention 1 ms to 90 days; 7 days by default
+         * @return this builder
+         */
+        public Builder maxRetention(Duration maxRetention) {
+            this.maxRetention = Check.given("maxRetention", maxRetention);
+            return this;
+        }
+
+        /**
+         * Sets how long the executor renews the hold of running work.
+         *
+         * @param renewFor 0 (the default) to the retention less the hold
+         * @return this builder
+         */
+        public Builder renewFor(Duration renewFor) {
+            this.renewFor = Check.given("renewFor", renewFor);
+            return this;
+        }
+
+        /**
+         * Sets how long a call repeats BEGIN while the store is unavailable.
+         *
+         * @param retryFor 0 to 90 days; by default 15 s for a cluster or shards, and otherwise 0
+         * @return this builder
+         */
+        public Builder retryFor(Duration retryFor) {
+            this.retryFor = Check.given("retryFor", retryFor);
+            return this;
+        }
+
+        /**
+         * Sets how long a duplicate waits for the result of a running attempt.
+         *
+         * @param waitFor 0 (the default) to 90 days
+         * @return this builder
+         */
+        public Builder waitFor(Duration waitFor) {
+            this.waitFor = Check.given("waitFor", waitFor);
+            return this;
+        }
+
+        /**
+         * Sets how long a call waits for COMPLETE before it fails with {@code UNSETTLED}.
+         *
+         * @param settleFor 1 ms to 90 days; 30 s by default
+         * @return this builder
+         */
+        public Builder settleFor(Duration settleFor) {
+            this.settleFor = Check.given("settleFor", settleFor);
+            return this;
+        }
+
+        /**
+         * Frees the key after any exception of the work, unless the hold is lost.
+         *
+         * @param abortOnError true only if failed work never has an effect; false by default
+         * @return this builder
+         */
+        public Builder abortOnError(boolean abortOnError) {
+            this.abortOnError = abortOnError;
+            return this;
+        }
+
+        /**
+         * Lets a call take over an abandoned operation. This excludes {@code abortOnError} and a call's resolver.
+         *
+         * @param resumable true only if all effects are in steps; false by default
+         * @return this builder
+         */
+        public Builder resumable(boolean resumable) {
+            this.resumable = resumable;
+            return this;
+        }
+
+        /**
+         * Encrypts results and hides fingerprints. Keys stay readable.
+         *
+         * @param keyRing the keys; by default, results are plain
+         * @return this builder
+         */
+        public Builder keyRing(KeyRing keyRing) {
+            this.keyRing = Check.given("keyRing", keyRing);
+            return this;
+        }
+
+        /**
+         * Accepts records from before the key ring. Use it for one retention.
+         *
+         * @param allowPlaintext true needs {@code keyRing}; false by default
+         * @return this builder
+         */
+        public Builder allowPlaintext(boolean allowPlaintext) {
+            this.allowPlaintext = allowPlaintext;
+            return this;
+        }
+
+        /**
+         * Reports each call and step.
+         *
+         * @param tracer such as an {@link OpenTelemetryTracer}; by default, the executor reports nothing
+         * @return this builder
+         */
+        public Builder tracer(Tracer tracer) {
+            this.tracer = Check.given("tracer", tracer);
+            return this;
+        }
+
+        /**
+         * {@return a new executor} It does not contact the store.
+         *
+         * @throws IdemException of the kind {@code INVALID}, which names the wrong option
+         */
+        public IdemExecutor build() {
+            return new IdemExecutor(this);
+        }
+    }
+}

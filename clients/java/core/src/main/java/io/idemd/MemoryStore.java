@@ -1,0 +1,215 @@
+package io.idemd;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Queue;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.BooleanSupplier;
+
+/** A store for the tests of applications. It runs IDEM as the server does, but only {@link #advance} moves its clock. */
+public final class MemoryStore extends Store {
+    private static final long NO_HOLD = Long.MAX_VALUE;
+    private static final String ARITY = "wrong number of arguments for IDEM";
+
+    private final ReentrantLock lock = new ReentrantLock();
+    /** All words are Latin-1 strings, which hold any bytes and compare by value. */
+    private final Map<String, Entry> entries = new HashMap<>();
+
+    private final long ttlMsMax;
+    private long now = System.currentTimeMillis();
+
+    private static final class Entry {
+        String fingerprint;
+        String owner;
+        String result;
+        long deadline;
+        long holdUntil;
+    }
+
+    /** Creates an empty store that allows a retention of 7 days, as the server does by default. */
+    public MemoryStore() {
+        this(Duration.ofDays(7));
+    }
+
+    /**
+     * Creates an empty store.
+     *
+     * @param maxRetention the server's {@code idem-max-ttl-ms}: 1 ms to 90 days
+     */
+    public MemoryStore(Duration maxRetention) {
+        ttlMsMax = Check.millis("maxRetention", maxRetention, 1, Check.LONGEST_MS);
+    }
+
+    /**
+     * Moves the store's clock, which ends holds and retentions. The executor's timers still use real time.
+     *
+     * @param time 0 to 9,000 days, in whole milliseconds
+     */
+    public void advance(Duration time) {
+        lock.lock();
+        try {
+            now += Check.millis("time", time, 0, 100 * Check.LONGEST_MS);
+            entries.values().removeIf(entry -> now >= entry.deadline);
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    /** Always succeeds. */
+    @Override
+    public void ping() {}
+
+    /** Does nothing, so that a test can restart its application on the same records. */
+    @Override
+    public void close() {}
+
+    @Override
+    CompletableFuture<List<Object>> send(List<byte[]> arguments, BooleanSupplier onSend) {
+        if (!onSend.getAsBoolean()) {
+            return CompletableFuture.failedFuture(StoreFailure.unsent("the command was withdrawn"));
+        }
+        Queue<String> words = new ArrayDeque<>();
+        arguments.forEach(word -> words.add(new String(word, ISO_8859_1)));
+        lock.lock();
+        try {
+            List<Object> reply = new ArrayList<>(run(words));
+            reply.replaceAll(item -> item instanceof String text ? text.getBytes(ISO_8859_1) : item);
+            return CompletableFuture.completedFuture(reply);
+        } catch (StoreFailure e) {
+            return CompletableFuture.failedFuture(e);
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    private List<?> run(Queue<String> words) {
+        require(words.size() >= 2, ARITY);
+        String key = words.remove();
+        String action = words.remove().toUpperCase(Locale.ROOT);
+        boolean hasArity = switch (action) {
+            case "BEGIN" -> words.size() >= 3 && words.size() <= 7;
+            case "COMPLETE" -> words.size() == 3;
+            case "ABORT" -> words.size() == 2;
+            case "EXTEND" -> words.size() == 4;
+            case "INSPECT" -> words.isEmpty();
+            default -> throw StoreFailure.refused("ERR unknown action; expected BEGIN, COMPLETE, ABORT, EXTEND or INSPECT");
+        };
+        require(hasArity, ARITY);
+        Entry entry = entries.get(key);
+        if (action.equals("INSPECT")) {
+            return entry == null ? List.of() : inspect(entry);
+        }
+        String fingerprint = token("fingerprint", words.remove());
+        String owner = token("owner", words.remove());
+        if (action.equals("BEGIN")) {
+            return begin(key, fingerprint, owner, words);
+        }
+        Entry own = entry != null && entry.fingerprint.equals(fingerprint) && entry.owner.equals(owner) ? entry : null;
+        boolean succeeded = switch (action) {
+            case "COMPLETE" -> complete(own, words.remove());
+            case "EXTEND" -> extend(own, words.remove().toLowerCase(Locale.ROOT), words.remove());
+            default -> own != null && own.result == null && entries.remove(key, own);
+        };
+        return List.of(succeeded ? 1L : 0L);
+    }
+
+    private List<?> begin(String key, String fingerprint, String owner, Queue<String> words) {
+        long ttlMs = millis("ttl_ms", words.remove(), ttlMsMax);
+        long holdUntil = NO_HOLD;
+        Set<String> options = new HashSet<>();
+        while (!words.isEmpty()) {
+            String option = words.remove().toUpperCase(Locale.ROOT);
+            require(Set.of("HOLD", "RETRYABLE", "FENCE").contains(option) && options.add(option), "syntax error; expected HOLD hold_ms, RETRYABLE or FENCE, each once");
+            if (option.equals("HOLD")) {
+                holdUntil = now + millis("hold_ms", words.poll(), ttlMs);
+            }
+        }
+        List<?> acquired = options.contains("FENCE") ? List.of("acquired", Long.toString(now)) : List.of("acquired");
+        Entry entry = entries.get(key);
+        if (entry == null) {
+            entry = new Entry();
+            entry.fingerprint = fingerprint;
+            entry.owner = owner;
+            entry.deadline = now + ttlMs;
+            entry.holdUntil = holdUntil;
+            entries.put(key, entry);
+            return acquired;
+        }
+        if (!entry.fingerprint.equals(fingerprint)) {
+            return List.of("conflict");
+        }
+        if (entry.result != null) {
+            return List.of("completed", entry.result);
+        }
+        if (now >= entry.holdUntil && holdUntil != NO_HOLD) {
+            return List.of("abandoned", entry.owner, Long.toString(entry.holdUntil));
+        }
+        boolean isRepeat = options.contains("RETRYABLE") && entry.owner.equals(owner) && now < entry.holdUntil;
+        return isRepeat ? acquired : List.of("pending");
+    }
+
+    private static boolean complete(Entry own, String result) {
+        require(result.length() <= RESULT_BYTES_MAX, "result must have at most " + RESULT_BYTES_MAX + " bytes");
+        if (own != null && own.result == null) {
+            own.result = result;
+            own.holdUntil = NO_HOLD;
+        }
+        return own != null && own.result.equals(result);
+    }
+
+    private boolean extend(Entry own, String kind, String time) {
+        require(kind.equals("hold") || kind.equals("ttl"), "syntax error; expected HOLD hold_ms or TTL ttl_ms");
+        long end = now + millis(kind + "_ms", time, ttlMsMax);
+        if (own == null || own.result != null) {
+            return false;
+        }
+        if (kind.equals("ttl")) {
+            own.deadline = Math.max(own.deadline, end);
+            return true;
+        }
+        if (now >= own.holdUntil || end > own.deadline) {
+            return false;
+        }
+        own.holdUntil = Math.max(own.holdUntil, end);
+        return true;
+    }
+
+    private List<?> inspect(Entry entry) {
+        List<Object> fields = new ArrayList<>(List.of("state", entry.result == null ? "pending" : "completed"));
+        Collections.addAll(fields, "fingerprint", entry.fingerprint, "owner", entry.owner);
+        Collections.addAll(fields, "deadline_ms", entry.deadline, "ttl_ms", entry.deadline - now);
+        Collections.addAll(fields, "result_bytes", entry.result == null ? 0L : entry.result.length());
+        if (entry.holdUntil != NO_HOLD) {
+            Collections.addAll(fields, "hold_until_ms", entry.holdUntil);
+        }
+        return fields;
+    }
+
+    private static String token(String name, String word) {
+        require(!word.isEmpty() && word.length() <= 128, name + " must have 1 to 128 bytes");
+        return word;
+    }
+
+    private static long millis(String name, String word, long max) {
+        require(word != null, ARITY);
+        require(word.matches("[1-9]\\d{0,17}") && Long.parseLong(word) <= max, "value is not an integer or out of range: " + name + " is 1 to " + max);
+        return Long.parseLong(word);
+    }
+
+    private static void require(boolean condition, String message) {
+        if (!condition) {
+            throw StoreFailure.refused("ERR " + message);
+        }
+    }
+}

@@ -1,0 +1,79 @@
+package io.idemd;
+
+import io.idemd.IdemException.Kind;
+import java.time.Instant;
+
+/**
+ * The result of {@link IdemExecutor#execute}. Only {@link Executed} and {@link Replayed} mean that the work is done.
+ *
+ * @param <T> the type of the value
+ */
+public sealed interface Outcome<T> {
+    /**
+     * {@return the value of work that ran now or before}
+     *
+     * @throws IdemException of the kind {@code PENDING}, {@code ABANDONED} or {@code CONFLICT} for those outcomes
+     */
+    default T orElseThrow() {
+        if (this instanceof Executed<T> executed) {
+            return executed.value();
+        }
+        if (this instanceof Replayed<T> replayed) {
+            return replayed.value();
+        }
+        if (this instanceof Pending) {
+            throw new IdemException(Kind.PENDING, null);
+        }
+        throw new IdemException(this instanceof Abandoned ? Kind.ABANDONED : Kind.CONFLICT, null);
+    }
+
+    /**
+     * The work ran in this call.
+     *
+     * @param <T> the type of the value
+     * @param value the work's value
+     * @param stored false if the record had expired, or was deleted or resolved, before COMPLETE
+     */
+    record Executed<T>(T value, boolean stored) implements Outcome<T> {
+        @Override
+        public String toString() {
+            return "Executed[stored=" + stored + "]";
+        }
+    }
+
+    /**
+     * The work ran before.
+     *
+     * @param <T> the type of the value
+     * @param value the stored value
+     */
+    record Replayed<T>(T value) implements Outcome<T> {
+        @Override
+        public String toString() {
+            return "Replayed[]";
+        }
+    }
+
+    /**
+     * Another attempt is running, or has failed and still has its hold.
+     *
+     * @param <T> the type of the value
+     */
+    record Pending<T>() implements Outcome<T> {}
+
+    /**
+     * An attempt's hold has ended without a result. Its work may have taken effect.
+     *
+     * @param <T> the type of the value
+     * @param owner the owner token of that attempt
+     * @param since the end of its hold, on the server's clock
+     */
+    record Abandoned<T>(String owner, Instant since) implements Outcome<T> {}
+
+    /**
+     * The key was used with another fingerprint.
+     *
+     * @param <T> the type of the value
+     */
+    record Conflict<T>() implements Outcome<T> {}
+}

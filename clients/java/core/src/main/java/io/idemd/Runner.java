@@ -1,0 +1,224 @@
+package io.idemd;
+
+import io.idemd.Acquirer.Reply;
+import io.idemd.Acquirer.State;
+import io.idemd.IdemException.Kind;
+import java.util.Locale;
+import java.util.Set;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Flow;
+import java.util.concurrent.Future;
+import java.util.function.Function;
+import java.util.function.Supplier;
+import java.util.stream.BaseStream;
+import org.reactivestreams.Publisher;
+
+/** Takes one record from BEGIN to COMPLETE, on the caller's thread. Calls and steps both use it. */
+final class Runner {
+    /** The resolver can be null. Only a step has a parent. */
+    record Policy<T>(Codec<T> codec, Resolver<T> resolver, boolean abortOnError, Operation parent) {}
+
+    final Encryption encryption;
+    final Settler settler;
+    final long settleForMs;
+
+    private final Store store;
+    private final Scheduler scheduler = new Scheduler();
+    private final Acquirer acquirer;
+    private final Tracer tracer;
+    private final Set<Hold> holds = ConcurrentHashMap.newKeySet();
+
+    Runner(Store store, Encryption encryption, Tracer tracer, long retryForMs, long settleForMs) {
+        this.store = store;
+        this.encryption = encryption;
+        this.tracer = tracer;
+        this.settleForMs = settleForMs;
+        settler = new Settler(store, scheduler);
+        acquirer = new Acquirer(store, settler, retryForMs);
+    }
+
+    /** Throws WorkFailure or IdemException, as the body does. */
+    <T> Outcome<T> execute(Claim given, Policy<T> policy, Function<Hold, T> body) {
+        Runnable guard = () -> checkWanted(policy.parent);
+        Reply reply = acquirer.begin(given, guard);
+        if (reply.state() == State.CONFLICT && given.fingerprints().size() > 1) {
+            reply = acquirer.begin(given.withOtherFingerprint(), guard);
+        }
+        if (reply.state() == State.ABANDONED && policy.resolver != null) {
+            reply = resolve(reply, policy, guard);
+        }
+        return switch (reply.state()) {
+            case ACQUIRED -> complete(reply.attempt(), policy.codec, run(reply.attempt(), policy, body));
+            case COMPLETED -> new Outcome.Replayed<>(decode(reply.attempt().claim, policy.codec, reply.data()));
+            case PENDING -> new Outcome.Pending<>();
+            case ABANDONED -> abandoned(reply);
+            case CONFLICT -> new Outcome.Conflict<>();
+        };
+    }
+
+    private static <T> Outcome.Abandoned<T> abandoned(Reply reply) {
+        return new Outcome.Abandoned<>(Store.text(reply.data()), reply.since());
+    }
+
+    private void checkWanted(Operation parent) {
+        if (parent != null) {
+            parent.checkAttempt();
+        }
+        if (Thread.currentThread().isInterrupted()) {
+            throw new IdemException(Kind.STORE, "the thread was interrupted", new InterruptedException(), null);
+        }
+        if (scheduler.isClosed()) {
+            throw new IdemException(Kind.STORE, "the executor is closed");
+        }
+    }
+
+    private <T> Reply resolve(Reply reply, Policy<T> policy, Runnable guard) {
+        guard.run();
+        Resolution<T> resolution;
+        try {
+            resolution = policy.resolver.resolve(abandoned(reply));
+        } catch (Throwable e) {
+            throw IdemException.ofCallback(Kind.ABANDONED, "the resolver failed", e);
+        }
+        if (Check.given("the resolver's decision", resolution).action == Resolution.Action.UNKNOWN) {
+            return reply;
+        }
+        Attempt old = new Attempt(reply.attempt().claim, reply.data());
+        if (resolution.action == Resolution.Action.RUN_AGAIN) {
+            settler.abort(old).join();
+        } else {
+            byte[] result = encode(old.claim, policy.codec, resolution.value);
+            try {
+                if (settler.complete(old, result, settleForMs)) {
+                    return new Reply(State.COMPLETED, old, result, null);
+                }
+            } catch (StoreFailure e) {
+                throw new IdemException(Kind.STORE, e.getMessage());
+            }
+        }
+        return acquirer.begin(old.claim, guard);
+    }
+
+    private <T> T run(Attempt attempt, Policy<T> policy, Function<Hold, T> body) {
+        Hold hold = new Hold(store, scheduler, settler, attempt, policy.parent == null ? null : policy.parent.hold);
+        holds.add(hold);
+        boolean aborts = true;
+        try {
+            boolean isLate = hold.isLost();
+            checkWanted(policy.parent);
+            if (isLate) {
+                throw new IdemException(Kind.STORE, Acquirer.LATE_GRANT);
+            }
+            aborts = false;
+            return body.apply(hold);
+        } catch (WorkFailure failure) {
+            Throwable cause = failure.getCause();
+            if (cause instanceof NoEffectException) {
+                aborts = true;
+                throw failure.replaceWith(new IdemException(Kind.NO_EFFECT, cause.getMessage(), cause, null));
+            }
+            // After a lost hold, a resolver may already be deciding about the record.
+            if (hold.isLost()) {
+                throw failure.replaceWith(hold.lossError(cause));
+            }
+            aborts = policy.abortOnError;
+            throw failure;
+        } finally {
+            hold.end();
+            holds.remove(hold);
+            if (aborts) {
+                settler.abort(attempt).join();
+            }
+        }
+    }
+
+    private <T> Outcome<T> complete(Attempt attempt, Codec<T> codec, T value) {
+        byte[] result = encode(attempt.claim, codec, value);
+        try {
+            return new Outcome.Executed<>(value, settler.complete(attempt, result, settleForMs));
+        } catch (StoreFailure e) {
+            throw new IdemException(e.isFinal() ? Kind.UNSTORABLE : Kind.UNSETTLED, e.getMessage(), null, value);
+        }
+    }
+
+    private <T> byte[] encode(Claim claim, Codec<T> codec, T value) {
+        if (value instanceof Future || value instanceof CompletionStage || value instanceof Flow.Publisher || value instanceof Publisher || value instanceof BaseStream) {
+            throw new IdemException(Kind.UNSTORABLE, "the value is a future or a stream; wait for it in the work", null, value);
+        }
+        // The caller's interrupt must not fail a codec that blocks.
+        boolean wasInterrupted = Thread.interrupted();
+        byte[] result;
+        try {
+            result = encryption.encrypt(claim, codec.encode(value));
+        } catch (Throwable e) {
+            throw codecError(Kind.UNSTORABLE, e, value);
+        } finally {
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+        if (result.length > Store.RESULT_BYTES_MAX) {
+            throw new IdemException(Kind.UNSTORABLE, "the result has " + result.length + " bytes, over 4 MiB", null, value);
+        }
+        return result;
+    }
+
+    private <T> T decode(Claim claim, Codec<T> codec, byte[] result) {
+        byte[] plain = encryption.decrypt(claim, result);
+        try {
+            return codec.decode(plain);
+        } catch (Throwable e) {
+            throw codecError(Kind.UNDECODABLE, e, null);
+        }
+    }
+
+    /** Keeps the class and the stack of the exception. Its message and its causes can quote the result. */
+    private static IdemException codecError(Kind kind, Throwable error, Object value) {
+        if (error instanceof InterruptedException) {
+            Thread.currentThread().interrupt();
+        }
+        var redacted = new IdemException(kind, "the codec threw " + error.getClass().getName(), null, value);
+        redacted.setStackTrace(error.getStackTrace());
+        return redacted;
+    }
+
+    /** Runs a call or step in a span, which is null without a tracer. */
+    <T> Outcome<T> traced(String name, Tracer.Span parent, Function<Tracer.Span, Outcome<T>> body) {
+        Tracer.Span span = tracer == null ? null : quietly(() -> tracer.start(name, parent));
+        if (span == null) {
+            return body.apply(null);
+        }
+        try {
+            Outcome<T> outcome = body.apply(span);
+            endSpan(span, outcome.getClass().getSimpleName(), false);
+            return outcome;
+        } catch (RuntimeException | Error e) {
+            endSpan(span, e instanceof IdemException own ? own.kind().name() : "work", true);
+            throw e;
+        }
+    }
+
+    private void endSpan(Tracer.Span span, String outcome, boolean failed) {
+        quietly(() -> {
+            span.end(outcome.toLowerCase(Locale.ROOT), failed);
+            return null;
+        });
+    }
+
+    private Tracer.Span quietly(Supplier<Tracer.Span> hook) {
+        try {
+            return hook.get();
+        } catch (RuntimeException | LinkageError e) {
+            settler.warnOnce("The tracer failed: " + e);
+            return null;
+        }
+    }
+
+    /** Running work gets its signal now, because no timer will renew or end its hold. */
+    void close() {
+        scheduler.close();
+        holds.forEach(hold -> hold.lose("the executor is closed"));
+        settler.close();
+    }
+}

@@ -1,0 +1,28 @@
+package io.idemd;
+
+/** Carries the work's exception through the library. That exception can be the IdemException of another call. */
+final class WorkFailure extends RuntimeException {
+    private static final long serialVersionUID = 1;
+
+    private final boolean wasSignalled;
+
+    WorkFailure(Throwable cause, boolean wasSignalled) {
+        super(null, cause, false, false);
+        this.wasSignalled = wasSignalled;
+    }
+
+    /** The work can throw only E and unchecked exceptions, and the erased cast passes both. */
+    @SuppressWarnings("unchecked")
+    <E extends Throwable> E unwrap() {
+        return (E) getCause();
+    }
+
+    /** Returns the replacement. The caller's own InterruptedException becomes the interrupt status again. */
+    IdemException replaceWith(IdemException replacement) {
+        Throwable error = getCause() instanceof NoEffectException ? getCause().getCause() : getCause();
+        if (error instanceof InterruptedException && !wasSignalled) {
+            Thread.currentThread().interrupt();
+        }
+        return replacement;
+    }
+}
