@@ -3,7 +3,7 @@
 use std::fs;
 
 use idem_testsuite::cluster::outage::FileKind;
-use idem_testsuite::cluster::{Cluster, Writers};
+use idem_testsuite::cluster::{Cluster, Timeouts, Writers};
 use idem_testsuite::nodes::{Node, options, outrun_the_log};
 use idem_testsuite::process::Idemd;
 use idem_testsuite::process::namespace::SmallDisk;
@@ -329,6 +329,7 @@ fn a_refused_node_without_a_primary_changes_nothing_and_proves_no_log() {
             .is_none_or(|reply| reply.starts_with("-LOADING"))
     );
     assert!(log(&cluster[primary]) == before && cluster[primary].diverged().is_empty());
+    Timeouts::PATIENT.set_on(&cluster[other]);
     assert_eq!(cluster[other].ask("FAILOVER FORCE"), "OK");
     cluster[other].wait_for("cluster_members", "2");
     wait_for_log(&cluster[other], "makes a full copy");
