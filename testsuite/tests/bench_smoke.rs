@@ -2,6 +2,7 @@
 
 use std::process::{Command, Stdio};
 
+use idem_testsuite::clients;
 use idem_testsuite::process::binaries;
 use idem_testsuite::require;
 use idem_testsuite::testdir::TestDir;
@@ -95,6 +96,15 @@ fn the_saved_help_text_is_current() {
 fn the_part_abandoned_runs() {
     let (report, _) = quick_run("abandoned");
     assert!(report.contains("### Finding abandoned operations"), "{report}");
+}
+
+#[test]
+fn the_part_libraries_runs() {
+    if let Err(reason) = clients::built("go-rates").and(clients::built("java-rates")) {
+        return require::skip("the part libraries", &reason);
+    }
+    let (report, _) = quick_run("libraries");
+    assert!(report.contains("| Go") && report.contains("| Java"), "{report}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-// Charges each order once, with go-redis. ../README.md describes the input and the environment.
+// Charges each order once, with go-redis alone, behind the command line of clients/examples.
 package main
 
 import (

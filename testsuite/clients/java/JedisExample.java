@@ -5,7 +5,7 @@ import java.util.concurrent.Callable;
 import redis.clients.jedis.*;
 import redis.clients.jedis.exceptions.*;
 
-/** Charges each order once, with Jedis. ../README.md describes the input and the environment. */
+/** Charges each order once, with Jedis alone, behind the command line of clients/examples. */
 public class JedisExample {
     static final Duration RETENTION = Duration.ofDays(1), HOLD = Duration.ofMinutes(1), RETRY_FOR = Duration.ofSeconds(50);
     static final String TEMPORARY = "(READONLY|NOREPLICAS|MISCONF|LOADING|CLUSTERDOWN) .*";

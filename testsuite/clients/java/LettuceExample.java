@@ -9,7 +9,7 @@ import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
 
-/** Charges each order once, with Lettuce. ../README.md describes the input and the environment. */
+/** Charges each order once, with Lettuce alone, behind the command line of clients/examples. */
 public class LettuceExample {
     static final Duration RETENTION = Duration.ofDays(1), HOLD = Duration.ofMinutes(1), RETRY_FOR = Duration.ofSeconds(50);
     static final String TEMPORARY = "(READONLY|NOREPLICAS|MISCONF|LOADING|CLUSTERDOWN) .*";

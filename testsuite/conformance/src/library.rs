@@ -19,6 +19,10 @@ pub enum Library {
     Ioredis,
     /// The Node package on node-redis.
     NodeRedis,
+    /// The Go module.
+    Go,
+    /// The Java core.
+    Java,
     /// `idem-client` with this bug of `broken/bugs.txt`.
     #[value(skip)]
     Broken(&'static str),
@@ -31,6 +35,8 @@ impl Library {
             Library::Rust | Library::Broken(_) => "Rust",
             Library::Python | Library::Asyncio => "Python",
             Library::Ioredis | Library::NodeRedis => "JavaScript",
+            Library::Go => "Go",
+            Library::Java => "Java",
         }
     }
 
@@ -40,6 +46,8 @@ impl Library {
             Library::Rust | Library::Broken(_) => None,
             Library::Python | Library::Asyncio => clients::Library::RedisPy.missing(),
             Library::Ioredis | Library::NodeRedis => clients::Library::Ioredis.missing(),
+            Library::Go => clients::built("go-agent").err(),
+            Library::Java => clients::built("java-agent").err(),
         }
     }
 
@@ -55,6 +63,8 @@ impl Library {
             Library::Asyncio => script(clients::Library::RedisPy, "agent.py", "asyncio"),
             Library::Ioredis => script(clients::Library::Ioredis, "agent.mjs", "ioredis"),
             Library::NodeRedis => script(clients::Library::NodeRedis, "agent.mjs", "node-redis"),
+            Library::Go => clients::built("go-agent").unwrap(),
+            Library::Java => clients::built("java-agent").unwrap(),
             Library::Broken(bug) => {
                 let mut command = Command::new(binaries::example("broken-agent"));
                 command.env("IDEM_SABOTAGE", bug);

@@ -51,6 +51,16 @@ fn node_redis() {
 }
 
 #[test]
+fn go() {
+    conforms(Library::Go);
+}
+
+#[test]
+fn java() {
+    conforms(Library::Java);
+}
+
+#[test]
 fn each_case_catches_its_bug() {
     let passed = cases_with(true, Library::Broken);
     assert!(

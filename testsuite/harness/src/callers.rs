@@ -1,4 +1,4 @@
-//! Load from the programs in `clients/examples`, and from the three packages behind the same command line.
+//! Load from our packages and from plain Redis libraries, behind the command line of `clients/examples`.
 //!
 //! A program reads lines `ORDER AMOUNT`. It prints `charged ORDER` if it runs the work, and then `ORDER RECEIPT` or
 //! `ORDER error: …`. All processes of a [`Callers`] get the same orders, so they send each other's duplicates.
@@ -28,8 +28,8 @@ pub enum Program {
     Rust,
     /// The Python or Node package on this library.
     Package(Library),
-    /// The executable with this name that `clients/examples/build` has left.
-    Example(&'static str),
+    /// The executable with this name that `testsuite/clients/build` has left.
+    Built(&'static str),
 }
 
 impl Program {
@@ -48,12 +48,12 @@ impl Program {
                 command.arg(sources.join(script)).arg(format!("{library:?}"));
                 command
             }
-            Program::Example(name) => Command::new(target_directory().join("examples").join(name)),
+            Program::Built(name) => crate::clients::built(name)?,
         };
         let path = Path::new(command.get_program());
         if path.is_absolute() && !path.exists() {
             return Err(format!(
-                "{} is missing; run `clients/examples/build` and `cargo build --examples`",
+                "{} is missing; run `cargo build --examples`",
                 path.display()
             ));
         }

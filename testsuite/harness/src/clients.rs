@@ -59,6 +59,19 @@ pub enum ServerKind {
     Redis,
 }
 
+/// The Go or Java program with this name, or the reason why it cannot run.
+pub fn built(name: &str) -> Result<Command, String> {
+    let path = target_directory().join("libraries").join(name);
+    if path.exists() {
+        Ok(Command::new(path))
+    } else {
+        Err(format!(
+            "{} is missing; run `testsuite/clients/build`",
+            path.display()
+        ))
+    }
+}
+
 impl Library {
     /// All libraries.
     pub const ALL: [Library; 3] = [Library::RedisPy, Library::Ioredis, Library::NodeRedis];

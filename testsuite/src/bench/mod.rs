@@ -30,6 +30,7 @@ pub mod drive;
 mod failure;
 pub mod gateway;
 pub mod latency;
+pub mod libraries;
 pub mod load;
 pub mod machine;
 pub mod million;
@@ -81,6 +82,9 @@ pub fn run(
     }
     if options.only.names("abandoned") {
         results.searches = abandoned::measure(testbed, options)?;
+    }
+    if options.only.names("libraries") {
+        results.libraries = libraries::measure(testbed, options)?;
     }
     for round in 0..options.rounds {
         if options.only.part("rates") {

@@ -8,7 +8,7 @@ use super::wire::Phase;
 use crate::process::Policy;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 22] = [
+const WORDS: [(&str, Kind); 23] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
@@ -18,6 +18,7 @@ const WORDS: [(&str, Kind); 22] = [
     ("shards", Kind::Part),
     ("gateway", Kind::Part),
     ("clients", Kind::Part),
+    ("libraries", Kind::Part),
     ("capacity", Kind::Part),
     ("outages", Kind::Part),
     ("abandoned", Kind::Part),
@@ -66,7 +67,7 @@ impl Filter {
         self.has(Kind::Part, word)
     }
 
-    /// Whether the filter has this word. Only then do `capacity`, `abandoned`, `outages` and `clients` run. They need gigabytes of disk,
+    /// Whether the filter has this word. Only then do `capacity`, `abandoned`, `outages`, `clients` and `libraries` run. They need gigabytes of disk,
     /// mounts, and other languages.
     pub fn names(&self, word: &str) -> bool {
         self.0.contains(&word)

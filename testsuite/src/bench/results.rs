@@ -7,6 +7,7 @@ use super::cluster::gaps::Gap;
 use super::cluster::rates::Rate;
 use super::gateway::Proxying;
 use super::latency::Latency;
+use super::libraries::LibraryRates;
 use super::million::{Insert, Snapshot};
 use super::rates::Run;
 use super::replication::Replication;
@@ -31,6 +32,8 @@ pub struct Results {
     pub write_gaps: Vec<Gap>,
     /// Part `clients`.
     pub caller_gaps: Vec<CallerGap>,
+    /// Part `libraries`.
+    pub libraries: Vec<LibraryRates>,
     /// Part `gateway`.
     pub proxyings: Vec<Proxying>,
     /// Part `capacity`.

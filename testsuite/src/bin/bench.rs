@@ -45,7 +45,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, capacity, abandoned, outages; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, abandoned, outages; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -106,7 +106,10 @@ fn main() -> ExitCode {
 }
 
 fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
-    if !flags.only.names("capacity") && !flags.only.names("abandoned") {
+    if !["capacity", "abandoned", "libraries"]
+        .iter()
+        .any(|part| flags.only.names(part))
+    {
         require_redis(&flags.redis)?;
     }
     let here = std::env::current_exe().map_err(Failure::io("looking for this program"))?;

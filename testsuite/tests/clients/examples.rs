@@ -1,4 +1,4 @@
-//! The Go and Java programs of `clients/examples`, as the documented user `payments`.
+//! Our Go and Java packages and the plain Redis libraries of those languages, as the documented user `payments`.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -9,6 +9,16 @@ use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::require::skip;
 use idem_testsuite::site::Site;
+
+#[test]
+fn go_package() {
+    check("go-orders");
+}
+
+#[test]
+fn java_package() {
+    check("java-orders");
+}
 
 #[test]
 fn go_redis() {
@@ -26,11 +36,11 @@ fn lettuce() {
 }
 
 fn check(name: &'static str) {
-    if let Err(reason) = Program::Example(name).command(&[]) {
+    if let Err(reason) = Program::Built(name).command(&[]) {
         return skip(name, &reason);
     }
     let command = |nodes: &[SocketAddr]| {
-        let mut command = Program::Example(name).command(nodes).unwrap();
+        let mut command = Program::Built(name).command(nodes).unwrap();
         command
             .env("IDEMD_USER", "payments")
             .env("IDEMD_PASSWORD", "CHANGE-payments");

@@ -1,10 +1,10 @@
-//! Stock cluster clients against three shards.
+//! Stock cluster clients, and our Go and Java packages, against three shards.
 
 use std::process::Command;
 use std::time::Duration;
 
-use idem_testsuite::callers::{Callers, Program};
-use idem_testsuite::clients::{Library, sources};
+use idem_testsuite::callers::Callers;
+use idem_testsuite::clients::{Library, built, sources};
 use idem_testsuite::cluster::Timeouts;
 use idem_testsuite::nodes::options;
 use idem_testsuite::process::{binaries, program};
@@ -47,18 +47,28 @@ fn redis_rs() {
 }
 
 #[test]
+fn go_package() {
+    check("go", built("go-orders"));
+}
+
+#[test]
+fn java_package() {
+    check("java", built("java-orders"));
+}
+
+#[test]
 fn go_redis() {
-    check("go-redis", Program::Example("go-redis").command(&[]));
+    check("go-redis", built("go-redis"));
 }
 
 #[test]
 fn jedis() {
-    check("jedis", Program::Example("jedis").command(&[]));
+    check("jedis", built("jedis"));
 }
 
 #[test]
 fn lettuce() {
-    check("lettuce", Program::Example("lettuce").command(&[]));
+    check("lettuce", built("lettuce"));
 }
 
 /// Each program prints `FIRST LAST PORT` for each primary, once for each parser and protocol.
@@ -73,22 +83,16 @@ fn each_parser_reads_the_slot_map_in_resp2_and_resp3() {
         .map(|shard| format!("{} {}\n", shard.record().owned, port(shard)));
     let expected = String::from_iter(ranges).replace('-', " ");
 
-    let (mut go, mut java) = (Command::new("go"), Command::new("java"));
-    go.current_dir(sources().join("../../clients/examples/go"));
-    go.arg("run").arg(sources().join("maps/maps.go"));
-    java.env("CLASSPATH", binaries::target_directory().join("examples/java/*"));
-    java.arg("-XX:TieredStopAtLevel=1")
-        .arg(sources().join("maps/Maps.java"));
     for (parsers, command) in [
         (3, script(Library::RedisPy, "maps/maps.py")),
         (2, script(Library::Ioredis, "maps/maps.cjs")),
-        (2, Program::Example("go-redis").command(&[]).map(|_| go)),
-        (4, Program::Example("jedis").command(&[]).map(|_| java)),
+        (2, built("go-maps")),
+        (4, built("java-maps")),
     ] {
         match command {
             Ok(mut command) => {
                 command.env("PORT", port(&shards[0]).to_string());
-                // Go and Java first compile their program.
+                // A JVM starts slowly on a busy machine.
                 let output = program::run_for(&mut command, b"", Duration::from_secs(150));
                 assert_eq!(
                     output.stdout,

@@ -11,16 +11,15 @@ use crate::clients::Library;
 use crate::cluster::{Cluster, Failover};
 use crate::process::Policy;
 
-/// The label of each program. `clients/examples/build` does not build the last one.
-pub const PROGRAMS: [(&str, Program); 8] = [
+/// The label of each program. `testsuite/clients/build` does not build the last one.
+pub const PROGRAMS: [(&str, Program); 7] = [
     ("Rust package", Program::Rust),
     ("Python package", Program::Package(Library::RedisPy)),
     ("Node package, ioredis", Program::Package(Library::Ioredis)),
     ("Node package, node-redis", Program::Package(Library::NodeRedis)),
-    ("Go, go-redis", Program::Example("go-redis")),
-    ("Java, Jedis", Program::Example("jedis")),
-    ("Java, Lettuce", Program::Example("lettuce")),
-    ("C#, StackExchange.Redis", Program::Example("dotnet")),
+    ("Go package", Program::Built("go-orders")),
+    ("Java package", Program::Built("java-orders")),
+    ("C#, StackExchange.Redis", Program::Built("dotnet")),
 ];
 
 /// One trial.

@@ -4,6 +4,7 @@ mod abandoned;
 mod capacity;
 mod cluster;
 mod gateway;
+mod libraries;
 mod numbers;
 mod parts;
 pub mod phases;
@@ -46,6 +47,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         replication::render(&results.replications),
         cluster::render(&results.cluster_rates, &results.write_gaps),
         cluster::callers(&results.caller_gaps),
+        libraries::render(&results.libraries),
         gateway::render(&results.proxyings),
         capacity::render(&results.capacities),
         abandoned::render(&results.searches),

@@ -66,6 +66,10 @@ pub fn all(results: &Results) -> Vec<Target> {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::abandoned::targets(largest));
     }
+    if !results.libraries.is_empty() {
+        targets.retain(|target| target.ok.is_some());
+        targets.extend(results.libraries.iter().map(super::libraries::target));
+    }
     if !results.moves.is_empty() {
         targets.extend(super::shards::targets(&results.moves, &results.instructions));
     }
