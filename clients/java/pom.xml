@@ -18,6 +18,7 @@
 
   <modules>
     <module>core</module>
+    <module>spring-boot-starter</module>
   </modules>
 
   <properties>

@@ -1,0 +1,2 @@
+/** The Spring Boot starter of idemd. {@link io.idemd.spring.Idempotent} covers a method. */
+package io.idemd.spring;
