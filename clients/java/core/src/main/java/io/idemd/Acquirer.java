@@ -20,7 +20,13 @@ import java.util.stream.Stream;
 final class Acquirer {
     static final String LATE_GRANT = "the reply to BEGIN arrived after the hold had ended";
 
-    enum State { ACQUIRED, COMPLETED, PENDING, ABANDONED, CONFLICT }
+    enum State {
+        ACQUIRED,
+        COMPLETED,
+        PENDING,
+        ABANDONED,
+        CONFLICT
+    }
 
     /** The data is the result of a completed record, or the owner of an abandoned one. */
     record Reply(State state, Attempt attempt, byte[] data, Instant since) {
@@ -63,7 +69,10 @@ final class Acquirer {
             return reply;
         }
         // The record may belong to an unsettled attempt of this executor, which no resolver may overrule.
-        List<Settler.Job> own = Stream.concat(earlier.stream(), settler.jobsOf(claim.key()).stream()).filter(job -> !job.belongsTo(reply.attempt)).distinct().toList();
+        List<Settler.Job> own = Stream.concat(earlier.stream(), settler.jobsOf(claim.key()).stream())
+                .filter(job -> !job.belongsTo(reply.attempt))
+                .distinct()
+                .toList();
         try {
             own.stream().map(Settler.Job::send).toList().forEach(CompletableFuture::join);
         } catch (CompletionException e) {

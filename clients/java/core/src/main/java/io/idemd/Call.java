@@ -22,7 +22,14 @@ public final class Call<T> {
     final Duration retention;
     final Duration renewFor;
 
-    private Call(String key, Codec<T> codec, String fingerprint, Resolver<T> resolver, Duration hold, Duration retention, Duration renewFor) {
+    private Call(
+            String key,
+            Codec<T> codec,
+            String fingerprint,
+            Resolver<T> resolver,
+            Duration hold,
+            Duration retention,
+            Duration renewFor) {
         this.key = key;
         this.codec = codec;
         this.fingerprint = fingerprint;
@@ -40,7 +47,8 @@ public final class Call<T> {
      * @param codec the codec of the value
      */
     public static <T> Call<T> of(String key, Codec<T> codec) {
-        return new Call<>(Check.filled("key", key), Check.given("codec", codec), NO_FINGERPRINT, null, null, null, null);
+        return new Call<>(
+                Check.filled("key", key), Check.given("codec", codec), NO_FINGERPRINT, null, null, null, null);
     }
 
     /**

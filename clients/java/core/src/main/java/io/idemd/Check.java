@@ -42,8 +42,11 @@ final class Check {
     }
 
     static long millis(String name, Duration value, long min, long max) {
-        if (given(name, value).compareTo(Duration.ofMillis(min)) < 0 || value.compareTo(Duration.ofMillis(max)) > 0 || value.getNano() % 1_000_000 != 0) {
-            throw IdemException.invalid(name + " is " + value + ", expected " + min + " to " + max + " whole milliseconds");
+        if (given(name, value).compareTo(Duration.ofMillis(min)) < 0
+                || value.compareTo(Duration.ofMillis(max)) > 0
+                || value.getNano() % 1_000_000 != 0) {
+            throw IdemException.invalid(
+                    name + " is " + value + ", expected " + min + " to " + max + " whole milliseconds");
         }
         return value.toMillis();
     }

@@ -43,8 +43,13 @@ final class Encryption {
         Check.that(ring != null || !allowPlaintext, "allowPlaintext needs keyRing");
         this.ring = ring;
         this.allowPlaintext = allowPlaintext;
-        fingerprintSecret = ring == null ? null : Check.given("keyRing.fingerprintSecret", ring.fingerprintSecret()).clone();
-        Check.that(ring == null || fingerprintSecret.length == SECRET_BYTES, "keyRing.fingerprintSecret must have 32 bytes");
+        fingerprintSecret = ring == null
+                ? null
+                : Check.given("keyRing.fingerprintSecret", ring.fingerprintSecret())
+                        .clone();
+        Check.that(
+                ring == null || fingerprintSecret.length == SECRET_BYTES,
+                "keyRing.fingerprintSecret must have 32 bytes");
         ownerMark = ring == null ? "" : "enc-" + hide("owner").substring(0, 8) + "-";
     }
 
@@ -83,9 +88,16 @@ final class Encryption {
             return plain.clone();
         }
         byte[] id = claim.encryptionKey().id().getBytes(UTF_8);
-        byte[] header = ByteBuffer.allocate(ID_OFFSET + id.length + SALT_BYTES).putInt(MAGIC).put(VERSION).put((byte) id.length).put(id).put(random(SALT_BYTES)).array();
+        byte[] header = ByteBuffer.allocate(ID_OFFSET + id.length + SALT_BYTES)
+                .putInt(MAGIC)
+                .put(VERSION)
+                .put((byte) id.length)
+                .put(id)
+                .put(random(SALT_BYTES))
+                .array();
         byte[] stored = Arrays.copyOf(header, header.length + plain.length + TAG_BYTES);
-        cipher(Cipher.ENCRYPT_MODE, claim.encryptionKey().secret(), header, claim).doFinal(plain, 0, plain.length, stored, header.length);
+        cipher(Cipher.ENCRYPT_MODE, claim.encryptionKey().secret(), header, claim)
+                .doFinal(plain, 0, plain.length, stored, header.length);
         return stored;
     }
 
@@ -103,9 +115,11 @@ final class Encryption {
         String id = new String(stored, ID_OFFSET, idLength, ISO_8859_1);
         require(isKeyId(id), damaged);
         try {
-            return cipher(Cipher.DECRYPT_MODE, secret(id), Arrays.copyOf(stored, headerEnd), claim).doFinal(stored, headerEnd, stored.length - headerEnd);
+            return cipher(Cipher.DECRYPT_MODE, secret(id), Arrays.copyOf(stored, headerEnd), claim)
+                    .doFinal(stored, headerEnd, stored.length - headerEnd);
         } catch (GeneralSecurityException e) {
-            throw new IdemException(Kind.UNDECODABLE, "the key " + id + " is wrong, or the result was changed or moved");
+            throw new IdemException(
+                    Kind.UNDECODABLE, "the key " + id + " is wrong, or the result was changed or moved");
         }
     }
 
@@ -141,8 +155,10 @@ final class Encryption {
         Cipher cipher = Cipher.getInstance("AES/GCM/NoPadding");
         // Each AES key encrypts one result, so the nonce is constant.
         cipher.init(mode, new SecretKeySpec(aesKey, "AES"), new GCMParameterSpec(8 * TAG_BYTES, new byte[12]));
-        for (byte[] field : List.of(header, claim.key().getBytes(UTF_8), claim.fingerprint().getBytes(UTF_8))) {
-            cipher.updateAAD(ByteBuffer.allocate(Integer.BYTES).putInt(field.length).array());
+        for (byte[] field :
+                List.of(header, claim.key().getBytes(UTF_8), claim.fingerprint().getBytes(UTF_8))) {
+            cipher.updateAAD(
+                    ByteBuffer.allocate(Integer.BYTES).putInt(field.length).array());
             cipher.updateAAD(field);
         }
         return cipher;

@@ -16,7 +16,8 @@ import java.util.stream.Collectors;
 
 /** Makes fingerprints that are equal in all idemd libraries. */
 public final class Fingerprints {
-    private static final Comparator<String> BY_CODE_POINT = Comparator.comparing(text -> text.codePoints().toArray(), Arrays::compare);
+    private static final Comparator<String> BY_CODE_POINT =
+            Comparator.comparing(text -> text.codePoints().toArray(), Arrays::compare);
 
     private Fingerprints() {}
 
@@ -43,7 +44,13 @@ public final class Fingerprints {
     }
 
     private static String json(Object value) {
-        if (value == null || value instanceof Boolean || value instanceof Byte || value instanceof Short || value instanceof Integer || value instanceof Long || value instanceof BigInteger) {
+        if (value == null
+                || value instanceof Boolean
+                || value instanceof Byte
+                || value instanceof Short
+                || value instanceof Integer
+                || value instanceof Long
+                || value instanceof BigInteger) {
             return String.valueOf(value);
         }
         if (value instanceof BigDecimal number) {
@@ -59,9 +66,14 @@ public final class Fingerprints {
         }
         if (value instanceof Map<?, ?> map) {
             Check.that(map.keySet().stream().allMatch(String.class::isInstance), "digest needs strings as map keys");
-            return map.keySet().stream().map(String.class::cast).sorted(BY_CODE_POINT).map(key -> quote(key) + ":" + json(map.get(key))).collect(Collectors.joining(",", "{", "}"));
+            return map.keySet().stream()
+                    .map(String.class::cast)
+                    .sorted(BY_CODE_POINT)
+                    .map(key -> quote(key) + ":" + json(map.get(key)))
+                    .collect(Collectors.joining(",", "{", "}"));
         }
-        throw IdemException.invalid("digest cannot encode a " + value.getClass().getName() + "; pass strings, integers, BigDecimals, lists and maps");
+        throw IdemException.invalid("digest cannot encode a " + value.getClass().getName()
+                + "; pass strings, integers, BigDecimals, lists and maps");
     }
 
     private static String quote(String text) {

@@ -74,9 +74,11 @@ final class Hold {
         return root == this ? lossReason.get() != null : root.isLost();
     }
 
-    boolean hasEnded() { return hasEnded; }
+    boolean hasEnded() {
+        return hasEnded;
+    }
 
-void lose(String reason) {
+    void lose(String reason) {
         if (lossReason.compareAndSet(null, reason)) {
             signals.forEach(Signal::raise);
         }
@@ -123,7 +125,8 @@ void lose(String reason) {
             return;
         }
         long startMs = Time.nowMs();
-        List<byte[]> command = attempt.command("EXTEND", "HOLD", attempt.claim.times().holdMs());
+        List<byte[]> command =
+                attempt.command("EXTEND", "HOLD", attempt.claim.times().holdMs());
         store.sendForFlag(command, this::mayRenew).whenComplete((isExtended, error) -> {
             if (hasEnded || isLost()) {
                 return;

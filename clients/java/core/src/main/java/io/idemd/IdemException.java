@@ -64,11 +64,11 @@ public final class IdemException extends RuntimeException {
 
     static IdemException invalid(String message) {
         return plain(Kind.INVALID, message);
-}
+    }
 
-/** Omits the usual text of the kind. */
-static IdemException plain(Kind kind, String message) {
-return new IdemException(kind, message, null, null, null);
+    /** Omits the usual text of the kind. */
+    static IdemException plain(Kind kind, String message) {
+        return new IdemException(kind, message, null, null, null);
     }
 
     /** Wraps the failure of a resolver or a key ring. */
@@ -86,7 +86,9 @@ return new IdemException(kind, message, null, null, null);
 
     /** Drops the value, because the caller would take it for that of the operation. */
     IdemException inStep(String name) {
-        return step != null ? this : new IdemException(kind, "step " + name + ": " + getMessage(), getCause(), null, name);
+        return step != null
+                ? this
+                : new IdemException(kind, "step " + name + ": " + getMessage(), getCause(), null, name);
     }
 
     /** {@return the reason for the failure} */

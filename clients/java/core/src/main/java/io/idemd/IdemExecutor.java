@@ -3,6 +3,7 @@ package io.idemd;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import io.idemd.IdemException.Kind;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -52,7 +53,12 @@ public final class IdemExecutor implements AutoCloseable {
         resumable = options.resumable;
         Check.that(!resumable || !abortOnError, "resumable excludes abortOnError");
         times(options.hold, null, null);
-        runner = new Runner(options.store, new Encryption(options.keyRing, options.allowPlaintext), options.tracer, Check.millis("retryFor", options.retryFor, 0, Check.LONGEST_MS), Check.millis("settleFor", options.settleFor, 1, Check.LONGEST_MS));
+        runner = new Runner(
+                options.store,
+                new Encryption(options.keyRing, options.allowPlaintext),
+                options.tracer,
+                Check.millis("retryFor", options.retryFor, 0, Check.LONGEST_MS),
+                Check.millis("settleFor", options.settleFor, 1, Check.LONGEST_MS));
     }
 
     /**
@@ -127,13 +133,19 @@ public final class IdemExecutor implements AutoCloseable {
         return this.<T, E>call(call, true, (own, span) -> new Operation(runner, call.key, own, span).run(work));
     }
 
-    private <T, E extends Throwable> Outcome<T> call(Call<T> call, boolean isOperation, BiFunction<Hold, Tracer.Span, T> body) throws E {
+    private <T, E extends Throwable> Outcome<T> call(
+            Call<T> call, boolean isOperation, BiFunction<Hold, Tracer.Span, T> body) throws E {
         Check.given("call", call);
         Resolver<T> resolver = resumable ? abandoned -> Resolution.runAgain() : call.resolver;
         var policy = new Runner.Policy<>(call.codec, resolver, abortOnError, null);
-        Function<Tracer.Span, Outcome<T>> inSpan = span -> runner.execute(claim(call, isOperation), policy, own -> body.apply(own, span));
+        Function<Tracer.Span, Outcome<T>> inSpan =
+                span -> runner.execute(claim(call, isOperation), policy, own -> body.apply(own, span));
         calls.incrementAndGet();
         try {
+            // Running work needs its nested calls to finish.
+            if (isClosed.get() && !Signal.isInsideWork()) {
+                throw new IdemException(Kind.STORE, "the executor is closed");
+            }
             return Signal.deferred(() -> runner.traced("idem_execute_once", null, inSpan));
         } catch (WorkFailure e) {
             throw e.<E>unwrap();
@@ -151,14 +163,22 @@ public final class IdemExecutor implements AutoCloseable {
         Claim.Times times = times(call.hold, call.retention, call.renewFor);
         Encryption encryption = runner.encryption;
         String mark = resumable ? encryption.ownerMark + "resumable-" : encryption.ownerMark;
-        return new Claim(key, encryption.fingerprints(call.fingerprint), times, encryption.currentKey(key), mark, isOperation);
+        return new Claim(
+                key, encryption.fingerprints(call.fingerprint), times, encryption.currentKey(key), mark, isOperation);
     }
 
     /** Null selects the executor's option. Only an explicit hold must fit the retention; another one is shortened. */
     private Claim.Times times(Duration ownHold, Duration ownRetention, Duration ownRenewFor) {
-        long retentionMs = Check.millis("retention (at most maxRetention)", ownRetention == null ? retention : ownRetention, 1, maxRetentionMs);
-        long holdMs = ownHold == null ? Math.min(hold.toMillis(), retentionMs) : Check.millis("hold (at most the retention)", ownHold, 1, retentionMs);
-        long renewForMs = Check.millis("renewFor (at most the retention less the hold)", ownRenewFor == null ? renewFor : ownRenewFor, 0, retentionMs - holdMs);
+        long retentionMs = Check.millis(
+                "retention (at most maxRetention)", ownRetention == null ? retention : ownRetention, 1, maxRetentionMs);
+        long holdMs = ownHold == null
+                ? Math.min(hold.toMillis(), retentionMs)
+                : Check.millis("hold (at most the retention)", ownHold, 1, retentionMs);
+        long renewForMs = Check.millis(
+                "renewFor (at most the retention less the hold)",
+                ownRenewFor == null ? renewFor : ownRenewFor,
+                0,
+                retentionMs - holdMs);
         return new Claim.Times(retentionMs, holdMs, renewForMs, waitMs);
     }
 
@@ -188,8 +208,8 @@ public final class IdemExecutor implements AutoCloseable {
     }
 
     /**
-     * Waits until the executor is idle, and ends its thread. Later calls fail with {@code STORE}. Work that still runs
-     * loses its hold. Unsettled operations become abandoned, and the executor logs each dropped result.
+     * Fails new calls with {@code STORE}, waits until the executor is idle, and ends its thread. Work that still runs
+     * then loses its hold. Unsettled operations become abandoned, and the executor logs each dropped result.
      *
      * @param limit the longest wait; only an interrupt during the wait shortens it
      */

@@ -35,7 +35,9 @@ final class KeyFile implements KeyRing {
             }
             require(json.nextToken() == null, "the file must end after its JSON object");
         } catch (IOException e) {
-            require(false, "the file is unreadable or is not JSON (" + e.getClass().getSimpleName() + ")");
+            require(
+                    false,
+                    "the file is unreadable or is not JSON (" + e.getClass().getSimpleName() + ")");
         }
         require(fingerprintSecret != null, "fingerprint_secret is missing");
         require(secrets.get(current) != null, "current must name a key with a secret");
@@ -50,7 +52,9 @@ final class KeyFile implements KeyRing {
     }
 
     private byte[] readSecret(JsonParser json, String name) throws IOException {
-        require(json.hasToken(JsonToken.VALUE_STRING) && json.getText().matches("\\p{XDigit}{64}"), name + " must be 64 hexadecimal digits");
+        require(
+                json.hasToken(JsonToken.VALUE_STRING) && json.getText().matches("\\p{XDigit}{64}"),
+                name + " must be 64 hexadecimal digits");
         return HexFormat.of().parseHex(json.getText());
     }
 

@@ -19,12 +19,18 @@ import java.util.function.Consumer;
 /** One connection to one node. A link never reconnects, so its check of the deployment id holds for every command. */
 final class Link {
     /** After no reply or these replies, the address may lead to another node, or only a new connection can log in. */
-    private static final Set<String> RETIRE_AFTER = Set.of("", "READONLY", "NOREPLICAS", "LOADING", "CLUSTERDOWN", "MOVED", "NOAUTH");
+    private static final Set<String> RETIRE_AFTER =
+            Set.of("", "READONLY", "NOREPLICAS", "LOADING", "CLUSTERDOWN", "MOVED", "NOAUTH");
 
     // Lettuce has deprecated name(), which every enum has.
     @SuppressWarnings("deprecation")
     enum Verb implements ProtocolKeyword {
-        AUTH, CLUSTER, DEPLOYMENT, IDEM, PING, SENTINEL;
+        AUTH,
+        CLUSTER,
+        DEPLOYMENT,
+        IDEM,
+        PING,
+        SENTINEL;
 
         private final byte[] bytes = name().getBytes(UTF_8);
 
@@ -51,7 +57,8 @@ final class Link {
         var connecting = transport.connect(address);
         Future<?> timer = transport.limit(() -> fail(timeout("connection")));
         ready.whenComplete((link, error) -> timer.cancel(false));
-        connecting.handleAsync(this::logIn, transport.loop)
+        connecting
+                .handleAsync(this::logIn, transport.loop)
                 .thenCompose(login -> login)
                 .thenCompose(reply -> send(Verb.DEPLOYMENT, List.of()))
                 .thenAccept(reply -> checkDeployment.accept(Store.text(reply.get(0))))

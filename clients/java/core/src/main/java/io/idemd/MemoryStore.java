@@ -103,7 +103,8 @@ public final class MemoryStore extends Store {
             case "ABORT" -> words.size() == 2;
             case "EXTEND" -> words.size() == 4;
             case "INSPECT" -> words.isEmpty();
-            default -> throw StoreFailure.refused("ERR unknown action; expected BEGIN, COMPLETE, ABORT, EXTEND or INSPECT");
+            default ->
+                throw StoreFailure.refused("ERR unknown action; expected BEGIN, COMPLETE, ABORT, EXTEND or INSPECT");
         };
         require(hasArity, ARITY);
         Entry entry = entries.get(key);
@@ -130,7 +131,9 @@ public final class MemoryStore extends Store {
         Set<String> options = new HashSet<>();
         while (!words.isEmpty()) {
             String option = words.remove().toUpperCase(Locale.ROOT);
-            require(Set.of("HOLD", "RETRYABLE", "FENCE").contains(option) && options.add(option), "syntax error; expected HOLD hold_ms, RETRYABLE or FENCE, each once");
+            require(
+                    Set.of("HOLD", "RETRYABLE", "FENCE").contains(option) && options.add(option),
+                    "syntax error; expected HOLD hold_ms, RETRYABLE or FENCE, each once");
             if (option.equals("HOLD")) {
                 holdUntil = now + millis("hold_ms", words.poll(), ttlMs);
             }
@@ -203,7 +206,9 @@ public final class MemoryStore extends Store {
 
     private static long millis(String name, String word, long max) {
         require(word != null, ARITY);
-        require(word.matches("[1-9]\\d{0,17}") && Long.parseLong(word) <= max, "value is not an integer or out of range: " + name + " is 1 to " + max);
+        require(
+                word.matches("[1-9]\\d{0,17}") && Long.parseLong(word) <= max,
+                "value is not an integer or out of range: " + name + " is 1 to " + max);
         return Long.parseLong(word);
     }
 

@@ -107,7 +107,8 @@ public final class Operation {
      * @return the stored value, from this attempt, an earlier one or the resolver
      * @throws E if the work fails; the step stays pending
      */
-    public <T, E extends Throwable> T step(String name, Codec<T> codec, Resolver<T> resolver, Work<T, E> work) throws E {
+    public <T, E extends Throwable> T step(String name, Codec<T> codec, Resolver<T> resolver, Work<T, E> work)
+            throws E {
         return runStep(name, new Runner.Policy<>(codec, resolver, false, this), work);
     }
 
@@ -133,7 +134,8 @@ public final class Operation {
             running.add(label);
         });
         try {
-            return Signal.deferred(() -> runner.traced("idem_step", span, own -> execute(name, policy, work))).orElseThrow();
+            return Signal.deferred(() -> runner.traced("idem_step", span, own -> execute(name, policy, work)))
+                    .orElseThrow();
         } catch (WorkFailure e) {
             throw e.<E>unwrap();
         } catch (IdemException e) {
@@ -211,6 +213,7 @@ public final class Operation {
     }
 
     private static void checkName(String name) {
-        Check.that(name != null && NAME.matcher(name).matches(), "a name must have 1 to 64 characters of A-Za-z0-9_.:-");
+        Check.that(
+                name != null && NAME.matcher(name).matches(), "a name must have 1 to 64 characters of A-Za-z0-9_.:-");
     }
 }

@@ -35,7 +35,9 @@ public final class RedisStore extends Store {
         try {
             router().ping().join();
         } catch (CompletionException | StoreFailure e) {
-            throw IdemException.plain(Kind.STORE, "the store is unavailable: " + StoreFailure.of(e).getMessage());
+            throw IdemException.plain(
+                    Kind.STORE,
+                    "the store is unavailable: " + StoreFailure.of(e).getMessage());
         }
     }
 

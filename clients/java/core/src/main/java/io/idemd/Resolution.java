@@ -6,7 +6,11 @@ package io.idemd;
  * @param <T> the type of the value
  */
 public final class Resolution<T> {
-    enum Action { COMPLETED, RUN_AGAIN, UNKNOWN }
+    enum Action {
+        COMPLETED,
+        RUN_AGAIN,
+        UNKNOWN
+    }
 
     final Action action;
     final T value;

@@ -68,7 +68,10 @@ final class Router {
         return onLoop(() -> ping(0).thenCompose(reply -> {
             Set<Address> seen = new HashSet<>();
             seen.add(layout.primary(0));
-            return CompletableFuture.allOf(layout.primaries.entrySet().stream().filter(range -> seen.add(range.getValue())).map(range -> ping(range.getKey())).toArray(CompletableFuture<?>[]::new));
+            return CompletableFuture.allOf(layout.primaries.entrySet().stream()
+                    .filter(range -> seen.add(range.getValue()))
+                    .map(range -> ping(range.getKey()))
+                    .toArray(CompletableFuture<?>[]::new));
         }));
     }
 
@@ -79,7 +82,8 @@ final class Router {
     void close() {
         Runnable failRequests = () -> {
             isClosed = true;
-            List.copyOf(requests).forEach(each -> each.completeExceptionally(StoreFailure.unanswered("the store is closed")));
+            List.copyOf(requests)
+                    .forEach(each -> each.completeExceptionally(StoreFailure.unanswered("the store is closed")));
             links.values().forEach(Link::retire);
         };
         transport.loop.submit(failRequests).awaitUninterruptibly();
@@ -109,16 +113,22 @@ final class Router {
         });
     }
 
-    private CompletableFuture<List<Object>> send(int slot, List<byte[]> arguments, BooleanSupplier onSend, int redirects) {
+    private CompletableFuture<List<Object>> send(
+            int slot, List<byte[]> arguments, BooleanSupplier onSend, int redirects) {
         return route(slot, redirects > 0)
                 .exceptionally(error -> {
                     throw StoreFailure.of(error).beforeSending();
                 })
-                .thenCompose(link -> onSend.getAsBoolean() ? link.send(Verb.IDEM, arguments) : CompletableFuture.failedFuture(StoreFailure.unsent("the command was withdrawn")))
+                .thenCompose(link -> onSend.getAsBoolean()
+                        ? link.send(Verb.IDEM, arguments)
+                        : CompletableFuture.failedFuture(StoreFailure.unsent("the command was withdrawn")))
                 .exceptionallyCompose(error -> {
                     // A node that replies MOVED has not run the command.
-                    boolean hasMoved = settings.shards && StoreFailure.of(error).code.equals("MOVED");
-                    return hasMoved && redirects < REDIRECTS_MAX ? send(slot, arguments, onSend, redirects + 1) : CompletableFuture.failedFuture(error);
+                    boolean hasMoved =
+                            settings.shards && StoreFailure.of(error).code.equals("MOVED");
+                    return hasMoved && redirects < REDIRECTS_MAX
+                            ? send(slot, arguments, onSend, redirects + 1)
+                            : CompletableFuture.failedFuture(error);
                 });
     }
 
@@ -145,11 +155,16 @@ final class Router {
             return CompletableFuture.failedFuture(StoreFailure.closed());
         }
         if (address == null) {
-            return CompletableFuture.failedFuture(StoreFailure.unsent(settings.shards ? "no shard has the key's slot" : "the nodes know no primary of " + settings.clusterName + "; check the nodes and clusterName"));
+            return CompletableFuture.failedFuture(StoreFailure.unsent(
+                    settings.shards
+                            ? "no shard has the key's slot"
+                            : "the nodes know no primary of " + settings.clusterName
+                                    + "; check the nodes and clusterName"));
         }
         Link link = links.get(address);
         if (link == null || !link.isAlive()) {
-            List<Link> dead = links.values().stream().filter(each -> !each.isAlive()).toList();
+            List<Link> dead =
+                    links.values().stream().filter(each -> !each.isAlive()).toList();
             links.values().removeAll(dead);
             dead.forEach(Link::retire);
             link = new Link(transport, settings, address, id -> checkDeployment(address, id));
@@ -165,20 +180,22 @@ final class Router {
         if (deployment == null) {
             deployment = id;
         } else if (!deployment.equals(id)) {
-            throw StoreFailure.unsent(address + " belongs to the deployment " + id + ", not to " + deployment + "; check the address, or after a restore, restart this client with the new id");
+            throw StoreFailure.unsent(address + " belongs to the deployment " + id + ", not to " + deployment
+                    + "; check the address, or after a restore, restart this client with the new id");
         }
     }
 
     private CompletableFuture<Layout> readLayout(Link link) {
         Layout read = new Layout();
         if (!settings.shards) {
-            return link.send(Verb.SENTINEL, Store.words("GET-MASTER-ADDR-BY-NAME", settings.clusterName)).thenApply(reply -> {
-                if (reply.size() == 2) {
-                    read.primaries.put(0, address(reply, link));
-                    read.nodes.add(read.primary(0));
-                }
-                return read;
-            });
+            return link.send(Verb.SENTINEL, Store.words("GET-MASTER-ADDR-BY-NAME", settings.clusterName))
+                    .thenApply(reply -> {
+                        if (reply.size() == 2) {
+                            read.primaries.put(0, address(reply, link));
+                            read.nodes.add(read.primary(0));
+                        }
+                        return read;
+                    });
         }
         return link.send(Verb.CLUSTER, Store.words("SLOTS")).thenApply(reply -> {
             for (Object item : reply) {
@@ -218,28 +235,33 @@ final class Router {
             if (nodes.remove(former)) {
                 nodes.add(hasMoved ? 0 : nodes.size(), former);
             }
-            timers = List.of(transport.limit(this::fail), transport.loop.scheduleWithFixedDelay(this::askNext, HEAD_START_MS, HEAD_START_MS, MILLISECONDS));
+            timers = List.of(
+                    transport.limit(this::fail),
+                    transport.loop.scheduleWithFixedDelay(this::askNext, HEAD_START_MS, HEAD_START_MS, MILLISECONDS));
         }
 
         void askNext() {
             Address node = nodes.get(questions++ % nodes.size());
-            link(node).thenCompose(Router.this::readLayout).thenCompose(this::reachPrimary).whenComplete((found, error) -> {
-                if (end.isDone()) {
-                    return;
-                }
-                if (error == null) {
-                    layout = found;
-                    stop();
-                    end.complete(found);
-                    return;
-                }
-                failures.put(node, StoreFailure.of(error));
-                if (failures.size() == nodes.size()) {
-                    fail();
-                } else if (questions < nodes.size()) {
-                    askNext();
-                }
-            });
+            link(node)
+                    .thenCompose(Router.this::readLayout)
+                    .thenCompose(this::reachPrimary)
+                    .whenComplete((found, error) -> {
+                        if (end.isDone()) {
+                            return;
+                        }
+                        if (error == null) {
+                            layout = found;
+                            stop();
+                            end.complete(found);
+                            return;
+                        }
+                        failures.put(node, StoreFailure.of(error));
+                        if (failures.size() == nodes.size()) {
+                            fail();
+                        } else if (questions < nodes.size()) {
+                            askNext();
+                        }
+                    });
         }
 
         private CompletableFuture<Layout> reachPrimary(Layout found) {
@@ -252,9 +274,17 @@ final class Router {
 
         private void fail() {
             stop();
-            String reasons = nodes.stream().map(node -> failures.containsKey(node) ? failures.get(node).getMessage() : "the lookup at " + node + " timed out").distinct().sorted().collect(Collectors.joining("; "));
+            String reasons = nodes.stream()
+                    .map(node -> failures.containsKey(node)
+                            ? failures.get(node).getMessage()
+                            : "the lookup at " + node + " timed out")
+                    .distinct()
+                    .sorted()
+                    .collect(Collectors.joining("; "));
             // A wrong password fails a call at once, but only if every node rejects it.
-            boolean isFinal = failures.size() == nodes.size() && failures.values().stream().noneMatch(each -> each.beforeSending().allowsAnotherBegin());
+            boolean isFinal = failures.size() == nodes.size()
+                    && failures.values().stream()
+                            .noneMatch(each -> each.beforeSending().allowsAnotherBegin());
             end.completeExceptionally(new StoreFailure("no primary found: " + reasons, isFinal ? "ERR" : "", false));
         }
 

@@ -143,8 +143,13 @@ final class Runner {
     }
 
     private <T> byte[] encode(Claim claim, Codec<T> codec, T value) {
-        if (value instanceof Future || value instanceof CompletionStage || value instanceof Flow.Publisher || value instanceof Publisher || value instanceof BaseStream) {
-            throw new IdemException(Kind.UNSTORABLE, "the value is a future or a stream; wait for it in the work", null, value);
+        if (value instanceof Future
+                || value instanceof CompletionStage
+                || value instanceof Flow.Publisher
+                || value instanceof Publisher
+                || value instanceof BaseStream) {
+            throw new IdemException(
+                    Kind.UNSTORABLE, "the value is a future or a stream; wait for it in the work", null, value);
         }
         // The caller's interrupt must not fail a codec that blocks.
         boolean wasInterrupted = Thread.interrupted();
@@ -159,7 +164,8 @@ final class Runner {
             }
         }
         if (result.length > Store.RESULT_BYTES_MAX) {
-            throw new IdemException(Kind.UNSTORABLE, "the result has " + result.length + " bytes, over 4 MiB", null, value);
+            throw new IdemException(
+                    Kind.UNSTORABLE, "the result has " + result.length + " bytes, over 4 MiB", null, value);
         }
         return result;
     }
@@ -178,7 +184,8 @@ final class Runner {
         if (error instanceof InterruptedException) {
             Thread.currentThread().interrupt();
         }
-        var redacted = new IdemException(kind, "the codec threw " + error.getClass().getName(), null, value);
+        var redacted =
+                new IdemException(kind, "the codec threw " + error.getClass().getName(), null, value);
         redacted.setStackTrace(error.getStackTrace());
         return redacted;
     }

@@ -11,7 +11,8 @@ import java.util.concurrent.atomic.AtomicBoolean;
 /** The only thread of an executor, which starts with the first task. No task may block. */
 final class Scheduler {
     private final Threads threads = new Threads(task -> new Thread(null, task, "idemd-timer", 0, false));
-    private final ScheduledThreadPoolExecutor pool = new ScheduledThreadPoolExecutor(1, threads, new ThreadPoolExecutor.DiscardPolicy());
+    private final ScheduledThreadPoolExecutor pool =
+            new ScheduledThreadPoolExecutor(1, threads, new ThreadPoolExecutor.DiscardPolicy());
     private final AtomicBoolean hasStarted = new AtomicBoolean();
 
     Scheduler() {

@@ -15,10 +15,12 @@ import java.util.regex.Pattern;
 /** The checked options of a RedisStore. No error quotes a URL, because any part of a wrong URL can be a password. */
 final class Settings {
     /** java.net.URI rejects the underscores in the names of containers, and its errors quote the input. */
-    private static final Pattern URL = Pattern.compile("(?<start>redis(?<tls>s)?://(?:(?<user>[^:@/?#\\s]*)(?::(?<password>[^@/?#\\s]*))?@)?)"
-            + "(?:(?<host>[\\w.-]+)|\\[(?<ipv6>[\\p{XDigit}:.]+)])(?::(?<port>\\d{1,5}))?(?:/0?)?");
+    private static final Pattern URL =
+            Pattern.compile("(?<start>redis(?<tls>s)?://(?:(?<user>[^:@/?#\\s]*)(?::(?<password>[^@/?#\\s]*))?@)?)"
+                    + "(?:(?<host>[\\w.-]+)|\\[(?<ipv6>[\\p{XDigit}:.]+)])(?::(?<port>\\d{1,5}))?(?:/0?)?");
 
-    private static final String URL_RULE = "each of urls must be redis[s]://[[user]:password@]host[:port], with a percent-encoded login";
+    private static final String URL_RULE =
+            "each of urls must be redis[s]://[[user]:password@]host[:port], with a percent-encoded login";
 
     final List<Address> seeds;
     final String clusterName;
@@ -35,16 +37,22 @@ final class Settings {
         shards = options.shards;
         Check.that(!shards || clusterName == null, "shards excludes clusterName");
         deployment = options.deployment;
-        Check.that(deployment == null || deployment.matches("[0-9a-f]{32}"), "deployment must be 32 lowercase hexadecimal digits");
+        Check.that(
+                deployment == null || deployment.matches("[0-9a-f]{32}"),
+                "deployment must be 32 lowercase hexadecimal digits");
         Duration usual = Duration.ofMillis(hasFailover() ? 2500 : 6000);
         timeoutMs = Check.millis("timeout", Objects.requireNonNullElse(options.timeout, usual), 1, 86_400_000);
 
         Check.that(!options.urls.isEmpty(), "urls must have at least one URL");
         Check.that(options.urls.size() == 1 || hasFailover(), "several urls need clusterName or shards");
-        List<Matcher> urls = options.urls.stream().map(url -> URL.matcher(String.valueOf(url))).toList();
+        List<Matcher> urls = options.urls.stream()
+                .map(url -> URL.matcher(String.valueOf(url)))
+                .toList();
         Check.that(urls.stream().allMatch(Matcher::matches), URL_RULE);
         Matcher first = urls.get(0);
-        Check.that(urls.stream().allMatch(url -> url.group("start").equals(first.group("start"))), "all urls must have the same scheme and login");
+        Check.that(
+                urls.stream().allMatch(url -> url.group("start").equals(first.group("start"))),
+                "all urls must have the same scheme and login");
         seeds = urls.stream().map(Settings::address).toList();
 
         String username = either("username", options.username, first.group("user"));

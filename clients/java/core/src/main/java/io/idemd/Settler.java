@@ -67,12 +67,14 @@ final class Settler {
             return false;
         }
         // An ABORT that only waits for a late BEGIN does not count. Calls would fail for 10 s after an outage.
-        return backlog.stream().filter(job -> !job.isAnswered).count() >= BACKLOG_JOBS_MAX || backlog.stream().mapToLong(job -> job.bytes).sum() >= BACKLOG_BYTES_MAX;
+        return backlog.stream().filter(job -> !job.isAnswered).count() >= BACKLOG_JOBS_MAX
+                || backlog.stream().mapToLong(job -> job.bytes).sum() >= BACKLOG_BYTES_MAX;
     }
 
     /** Ends the repeats. The scheduler must already be closed. */
     void close() {
-        backlog.forEach(job -> job.finish(false, job.isAnswered ? null : StoreFailure.unsent("the executor is closed")));
+        backlog.forEach(
+                job -> job.finish(false, job.isAnswered ? null : StoreFailure.unsent("the executor is closed")));
     }
 
     /** Logs each distinct message once, because repeats would flood the log. */
@@ -107,14 +109,19 @@ final class Settler {
             pausesAfterReply = awaitsLateBegin() ? LATE_BEGIN_PAUSES_MS.iterator() : Collections.emptyIterator();
         }
 
-        boolean belongsTo(Attempt other) { return attempt == other; }
+        boolean belongsTo(Attempt other) {
+            return attempt == other;
+        }
 
-private boolean awaitsLateBegin() {
+        private boolean awaitsLateBegin() {
             return isAbort && attempt.isUnanswered;
         }
 
         private CompletableFuture<Boolean> start() {
-            jobsByKey.merge(attempt.claim.key(), List.of(this), (old, added) -> Stream.concat(old.stream(), added.stream()).toList());
+            jobsByKey.merge(
+                    attempt.claim.key(),
+                    List.of(this),
+                    (old, added) -> Stream.concat(old.stream(), added.stream()).toList());
             return run();
         }
 
@@ -168,10 +175,15 @@ private boolean awaitsLateBegin() {
             if (wasFinished) {
                 return;
             }
-            jobsByKey.compute(attempt.claim.key(), (key, jobs) -> jobs.size() == 1 ? null : jobs.stream().filter(job -> job != this).toList());
+            jobsByKey.compute(
+                    attempt.claim.key(),
+                    (key, jobs) -> jobs.size() == 1
+                            ? null
+                            : jobs.stream().filter(job -> job != this).toList());
             // The caller may have stopped waiting, so an exception alone would hide a loss.
             if (!isAbort && !reply) {
-                String reason = failure == null ? "its record has expired, or was deleted or resolved" : failure.getMessage();
+                String reason =
+                        failure == null ? "its record has expired, or was deleted or resolved" : failure.getMessage();
                 LOG.log(Level.WARNING, "The settler dropped a result: " + reason);
             } else if (failure != null) {
                 warnOnce("ABORT failed, so its record stays pending: " + failure.getMessage());

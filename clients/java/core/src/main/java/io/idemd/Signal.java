@@ -43,6 +43,10 @@ final class Signal {
         }
     }
 
+    static boolean isInsideWork() {
+        return INNERMOST.get() != null;
+    }
+
     void raise() {
         update(() -> isRaised = true);
     }

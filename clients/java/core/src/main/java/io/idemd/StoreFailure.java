@@ -5,7 +5,8 @@ import java.util.Set;
 /** A command got an error reply or no reply. */
 final class StoreFailure extends RuntimeException {
     private static final long serialVersionUID = 1;
-    private static final Set<String> TRANSIENT = Set.of("", "READONLY", "NOREPLICAS", "MISCONF", "LOADING", "CLUSTERDOWN", "MOVED");
+    private static final Set<String> TRANSIENT =
+            Set.of("", "READONLY", "NOREPLICAS", "MISCONF", "LOADING", "CLUSTERDOWN", "MOVED");
     private static final Set<String> TRANSIENT_AFTER_BEGIN = Set.of("OOM", "IOERR", "MASTERDOWN", "NOAUTH");
 
     /** The first word of the error reply, or empty. */

@@ -57,7 +57,13 @@ final class Transport {
                 bootstrap.option(ChannelOption.SO_LINGER, 0);
             }
         };
-        resources = ClientResources.builder().eventLoopGroupProvider(loops).eventExecutorGroup(group).timer(timer).commandLatencyRecorder(CommandLatencyRecorder.disabled()).nettyCustomizer(resetOnClose).build();
+        resources = ClientResources.builder()
+                .eventLoopGroupProvider(loops)
+                .eventExecutorGroup(group)
+                .timer(timer)
+                .commandLatencyRecorder(CommandLatencyRecorder.disabled())
+                .nettyCustomizer(resetOnClose)
+                .build();
         client = RedisClient.create(resources);
         client.setOptions(ClientOptions.builder()
                 // Lettuce resends unanswered commands after it reconnects.
@@ -65,14 +71,21 @@ final class Transport {
                 .protocolVersion(ProtocolVersion.RESP2)
                 .pingBeforeActivateConnection(false)
                 .timeoutOptions(TimeoutOptions.create())
-                .socketOptions(SocketOptions.builder().connectTimeout(cleanUpAfter).keepAlive(true).build())
+                .socketOptions(SocketOptions.builder()
+                        .connectTimeout(cleanUpAfter)
+                        .keepAlive(true)
+                        .build())
                 .sslOptions(settings.ssl == null ? SslOptions.create() : settings.ssl)
                 .build());
     }
 
     CompletableFuture<StatefulRedisConnection<byte[], byte[]>> connect(Address address) {
         try {
-            RedisURI uri = RedisURI.Builder.redis(address.host(), address.port()).withSsl(settings.usesTls).withVerifyPeer(true).withTimeout(cleanUpAfter).build();
+            RedisURI uri = RedisURI.Builder.redis(address.host(), address.port())
+                    .withSsl(settings.usesTls)
+                    .withVerifyPeer(true)
+                    .withTimeout(cleanUpAfter)
+                    .build();
             // Lettuce then omits CLIENT SETINFO, which would precede the login.
             uri.setLibraryName("");
             uri.setLibraryVersion("");

@@ -41,11 +41,13 @@ public final class Idemd implements AutoCloseable {
         Runtime.getRuntime().addShutdownHook(new Thread(this::close));
     }
 
-    /** Starts one server. It does not sync, but its replies survive a kill. */
+    /** Starts one server. Only a shard syncs each write, but all replies survive a kill. */
     public static Idemd server(String... options) {
         Idemd server = new Idemd(1);
         Node node = server.nodes.get(0);
-        Collections.addAll(node.options, "--appendfsync", "everysec");
+        if (!List.of(options).contains("--cluster-enabled")) {
+            Collections.addAll(node.options, "--appendfsync", "everysec");
+        }
         Collections.addAll(node.options, options);
         node.start();
         return server;
@@ -54,7 +56,10 @@ public final class Idemd implements AutoCloseable {
     /** Starts three nodes, and waits until the cluster can lose one. */
     public static Idemd cluster(String... options) {
         Idemd cluster = new Idemd(3);
-        String addresses = cluster.nodes.stream().map(Node::address).collect(Collectors.joining(","));
+        boolean usesTls = List.of(options).contains("--tls-cert-file");
+        String addresses = cluster.nodes.stream()
+                .map(usesTls ? Node::tlsAddress : Node::address)
+                .collect(Collectors.joining(","));
         for (Node node : cluster.nodes) {
             Collections.addAll(node.options, "--cluster-nodes", addresses);
             Collections.addAll(node.options, options);
@@ -82,10 +87,21 @@ public final class Idemd implements AutoCloseable {
         awaitNode("role:master", "cluster_members:3");
     }
 
+    /** Replaces the servers with another deployment at the same addresses. */
+    public void replace() {
+        close();
+        unchecked(() -> Files.createDirectory(directory));
+        nodes.forEach(Node::launch);
+        primary();
+    }
+
     private Node awaitNode(String... lines) {
         var found = new AtomicReference<Node>();
         await("a node reports " + List.of(lines), () -> {
-            nodes.stream().filter(node -> node.info().containsAll(List.of(lines))).findFirst().ifPresent(found::set);
+            nodes.stream()
+                    .filter(node -> node.info().containsAll(List.of(lines)))
+                    .findFirst()
+                    .ifPresent(found::set);
             return found.get() != null;
         });
         return found.get();
@@ -107,14 +123,16 @@ public final class Idemd implements AutoCloseable {
         nodes.forEach(Node::kill);
         if (Files.exists(directory)) {
             try (Stream<Path> paths = unchecked(() -> Files.walk(directory))) {
-                paths.sorted(Comparator.reverseOrder()).forEach(path -> path.toFile().delete());
+                paths.sorted(Comparator.reverseOrder())
+                        .forEach(path -> path.toFile().delete());
             }
         }
     }
 
-    private static String program() {
+    /** The other programs are beside this one. */
+    public static Path program() {
         String target = System.getenv().getOrDefault("CARGO_TARGET_DIR", REPOSITORY + "/target");
-        return System.getenv().getOrDefault("IDEMD", target + "/debug/idemd");
+        return Path.of(System.getenv().getOrDefault("IDEMD", target + "/debug/idemd"));
     }
 
     private static <T> T unchecked(Callable<T> action) {
@@ -137,6 +155,11 @@ public final class Idemd implements AutoCloseable {
             return HOST + ":" + port;
         }
 
+        /** The node listens here if its options include --tls-cert-file. */
+        public String tlsAddress() {
+            return HOST + ":" + (port + 1000);
+        }
+
         public String url() {
             return "redis://" + address();
         }
@@ -148,10 +171,14 @@ public final class Idemd implements AutoCloseable {
         }
 
         private void launch() {
-            List<String> command = new ArrayList<>(List.of(program(), "--dir", directory + "/" + port));
+            List<String> command = new ArrayList<>(List.of(program().toString(), "--dir", directory + "/" + port));
             Collections.addAll(command, "--bind", HOST, "--port", "" + port, "--wal-segment-bytes", "1mb");
             command.addAll(options);
-            process = unchecked(new ProcessBuilder(command).redirectErrorStream(true).redirectOutput(log.toFile())::start);
+            if (options.contains("--tls-cert-file")) {
+                Collections.addAll(command, "--tls-port", "" + (port + 1000));
+            }
+            process = unchecked(
+                    new ProcessBuilder(command).redirectErrorStream(true).redirectOutput(log.toFile())::start);
         }
 
         /** Sends SIGKILL, and waits for the exit. */

@@ -1,0 +1,136 @@
+package io.idemd;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
+
+import io.idemd.testing.Idemd;
+import java.io.File;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.UUID;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CyclicBarrier;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+import javax.tools.ToolProvider;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+/** Runs programs in new JVMs, without the optional OpenTelemetry. */
+class ProgramTest {
+    private static final String SNIPPETS = """
+            import io.idemd.*; import io.lettuce.core.SslOptions; import io.opentelemetry.api.OpenTelemetry;
+            import java.io.File; import java.nio.file.Path; import java.time.Duration; import java.util.Optional;
+            interface Bank {
+                Optional<String> findReceipt(String id); String authorize(String key); String capture(String id);
+                static void use(Bank bank, Store store, Call<String> call, OpenTelemetry openTelemetry) { %s }
+            }
+            """;
+
+    @TempDir
+    Path directory;
+
+    /** Returns the output of a command, which must succeed. */
+    static String run(Path directory, String... command) throws Exception {
+        Path out = directory.resolve("stdout");
+        Path err = directory.resolve("stderr");
+        Process process = new ProcessBuilder(command)
+                .redirectOutput(out.toFile())
+                .redirectError(err.toFile())
+                .start();
+        try {
+            assertThat(process.waitFor()).as(Files.readString(err)).isZero();
+            return Files.readString(out);
+        } finally {
+            process.destroyForcibly();
+        }
+    }
+
+    private String java(String home, String... arguments) throws Exception {
+        String path =
+                directory + ":target/classes:target/test-classes:" + Files.readString(Path.of("target/classpath"));
+        var start = Stream.of(home + "/bin/java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", path);
+        return run(directory, Stream.concat(start, Stream.of(arguments)).toArray(String[]::new));
+    }
+
+    private static List<String> blocks(String language) throws IOException {
+        return Pattern.compile("(?s)```" + language + "\n(.*?)```")
+                .matcher(Files.readString(Path.of("../README.md")))
+                .results()
+                .map(block -> block.group(1))
+                .toList();
+    }
+
+    @Test
+    void theReadmeCompilesAndItsProgramChargesOnce() throws Exception {
+        try (Idemd server = Idemd.server()) {
+            List<String> code = blocks("java");
+            String patientUrl = server.urls().get(0) + "\").timeout(java.time.Duration.ofMinutes(2))";
+            Path program = Files.writeString(
+                    directory.resolve("Charge.java"), code.get(0).replace("redis://127.0.0.1:7379\")", patientUrl));
+            Path rest = Files.writeString(
+                    directory.resolve("Bank.java"), SNIPPETS.formatted(String.join("", code.subList(1, code.size()))));
+            assertThat(ToolProvider.getSystemJavaCompiler()
+                            .run(null, null, null, "-proc:none", "" + program, "" + rest))
+                    .isZero();
+            assertThat(java(System.getProperty("java.home"), "Charge"))
+                    .isEqualTo(blocks("text").get(0));
+        }
+    }
+
+    @Test
+    void virtualThreadsShareOneCarrier() throws Exception {
+        String home = System.getenv("IDEM_NEW_JAVA_HOME");
+        assumeTrue(home != null, "IDEM_NEW_JAVA_HOME must name a JDK 21 or later");
+        try (Idemd server = Idemd.server()) {
+            String oneCarrier = "-Djdk.virtualThreadScheduler.maxPoolSize=1";
+            java(
+                    home,
+                    oneCarrier,
+                    OnVirtualThreads.class.getName(),
+                    server.urls().get(0));
+        }
+    }
+
+    /** A monitor pins only before JDK 24, so the test above can miss one. */
+    @Test
+    void theLibraryUsesNoMonitor() throws IOException {
+        for (File source : new File("src/main/java/io/idemd").listFiles()) {
+            assertThat(Files.readString(source.toPath())).doesNotContain("synchronized");
+        }
+    }
+
+    /** This program hangs if a call pins its carrier, or if the open store keeps the JVM alive. */
+    static final class OnVirtualThreads {
+        public static void main(String[] urls) throws Exception {
+            Duration limit = Duration.ofMinutes(10);
+            Store store = RedisStore.builder().urls(urls).timeout(limit).build();
+            IdemExecutor once = IdemExecutor.builder(store, "p:")
+                    .hold(limit)
+                    .settleFor(limit)
+                    .build();
+            var threads = (ExecutorService)
+                    Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+            var allInWork = new CyclicBarrier(100);
+            OperationWork<String, Exception> work = op -> op.step("s", Codec.utf8(), () -> {
+                allInWork.await();
+                op.hold.lose("test");
+                return "in work " + Thread.currentThread().isInterrupted();
+            });
+            Callable<String> caller = () -> once.runOperation(Call.of("" + UUID.randomUUID(), Codec.utf8()), work)
+                    + ", after " + Thread.interrupted();
+            for (Future<String> result : threads.invokeAll(Collections.nCopies(100, caller))) {
+                if (!result.get().equals("in work true, after false")) {
+                    throw new AssertionError("interrupted: " + result.get());
+                }
+            }
+        }
+    }
+}
