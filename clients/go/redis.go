@@ -34,8 +34,8 @@ type RedisStore struct {
 	deployment string
 	pools      map[string]*pool // by address
 	routes     routes
-	suspects   map[string]bool // the addresses that have failed since the last search
-	search     *search         // the running search for primaries, if any
+	health     map[string]health // by address
+	search     *search           // the running search for primaries, if any
 	searchedAt time.Time
 }
 
@@ -118,7 +118,7 @@ func open(s *RedisStore, urls []string, options []StoreOption) (*RedisStore, err
 			return nil, err
 		}
 	}
-	s.pools, s.suspects = map[string]*pool{}, map[string]bool{}
+	s.pools, s.health = map[string]*pool{}, map[string]health{}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
 }
@@ -184,8 +184,11 @@ func (s *RedisStore) send(ctx context.Context, c command) (any, error) {
 		if !needsReconnect(err) {
 			return reply, err
 		}
-		// A cancelled command counts too. Otherwise callers with short deadlines would never leave a paused primary.
-		s.suspect(address)
+		if ctx.Err() != nil {
+			s.report(address, doubtful)
+			return nil, err
+		}
+		s.report(address, broken)
 		// A node that replies MOVED has not run the command.
 		if address = movedTo(err); address == "" || !s.sharded || redirects == redirectsMax {
 			return nil, err

@@ -41,6 +41,17 @@ func (r routes) owner(slot int64) string {
 	return ""
 }
 
+// health is what commands have shown about a node since the last search.
+type health int
+
+const (
+	healthy health = iota
+	// A caller has cancelled a command, so a search runs in the background.
+	// Otherwise callers with short deadlines would never leave a paused primary.
+	doubtful
+	broken
+)
+
 // search is shared by all callers, and none of them can cancel it.
 type search struct {
 	done   chan struct{}
@@ -72,7 +83,8 @@ func (s *RedisStore) primary(ctx context.Context, key string) (string, error) {
 func (s *RedisStore) routeOrSearch(slot int64) (string, *search, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if address := s.routes.owner(slot); address != "" && !s.suspects[address] {
+	address := s.routes.owner(slot)
+	if address != "" && s.health[address] == healthy {
 		return address, nil, nil
 	}
 	if s.ctx.Err() != nil {
@@ -86,13 +98,16 @@ func (s *RedisStore) routeOrSearch(slot int64) (string, *search, error) {
 			s.finishSearch(s.askInTurn(nodes))
 		})
 	}
+	if s.health[address] == doubtful {
+		return address, nil, nil
+	}
 	return "", s.search, nil
 }
 
-func (s *RedisStore) suspect(address string) {
+func (s *RedisStore) report(address string, state health) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.suspects[address] = true
+	s.health[address] = max(s.health[address], state)
 }
 
 // candidatesLocked has a random order, because a node's answer can stay stale.
@@ -101,15 +116,9 @@ func (s *RedisStore) candidatesLocked() []string {
 	all := slices.Concat(s.seeds, s.routes.nodes)
 	slices.Sort(all)
 	all = slices.Compact(all)
-	var healthy, failed []string
-	for _, i := range rand.Perm(len(all)) {
-		if s.suspects[all[i]] {
-			failed = append(failed, all[i])
-		} else {
-			healthy = append(healthy, all[i])
-		}
-	}
-	return append(healthy, failed...)
+	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	slices.SortStableFunc(all, func(a, b string) int { return cmp.Compare(s.health[a], s.health[b]) })
+	return all
 }
 
 func (s *RedisStore) finishSearch(found routes, err error) {
@@ -117,7 +126,7 @@ func (s *RedisStore) finishSearch(found routes, err error) {
 	defer s.mu.Unlock()
 	if err == nil {
 		s.routes = found
-		clear(s.suspects)
+		clear(s.health)
 		for address, p := range s.pools {
 			if !slices.Contains(found.nodes, address) && !slices.Contains(s.seeds, address) {
 				p.close()

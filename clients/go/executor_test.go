@@ -1,0 +1,279 @@
+package idemd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	h "idemd.example/idemd/internal/harness"
+)
+
+func TestCancellationDoesNotCancelCompleteOrAbort(t *testing.T) {
+	for want, workError := range map[string]error{"completed": nil, "missing": NoEffect(errProvider), "pending": context.Canceled} {
+		e := newExecutor(t, &faultyStore{})
+		ctx, cancel := context.WithCancel(background)
+		_, err := Run(ctx, e, "k", NoFingerprint, func(ctx context.Context) (int, error) {
+			cancel()
+			<-ctx.Done()
+			return 7, workError
+		})
+		is(t, err, workError)
+		h.Equal(t, state(e, "k"), want)
+	}
+}
+
+func TestGrantAfterCancellationIsAborted(t *testing.T) {
+	ctx, cancel := context.WithCancel(background)
+	e := newExecutor(t, &faultyStore{hook: func(string) error { cancel(); return nil }})
+	_, err := Run(ctx, e, "k", NoFingerprint, mustNotRun)
+	is(t, err, ErrStore, context.Canceled)
+	h.Equal(t, state(e, "k"), "missing")
+}
+
+func TestDeadlineEndsWaitsAndRetries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &faultyStore{}
+		e := newExecutor(t, store, WithWait(time.Hour), WithRetryFor(time.Hour))
+		is(t, try(e, "k", failing(errProvider)), ErrWork)
+		for _, fault := range []error{nil, errProvider} {
+			store.hook = func(string) error { return fault }
+			start := time.Now()
+			ctx, cancel := context.WithTimeout(background, time.Second)
+			_, err := Run(ctx, e, "k", NoFingerprint, mustNotRun)
+			cancel()
+			is(t, err, context.DeadlineExceeded)
+			h.Equal(t, time.Since(start), time.Second)
+		}
+	})
+}
+
+func TestPanicAndGoexitEndTheAttempt(t *testing.T) {
+	for _, c := range []struct {
+		exit      func()
+		recovered any
+	}{{func() { panic(errProvider) }, errProvider}, {runtime.Goexit, nil}} {
+		for want, option := range map[string]Option{"pending": WithRenewFor(time.Hour), "missing": WithAbortOnError()} {
+			synctest.Test(t, func(t *testing.T) {
+				e := newExecutor(t, &faultyStore{hook: func(action string) error {
+					h.Equal(t, action == "EXTEND", false)
+					return nil
+				}}, option)
+				go func() {
+					defer func() { h.Equal(t, recover(), c.recovered) }()
+					try(e, "k", func(ctx context.Context) (int, error) {
+						return Step(ctx, "s", func(context.Context) (int, error) { c.exit(); return 0, nil })
+					})
+					t.Error("Run returned")
+				}()
+				time.Sleep(time.Hour)
+				is(t, e.Close(), nil)
+				h.Equal(t, state(e, "k")+" "+state(e, "k#s"), want+" pending")
+			})
+		}
+	}
+}
+
+func TestNoEffectAbortsOnlyItsOwnCall(t *testing.T) {
+	marked := NoEffect(errProvider)
+	nested := try(newExecutor(t, &MemoryStore{}), "inner", failing(marked))
+	is(t, nested, ErrNoEffect, errProvider)
+	for want, errs := range map[string][]error{
+		"missing": {marked, fmt.Errorf("a: %w", marked), errors.Join(marked, marked), NoEffect(nested)},
+		"pending": {nested, fmt.Errorf("a: %w", nested), errors.Join(nested), errors.Join(marked, nested),
+			errors.Unwrap(nested), errors.Join(marked, errProvider), ErrNoEffect},
+	} {
+		for _, err := range errs {
+			e := newExecutor(t, &MemoryStore{})
+			h.Equal(t, errors.Is(try(e, "k", failing(err)), ErrNoEffect), want == "missing")
+			h.Equal(t, state(e, "k"), want)
+		}
+	}
+}
+
+func TestNestedKindIsNotTheOuterKind(t *testing.T) {
+	for fingerprint, kind := range map[string]Kind{NoFingerprint: ErrPending, "other": ErrConflict} {
+		e := newExecutor(t, &MemoryStore{})
+		err := try(e, "k", func(ctx context.Context) (int, error) {
+			_, err := Run(ctx, e, "k", fingerprint, mustNotRun)
+			return 0, &fs.PathError{Err: err}
+		})
+		is(t, err, ErrWork)
+		h.Equal(t, errors.Is(err, kind), false)
+		h.Equal(t, errors.As(err, new(*fs.PathError)), true)
+		nested, _ := errors.AsType[*Error](errors.Unwrap(err))
+		h.Equal(t, nested.Kind, kind)
+	}
+}
+
+func TestLostHoldReachesADetachedStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := newExecutor(t, &MemoryStore{})
+		is(t, try(e, "k", func(outer context.Context) (int, error) {
+			return Step(context.WithoutCancel(outer), "s", func(ctx context.Context) (int, error) {
+				<-ctx.Done()
+				h.Equal(t, []error{context.Cause(outer), context.Cause(ctx)}, []error{ErrHoldLost, ErrHoldLost})
+				return 0, ctx.Err()
+			}, Repeatable())
+		}), ErrHoldLost)
+		h.Equal(t, state(e, "k#s"), "pending")
+	})
+}
+
+func TestConcurrentStepsAreRenewedAfterCancellation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := newExecutor(t, &faultyStore{}, WithRenewFor(time.Hour))
+		ctx, cancel := context.WithTimeout(background, time.Second)
+		defer cancel()
+		_, err := Run(ctx, e, "k", NoFingerprint, func(ctx context.Context) (int, error) {
+			var steps sync.WaitGroup
+			for i := range 20 {
+				steps.Go(func() {
+					h.Equal(t, h.Must(Step(ctx, fmt.Sprint(i), func(context.Context) (int, error) {
+						time.Sleep(10 * time.Minute)
+						return i, nil
+					})), i)
+				})
+			}
+			steps.Wait()
+			return Step(context.WithoutCancel(ctx), "last", returning(7))
+		})
+		is(t, err, nil)
+	})
+}
+
+func TestCallWaitsForItsSteps(t *testing.T) {
+	for kind, workError := range map[Kind]error{ErrInvalid: nil, ErrWork: errProvider} {
+		synctest.Test(t, func(t *testing.T) {
+			e := newExecutor(t, &MemoryStore{})
+			is(t, try(e, "k", func(ctx context.Context) (int, error) {
+				go Step(ctx, "s", func(ctx context.Context) (int, error) { time.Sleep(time.Second); return 1, ctx.Err() })
+				synctest.Wait()
+				return 7, workError
+			}), kind)
+			h.Equal(t, state(e, "k")+" "+state(e, "k#s"), "pending completed")
+		})
+	}
+}
+
+func TestCancelledStepDoesNotHideTheErrorOfTheWork(t *testing.T) {
+	is(t, try(newExecutor(t, &MemoryStore{}), "k", func(ctx context.Context) (int, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		cancel()
+		Step(ctx, "s", mustNotRun)
+		return 0, errProvider
+	}), ErrStore, errProvider)
+}
+
+func TestMisuseIsInvalid(t *testing.T) {
+	e := newExecutor(t, &MemoryStore{})
+	var ended context.Context
+	is(t, try(e, "a#b", func(context.Context) (int, error) { return 0, nil }), nil)
+	is(t, try(e, "ended", func(ctx context.Context) (int, error) { ended = context.WithoutCancel(ctx); return 0, nil }), nil)
+	second := func(_ any, err error) error { return err }
+	step := func(key string, options ...StepOption) error {
+		return try(e, key, func(ctx context.Context) (int, error) { return Step(ctx, "s", mustNotRun, options...) })
+	}
+	for word, err := range map[string]error{
+		"needs the context":  second(Step(background, "s", mustNotRun)),
+		"has ended":          second(Step(ended, "s", mustNotRun)),
+		"#":                  step("a#c"),
+		"Repeatable":         step("both", Repeatable(), WithStepResolver(runAgain[int])),
+		"another type":       try(e, "k", mustNotRun, WithResolver(runAgain[string])),
+		"resolver is nil":    try(e, "k", mustNotRun, WithResolver[int](nil)),
+		"work is nil":        try[int](e, "k", nil),
+		"WithHold is 60ns":   try(e, "k", mustNotRun, WithHold(60)),
+		"WithWait is 5ns":    try(e, "k", mustNotRun, WithWait(5)),
+		"store is nil":       second(New((*RedisStore)(nil), "p:")),
+		"WithKeyRing":        second(New(&MemoryStore{}, "p:", WithKeyRing(nil))),
+		"WithAllowPlaintext": second(New(&MemoryStore{}, "p:", WithAllowPlaintext())),
+		"WithTimeout":        second(Open("redis://a", WithTimeout(0))),
+		"WithDeployment":     second(Open("redis://a", WithDeployment(""))),
+		"URL 2":              second(OpenShards([]string{"redis://a", "rediss://b"})),
+		"1 to 64":            second(Operation{}.Derive("a b")),
+	} {
+		is(t, err, ErrInvalid)
+		h.Contains(t, err, word)
+	}
+	h.Equal(t, state(e, "k"), "missing")
+}
+
+func TestFailedResolverChangesNothing(t *testing.T) {
+	store := &MemoryStore{}
+	e := newExecutor(t, store)
+	var derived string
+	RunOperation(background, e, "k", NoFingerprint, func(_ context.Context, op Operation) (int, error) {
+		derived = h.Must(op.Derive("bank"))
+		return 0, errProvider
+	})
+	store.Advance(time.Hour)
+	is(t, try(e, "k", mustNotRun, WithResolver(func(_ context.Context, old Attempt) (int, Resolution, error) {
+		h.Equal(t, h.Must(old.Derive("bank")), derived)
+		return 0, RunAgain, NoEffect(errProvider)
+	})), ErrAbandoned, errProvider)
+	h.Equal(t, state(e, "k"), "pending")
+}
+
+func refusingComplete(healed *atomic.Bool) *faultyStore {
+	return &faultyStore{hook: func(action string) error {
+		if action == "COMPLETE" && !healed.Load() {
+			return errProvider
+		}
+		return nil
+	}}
+}
+
+// https://github.com/gofiber/fiber/issues/3262: the state of each key stays in memory.
+func TestBacklogIsBoundedAndFreed(t *testing.T) {
+	for calls, value := range map[int]Raw{1024: nil, 16: make(Raw, 4<<20)} {
+		synctest.Test(t, func(t *testing.T) {
+			var healed atomic.Bool
+			e := newExecutor(t, refusingComplete(&healed), WithSettleFor(time.Millisecond))
+			for i := range calls {
+				is(t, try(e, fmt.Sprint(i), returning(value)), ErrUnsettled)
+			}
+			is(t, try(e, "k", returning(7)), ErrStore)
+			healed.Store(true)
+			is(t, e.Idle(background), nil)
+			h.Equal(t, state(e, "0")+" "+state(e, "k"), "completed missing")
+			h.Equal(t, []int{len(e.settler.jobs), e.settler.bytes, e.settler.unanswered}, []int{0, 0, 0})
+		})
+	}
+}
+
+func TestCloseWaitsAndReportsDroppedResults(t *testing.T) {
+	for _, heals := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			var healed atomic.Bool
+			var log strings.Builder
+			e := newExecutor(t, refusingComplete(&healed), WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+			is(t, try(e, "k", returning("card-4242")), ErrUnsettled)
+			time.AfterFunc(time.Second, func() { healed.Store(heals) })
+			h.Equal(t, e.Close() == nil, heals)
+			h.Equal(t, strings.Contains(log.String(), "dropped"), !heals)
+			h.Equal(t, strings.Contains(log.String(), "4242"), false)
+			is(t, try(e, "other", mustNotRun), ErrStore)
+		})
+	}
+}
+
+func TestCloseLetsRunningWorkFinish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := newExecutor(t, &MemoryStore{})
+		go try(e, "k", func(ctx context.Context) (int, error) {
+			time.Sleep(time.Second)
+			return Run(ctx, e, "nested", NoFingerprint, returning(7))
+		})
+		synctest.Wait()
+		is(t, e.Close(), nil)
+		h.Equal(t, state(e, "k"), "completed")
+	})
+}

@@ -1,0 +1,150 @@
+package idemhttp
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"idemd.example/idemd"
+)
+
+const (
+	fieldBytesMax = 8192
+	bodyBytesMax  = 1 << 20
+)
+
+// Config has the optional settings of a [Middleware]. The zero value of each field selects its default.
+// Each duration must be a whole number of milliseconds.
+type Config struct {
+	// Retention is how long a response is replayed: 1 ms up to MaxRetention. The default is 24 hours.
+	Retention time.Duration
+	// MaxRetention is at most 90 days, and at most the server's idem-max-ttl-ms. The default is 7 days.
+	MaxRetention time.Duration
+	// ResponseTimeout ends the handler's context, and limits the wait for COMPLETE: 1 ms to 7 days. The default is 30 s.
+	// A handler that returns later causes a 500, and its record stays pending.
+	ResponseTimeout time.Duration
+	// Hold is the time after which an unfinished request is abandoned: 1 ms up to Retention.
+	// The default is twice ResponseTimeout plus a minute, or Retention if that is shorter.
+	Hold time.Duration
+	// Wait is how long a duplicate waits for the first response before it gets 409: up to 90 days. The default is 0.
+	Wait time.Duration
+	// RetryFor overrides the default of [idemd.WithRetryFor].
+	RetryFor *time.Duration
+
+	// MaxRequestBytes and MaxResponseBytes limit the bodies: 1 byte to 1 MiB. The default is 64 KiB.
+	MaxRequestBytes, MaxResponseBytes int
+	// MaxDetached limits the requests in flight, which outlive their clients. Further ones get 503. The default is 1024.
+	MaxDetached int
+
+	// KeyHeader names the request's key. The default is "Idempotency-Key".
+	KeyHeader string
+	// KeyOptional passes a request without that header to the handler, unprotected.
+	KeyOptional bool
+	// ReplayMarker names the header that marks a replay. The default is "Idempotent-Replayed", and "-" turns it off.
+	ReplayMarker string
+	// ReplayHeaders are stored in addition to Content-Type, Content-Language, ETag, Last-Modified and a redirect's Location.
+	// Cookies, credentials, hop-by-hop headers and names that begin with "idemd-" are refused.
+	ReplayHeaders []string
+	// Decoders undo a Content-Encoding other than gzip and deflate, by its lowercase name.
+	// Only a handler that ignores "Accept-Encoding: identity" needs one. The middleware closes each reader.
+	Decoders map[string]func(io.Reader) (io.ReadCloser, error)
+
+	// ReleaseStatuses free the key, so that a retry runs. The range is 200 to 599. By default, every status is stored.
+	// List a status only if the handler then had no effect.
+	ReleaseStatuses []int
+	// Resolve decides about an abandoned request, like an [idemd.Resolver]. For [idemd.Completed], it writes the response to w.
+	// It serves all routes of the middleware. Without it, or after an error, the client gets 409.
+	Resolve func(w http.ResponseWriter, r *http.Request, since time.Time) (idemd.Resolution, error)
+
+	// IETF changes the status for a reused key from 409 to 422.
+	IETF bool
+	// ProblemBase precedes the type of a problem document. The default is "urn:idem:http:problem:".
+	ProblemBase string
+	// Challenge is the WWW-Authenticate header of a 401. The default is no header.
+	Challenge string
+	// RetryAfterSeconds is the Retry-After header of a 503 and of a pending request. The default is 1.
+	RetryAfterSeconds int
+
+	// KeyRing encrypts the stored responses. [idemd.ReadKeyFile] reads the gateway's key file.
+	KeyRing idemd.KeyRing
+	// AllowPlaintext is [idemd.WithAllowPlaintext].
+	AllowPlaintext bool
+
+	// Logger gets the cause of each 500 and 503 of the middleware. The default is [slog.Default].
+	Logger *slog.Logger
+	// Tracer gets one span "idempotent_request" for each covered request, and can count the outcomes. They are executed,
+	// not_stored, replayed, pending, conflict, abandoned, refused, unavailable and failed.
+	Tracer idemd.Tracer
+}
+
+func (c *Config) setDefaults() {
+	c.Retention = cmp.Or(c.Retention, 24*time.Hour)
+	c.MaxRetention = cmp.Or(c.MaxRetention, 7*24*time.Hour)
+	c.ResponseTimeout = cmp.Or(c.ResponseTimeout, 30*time.Second)
+	c.Hold = cmp.Or(c.Hold, min(2*c.ResponseTimeout+time.Minute, c.Retention))
+	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, 64<<10)
+	c.MaxResponseBytes = cmp.Or(c.MaxResponseBytes, 64<<10)
+	c.MaxDetached = cmp.Or(c.MaxDetached, 1024)
+	c.KeyHeader = cmp.Or(c.KeyHeader, "Idempotency-Key")
+	c.ReplayMarker = cmp.Or(c.ReplayMarker, "Idempotent-Replayed")
+	c.ProblemBase = cmp.Or(c.ProblemBase, "urn:idem:http:problem:")
+	c.RetryAfterSeconds = cmp.Or(c.RetryAfterSeconds, 1)
+	c.Decoders, c.ReleaseStatuses = maps.Clone(c.Decoders), slices.Clone(c.ReleaseStatuses)
+	c.ReplayHeaders = slices.Clone(c.ReplayHeaders)
+	for i, name := range c.ReplayHeaders {
+		c.ReplayHeaders[i] = strings.ToLower(name)
+	}
+}
+
+func (c *Config) check() error {
+	for _, name := range c.ReplayHeaders {
+		if !isStorable(name) || isNote(name) || strings.EqualFold(name, c.ReplayMarker) {
+			return fmt.Errorf("the header %q cannot be replayed; remove it from ReplayHeaders", name)
+		}
+	}
+	switch marker := strings.ToLower(c.ReplayMarker); {
+	case c.ResponseTimeout < 0 || c.ResponseTimeout > 7*24*time.Hour || c.ResponseTimeout%time.Millisecond != 0:
+		return errors.New("ResponseTimeout must be whole milliseconds from 1 ms to 7 days")
+	case c.MaxRequestBytes < 1 || c.MaxRequestBytes > bodyBytesMax:
+		return errors.New("MaxRequestBytes must be 1 to 1048576")
+	case c.MaxResponseBytes < 1 || c.MaxResponseBytes > bodyBytesMax:
+		return errors.New("MaxResponseBytes must be 1 to 1048576")
+	case c.MaxDetached < 1:
+		return errors.New("MaxDetached must be 1 or more")
+	case c.RetryAfterSeconds < 1:
+		return errors.New("RetryAfterSeconds must be 1 or more")
+	case slices.ContainsFunc(c.ReleaseStatuses, func(status int) bool { return status < 200 || status > 599 }):
+		return errors.New("ReleaseStatuses must be 200 to 599")
+	case !namePattern.MatchString(strings.ToLower(c.KeyHeader)):
+		return errors.New("KeyHeader must be a header name")
+	case !isStorable(marker) || isNote(marker) || marker == "location" || slices.Contains(numberedHeaders, marker):
+		return errors.New("ReplayMarker must be a header name without another meaning")
+	case cleanValue(c.Challenge) != c.Challenge:
+		return errors.New("the Challenge must have no control characters")
+	}
+	return nil
+}
+
+func (c *Config) executorOptions() []idemd.Option {
+	options := []idemd.Option{
+		idemd.WithRetention(c.Retention), idemd.WithMaxRetention(c.MaxRetention), idemd.WithHold(c.Hold),
+		idemd.WithWait(c.Wait), idemd.WithSettleFor(c.ResponseTimeout), idemd.WithLogger(c.Logger),
+	}
+	if c.RetryFor != nil {
+		options = append(options, idemd.WithRetryFor(*c.RetryFor))
+	}
+	if c.KeyRing != nil {
+		options = append(options, idemd.WithKeyRing(c.KeyRing))
+	}
+	if c.AllowPlaintext {
+		options = append(options, idemd.WithAllowPlaintext())
+	}
+	return options
+}

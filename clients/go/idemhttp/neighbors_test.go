@@ -1,0 +1,159 @@
+package idemhttp
+
+import (
+	"compress/gzip"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/go-chi/chi/v5"
+	"github.com/go-chi/chi/v5/middleware"
+
+	h "idemd.example/idemd/internal/harness"
+)
+
+type gzipWriter struct {
+	http.ResponseWriter
+	zip *gzip.Writer
+}
+
+func (w gzipWriter) Write(data []byte) (int, error) { return w.zip.Write(data) }
+
+// eagerGzip sets its header before the handler runs, as much handwritten middleware does.
+func eagerGzip(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Accept-Encoding") == "gzip" {
+			w.Header().Set("Content-Encoding", "gzip")
+			zip := gzip.NewWriter(w)
+			defer zip.Close()
+			w = gzipWriter{w, zip}
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func TestCompression(t *testing.T) {
+	compress := middleware.Compress(1)
+	forcing := func(coding string) layers {
+		return layers{before(func(_ http.ResponseWriter, r *http.Request) { r.Header.Set("Accept-Encoding", coding) }), compress}
+	}
+	everywhere(t, func(t *testing.T) {
+		for _, a := range []*app{{outer: layers{compress}}, {outer: layers{eagerGzip}}, {inner: layers{compress}}, {inner: forcing("gzip")}, {inner: forcing("deflate")}} {
+			a.handler = respond(200, "ok", "Content-Type", "text/plain", "Content-Length", "2")
+			h.Equal(t, start(t, a).expect("200 first ok").Uncompressed, a.outer != nil)
+			h.Equal(t, a.expect("200 replay ok").Uncompressed, a.outer != nil)
+			a.expect("200 replay ok", header("Accept-Encoding", "identity"))
+		}
+	})
+}
+
+// https://github.com/homeylab/tdarr-exporter/pull/114: recovery swallows ErrAbortHandler, and appends its error to half a body.
+func TestPanicsBehindRecoverer(t *testing.T) {
+	everywhere(t, func(t *testing.T) {
+		for value, want := range map[error]string{io.EOF: `500 first {"type"`, http.ErrAbortHandler: "error "} {
+			a := start(t, &app{config: Config{MaxDetached: 1}, outer: layers{middleware.Recoverer}, handler: func(w http.ResponseWriter, _ *http.Request) {
+				io.WriteString(w, "half")
+				panic(value)
+			}})
+			h.Contains(t, "^"+a.send().text, "^"+want)
+			a.expectProblem(409, pending)
+		}
+	})
+}
+
+func TestTimeoutHandler(t *testing.T) {
+	timeout := layers{func(next http.Handler) http.Handler { return http.TimeoutHandler(next, time.Second, "slow") }}
+	everywhere(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			for want, a := range map[string]*app{"200 replay ok": {outer: timeout}, "503 replay slow": {inner: timeout}} {
+				a.handler = func(w http.ResponseWriter, _ *http.Request) { time.Sleep(2 * time.Second); io.WriteString(w, "ok") }
+				a.build(t).expect("503 first slow")
+				time.Sleep(time.Minute)
+				a.expect(want)
+			}
+		})
+	})
+}
+
+// https://github.com/go-chi/chi/issues/993: a handler that outlives its timeout reads the parameters of another request.
+func TestLateHandlerKeepsItsParametersAndStoresNothing(t *testing.T) {
+	everywhere(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			for p, config := range map[*problem]Config{timedOut: {}, holdEnded: {Hold: time.Second}} {
+				a := (&app{config: config, handler: func(_ http.ResponseWriter, r *http.Request) {
+					id := chi.URLParam(r, "id")
+					<-r.Context().Done()
+					time.Sleep(time.Second)
+					h.Equal(t, chi.URLParam(r, "id"), id)
+				}}).build(t)
+				a.expectProblem(500, p)
+				a.expectProblem(409, pending)
+				a.expectProblem(409, conflict, target("2"))
+			}
+		})
+	})
+}
+
+func TestAuthorizationRunsBeforeAReplay(t *testing.T) {
+	everywhere(t, func(t *testing.T) {
+		a := start(t, &app{outer: layers{middleware.BasicAuth("shop", map[string]string{"ada": "secret"})}})
+		a.expect("201 first ok", func(r *http.Request) { r.SetBasicAuth("ada", "secret") })
+		a.expect("401 first ")
+	})
+}
+
+func TestWrongSetUpsFailLoudly(t *testing.T) {
+	everywhere(t, func(t *testing.T) {
+		twice := start(t, &app{inner: layers{new(app).build(t).once.Wrap}})
+		twice.expectProblem(500, nested)
+		parsed := start(t, &app{outer: layers{before(func(_ http.ResponseWriter, r *http.Request) { r.FormValue("csrf") })}})
+		form := header("Content-Type", "application/x-www-form-urlencoded")
+		parsed.expectProblem(500, bodyConsumed, form)
+		parsed.expectProblem(500, bodyConsumed, form, chunked)
+		h.Equal(t, twice.runs.Load()+parsed.runs.Load(), 0)
+	})
+}
+
+// https://github.com/golang/go/issues/58809: the uploads of a copied request stay on disk.
+func TestUploadsAreRemoved(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("TMPDIR", dir)
+	a := start(t, &app{handler: func(_ http.ResponseWriter, r *http.Request) {
+		h.Equal(t, r.ParseMultipartForm(0), nil)
+		h.Equal(t, len(h.Must(os.ReadDir(dir))), 1)
+	}})
+	a.expect("200 first ", header("Content-Type", "multipart/form-data; boundary=b"),
+		body("--b\r\nContent-Disposition: form-data; name=f; filename=f\r\n\r\ndata\r\n--b--\r\n"))
+	h.Equal(t, len(h.Must(os.ReadDir(dir))), 0)
+}
+
+func TestRedirectOfAWrappedMuxDoesNotUseTheKey(t *testing.T) {
+	a, mux := new(app).build(t), http.NewServeMux()
+	mux.Handle("/pay/", respond(201, "ok"))
+	a.router = a.once.Wrap(mux)
+	moved := target(a.send(target("/pay")).Header.Get("Location"))
+	a.expect("201 first ok", moved)
+	a.expect("201 replay ok", moved)
+}
+
+func TestReverseProxyDoesNotResend(t *testing.T) {
+	var runs atomic.Int32
+	backend := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		if runs.Add(1) == 2 {
+			panic(http.ErrAbortHandler)
+		}
+	}))
+	defer backend.Close()
+	a := new(app).build(t)
+	a.router = a.once.Wrap(httputil.NewSingleHostReverseProxy(h.Must(url.Parse(backend.URL))))
+	a.expect("200 first ", body(""), key("warm"))
+	a.expect("502 first ", body(""))
+	h.Equal(t, runs.Load(), 2)
+}

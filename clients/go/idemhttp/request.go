@@ -1,0 +1,193 @@
+package idemhttp
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"io"
+	"math"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const keyPrefix = "idem:http:v1:"
+
+var methods = []string{"POST", "PUT", "PATCH", "DELETE"}
+
+// Principal is the authenticated caller. Each principal has its own keys. Each field has at most 8192 bytes.
+type Principal struct {
+	AuthenticationType string // AuthenticationType is optional. idem-gateway uses "gateway" or "credential".
+	Issuer             string // Issuer is optional. Set it if subjects come from several identity providers.
+	Subject            string // Subject identifies the caller. An empty subject causes a 401.
+}
+
+// StorageKey returns the key of a request's record, for idemctl. key is the Idempotency-Key without quotes.
+func StorageKey(namespace string, principal Principal, scope, key string) string {
+	return keyPrefix + "{" + hashFields(append(callerFields(namespace, principal, scope), key)...) + "}"
+}
+
+func callerFields(namespace string, p Principal, scope string) []any {
+	return []any{namespace, p.AuthenticationType, p.Issuer, p.Subject, scope}
+}
+
+type operationKey struct{}
+
+type operation struct {
+	key         string        // without keyPrefix
+	fingerprint func() string // Formatted output must not show it, because it allows guesses of the request.
+}
+
+// Derive returns an idempotency key for a provider: 64 hexadecimal digits that are equal for all retries of a request.
+// Use another purpose for each call in a handler. It fails unless ctx belongs to a covered request or to its resolver.
+func Derive(ctx context.Context, purpose string) (string, error) {
+	op, ok := ctx.Value(operationKey{}).(operation)
+	if !ok {
+		return "", errors.New("idemhttp: Derive needs the context of a covered request with a key")
+	}
+	return hashFields(keyPrefix+op.key, op.fingerprint(), purpose), nil
+}
+
+// hashFields takes strings, byte slices, and nil for an absent field.
+func hashFields(fields ...any) string {
+	hash := sha256.New()
+	for _, field := range fields {
+		data, _ := field.([]byte)
+		if text, ok := field.(string); ok {
+			data = []byte(text)
+		}
+		length := uint64(len(data))
+		if field == nil {
+			length = math.MaxUint64
+		}
+		hash.Write(binary.BigEndian.AppendUint64(nil, length))
+		hash.Write(data)
+	}
+	return hex.EncodeToString(hash.Sum(nil))
+}
+
+// accept checks the method, the login, the key and the body, in this order.
+func (x *exchange) accept() (op operation, _ *problem) {
+	r := x.r
+	if r.Context().Value(operationKey{}) != nil {
+		return op, nested
+	}
+	if !slices.Contains(methods, r.Method) {
+		return op, wrongMethod
+	}
+	principal := x.principal(r)
+	if principal.Subject == "" {
+		return op, unauthenticated
+	}
+	if max(len(principal.AuthenticationType), len(principal.Issuer), len(principal.Subject)) > fieldBytesMax {
+		return op, principalTooLong
+	}
+	scope := x.scope(r)
+	if scope == "" || len(scope) > fieldBytesMax {
+		return op, wrongScope
+	}
+	key, p := parseKey(r.Header.Values(x.config.KeyHeader))
+	if p != nil {
+		return op, p
+	}
+	fields, p := requestFields(r)
+	if p != nil {
+		return op, p
+	}
+	if x.body, p = readBody(r, int64(x.config.MaxRequestBytes)); p != nil {
+		return op, p
+	}
+	fields = append(append(fields, x.body), callerFields(x.namespace, principal, scope)...)
+	// With these headers, frameworks run a POST as another method.
+	for _, name := range []string{"x-http-method-override", "x-http-method", "x-method-override"} {
+		for _, value := range r.Header.Values(name) {
+			fields = append(fields, name, value)
+		}
+	}
+	fingerprint := hashFields(fields...)
+	return operation{StorageKey(x.namespace, principal, scope, key)[len(keyPrefix):], func() string { return fingerprint }}, nil
+}
+
+var (
+	quotedPattern = regexp.MustCompile(`^"([^"\\]|\\["\\])*"$`)
+	unquote       = strings.NewReplacer(`\\`, `\`, `\"`, `"`, `"`, "")
+	originPattern = regexp.MustCompile(`^[A-Za-z]+://[^/?]*`)
+)
+
+// parseKey gives a structured-field string (RFC 9651) the same key as the bare form.
+func parseKey(values []string) (string, *problem) {
+	if len(values) == 0 {
+		return "", keyMissing
+	}
+	if len(values) > 1 {
+		return "", keyRepeated
+	}
+	key := values[0]
+	if strings.HasPrefix(key, `"`) {
+		if !quotedPattern.MatchString(key) {
+			return "", keyInvalid
+		}
+		key = unquote.Replace(key)
+	}
+	if key == "" {
+		return "", keyEmpty
+	}
+	if len(key) > 128 || strings.ContainsFunc(key, func(c rune) bool { return c < '!' || c > '~' }) {
+		return "", keyInvalid
+	}
+	return key, nil
+}
+
+// requestFields returns the method, the path, the query and the content type.
+func requestFields(r *http.Request) ([]any, *problem) {
+	// StripPrefix changes the URL, but not RequestURI. A request from http.NewRequest has only the URL.
+	target := cmp.Or(r.RequestURI, r.URL.RequestURI())
+	path, query, hasQuery := strings.Cut(target[len(originPattern.FindString(target)):], "?")
+	types := r.Header.Values("Content-Type")
+	switch {
+	case len(types) > 1:
+		return nil, contentTypeRepeated
+	case len(path) > fieldBytesMax:
+		return nil, pathTooLong
+	case len(query) > fieldBytesMax:
+		return nil, queryTooLong
+	case len(types) == 1 && len(types[0]) > fieldBytesMax:
+		return nil, contentTypeTooLong
+	}
+	fields := []any{r.Method, cmp.Or(path, "/"), nil, nil}
+	if hasQuery {
+		fields[2] = query
+	}
+	if len(types) == 1 {
+		fields[3] = types[0]
+	}
+	return fields, nil
+}
+
+// readBody leaves the rest of a large body to net/http, which drains it within bounds.
+func readBody(r *http.Request, limit int64) (body []byte, _ *problem) {
+	if r.ContentLength > limit {
+		return nil, requestTooLarge
+	}
+	var err error
+	if r.Body != nil {
+		body, err = io.ReadAll(io.LimitReader(r.Body, limit+1))
+	}
+	_, isOverOuterLimit := errors.AsType[*http.MaxBytesError](err)
+	switch {
+	case int64(len(body)) > limit || isOverOuterLimit:
+		return nil, requestTooLarge
+	case err != nil:
+		return nil, requestBroken
+	case len(body) == 0 && (r.ContentLength > 0 || len(r.PostForm) > 0 || r.MultipartForm != nil):
+		// The fingerprint would not cover the body, so another request could get this response.
+		return nil, bodyConsumed
+	case r.ContentLength > 0 && r.ContentLength != int64(len(body)):
+		return nil, wrongLength
+	}
+	return body, nil
+}

@@ -1,0 +1,181 @@
+package idemhttp
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"idemd.example/idemd"
+	h "idemd.example/idemd/internal/harness"
+)
+
+func TestRefusedRequestsDoNotUseTheKey(t *testing.T) {
+	everywhere(t, func(t *testing.T) {
+		a, long := start(t, &app{config: Config{MaxRequestBytes: 2, Challenge: "Bearer"}}), strings.Repeat("x", 8193)
+		h.Equal(t, a.expectProblem(405, wrongMethod, method("GET"), header("User")).Header.Get("Allow"), "POST, PUT, PATCH, DELETE")
+		h.Equal(t, a.expectProblem(401, unauthenticated, header("User"), key()).Header.Get("WWW-Authenticate"), "Bearer")
+		a.expectProblem(500, callerPanicked, header("User", "panic"))
+		a.expectProblem(500, principalTooLong, header("User", long))
+		a.expectProblem(500, wrongScope, header("Tenant"))
+		a.expectProblem(500, wrongScope, header("Tenant", long))
+		a.expectProblem(400, keyMissing, key(), body("long"))
+		a.expectProblem(400, keyRepeated, key("k", "k"))
+		a.expectProblem(400, keyEmpty, key(`""`))
+		for _, wrong := range []string{"a b", "é", `"k`, `"k";a=1`, `"\k"`, long[:129]} {
+			a.expectProblem(400, keyInvalid, key(wrong))
+		}
+		a.expectProblem(400, pathTooLong, target(long))
+		a.expectProblem(400, queryTooLong, target("?"+long))
+		a.expectProblem(400, contentTypeTooLong, header("Content-Type", long))
+		a.expectProblem(400, contentTypeRepeated, header("Content-Type", "a/b", "a/b"))
+		a.expectProblem(413, requestTooLarge, body("abc"))
+		a.expectProblem(413, requestTooLarge, body("abc"), chunked)
+		a.expect("201 first ok")
+		h.Equal(t, a.runs.Load(), 1)
+	})
+}
+
+func TestBrokenBodiesAreRefused(t *testing.T) {
+	a := new(app).build(t)
+	a.expectProblem(400, requestBroken, func(r *http.Request) { r.Body = io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF)) })
+	a.expectProblem(400, wrongLength, func(r *http.Request) { r.ContentLength = 3 })
+	a.expectProblem(413, requestTooLarge, func(r *http.Request) { r.Body = http.MaxBytesReader(nil, r.Body, 1) })
+}
+
+func TestKeysAndFingerprints(t *testing.T) {
+	everywhere(t, func(t *testing.T) {
+		a := start(t, &app{})
+		a.expect("201 first ok")
+		for _, same := range []change{chunked, key(`"k"`), header("Accept", "a/b")} {
+			a.expect("201 replay ok", same)
+		}
+		for _, other := range []change{body("no"), method("PUT"), target("/b/pay/1"), target("/a/pay/%31"), target("?dry=1"),
+			header("Content-Type", "a/b"), header("X-Http-Method-Override", "DELETE")} {
+			a.expectProblem(409, conflict, other)
+		}
+		for _, other := range []change{key("K"), header("User", "bob"), header("Tenant", "other")} {
+			a.expect("201 first ok", other)
+		}
+		h.Equal(t, a.runs.Load(), 4)
+		a.store.(*idemd.MemoryStore).Advance(24 * time.Hour)
+		a.expect("201 first ok")
+	})
+}
+
+func TestOptions(t *testing.T) {
+	var outcomes []string
+	a := (&app{config: Config{KeyHeader: "x-key", KeyOptional: true, ReplayMarker: "-", IETF: true, ProblemBase: "/docs#",
+		Tracer: func(ctx context.Context, _ string) (context.Context, func(string, bool)) {
+			return ctx, func(outcome string, _ bool) { outcomes = append(outcomes, outcome) }
+		}}}).build(t)
+	for range 2 {
+		a.expect("201 first ok", method("GET"), header("User"))
+		a.expect("201 first ok", header("X-Key", "k"))
+	}
+	h.Contains(t, a.expectProblem(422, conflict, header("X-Key", "k"), body("no")).text, `"type":"/docs#reused","title":"x-key was`)
+	h.Equal(t, a.send(header("X-Key", "")).StatusCode, 400)
+	h.Equal(t, a.runs.Load(), 3)
+	h.Equal(t, outcomes, []string{"executed", "replayed", "conflict", "refused"})
+}
+
+func TestWrongOptionsAreNamed(t *testing.T) {
+	check := func(word string, config Config) {
+		_, err := New(&idemd.MemoryStore{}, "shop", principalOf, scopeOf, config)
+		h.Equal(t, errors.Is(err, idemd.ErrInvalid), true)
+		h.Contains(t, err, word)
+	}
+	for word, config := range map[string]Config{
+		"Retention": {Retention: 8 * 24 * time.Hour}, "Hold": {Hold: 48 * time.Hour}, "ResponseTimeout": {ResponseTimeout: 30},
+		"MaxRequestBytes": {MaxRequestBytes: 1<<20 + 1}, "MaxResponseBytes": {MaxResponseBytes: -1}, "MaxDetached": {MaxDetached: -1},
+		"KeyHeader": {KeyHeader: "a b"}, "ReplayMarker": {ReplayMarker: "ETag"}, "AllowPlaintext": {AllowPlaintext: true},
+	} {
+		check(word, config)
+	}
+	for _, name := range append(h.Vector[[]string]("replay_headers", "refused"), "Idemd-Note") {
+		check("ReplayHeaders", Config{ReplayHeaders: []string{name}})
+	}
+}
+
+func TestDisconnectCancelsNothing(t *testing.T) {
+	everywhere(t, func(t *testing.T) {
+		ctx, disconnect := context.WithCancel(t.Context())
+		outer, release := make(chan context.Context, 3), make(chan struct{})
+		a := start(t, &app{
+			outer: layers{before(func(_ http.ResponseWriter, r *http.Request) { outer <- r.Context() })},
+			handler: func(w http.ResponseWriter, r *http.Request) {
+				original := <-outer
+				disconnect()
+				<-original.Done()
+				<-release
+				h.Equal(t, r.Context().Err(), nil)
+				io.WriteString(w, r.PathValue("id"))
+			},
+		})
+		a.expect("error context canceled", func(r *http.Request) { *r = *r.WithContext(ctx) })
+		h.Equal(t, a.expectProblem(409, pending).Header.Get("Retry-After"), "1")
+		close(release)
+		h.Equal(t, a.once.Idle(t.Context()), nil)
+		a.expect("200 replay 1")
+	})
+}
+
+func TestWaitAndMaxDetached(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := (&app{config: Config{MaxDetached: 2, Wait: time.Minute}, handler: func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) }}).build(t)
+		for _, want := range []string{"200 first ", "200 replay "} {
+			go a.expect(want)
+			synctest.Wait()
+		}
+		a.expectProblem(503, tooManyInFlight, key("other"))
+		time.Sleep(time.Minute)
+		a.expect("200 first ", key("other"))
+	})
+}
+
+func TestResolver(t *testing.T) {
+	everywhere(t, func(t *testing.T) {
+		resolve := func(w http.ResponseWriter, r *http.Request, _ time.Time) (idemd.Resolution, error) {
+			switch text := h.Must(io.ReadAll(r.Body)); r.Header.Get("Decision") {
+			case "completed":
+				w.Write(text)
+				return idemd.Completed, nil
+			case "silent":
+				return idemd.Completed, nil
+			case "again":
+				return idemd.RunAgain, nil
+			case "error":
+				return idemd.RunAgain, io.EOF
+			}
+			return idemd.Unknown, nil
+		}
+		a := start(t, &app{config: Config{Resolve: resolve}, inner: layers{before(func(_ http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("Decision") == "" {
+				panic("the worker dies")
+			}
+		})}})
+		for decision, want := range map[string]string{"completed": "200 replay ok", "again": "201 first ok"} {
+			a.expectProblem(500, panicked, key(decision))
+			a.store.(*idemd.MemoryStore).Advance(time.Hour)
+			for _, undecided := range []string{"unknown", "silent", "error"} {
+				a.expectProblem(409, abandoned, key(decision), header("Decision", undecided))
+			}
+			a.expect(want, key(decision), header("Decision", decision))
+		}
+	})
+}
+
+func TestFailedStepStoresNoResponse(t *testing.T) {
+	a := (&app{handler: func(w http.ResponseWriter, r *http.Request) {
+		value, _ := idemd.Step(r.Context(), r.Header.Get("Idempotency-Key"), func(context.Context) (string, error) { return "ok", nil })
+		io.WriteString(w, value)
+	}}).build(t)
+	a.expect("200 first ok")
+	a.expectProblem(500, stepFailed, key("bad/name"))
+	a.expectProblem(409, pending, key("bad/name"))
+}

@@ -1,0 +1,158 @@
+package idemhttp
+
+import (
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	h "idemd.example/idemd/internal/harness"
+)
+
+func gzipped(text string) string {
+	var out strings.Builder
+	w := gzip.NewWriter(&out)
+	io.WriteString(w, text)
+	w.Close()
+	return out.String()
+}
+
+// The first response and the replay must equal the response of net/http without the middleware.
+func TestResponsesEqualThoseOfNetHTTP(t *testing.T) {
+	handlers := map[string]http.HandlerFunc{
+		"silent":   func(http.ResponseWriter, *http.Request) {},
+		"error":    respond(500, "\x00\xff\r\n", "Content-Type", "text/csv; charset=iso-8859-1"),
+		"sniffed":  respond(200, "<html>"),
+		"no-body":  respond(204, "dropped"),
+		"redirect": respond(303, "", "Location", "/receipt"),
+		"headers":  respond(200, "ok", "ETag", `"1"`, "Content-Language", "en", "Content-Language", "de", "Content-Length", "2"),
+		"largest":  respond(200, strings.Repeat("x", 64<<10)),
+		"unsniffed": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header()["Content-Type"] = nil
+			io.WriteString(w, "<html>")
+		},
+		"reused-buffer": func(w http.ResponseWriter, _ *http.Request) {
+			buffer := []byte("ok")
+			w.Write(buffer)
+			clear(buffer)
+		},
+		// https://github.com/go-chi/chi/pull/961: a wrapper takes a 1xx status for the final one.
+		"informational": func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusProcessing)
+			w.WriteHeader(http.StatusCreated)
+		},
+		// https://github.com/foomo/keel/issues/286: a wrapper lacks Flush, and accepts a status after the first Write.
+		"late-status": func(w http.ResponseWriter, r *http.Request) {
+			io.WriteString(w, "a")
+			respond(500, "b", "Etag", `"late"`)(w, r)
+		},
+		"flushed": func(w http.ResponseWriter, _ *http.Request) {
+			io.WriteString(w, "a")
+			w.(http.Flusher).Flush()
+			c := http.NewResponseController(w)
+			fmt.Fprint(w, c.Flush(), c.SetWriteDeadline(time.Time{}), c.SetReadDeadline(time.Time{}), c.EnableFullDuplex())
+		},
+	}
+	everywhere(t, func(t *testing.T) {
+		a := start(t, &app{config: Config{KeyOptional: true}, handler: func(w http.ResponseWriter, r *http.Request) {
+			io.Copy(io.Discard, r.Body)
+			handlers[r.PathValue("id")](w, r)
+		}})
+		for name := range handlers {
+			plain := a.send(target(name), key())
+			h.Contains(t, t.Name(), fmt.Sprint(",h", plain.ProtoMajor))
+			for _, kind := range []string{"first", "replay"} {
+				got := a.expect(strings.Replace(plain.text, "first", kind, 1), target(name), key(name))
+				for _, field := range []string{"Content-Type", "Content-Language", "Etag", "Location"} {
+					h.Equal(t, fmt.Sprint(name, got.Header[field]), fmt.Sprint(name, plain.Header[field]))
+				}
+			}
+		}
+	})
+}
+
+func TestUnstorableResponsesStayPending(t *testing.T) {
+	large := strings.Repeat("x", 64<<10+1)
+	cases := []struct {
+		*problem
+		handler http.HandlerFunc
+	}{
+		// https://github.com/gofiber/fiber/pull/4287: the retry of an oversized response runs again.
+		{responseTooLarge, respond(200, large)},
+		// https://github.com/mikkelchokolate/Veil/issues/66: the part within the limit is sent and replayed.
+		{responseTooLarge, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "a"); io.WriteString(w, large[1:]) }},
+		{responseTooLarge, respond(200, gzipped(large), "Content-Encoding", "gzip")},
+		{encoded, respond(200, "ok", "Content-Encoding", "gzip")},
+		{encoded, respond(200, "ok", "Content-Encoding", "br")},
+		{responseBroken, respond(200, "ok", "Content-Length", "3")},
+		{headersTooLarge, respond(200, "", "Etag", large[:8193])},
+		{tooManyHeaders, respond(200, "", slices.Repeat([]string{"Etag", "a"}, 256)...)},
+		{partial, respond(206, "ok")},
+		{trailers, respond(200, "ok", "Trailer", "Sum")},
+		{trailers, func(w http.ResponseWriter, _ *http.Request) {
+			w.Write(nil)
+			w.Header().Set(http.TrailerPrefix+"Sum", "1")
+		}},
+		{switchedProtocols, respond(101, "")},
+		{switchedProtocols, func(w http.ResponseWriter, _ *http.Request) {
+			_, _, err := http.NewResponseController(w).Hijack()
+			h.Equal(t, errors.Is(err, http.ErrNotSupported), true)
+		}},
+		{eventStream, func(w http.ResponseWriter, r *http.Request) {
+			respond(200, "data:", "Content-Type", "Text/Event-Stream; charset=utf-8")(w, r)
+			<-r.Context().Done()
+		}},
+		{panicked, func(w http.ResponseWriter, _ *http.Request) { w.(http.Flusher).Flush(); panic("late") }},
+	}
+	everywhere(t, func(t *testing.T) {
+		for _, c := range cases {
+			cookie := before(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Set-Cookie", "s=1") })
+			a := start(t, &app{handler: c.handler, inner: layers{cookie}})
+			h.Equal(t, a.expectProblem(500, c.problem).Header.Get("Set-Cookie"), "")
+			a.expectProblem(409, pending)
+		}
+	})
+}
+
+func TestReplayHasOnlyStoredAndOuterHeaders(t *testing.T) {
+	everywhere(t, func(t *testing.T) {
+		a := start(t, &app{
+			config: Config{ReplayHeaders: []string{"Link"}},
+			outer: layers{before(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Id", r.Header.Get("Id"))
+				w.Header().Add("Link", "a")
+			})},
+			handler: respond(200, "ok", "Set-Cookie", "s=1", "Link", "b", "Idempotent-Replayed", "true", "Etag", "a\nb"),
+		})
+		for kind, want := range []string{"[0] [a b] [s=1]", "[1] [a b] []"} {
+			got := a.expect([]string{"200 first ok", "200 replay ok"}[kind], header("Id", fmt.Sprint(kind))).Header
+			h.Equal(t, fmt.Sprint(got["Id"], got["Link"], got["Set-Cookie"]), want)
+		}
+	})
+}
+
+func TestReleasedStatusRunsAgain(t *testing.T) {
+	everywhere(t, func(t *testing.T) {
+		a := start(t, &app{config: Config{ReleaseStatuses: []int{307}}, handler: respond(307, "moved")})
+		a.expect("307 first moved")
+		a.expect("307 first moved", target("2"))
+	})
+}
+
+func TestDecodersApplyInReverseOrder(t *testing.T) {
+	skipOne := func(r io.Reader) (io.ReadCloser, error) {
+		_, err := r.Read([]byte{0})
+		return io.NopCloser(r), err
+	}
+	a := (&app{
+		config:  Config{Decoders: map[string]func(io.Reader) (io.ReadCloser, error){"br": skipOne}},
+		handler: respond(200, "!"+gzipped("ok"), "Content-Encoding", "UTF-8, gzip", "Content-Encoding", "br"),
+	}).build(t)
+	h.Equal(t, a.expect("200 first ok").Header.Get("Content-Encoding"), "")
+	a.expect("200 replay ok")
+}

@@ -1,0 +1,180 @@
+package idemhttp
+
+import (
+	"context"
+	"encoding/hex"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+
+	"idemd.example/idemd"
+	h "idemd.example/idemd/internal/harness"
+)
+
+var ada = Principal{AuthenticationType: "gateway", Subject: "ada"}
+
+func connect(t *testing.T, server *h.Process) idemd.Store {
+	store := h.Must(idemd.Open(server.URL(), idemd.WithTimeout(h.Patience)))
+	t.Cleanup(func() { store.Close() })
+	return store
+}
+
+func TestGatewaySharesKeys(t *testing.T) {
+	t.Parallel()
+	handler := respond(303, "paid", "Content-Type", "text/plain", "Location", "/receipt")
+	backend, keyFile := httptest.NewServer(handler), h.KeyFile(t)
+	defer backend.Close()
+	for _, isEncrypted := range []bool{false, true} {
+		server, address := h.Node(t).Ready(), h.Address()
+		a := &app{store: connect(t, server), handler: handler}
+		args := []string{"--listen", address, "--upstream", backend.URL, "--store", server.URL(), "--retry-for-ms", "100000",
+			"--namespace", "shop", "--scope", "fixed=acme", "--principal", "header=User", "--trusted-proxies", "127.0.0.0/8"}
+		if isEncrypted {
+			args, a.config.KeyRing = append(args, "--encryption-key-file", keyFile), h.Must(idemd.ReadKeyFile(keyFile))
+		}
+		h.Spawn(t, address, "idem-gateway", args...).Ready()
+		start(t, a)
+		gateway, direct := func(r *http.Request) { r.URL.Host = address }, func(*http.Request) {}
+		for name, order := range map[string][]change{"a": {gateway, direct}, `"b\\"`: {direct, gateway}} {
+			request := []change{key(name), target("/a/pay/%31?b=%2f&a"), header("Content-Type", "a/b"), header("X-Http-Method", "PUT")}
+			a.expect("303 first paid", append(request, order[0])...)
+			h.Equal(t, a.expect("303 replay paid", append(request, order[1])...).Header.Get("Location"), "/receipt")
+		}
+		for _, wrong := range []change{key("a"), key("a b"), header("User")} {
+			a.expect(a.send(wrong, gateway).text, wrong)
+		}
+		h.Equal(t, strings.Contains(server.Ask("GET", StorageKey("shop", ada, "acme", `b\`)), "paid"), !isEncrypted)
+		h.Equal(t, a.runs.Load(), 1)
+	}
+}
+
+func TestNoResponseIsSentBeforeItIsStored(t *testing.T) {
+	t.Parallel()
+	server, killed := h.Node(t).Ready(), make(chan struct{})
+	a := (&app{store: connect(t, server), inner: layers{before(func(_ http.ResponseWriter, r *http.Request) {
+		switch name := r.Header.Get("Idempotency-Key"); name {
+		case "deleted":
+			server.Ask("DEL", StorageKey("shop", ada, "acme", name))
+		case "rejected":
+			server.Ask("SET", StorageKey("shop", ada, "acme", name), "text")
+		case "killed":
+			server.Kill()
+			close(killed)
+		}
+	})}}).build(t)
+	a.expectProblem(500, completionRefused, key("deleted"))
+	a.expectProblem(503, completionUnknown, key("rejected"))
+
+	first := make(chan reply, 1)
+	go func() { first <- a.send(key("killed")) }()
+	<-killed
+	h.Equal(t, a.expectProblem(503, storeUnavailable).Header.Get("Retry-After"), "1")
+	h.Equal(t, len(first), 0)
+	server.Start().Ready()
+	a.expect("201 first ok")
+	h.Equal(t, (<-first).text, "201 first ok")
+	a.expect("201 replay ok", key("killed"))
+}
+
+func golden(name string) string { return h.Read("clients/rust-http/testdata/" + name) }
+
+func TestHashesEqualTheVectors(t *testing.T) {
+	accept := func(namespace string, principal Principal, scope string, r *http.Request, headers http.Header) operation {
+		m := h.Must(New(&idemd.MemoryStore{}, namespace, func(*http.Request) Principal { return principal }, func(*http.Request) string { return scope }, Config{}))
+		r.Header = headers
+		op, _ := (&exchange{Middleware: m, r: r}).accept()
+		return op
+	}
+	headers := http.Header{"Idempotency-Key": {"8e03978e"}}
+	post := func(target, body string) operation {
+		return accept("shop", Principal{"Bearer", "https://issuer.example", "ada"}, "acme", httptest.NewRequest("POST", target, strings.NewReader(body)), headers)
+	}
+	h.Equal(t, keyPrefix+post("/", "").key, golden("storage-key-full.txt"))
+	h.Equal(t, post("http://proxied/payments", "").fingerprint(), golden("fingerprint-bare.hex"))
+	headers.Set("Content-Type", "application/json")
+	h.Equal(t, post("/payments?dry=1", `{"amount":5}`).fingerprint(), golden("fingerprint-full.hex"))
+	headers["X-Http-Method-Override"], headers["X-Http-Method"], headers["X-Method-Override"] = []string{"DELETE", "PATCH"}, []string{"put"}, []string{""}
+	h.Equal(t, post("/payments?dry=1", `{"amount":5}`).fingerprint(), golden("fingerprint-overrides.hex"))
+
+	op := accept("n", Principal{Subject: "x"}, "é", httptest.NewRequest("DELETE", "/a%2Fb/?", strings.NewReader("\x00\xff\r\n")),
+		http.Header{"Idempotency-Key": {`"\"\\"`}, "Content-Type": {""}})
+	h.Equal(t, keyPrefix+op.key, golden("storage-key-bytes.txt"))
+	h.Equal(t, op.fingerprint(), golden("fingerprint-bytes.hex"))
+	ctx := context.WithValue(t.Context(), operationKey{}, operation{"{00}", func() string { return "ff" }})
+	h.Equal(t, h.Must(Derive(ctx, "bank: charge")), golden("derived-key.txt"))
+}
+
+func TestEnvelopesEqualTheVectors(t *testing.T) {
+	malformed := append(h.Vector[[]string]("replay_headers", "malformed"), "0100650000000000", "0100cc000000000161")
+	for _, name := range []string{"full", "empty", "bytes"} {
+		digits := golden("envelope-" + name + ".hex")
+		_, p := decodeEnvelope(h.Must(hex.DecodeString(digits)))
+		h.Equal(t, p, nil)
+		for end := 0; end < len(digits); end += 2 {
+			malformed = append(malformed, digits[:end])
+		}
+		malformed = append(malformed, digits+"00")
+	}
+	for _, digits := range malformed {
+		_, p := decodeEnvelope(h.Must(hex.DecodeString(digits)))
+		h.Equal(t, p, malformedEnvelope)
+	}
+	toHeader := func(pairs [][2]string) http.Header {
+		header := http.Header{}
+		for _, pair := range pairs {
+			header.Add(pair[0], pair[1])
+		}
+		return header
+	}
+	for _, c := range h.Vector[[]struct {
+		Names              []string
+		Response, Replayed [][2]string
+		Envelope           string
+	}]("replay_headers", "cases") {
+		config := Config{ReplayHeaders: c.Names}
+		config.setDefaults()
+		envelope := h.Must((&response{status: 201, header: toHeader(c.Response), body: []byte("ok")}).envelope(config.ReplayHeaders))
+		h.Equal(t, hex.EncodeToString(envelope), c.Envelope)
+		replayed, _ := decodeEnvelope(envelope)
+		h.Equal(t, replayed.header, toHeader(c.Replayed))
+	}
+}
+
+func TestRecordsOfOtherLibraries(t *testing.T) {
+	planted := func(envelope []byte) *app {
+		a := new(app).build(t)
+		fingerprint := hashFields(append([]any{"POST", "/pay/1", nil, nil, "ok"}, callerFields("shop", ada, "acme")...)...)
+		h.Must(idemd.Run(t.Context(), a.once.executor, StorageKey("shop", ada, "acme", "k")[len(keyPrefix):], fingerprint,
+			func(context.Context) (idemd.Raw, error) { return envelope, nil }))
+		return a
+	}
+	planted([]byte{3}).expectProblem(500, envelopeVersion)
+	noted := h.Must((&response{status: 200, header: http.Header{"Idemd-Writes": {"1"}}}).encode([]string{"idemd-writes"}))
+	h.Equal(t, planted(noted).expect("200 replay ").Header.Get("Idemd-Writes"), "")
+}
+
+type failingRing struct {
+	idemd.KeyRing
+	err error
+}
+
+func (r failingRing) Lookup(context.Context, string) ([]byte, error) { return make([]byte, 32), r.err }
+
+func TestUnreadableResponseDoesNotRunAgain(t *testing.T) {
+	for p, err := range map[*problem]error{keyDestroyed: idemd.ErrKeyDestroyed, keyUnavailable: io.EOF, undecryptable: nil} {
+		a := (&app{config: Config{KeyRing: failingRing{h.Must(idemd.ReadKeyFile(h.KeyFile(t))), err}}}).build(t)
+		a.expect("201 first ok")
+		a.expectProblem(p.status, p)
+	}
+}
+
+func TestProblemsHaveTheTextsOfTheRustLayer(t *testing.T) {
+	rust := regexp.MustCompile(`\{\w*\}`).ReplaceAllString(h.Read("clients/rust-http/src/problem.rs"), "Idempotency-Key")
+	shared, _, _ := strings.Cut(h.Read("clients/go/idemhttp/problem.go"), "// Only this package")
+	for _, text := range regexp.MustCompile(`"[A-Z][^"]+"`).FindAllString(shared, -1) {
+		h.Contains(t, rust, text)
+	}
+}

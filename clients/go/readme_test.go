@@ -1,0 +1,32 @@
+package idemd
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	h "idemd.example/idemd/internal/harness"
+)
+
+func TestReadmeReachesAFirstCall(t *testing.T) {
+	t.Parallel()
+	server, dir := h.Node(t).Ready(), t.TempDir()
+	readme := strings.NewReplacer("127.0.0.1:7379", server.Address, "/path/to/idemd", h.Path(".")).Replace(h.Read("clients/go/README.md"))
+	block := func(language, start string) string {
+		return regexp.MustCompile("(?s)```" + language + "\n(" + start + ".*?)```").FindStringSubmatch(readme)[1]
+	}
+	h.Must(0, os.WriteFile(dir+"/main.go", []byte(block("go", "package main")), 0o600))
+	// With these checksums and the module cache, the test needs no network.
+	h.Must(0, os.WriteFile(dir+"/go.sum", []byte(h.Read("clients/go/go.sum")+"\n"), 0o600))
+	shell := exec.Command("sh", "-ec", block("sh", "go mod init"))
+	var log strings.Builder
+	shell.Dir, shell.Stderr = dir, &log
+	output, err := shell.Output()
+	if err != nil {
+		t.Fatal(err, log.String())
+	}
+	h.Equal(t, string(output), block("text", ""))
+	h.Equal(t, strings.Contains(string(h.Must(os.ReadFile(dir+"/go.mod"))), "opentelemetry"), false)
+}

@@ -1,0 +1,186 @@
+package idemd
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	h "idemd.example/idemd/internal/harness"
+)
+
+var patient = WithTimeout(h.Patience)
+
+func connected(t *testing.T, store *RedisStore, options ...Option) *Executor {
+	t.Cleanup(func() { store.Close() })
+	return newExecutor(t, store, options...)
+}
+
+// newSite returns a server configuration with TLS and the documented users, and the options of the user payments.
+func newSite(t *testing.T) (config string, options []StoreOption) {
+	dir, roots := t.TempDir(), x509.NewCertPool()
+	h.Must(exec.Command(h.Path("testsuite/clients/make-site"), dir, h.Host).Output())
+	roots.AppendCertsFromPEM(h.Must(os.ReadFile(dir + "/ca.crt")))
+	return dir + "/idemd.toml", []StoreOption{patient, WithLogin("payments", "CHANGE-payments"), WithTLS(&tls.Config{RootCAs: roots})}
+}
+
+func TestDuplicatesRunOnceOnBoundedConnections(t *testing.T) {
+	t.Parallel()
+	server := h.Node(t).Ready()
+	store := h.Must(Open(server.URL(), patient))
+	e := connected(t, store, WithWait(h.Patience))
+	var runs atomic.Int32
+	var callers sync.WaitGroup
+	for i := range 3 * connectionsMax {
+		callers.Go(func() {
+			value, err := Run(background, e, fmt.Sprint(i/3), NoFingerprint, func(context.Context) (int, error) { runs.Add(1); return i / 3, nil })
+			h.Equal(t, []any{value, err}, []any{i / 3, nil})
+		})
+	}
+	callers.Wait()
+	h.Equal(t, runs.Load(), connectionsMax)
+	h.Equal(t, len(store.pools[server.Address].idle) <= connectionsMax, true)
+	store.Close()
+	h.Until(t, func() bool { return strings.Contains(server.Ask("INFO", "clients"), "connected_clients:1\r") })
+	is(t, try(e, "k", mustNotRun), ErrStore, errClosed)
+}
+
+func TestFirstCallAfterARestartSucceeds(t *testing.T) {
+	t.Parallel()
+	config, options := newSite(t)
+	address := h.Address()
+	server := h.Node(t, "--config", config, "--tls-port", h.Port(address)).Ready()
+	_, err := Open(server.URL(), options...)
+	h.Contains(t, err, "rediss://")
+	e := connected(t, h.Must(Open("rediss://"+address, options...)))
+	is(t, try(e, "k", returning(7)), nil)
+	for _, failures := range []int{0, 2 * connectionsMax} {
+		h.Equal(t, server.Ask("ACL", "LOG"), "[]")
+		server.Kill()
+		for range failures {
+			is(t, try(e, "k", mustNotRun), ErrStore)
+		}
+		server.Start().Ready()
+		is(t, try(e, "k", mustNotRun), nil)
+	}
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(data []byte) (int, error) { return f(data) }
+
+// https://github.com/redis/go-redis/issues/2556: cancellation does not end the wait for a reply.
+func TestCancelledBeginReturnsAndFreesItsKey(t *testing.T) {
+	t.Parallel()
+	server, proxy := h.Node(t).Ready(), h.Must(net.Listen("tcp", h.Address()))
+	defer proxy.Close()
+	ctx, cancel := context.WithCancel(background)
+	defer cancel()
+	go func() {
+		for client, err := proxy.Accept(); err == nil; client, err = proxy.Accept() {
+			upstream := h.Must(net.Dial("tcp", server.Address))
+			go func() { io.Copy(upstream, client); upstream.Close(); client.Close() }()
+			go io.Copy(writerFunc(func(reply []byte) (int, error) {
+				if bytes.Contains(reply, []byte("acquired")) {
+					cancel()
+					return len(reply), nil
+				}
+				return client.Write(reply)
+			}), upstream)
+		}
+	}()
+	e := connected(t, h.Must(Open("redis://"+proxy.Addr().String(), WithTimeout(time.Hour))))
+	_, err := Run(ctx, e, "k", NoFingerprint, mustNotRun)
+	is(t, err, ErrStore, context.Canceled)
+	is(t, e.Idle(background), nil)
+	h.Equal(t, state(e, "k"), "missing")
+}
+
+// https://github.com/redis/go-redis/issues/2147: callers queue without limit behind a discovery that hangs.
+func TestSilentNodesBlockNeitherCallersNorClose(t *testing.T) {
+	t.Parallel()
+	silent := h.Must(net.Listen("tcp", h.Address()))
+	defer silent.Close()
+	store := h.Must(OpenShards([]string{"redis://" + silent.Addr().String()}, WithTimeout(time.Hour)))
+	e := connected(t, store)
+	ctx, cancel := context.WithCancel(background)
+	var callers sync.WaitGroup
+	for range 50 {
+		callers.Go(func() {
+			_, err := Run(ctx, e, "k", NoFingerprint, mustNotRun)
+			is(t, err, ErrStore, context.Canceled)
+		})
+	}
+	defer h.Must(silent.Accept()).Close()
+	cancel()
+	callers.Wait()
+	is(t, errors.Join(e.Close(), store.Close()), nil)
+}
+
+func TestClusterWithTLSAndIdentity(t *testing.T) {
+	t.Parallel()
+	config, options := newSite(t)
+	addresses := []string{h.Address(), h.Address(), h.Address()}
+	var urls []string
+	nodes := map[string]*h.Process{}
+	for _, address := range addresses {
+		urls = append(urls, "rediss://"+address)
+		nodes[address] = h.Node(t, "--config", config, "--tls-port", h.Port(address), "--cluster-nodes", strings.Join(addresses, ","))
+	}
+	store := h.Must(OpenCluster("idem", urls, options...))
+	e := connected(t, store, WithRetryFor(h.Patience))
+	is(t, try(e, "k", func(context.Context) (int, error) {
+		h.Until(t, func() bool {
+			for _, node := range nodes {
+				if node.Ready().Ask("FAILOVER") == "OK" {
+					return true
+				}
+			}
+			return false
+		})
+		return 7, nil
+	}), nil)
+	is(t, try(e, "k", mustNotRun), nil)
+	for _, node := range nodes {
+		h.Equal(t, node.Ready().Ask("ACL", "LOG"), "[]")
+	}
+
+	for word, option := range map[string]StoreOption{
+		"certificate":               WithTLS(&tls.Config{RootCAs: x509.NewCertPool()}),
+		"WRONGPASS":                 WithLogin("payments", "wrong"),
+		"belongs to the deployment": WithDeployment(strings.Repeat("0", 32)),
+	} {
+		other := connected(t, h.Must(OpenCluster("idem", urls, append(options, option)...)), WithRetryFor(0))
+		// A node that is still joining has another error.
+		h.Until(t, func() bool { return strings.Contains(try(other, "new", mustNotRun).Error(), word) })
+	}
+
+	// Another deployment takes over an address. The store must not even ask it for the primary.
+	for _, node := range nodes {
+		node.Kill()
+	}
+	foreign := h.Node(t, "--config", config, "--tls-port", h.Port(addresses[0])).Ready()
+	e = newExecutor(t, store, WithRetryFor(0))
+	h.Until(t, func() bool { return strings.Contains(try(e, "k", mustNotRun).Error(), "belongs to the deployment") })
+	h.Equal(t, strings.Contains(foreign.Ask("INFO", "commandstats"), "sentinel"), false)
+}
+
+func TestSlotsEqualThoseOfTheServer(t *testing.T) {
+	t.Parallel()
+	server := h.Node(t, "--cluster-enabled", "yes").Ready()
+	for _, key := range []string{"123456789", "a{b}c", "{}{a}", "{{a}}", "}a{", "é\xff"} {
+		h.Equal(t, fmt.Sprint(slotOf(key)), server.Ask("CLUSTER", "KEYSLOT", key))
+	}
+	h.Equal(t, movedTo(&storeError{code: "MOVED", cause: errors.New("MOVED 1 ::1:7379")}), "[::1]:7379")
+}

@@ -1,0 +1,77 @@
+package idemd
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+
+	"go.uber.org/goleak"
+
+	h "idemd.example/idemd/internal/harness"
+)
+
+// https://github.com/redis/go-redis/issues/1029: a goroutine outlives Close.
+func TestMain(m *testing.M) {
+	slog.SetDefault(slog.New(slog.DiscardHandler))
+	goleak.VerifyTestMain(m)
+}
+
+var (
+	background  = context.Background()
+	errProvider = errors.New("the provider failed")
+)
+
+// faultyStore fails cancelled commands, as a real store does. Its hook runs before each command and can fail it.
+type faultyStore struct {
+	MemoryStore
+	hook func(action string) error
+}
+
+func (f *faultyStore) send(ctx context.Context, c command) (any, error) {
+	err := ctx.Err()
+	if err == nil && f.hook != nil {
+		err = f.hook(c.action())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return f.MemoryStore.send(ctx, c)
+}
+
+func newExecutor(t *testing.T, store Store, options ...Option) *Executor {
+	e := h.Must(New(store, "payments:", append([]Option{WithSettleFor(h.Patience), WithHold(2 * h.Patience)}, options...)...))
+	t.Cleanup(func() { e.settler.close(0) })
+	return e
+}
+
+func state(e *Executor, key string) string {
+	if reply := h.Must(e.settler.store.send(background, newCommand("IDEM", e.prefix+key, "INSPECT"))); reply != nil {
+		return item[string](reply, 1)
+	}
+	return "missing"
+}
+
+func returning[T any](value T) func(context.Context) (T, error) {
+	return func(context.Context) (T, error) { return value, nil }
+}
+
+func failing(err error) func(context.Context) (int, error) {
+	return func(context.Context) (int, error) { return 0, err }
+}
+
+func mustNotRun(context.Context) (int, error) { panic("the work ran") }
+
+func try[T any](e *Executor, key string, work func(context.Context) (T, error), options ...CallOption) error {
+	_, err := Run(background, e, key, NoFingerprint, work, options...)
+	return err
+}
+
+func is(t *testing.T, err error, targets ...error) {
+	t.Helper()
+	for _, target := range targets {
+		if !errors.Is(err, target) {
+			t.Errorf("got the error %v, want %v", err, target)
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package idemd
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"math/big"
+	"strings"
+	"testing"
+	"time"
+
+	h "idemd.example/idemd/internal/harness"
+)
+
+type private struct{ card string }
+
+func TestLossyValuesAreRejected(t *testing.T) {
+	e := newExecutor(t, &MemoryStore{})
+	for _, err := range []error{
+		try(e, "k", returning(private{})),
+		try(e, "k", returning(map[string][]*private{})),
+		try(e, "k", returning(struct{ Err error }{})),
+		try(e, "k", returning(func() {})),
+	} {
+		is(t, err, ErrInvalid)
+	}
+	h.Equal(t, state(e, "k"), "missing")
+	for i, value := range []any{[]any{private{"4242"}}, errProvider, []string{"\xff"}, map[string]big.Int{"a": {}}, math.Inf(1)} {
+		err := try(e, fmt.Sprint(i), returning(value), WithAbortOnError())
+		is(t, err, ErrUnstorable)
+		h.Equal(t, state(e, fmt.Sprint(i)), "pending")
+		_, err = Digest(value)
+		is(t, err, ErrInvalid)
+	}
+}
+
+func TestFirstValueEqualsTheReplay(t *testing.T) {
+	type base struct{ At time.Time }
+	type receipt struct {
+		base
+		ID    any
+		Sum   big.Int
+		Next  *receipt
+		cache int `json:"-"`
+	}
+	e := newExecutor(t, &MemoryStore{})
+	work := returning(receipt{base{time.Now()}, int64(math.MaxInt64), *big.NewInt(5), nil, 1})
+	first := h.Must(Run(background, e, "k", NoFingerprint, work))
+	h.Equal(t, first, h.Must(Run(background, e, "k", NoFingerprint, work)))
+	h.Equal(t, []any{first.ID, first.Sum.Int64()}, []any{json.Number("9223372036854775807"), int64(5)})
+}
+
+func TestDigestSortsFieldsAndKeepsText(t *testing.T) {
+	value := struct{ B, A any }{uint64(math.MaxUint64), `<&>\u2028`}
+	h.Equal(t, h.Must(Digest(value)), sha256Hex(`{"A":"<&>\\u2028","B":18446744073709551615}`))
+}
+
+func TestFormattedOutputHasNoSecret(t *testing.T) {
+	ring := h.Must(ReadKeyFile(h.KeyFile(t)))
+	store := h.Must(Open("redis://app:card-4242@localhost"))
+	e := newExecutor(t, &MemoryStore{}, WithKeyRing(ring))
+	outcome := h.Must(Execute(background, e, "k", NoFingerprint, returning("card-4242")))
+	undecodable := try(e, "k", returning(time.Time{}))
+	is(t, undecodable, ErrUndecodable)
+	text := fmt.Sprintf("%+v", outcome)
+	for _, value := range []any{ring, store, e, e.settler.store, undecodable, try(e, "other", returning[any](private{"card-4242"}))} {
+		text += fmt.Sprintf("%+v %#[1]v %[1]s", value)
+	}
+	for _, secret := range []string{"card-4242", "32 33 34", "202122232425"} {
+		h.Equal(t, strings.Contains(text, secret), false)
+	}
+}
+
+// customerRing has a key for each customer. The map has the errors of the ring.
+type customerRing map[string]error
+
+func (customerRing) FingerprintSecret() []byte { return make([]byte, 32) }
+
+func (r customerRing) Lookup(_ context.Context, id string) ([]byte, error) {
+	return fmt.Appendf(nil, "%32s", id), r[id]
+}
+
+func (r customerRing) Current(ctx context.Context, fullKey string) (string, []byte, error) {
+	id := strings.Split(fullKey, ":")[1]
+	secret, err := r.Lookup(ctx, id)
+	return id, secret, err
+}
+
+func TestKeyPerCustomer(t *testing.T) {
+	ring, store := customerRing{}, &MemoryStore{}
+	e := newExecutor(t, store, WithKeyRing(ring))
+	for _, name := range []string{"ada", "bob", "eve"} {
+		is(t, try(e, name+":1", func(ctx context.Context) (int, error) { return Step(ctx, "s", returning(7)) }), nil)
+		id, _ := parseHeader([]byte(store.records["payments:"+name+":1#s"].result))
+		h.Equal(t, id, name)
+	}
+	ring["ada"], ring["bob"] = fmt.Errorf("erased: %w", ErrKeyDestroyed), errProvider
+	is(t, try(e, "ada:1", mustNotRun), ErrKeyDestroyed)
+	is(t, try(e, "bob:2", mustNotRun), ErrKeyUnavailable, errProvider)
+	is(t, try(e, strings.Repeat("x", 33)+":1", mustNotRun), ErrKeyUnavailable)
+	is(t, try(e, "eve:1", mustNotRun), nil)
+	h.Equal(t, state(e, "bob:2"), "missing")
+}
