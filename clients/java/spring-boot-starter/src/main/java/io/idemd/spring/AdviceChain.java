@@ -30,6 +30,8 @@ import org.springframework.validation.beanvalidation.MethodValidationInterceptor
  * numbers. The starter therefore places its advice by position, for each method.
  */
 final class AdviceChain {
+  static final String TOO_EARLY = "The bean has no idemd advice, because it was created too early or registered as an instance. Inject it lazily into post-processors.";
+
   private final Object bean;
   private final List<Advised> proxies = new ArrayList<>();
 
@@ -54,8 +56,6 @@ final class AdviceChain {
       return IdempotentMethods.isCovered(method, targetClass);
     }
   }
-
-  private static final String TOO_EARLY = "The bean has no idemd advice, because it was created too early or registered as an instance. Inject it lazily into post-processors.";
 
   /** Removes the placeholders, and returns the innermost proxy that had one, or null. */
   private Advised removePlaceholders() {

@@ -107,8 +107,9 @@ final class Controllers {
     reject(user == null || !StringUtils.hasText(user.getName()), Problem.UNAUTHENTICATED);
     BeanWrapper token = PropertyAccessorFactory.forBeanPropertyAccess(user);
     Object details = property(token, "principal");
-    // Spring Security falls back to Object.toString(), which can change with each request.
-    Assert.state(details == null || !user.getName().startsWith(details.getClass().getName() + "@"),
+    // Spring Security falls back to toString(), which can change with each request.
+    boolean isPlain = details == null || details instanceof Principal || BeanUtils.isSimpleValueType(details.getClass());
+    Assert.state(isPlain || !user.getName().equals(details.toString()),
         "The authenticated principal has no stable name. Let its class implement java.security.Principal.");
     String issuer = ISSUERS.stream().map(path -> property(token, path)).filter(Objects::nonNull).map(Object::toString).findFirst().orElse("");
     return Fingerprints.digest(List.of(issuer, user.getName()));

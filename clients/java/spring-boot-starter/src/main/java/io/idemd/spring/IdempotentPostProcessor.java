@@ -30,9 +30,12 @@ final class IdempotentPostProcessor implements SmartInstantiationAwareBeanPostPr
   private final Map<Class<?>, List<CoveredMethod>> methodsByClass = new ConcurrentHashMap<>();
   private final Map<String, String> beansByOperation = new ConcurrentHashMap<>();
   private final Set<String> exposedEarly = ConcurrentHashMap.newKeySet();
+  /** The beans that were injected before this processor existed. Spring keeps no other trace of a prototype. */
+  private final List<String> injectedBefore;
 
   IdempotentPostProcessor(ConfigurableListableBeanFactory beans) {
     this.beans = beans;
+injectedBefore = Arrays.stream(beans.getBeanDefinitionNames()).filter(name -> beans.getDependentBeans(name).length > 0).toList();
   }
 
   /** Reports a final class before CGLIB fails on it. */
@@ -94,6 +97,7 @@ final class IdempotentPostProcessor implements SmartInstantiationAwareBeanPostPr
     List<CoveredMethod> methods = methodsByClass.computeIfAbsent(ClassUtils.getUserClass(type), this::inspect);
     var names = new HashSet<String>();
     for (CoveredMethod method : methods) {
+check(method.method(), () -> Assert.isTrue(!injectedBefore.contains(beanName), AdviceChain.TOO_EARLY));
       String owner = beansByOperation.computeIfAbsent(method.name(), name -> beanName);
       check(method.method(), () -> Assert.isTrue(names.add(method.name()) && owner.equals(beanName),
           "The bean '%s' already uses the name \"%s\". Give each operation its own name.".formatted(owner, method.name())));

@@ -16,6 +16,8 @@ import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
 /** Small application contexts on a MemoryStore. */
 final class Contexts {
+static final boolean IS_BOOT_3 = SpringBootVersion.getVersion().startsWith("3.");
+
   private Contexts() {}
 
   static ApplicationContextRunner withoutStore() {

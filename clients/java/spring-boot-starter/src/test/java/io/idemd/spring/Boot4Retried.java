@@ -1,0 +1,9 @@
+/** The profile boot3 does not compile this class. */
+@EnableResilientMethods
+class Boot4Retried implements ObjIntConsumer<Runnable> {
+  @Override
+  @org.springframework.resilience.annotation.Retryable(delay = 1)
+  @Transactional
+  @Idempotent(name = "retried", key = "#id")
+  public void accept(Runnable work, int id) { work.run(); }
+}
