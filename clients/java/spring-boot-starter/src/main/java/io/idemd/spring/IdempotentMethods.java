@@ -1,9 +1,10 @@
 package io.idemd.spring;
 
 import java.lang.reflect.Method;
+import java.util.Arrays;
 import java.util.List;
+import java.util.stream.Stream;
 import org.springframework.aop.support.AopUtils;
-import org.springframework.core.MethodIntrospector;
 import org.springframework.core.annotation.AnnotationUtils;
 import org.springframework.core.annotation.MergedAnnotation;
 import org.springframework.core.annotation.MergedAnnotations;
@@ -28,14 +29,20 @@ public final class IdempotentMethods {
     return MergedAnnotations.from(method, MergedAnnotations.SearchStrategy.TYPE_HIERARCHY).get(Idempotent.class);
   }
 
-  /** Returns the covered implementations, without bridges and overridden methods. */
+  /** Returns the implementation of each annotated declaration, so that no annotation is ignored. */
   static List<Method> of(Class<?> type) {
-    if (!AnnotationUtils.isCandidateClass(type, Idempotent.class)) {
-      return List.of();
+    return hierarchy(type).filter(member -> AnnotationUtils.isCandidateClass(member, Idempotent.class))
+        .flatMap(member -> Arrays.stream(ReflectionUtils.getDeclaredMethods(member)))
+        .filter(method -> MergedAnnotations.from(method).isPresent(Idempotent.class))
+        .map(method -> AopUtils.getMostSpecificMethod(method, type)).distinct().toList();
+  }
+
+  /** Returns the type and all its supertypes, except Object. */
+  static Stream<Class<?>> hierarchy(Class<?> type) {
+    if (type == null || type == Object.class) {
+      return Stream.empty();
     }
-    return MethodIntrospector.selectMethods(type, (ReflectionUtils.MethodFilter) method -> isCovered(method, type)).stream()
-        .map(method -> AopUtils.getMostSpecificMethod(method, type))
-        .distinct()
-        .toList();
+    Stream<Class<?>> parents = Stream.concat(Stream.of(type.getSuperclass()), Arrays.stream(type.getInterfaces()));
+    return Stream.concat(Stream.of(type), parents.flatMap(IdempotentMethods::hierarchy)).distinct();
   }
 }

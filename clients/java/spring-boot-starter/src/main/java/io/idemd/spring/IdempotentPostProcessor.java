@@ -4,6 +4,7 @@ import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.lang.reflect.Proxy;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -72,13 +73,10 @@ injectedBefore = Arrays.stream(beans.getBeanDefinitionNames()).filter(name -> be
   public void afterSingletonsInstantiated() {
     for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
       Object bean = beans.getSingleton(name);
-      if (bean != null) {
-        for (CoveredMethod method : methods(bean, name)) {
-          if (bean instanceof Advised || !isMock(bean)) {
-            check(method.method(), () -> new AdviceChain(bean).verify(method));
-          }
-        }
-      } else if (!beans.containsBean(ScopedProxyUtils.getTargetBeanName(name))) {
+if (bean != null) {
+List<CoveredMethod> methods = isMock(bean) ? List.of() : methods(bean, name);
+methods.forEach(method -> check(method.method(), () -> new AdviceChain(bean).verify(method)));
+} else if (!beans.containsBean(ScopedProxyUtils.getTargetBeanName(name))) {
         Class<?> type = beans.getType(name, false);
         if (type != null && !Modifier.isAbstract(type.getModifiers()) && !Proxy.isProxyClass(type)) {
           register(type, BeanFactoryUtils.transformedBeanName(name));
@@ -118,7 +116,7 @@ check(method.method(), () -> Assert.isTrue(!injectedBefore.contains(beanName), A
   /** {@code @MockitoBean} registers an instance without a proxy. Such a mock does no work. */
   private boolean isMock(Object bean) {
     return ClassUtils.isPresent("org.mockito.Mockito", getClass().getClassLoader())
-        && Mockito.mockingDetails(bean).isMock() && !Mockito.mockingDetails(bean).isSpy();
+        && !(bean instanceof Advised) && !IdempotentMethods.of(bean.getClass()).isEmpty() && Mockito.mockingDetails(bean).isMock() && !Mockito.mockingDetails(bean).isSpy();
   }
 
   private static void check(Method method, Runnable check) {

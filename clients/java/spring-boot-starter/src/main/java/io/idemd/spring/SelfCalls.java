@@ -4,7 +4,6 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.lang.reflect.Field;
 import java.lang.reflect.Method;
-import java.util.Arrays;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -27,7 +26,7 @@ final class SelfCalls {
   private final Set<String> scanned = new HashSet<>();
 
   private SelfCalls(Method covered, Class<?> type) {
-    collect(type);
+    IdempotentMethods.hierarchy(type).forEach(member -> hierarchy.put(member.getName().replace('.', '/'), member));
     for (Class<?> member : hierarchy.values()) {
       for (Method method : member.getDeclaredMethods()) {
         if (method.getName().equals(covered.getName()) && AopUtils.getMostSpecificMethod(method, type).equals(covered)) {
@@ -44,14 +43,6 @@ final class SelfCalls {
   static void reject(Method covered, Class<?> type) {
     var search = new SelfCalls(covered, type);
     search.hierarchy.forEach(search::scan);
-  }
-
-  private void collect(Class<?> type) {
-    if (type != null && type != Object.class) {
-      hierarchy.put(type.getName().replace('.', '/'), type);
-      collect(type.getSuperclass());
-      Arrays.stream(type.getInterfaces()).forEach(this::collect);
-    }
   }
 
   private void scan(String className, Class<?> member) {

@@ -1,3 +1,9 @@
+package io.idemd.spring;
+
+import java.util.function.ObjIntConsumer;
+import org.springframework.resilience.annotation.EnableResilientMethods;
+import org.springframework.transaction.annotation.Transactional;
+
 /** The profile boot3 does not compile this class. */
 @EnableResilientMethods
 class Boot4Retried implements ObjIntConsumer<Runnable> {

@@ -1,3 +1,50 @@
+package io.idemd.spring;
+
+import static io.idemd.spring.Contexts.assertFails;
+import static io.idemd.spring.Contexts.assertStartFails;
+import static io.idemd.spring.Contexts.runner;
+import static io.idemd.spring.Contexts.trace;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.catchThrowable;
+
+import com.fasterxml.jackson.databind.ObjectMapper;
+import io.idemd.Call;
+import io.idemd.Codec;
+import io.idemd.IdemException.Kind;
+import io.idemd.IdemExecutor;
+import io.idemd.KeyRing;
+import io.idemd.RedisStore;
+import io.idemd.Store;
+import io.idemd.spring.Contexts.Counter;
+import io.idemd.testing.Idemd;
+import io.micrometer.core.instrument.MeterRegistry;
+import java.io.File;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.DisposableBean;
+import org.springframework.boot.Banner;
+import org.springframework.boot.WebApplicationType;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
+import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
+import org.springframework.test.util.ReflectionTestUtils;
+
 @ExtendWith(OutputCaptureExtension.class)
 class ConfigurationTest {
   private static ApplicationContextRunner on(String url) {

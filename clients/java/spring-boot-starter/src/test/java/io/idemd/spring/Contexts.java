@@ -10,6 +10,7 @@ import java.io.StringWriter;
 import java.time.Duration;
 import org.junit.jupiter.api.function.Executable;
 import org.springframework.beans.factory.BeanFactory;
+import org.springframework.boot.SpringBootVersion;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.aop.AopAutoConfiguration;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;

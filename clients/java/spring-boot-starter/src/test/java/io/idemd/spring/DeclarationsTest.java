@@ -1,3 +1,28 @@
+package io.idemd.spring;
+
+import static io.idemd.spring.Contexts.assertStartFails;
+import static io.idemd.spring.Contexts.runner;
+
+import io.idemd.spring.Contexts.Counter;
+import jakarta.servlet.http.HttpServletResponse;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
+import org.springframework.beans.BeanUtils;
+import org.springframework.http.ResponseEntity;
+import org.springframework.stereotype.Controller;
+import org.springframework.web.bind.annotation.PostMapping;
+import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.context.request.async.DeferredResult;
+import org.springframework.web.servlet.mvc.method.annotation.SseEmitter;
+import reactor.core.publisher.Mono;
+
 /** Each class with {@link Fails} must fail the start, also as a bean that the start does not create. */
 class DeclarationsTest {
 @Retention(RetentionPolicy.RUNTIME) @interface Fails { String value(); }
@@ -150,4 +175,9 @@ public String run(String id) { return null; }}
 @Fails("no request mapping")
 @RestController static class Unmapped {@Idempotent(name = "a", key = "#id")
 public void run(String id) {}}
+
+static class Unrelated { public int handle(String id, String note) { return 0; } }
+
+@Fails("Override the method")
+static class InheritsFromOutside extends Unrelated implements ProxiesTest.Handler<String> {}
 }

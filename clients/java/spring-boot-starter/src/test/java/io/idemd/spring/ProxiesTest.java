@@ -1,3 +1,29 @@
+package io.idemd.spring;
+
+import static io.idemd.spring.Contexts.assertStartFails;
+import static io.idemd.spring.Contexts.runner;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.idemd.Call;
+import io.idemd.Codec;
+import io.idemd.IdemExecutor;
+import io.idemd.spring.Contexts.Counter;
+import java.util.List;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.mockito.Mockito;
+import org.springframework.aop.framework.autoproxy.DefaultAdvisorAutoProxyCreator;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.context.annotation.Lazy;
+import org.springframework.context.annotation.Scope;
+import org.springframework.context.annotation.ScopedProxyMode;
+import org.springframework.core.Ordered;
+import org.springframework.scheduling.annotation.Async;
+import org.springframework.scheduling.annotation.EnableAsync;
+
 class ProxiesTest {
   interface Handler<T> {
     @Idempotent(name = "handle", key = "#id")
@@ -21,7 +47,8 @@ class ProxiesTest {
   static class Unrelated {
     int runs;
 
-    public int handle(String a, String b) { return ++runs; }
+    @Idempotent(name = "handle", key = "#a")
+public int handle(String a, String b) { return ++runs; }
   }
 
   static class Adopter extends Unrelated implements Handler<String> {}

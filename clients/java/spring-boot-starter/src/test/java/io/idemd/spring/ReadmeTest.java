@@ -1,3 +1,18 @@
+package io.idemd.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.idemd.testing.Idemd;
+import java.io.File;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
 class ReadmeTest {
   /** The starter's required dependencies. Boot 4 brings no Jackson 2. */
   private static final String REQUIRED = "classes|(idemd|lettuce|redis|netty|reactor|reactive|slf4j|logback|jul|commons-logging|jspecify|jakarta.annotation|jackson)-.*"
