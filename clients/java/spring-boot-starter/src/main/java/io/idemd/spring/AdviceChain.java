@@ -30,114 +30,140 @@ import org.springframework.validation.beanvalidation.MethodValidationInterceptor
  * numbers. The starter therefore places its advice by position, for each method.
  */
 final class AdviceChain {
-  static final String TOO_EARLY = "The bean has no idemd advice, because it was created too early or registered as an instance. Inject it lazily into post-processors.";
+    static final String TOO_EARLY =
+            "The bean has no idemd advice, because it was created too early or registered as an instance. Inject it lazily into post-processors.";
 
-  private final Object bean;
-  private final List<Advised> proxies = new ArrayList<>();
+    private final Object bean;
+    private final List<Advised> proxies = new ArrayList<>();
 
-  AdviceChain(Object bean) {
-    this.bean = bean;
-    for (Object layer = bean; layer instanceof Advised proxy; layer = AopProxyUtils.getSingletonTarget(layer)) {
-      proxies.add(proxy);
-    }
-  }
-
-  /** Makes Spring create a proxy. A call reaches this advice only if the starter missed the bean. */
-  @SuppressWarnings("serial")
-  static final class Placeholder extends StaticMethodMatcherPointcutAdvisor {
-    Placeholder() {
-      super((MethodInterceptor) invocation -> {
-        throw new IllegalStateException("@Idempotent cannot cover " + invocation.getMethod() + ". " + TOO_EARLY);
-      });
-    }
-
-    @Override
-    public boolean matches(Method method, Class<?> targetClass) {
-      return IdempotentMethods.isCovered(method, targetClass);
-    }
-  }
-
-  /** Removes the placeholders, and returns the innermost proxy that had one, or null. */
-  private Advised removePlaceholders() {
-    Advised innermost = null;
-    for (Advised proxy : proxies) {
-      for (Advisor advisor : proxy.getAdvisors()) {
-        if (advisor instanceof Placeholder) {
-          proxy.removeAdvisor(advisor);
-          innermost = proxy;
+    AdviceChain(Object bean) {
+        this.bean = bean;
+        for (Object layer = bean; layer instanceof Advised proxy; layer = AopProxyUtils.getSingletonTarget(layer)) {
+            proxies.add(proxy);
         }
-      }
     }
-    return innermost;
-  }
 
-  /** Puts each method's advice directly before its transaction, or else last. */
-  void place(List<CoveredMethod> methods) {
-    Advised proxy = removePlaceholders();
-    if (proxy == null) {
-      return;
-    }
-    Assert.state(!methods.isEmpty(), "@Idempotent cannot cover a generated bean such as a repository. Cover the method that calls it.");
-    for (CoveredMethod method : methods) {
-      List<Advisor> inside = advisors(proxy, method).dropWhile(advisor -> !isTransaction(advisor.getAdvice())).toList();
-      int position = inside.isEmpty() ? proxy.getAdvisorCount() : proxy.indexOf(inside.get(0));
-      for (Advisor advisor : inside) {
-        // Spring validates inside the transaction. An invalid call must not take the key.
-        if (isValidation(advisor.getAdvice())) {
-          proxy.addAdvisor(position++, new DefaultPointcutAdvisor(method, advisor.getAdvice()));
+    /** Makes Spring create a proxy. A call reaches this advice only if the starter missed the bean. */
+    @SuppressWarnings("serial")
+    static final class Placeholder extends StaticMethodMatcherPointcutAdvisor {
+        Placeholder() {
+            super((MethodInterceptor) invocation -> {
+                throw new IllegalStateException(
+                        "@Idempotent cannot cover " + invocation.getMethod() + ". " + TOO_EARLY);
+            });
         }
-      }
-      proxy.addAdvisor(position, new DefaultPointcutAdvisor(method, method));
+
+        @Override
+        public boolean matches(Method method, Class<?> targetClass) {
+            return IdempotentMethods.isCovered(method, targetClass);
+        }
     }
-  }
 
-  void verify(CoveredMethod method) {
-    List<Advice> chain = proxies.stream().flatMap(proxy -> advisors(proxy, method)).map(Advisor::getAdvice).toList();
-    int position = chain.indexOf(method);
-    Assert.isTrue(position >= 0, TOO_EARLY);
-    Assert.isTrue(intercepts(method), "The proxy hides the method. Make the method public, and set spring.aop.proxy-target-class=true.");
-    List<Advice> outside = chain.subList(0, position);
-    for (Advice advice : outside) {
-      Assert.isTrue(!isTransaction(advice), "A second proxy opens a transaction around the method. Remove that proxy.");
-      Assert.isTrue(!(advice instanceof AsyncExecutionInterceptor), "@Async hides the outcome from the caller. Move @Async to a method of another bean.");
+    /** Removes the placeholders, and returns the innermost proxy that had one, or null. */
+    private Advised removePlaceholders() {
+        Advised innermost = null;
+        for (Advised proxy : proxies) {
+            for (Advisor advisor : proxy.getAdvisors()) {
+                if (advisor instanceof Placeholder) {
+                    proxy.removeAdvisor(advisor);
+                    innermost = proxy;
+                }
+            }
+        }
+        return innermost;
     }
-    // Unknown advice may authorize or retry. A replay would skip it, or it would repeat the work.
-    for (Advice advice : chain.subList(position + 1, chain.size())) {
-      Assert.isTrue(isTransaction(advice) || isHarmless(advice) || isValidation(advice) && outside.contains(advice),
-          "The advice %s would run inside @Idempotent. Order it before transactions, or move @Transactional to another bean.".formatted(name(advice)));
+
+    /** Puts each method's advice directly before its transaction, or else last. */
+    void place(List<CoveredMethod> methods) {
+        Advised proxy = removePlaceholders();
+        if (proxy == null) {
+            return;
+        }
+        Assert.state(
+                !methods.isEmpty(),
+                "@Idempotent cannot cover a generated bean such as a repository. Cover the method that calls it.");
+        for (CoveredMethod method : methods) {
+            List<Advisor> inside = advisors(proxy, method)
+                    .dropWhile(advisor -> !isTransaction(advisor.getAdvice()))
+                    .toList();
+            int position = inside.isEmpty() ? proxy.getAdvisorCount() : proxy.indexOf(inside.get(0));
+            for (Advisor advisor : inside) {
+                // Spring validates inside the transaction. An invalid call must not take the key.
+                if (isValidation(advisor.getAdvice())) {
+                    proxy.addAdvisor(position++, new DefaultPointcutAdvisor(method, advisor.getAdvice()));
+                }
+            }
+            proxy.addAdvisor(position, new DefaultPointcutAdvisor(method, method));
+        }
     }
-  }
 
-  private boolean intercepts(CoveredMethod covered) {
-    Method method = covered.method();
-    Class<?> proxy = bean.getClass();
-    Class<?> owner = method.getDeclaringClass();
-    boolean isVisible = (method.getModifiers() & (Modifier.PUBLIC | Modifier.PROTECTED)) != 0
-        || owner.getPackageName().equals(proxy.getPackageName()) && owner.getClassLoader() == proxy.getClassLoader();
-    if (!AopUtils.isJdkDynamicProxy(bean)) {
-      return isVisible;
+    void verify(CoveredMethod method) {
+        List<Advice> chain = proxies.stream()
+                .flatMap(proxy -> advisors(proxy, method))
+                .map(Advisor::getAdvice)
+                .toList();
+        int position = chain.indexOf(method);
+        Assert.isTrue(position >= 0, TOO_EARLY);
+        Assert.isTrue(
+                intercepts(method),
+                "The proxy hides the method. Make the method public, and set spring.aop.proxy-target-class=true.");
+        List<Advice> outside = chain.subList(0, position);
+        for (Advice advice : outside) {
+            Assert.isTrue(
+                    !isTransaction(advice), "A second proxy opens a transaction around the method. Remove that proxy.");
+            Assert.isTrue(
+                    !(advice instanceof AsyncExecutionInterceptor),
+                    "@Async hides the outcome from the caller. Move @Async to a method of another bean.");
+        }
+        // Unknown advice may authorize or retry. A replay would skip it, or it would repeat the work.
+        for (Advice advice : chain.subList(position + 1, chain.size())) {
+            Assert.isTrue(
+                    isTransaction(advice) || isHarmless(advice) || isValidation(advice) && outside.contains(advice),
+                    "The advice %s would run inside @Idempotent. Order it before transactions, or move @Transactional to another bean."
+                            .formatted(name(advice)));
+        }
     }
-    return Arrays.stream(proxy.getInterfaces()).flatMap(type -> Arrays.stream(type.getMethods())).anyMatch(exposed -> covered.matches(exposed, covered.type()));
-  }
 
-  private static Stream<Advisor> advisors(Advised proxy, CoveredMethod method) {
-    return Arrays.stream(proxy.getAdvisors()).filter(advisor -> !(advisor instanceof PointcutAdvisor selective)
-        || selective.getPointcut().getClassFilter().matches(method.type()) && selective.getPointcut().getMethodMatcher().matches(method.method(), method.type()));
-  }
+    private boolean intercepts(CoveredMethod covered) {
+        Method method = covered.method();
+        Class<?> proxy = bean.getClass();
+        Class<?> owner = method.getDeclaringClass();
+        boolean isVisible = (method.getModifiers() & (Modifier.PUBLIC | Modifier.PROTECTED)) != 0
+                || owner.getPackageName().equals(proxy.getPackageName())
+                        && owner.getClassLoader() == proxy.getClassLoader();
+        if (!AopUtils.isJdkDynamicProxy(bean)) {
+            return isVisible;
+        }
+        return Arrays.stream(proxy.getInterfaces())
+                .flatMap(type -> Arrays.stream(type.getMethods()))
+                .anyMatch(exposed -> covered.matches(exposed, covered.type()));
+    }
 
-  private static boolean isTransaction(Advice advice) {
-    return advice instanceof TransactionInterceptor;
-  }
+    private static Stream<Advisor> advisors(Advised proxy, CoveredMethod method) {
+        return Arrays.stream(proxy.getAdvisors())
+                .filter(advisor -> !(advisor instanceof PointcutAdvisor selective)
+                        || selective.getPointcut().getClassFilter().matches(method.type())
+                                && selective.getPointcut().getMethodMatcher().matches(method.method(), method.type()));
+    }
 
-  private static boolean isValidation(Advice advice) {
-    return advice instanceof MethodValidationInterceptor;
-  }
+    private static boolean isTransaction(Advice advice) {
+        return advice instanceof TransactionInterceptor;
+    }
 
-  private static boolean isHarmless(Advice advice) {
-    return advice instanceof PersistenceExceptionTranslationInterceptor || advice instanceof CacheInterceptor || name(advice).startsWith("io.micrometer.");
-  }
+    private static boolean isValidation(Advice advice) {
+        return advice instanceof MethodValidationInterceptor;
+    }
 
-  private static String name(Advice advice) {
-    return (advice instanceof AbstractAspectJAdvice aspect ? aspect.getAspectJAdviceMethod().getDeclaringClass() : advice.getClass()).getName();
-  }
+    private static boolean isHarmless(Advice advice) {
+        return advice instanceof PersistenceExceptionTranslationInterceptor
+                || advice instanceof CacheInterceptor
+                || name(advice).startsWith("io.micrometer.");
+    }
+
+    private static String name(Advice advice) {
+        return (advice instanceof AbstractAspectJAdvice aspect
+                        ? aspect.getAspectJAdviceMethod().getDeclaringClass()
+                        : advice.getClass())
+                .getName();
+    }
 }

@@ -38,113 +38,146 @@ import org.springframework.web.servlet.View;
 
 /** The additional rules for a covered method of a Spring MVC controller. */
 final class Controllers {
-  private static final Pattern KEY = Pattern.compile("[!-~]{1,128}");
+    private static final Pattern KEY = Pattern.compile("[!-~]{1,128}");
 
-  /** Two identity providers can use one subject. These are properties of Spring Security's tokens. */
-  private static final List<String> ISSUERS = List.of("tokenAttributes[iss]", "authorizedClientRegistrationId", "relyingPartyRegistrationId", "principal.relyingPartyRegistrationId");
+    /** Two identity providers can use one subject. These are properties of Spring Security's tokens. */
+    private static final List<String> ISSUERS = List.of(
+            "tokenAttributes[iss]",
+            "authorizedClientRegistrationId",
+            "relyingPartyRegistrationId",
+            "principal.relyingPartyRegistrationId");
 
-  private Controllers() {}
+    private Controllers() {}
 
-  static void check(Method method, Class<?> type) {
-    Assert.isTrue(AnnotatedElementUtils.hasAnnotation(method, RequestMapping.class) || AnnotatedElementUtils.hasAnnotation(method, HttpExchange.class),
-        "The controller's method has no request mapping, so its user is unknown. Move it to a service.");
-    Class<?> result = method.getReturnType();
-    boolean hasBody = AnnotatedElementUtils.hasAnnotation(method, ResponseBody.class) || AnnotatedElementUtils.hasAnnotation(type, ResponseBody.class);
-    Assert.isTrue(result == ResponseEntity.class || hasBody && !isAny(result, ModelAndView.class, View.class, Model.class, HttpEntity.class, HttpHeaders.class),
-        "The starter cannot replay a view or bare headers. Return a response body or a ResponseEntity.");
-    for (Class<?> parameter : method.getParameterTypes()) {
-      Assert.isTrue(!isAny(parameter, ServletResponse.class, OutputStream.class, Writer.class, NativeWebRequest.class),
-          "The method can write to the servlet response, which a replay would omit. Return a ResponseEntity.");
-    }
-    ReflectionUtils.doWithFields(type, field -> Assert.isTrue(!isAny(field.getType(), ServletResponse.class),
-        "The controller can write to the servlet response through the field " + field.getName() + ". Remove that field."));
-  }
-
-  private static boolean isAny(Class<?> type, Class<?>... supertypes) {
-    return Arrays.stream(supertypes).anyMatch(supertype -> supertype.isAssignableFrom(type));
-  }
-
-  static Object invoke(CoveredMethod method, MethodInvocation invocation) throws Throwable {
-    var exchange = (ServletRequestAttributes) RequestContextHolder.currentRequestAttributes();
-    HttpServletRequest request = exchange.getRequest();
-    Principal user = request.getUserPrincipal();
-    Object[] arguments = invocation.getArguments();
-    String key = digest(user) + ":" + clientKey(method.key(arguments), request);
-    List<Object> fingerprint = method.fingerprint(arguments);
-    // One name under two kinds of login may be one user or two. A conflict is safe in both cases.
-    Collections.addAll(fingerprint, user.getClass().getSimpleName(), request.getMethod(), request.getRequestURI(), request.getQueryString());
-
-    var nested = new AtomicReference<IdemException>();
-    Outcome<Object> outcome;
-    try {
-      outcome = method.executor().execute(method.call(key, fingerprint, arguments), () -> {
-        try {
-          return Transactions.proceed(method.name(), invocation);
-        } catch (IdemException e) {
-          nested.set(e);
-          throw e;
+    static void check(Method method, Class<?> type) {
+        Assert.isTrue(
+                AnnotatedElementUtils.hasAnnotation(method, RequestMapping.class)
+                        || AnnotatedElementUtils.hasAnnotation(method, HttpExchange.class),
+                "The controller's method has no request mapping, so its user is unknown. Move it to a service.");
+        Class<?> result = method.getReturnType();
+        boolean hasBody = AnnotatedElementUtils.hasAnnotation(method, ResponseBody.class)
+                || AnnotatedElementUtils.hasAnnotation(type, ResponseBody.class);
+        Assert.isTrue(
+                result == ResponseEntity.class
+                        || hasBody
+                                && !isAny(
+                                        result,
+                                        ModelAndView.class,
+                                        View.class,
+                                        Model.class,
+                                        HttpEntity.class,
+                                        HttpHeaders.class),
+                "The starter cannot replay a view or bare headers. Return a response body or a ResponseEntity.");
+        for (Class<?> parameter : method.getParameterTypes()) {
+            Assert.isTrue(
+                    !isAny(parameter, ServletResponse.class, OutputStream.class, Writer.class, NativeWebRequest.class),
+                    "The method can write to the servlet response, which a replay would omit. Return a ResponseEntity.");
         }
-      });
-    } catch (IdemException e) {
-      // After the error of a nested operation, "the handler did not run" would be false.
-      throw e == nested.get() ? e : translate(e);
+        ReflectionUtils.doWithFields(
+                type,
+                field -> Assert.isTrue(
+                        !isAny(field.getType(), ServletResponse.class),
+                        "The controller can write to the servlet response through the field " + field.getName()
+                                + ". Remove that field."));
     }
-    if (outcome instanceof Outcome.Replayed<Object> replayed) {
-      if (exchange.getResponse() != null) {
-        exchange.getResponse().setHeader("Idempotent-Replayed", "true");
-      }
-      return replayed.value();
+
+    private static boolean isAny(Class<?> type, Class<?>... supertypes) {
+        return Arrays.stream(supertypes).anyMatch(supertype -> supertype.isAssignableFrom(type));
     }
-    if (outcome instanceof Outcome.Executed<Object> executed) {
-      reject(!executed.stored(), Problem.COMPLETION_REFUSED);
-      return executed.value();
+
+    static Object invoke(CoveredMethod method, MethodInvocation invocation) throws Throwable {
+        var exchange = (ServletRequestAttributes) RequestContextHolder.currentRequestAttributes();
+        HttpServletRequest request = exchange.getRequest();
+        Principal user = request.getUserPrincipal();
+        Object[] arguments = invocation.getArguments();
+        String key = digest(user) + ":" + clientKey(method.key(arguments), request);
+        List<Object> fingerprint = method.fingerprint(arguments);
+        // One name under two kinds of login may be one user or two. A conflict is safe in both cases.
+        Collections.addAll(
+                fingerprint,
+                user.getClass().getSimpleName(),
+                request.getMethod(),
+                request.getRequestURI(),
+                request.getQueryString());
+
+        var nested = new AtomicReference<IdemException>();
+        Outcome<Object> outcome;
+        try {
+            outcome = method.executor().execute(method.call(key, fingerprint, arguments), () -> {
+                try {
+                    return Transactions.proceed(method.name(), invocation);
+                } catch (IdemException e) {
+                    nested.set(e);
+                    throw e;
+                }
+            });
+        } catch (IdemException e) {
+            // After the error of a nested operation, "the handler did not run" would be false.
+            throw e == nested.get() ? e : translate(e);
+        }
+        if (outcome instanceof Outcome.Replayed<Object> replayed) {
+            if (exchange.getResponse() != null) {
+                exchange.getResponse().setHeader("Idempotent-Replayed", "true");
+            }
+            return replayed.value();
+        }
+        if (outcome instanceof Outcome.Executed<Object> executed) {
+            reject(!executed.stored(), Problem.COMPLETION_REFUSED);
+            return executed.value();
+        }
+        reject(outcome instanceof Outcome.Pending, Problem.PENDING);
+        reject(outcome instanceof Outcome.Abandoned, Problem.ABANDONED);
+        throw new Problem.Failure(Problem.CONFLICT, null);
     }
-    reject(outcome instanceof Outcome.Pending, Problem.PENDING);
-    reject(outcome instanceof Outcome.Abandoned, Problem.ABANDONED);
-    throw new Problem.Failure(Problem.CONFLICT, null);
-  }
 
-  private static String digest(Principal user) {
-    reject(user == null || !StringUtils.hasText(user.getName()), Problem.UNAUTHENTICATED);
-    BeanWrapper token = PropertyAccessorFactory.forBeanPropertyAccess(user);
-    Object details = property(token, "principal");
-    // Spring Security falls back to toString(), which can change with each request.
-    boolean isPlain = details == null || details instanceof Principal || BeanUtils.isSimpleValueType(details.getClass());
-    Assert.state(isPlain || !user.getName().equals(details.toString()),
-        "The authenticated principal has no stable name. Let its class implement java.security.Principal.");
-    String issuer = ISSUERS.stream().map(path -> property(token, path)).filter(Objects::nonNull).map(Object::toString).findFirst().orElse("");
-    return Fingerprints.digest(List.of(issuer, user.getName()));
-  }
-
-  private static Object property(BeanWrapper token, String path) {
-    return token.isReadableProperty(path) ? token.getPropertyValue(path) : null;
-  }
-
-  private static String clientKey(String given, HttpServletRequest request) {
-    reject(given == null, Problem.KEY_MISSING);
-    // Spring joins repeated headers with commas, which would give a new key.
-    reject(Collections.list(request.getHeaders("Idempotency-Key")).size() > 1, Problem.KEY_REPEATED);
-    boolean isQuoted = given.length() > 1 && given.startsWith("\"") && given.endsWith("\"");
-    String key = isQuoted ? given.substring(1, given.length() - 1).replaceAll("\\\\([\"\\\\])", "$1") : given;
-    reject(key.isEmpty(), Problem.KEY_EMPTY);
-    reject(!KEY.matcher(key).matches(), Problem.KEY_INVALID);
-    return key;
-  }
-
-  private static RuntimeException translate(IdemException error) {
-    return switch (error.kind()) {
-      case STORE, KEY_UNAVAILABLE -> new Problem.Failure(Problem.STORE_UNAVAILABLE, error);
-      case ABANDONED -> new Problem.Failure(Problem.ABANDONED, error);
-      case UNSETTLED -> new Problem.Failure(Problem.COMPLETION_UNKNOWN, error);
-      case UNDECODABLE, KEY_DESTROYED -> new Problem.Failure(Problem.MALFORMED_ENVELOPE, error);
-      case HOLD_LOST -> new Problem.Failure(Problem.HOLD_ENDED, error);
-      default -> error;
-    };
-  }
-
-  private static void reject(boolean condition, Problem problem) {
-    if (condition) {
-      throw new Problem.Failure(problem, null);
+    private static String digest(Principal user) {
+        reject(user == null || !StringUtils.hasText(user.getName()), Problem.UNAUTHENTICATED);
+        BeanWrapper token = PropertyAccessorFactory.forBeanPropertyAccess(user);
+        Object details = property(token, "principal");
+        // Spring Security falls back to toString(), which can change with each request.
+        boolean isPlain =
+                details == null || details instanceof Principal || BeanUtils.isSimpleValueType(details.getClass());
+        Assert.state(
+                isPlain || !user.getName().equals(details.toString()),
+                "The authenticated principal has no stable name. Let its class implement java.security.Principal.");
+        String issuer = ISSUERS.stream()
+                .map(path -> property(token, path))
+                .filter(Objects::nonNull)
+                .map(Object::toString)
+                .findFirst()
+                .orElse("");
+        return Fingerprints.digest(List.of(issuer, user.getName()));
     }
-  }
+
+    private static Object property(BeanWrapper token, String path) {
+        return token.isReadableProperty(path) ? token.getPropertyValue(path) : null;
+    }
+
+    private static String clientKey(String given, HttpServletRequest request) {
+        reject(given == null, Problem.KEY_MISSING);
+        // Spring joins repeated headers with commas, which would give a new key.
+        reject(Collections.list(request.getHeaders("Idempotency-Key")).size() > 1, Problem.KEY_REPEATED);
+        boolean isQuoted = given.length() > 1 && given.startsWith("\"") && given.endsWith("\"");
+        String key = isQuoted ? given.substring(1, given.length() - 1).replaceAll("\\\\([\"\\\\])", "$1") : given;
+        reject(key.isEmpty(), Problem.KEY_EMPTY);
+        reject(!KEY.matcher(key).matches(), Problem.KEY_INVALID);
+        return key;
+    }
+
+    private static RuntimeException translate(IdemException error) {
+        return switch (error.kind()) {
+            case STORE, KEY_UNAVAILABLE -> new Problem.Failure(Problem.STORE_UNAVAILABLE, error);
+            case ABANDONED -> new Problem.Failure(Problem.ABANDONED, error);
+            case UNSETTLED -> new Problem.Failure(Problem.COMPLETION_UNKNOWN, error);
+            case UNDECODABLE, KEY_DESTROYED -> new Problem.Failure(Problem.MALFORMED_ENVELOPE, error);
+            case HOLD_LOST -> new Problem.Failure(Problem.HOLD_ENDED, error);
+            default -> error;
+        };
+    }
+
+    private static void reject(boolean condition, Problem problem) {
+        if (condition) {
+            throw new Problem.Failure(problem, null);
+        }
+    }
 }

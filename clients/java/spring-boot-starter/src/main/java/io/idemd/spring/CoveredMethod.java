@@ -29,145 +29,174 @@ import org.springframework.util.StringUtils;
 
 /** The pointcut and the advice of one annotated method. The constructor checks the declaration. */
 final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodInterceptor {
-  private static final boolean HAS_MVC = ClassUtils.isPresent("org.springframework.web.servlet.DispatcherServlet", CoveredMethod.class.getClassLoader());
+    private static final boolean HAS_MVC = ClassUtils.isPresent(
+            "org.springframework.web.servlet.DispatcherServlet", CoveredMethod.class.getClassLoader());
 
-  private final Method method;
-  private final Class<?> type;
-  private final ConfigurableListableBeanFactory beans;
-  private final Idempotent annotation;
-  private final KeyExpression key;
-  private final List<KeyExpression> fingerprint;
-  private final Duration hold;
-  private final Duration retention;
-  private final Duration renewFor;
-  private final ResolvableType result;
-  private final boolean isController;
-  private volatile Prepared prepared;
+    private final Method method;
+    private final Class<?> type;
+    private final ConfigurableListableBeanFactory beans;
+    private final Idempotent annotation;
+    private final KeyExpression key;
+    private final List<KeyExpression> fingerprint;
+    private final Duration hold;
+    private final Duration retention;
+    private final Duration renewFor;
+    private final ResolvableType result;
+    private final boolean isController;
+    private volatile Prepared prepared;
 
-  private record Prepared(IdemExecutor executor, Codec<Object> codec) {}
+    private record Prepared(IdemExecutor executor, Codec<Object> codec) {}
 
-  CoveredMethod(Method method, Class<?> type, ConfigurableListableBeanFactory beans) {
-    this.method = method;
-    this.type = type;
-    this.beans = beans;
-    var merged = IdempotentMethods.annotation(method);
-Assert.isTrue(merged.isPresent(), "The method's class does not implement the annotated interface. Override the method in the bean's class.");
-    var annotated = (Method) merged.getSource();
-    annotation = merged.synthesize();
-    // With colons, the name "a:b" and the key "c" would equal the name "a" and the key "b:c".
-    Assert.isTrue(name().matches("[A-Za-z0-9_.-]{1,64}"), "The name must have 1 to 64 characters of A-Za-z0-9_.-");
-    key = new KeyExpression(annotation.key(), annotated, beans);
-    fingerprint = Arrays.stream(annotation.fingerprint()).map(text -> new KeyExpression(text, annotated, beans)).toList();
-    Assert.isTrue(fingerprint.stream().noneMatch(KeyExpression::isJoined), "The fingerprint uses +. List its values separately.");
-    hold = duration("hold", annotation.hold());
-    retention = duration("retention", annotation.retention());
-    renewFor = duration("renewFor", annotation.renewFor());
-    result = method.getReturnType() == void.class ? ResolvableType.forClass(Void.class) : ResolvableType.forMethodReturnType(method, type);
-    Signatures.checkMethod(method, type);
-    Signatures.checkResult(body());
-    SelfCalls.reject(method, type);
-    isController = AnnotatedElementUtils.hasAnnotation(type, Controller.class);
-    if (isController) {
-      Assert.isTrue(HAS_MVC, "The starter covers only the controllers of Spring MVC. Move the method to a service.");
-      Controllers.check(method, type);
+    CoveredMethod(Method method, Class<?> type, ConfigurableListableBeanFactory beans) {
+        this.method = method;
+        this.type = type;
+        this.beans = beans;
+        var merged = IdempotentMethods.annotation(method);
+        Assert.isTrue(
+                merged.isPresent(),
+                "The method's class does not implement the annotated interface. Override the method in the bean's class.");
+        var annotated = (Method) merged.getSource();
+        annotation = merged.synthesize();
+        // With colons, the name "a:b" and the key "c" would equal the name "a" and the key "b:c".
+        Assert.isTrue(name().matches("[A-Za-z0-9_.-]{1,64}"), "The name must have 1 to 64 characters of A-Za-z0-9_.-");
+        key = new KeyExpression(annotation.key(), annotated, beans);
+        fingerprint = Arrays.stream(annotation.fingerprint())
+                .map(text -> new KeyExpression(text, annotated, beans))
+                .toList();
+        Assert.isTrue(
+                fingerprint.stream().noneMatch(KeyExpression::isJoined),
+                "The fingerprint uses +. List its values separately.");
+        hold = duration("hold", annotation.hold());
+        retention = duration("retention", annotation.retention());
+        renewFor = duration("renewFor", annotation.renewFor());
+        result = method.getReturnType() == void.class
+                ? ResolvableType.forClass(Void.class)
+                : ResolvableType.forMethodReturnType(method, type);
+        Signatures.checkMethod(method, type);
+        Signatures.checkResult(body());
+        SelfCalls.reject(method, type);
+        isController = AnnotatedElementUtils.hasAnnotation(type, Controller.class);
+        if (isController) {
+            Assert.isTrue(
+                    HAS_MVC, "The starter covers only the controllers of Spring MVC. Move the method to a service.");
+            Controllers.check(method, type);
+        }
     }
-  }
 
-  private Duration duration(String attribute, String text) {
-    try {
-      return text.isEmpty() ? null : DurationStyle.detectAndParse(beans.resolveEmbeddedValue(text));
-    } catch (IllegalArgumentException e) {
-      throw new IllegalArgumentException(attribute + " must be a duration such as 90s.", e);
+    private Duration duration(String attribute, String text) {
+        try {
+            return text.isEmpty() ? null : DurationStyle.detectAndParse(beans.resolveEmbeddedValue(text));
+        } catch (IllegalArgumentException e) {
+            throw new IllegalArgumentException(attribute + " must be a duration such as 90s.", e);
+        }
     }
-  }
 
-  private boolean isResponse() {
-    return result.toClass().getName().equals("org.springframework.http.ResponseEntity");
-  }
-
-  private ResolvableType body() {
-    return isResponse() ? result.getGeneric() : result;
-  }
-
-  /** Gets the other beans at the end of the start, or at an earlier call. A repeat is harmless. */
-  void prepare() {
-    if (prepared != null) {
-      return;
+    private boolean isResponse() {
+        return result.toClass().getName().equals("org.springframework.http.ResponseEntity");
     }
-    var executor = beans.getBean(IdemdAutoConfiguration.EXECUTOR, IdemExecutor.class);
-    checkResolver();
-    checkTimes();
-    Transactions.listen(beans);
-    Codec<Object> json = JsonCodecs.of(body().getType(), method.getDeclaringClass(), type, beans);
-    prepared = new Prepared(executor, isResponse() ? new ResponseCodec(json) : json);
-  }
 
-  private void checkResolver() {
-    String bean = annotation.resolver();
-    if (!bean.isEmpty()) {
-      Assert.isTrue(beans.containsBean(bean) && beans.isTypeMatch(bean, IdempotentResolver.class), "The resolver '" + bean + "' must be an IdempotentResolver bean.");
+    private ResolvableType body() {
+        return isResponse() ? result.getGeneric() : result;
     }
-  }
 
-  /** The core checks a call's times only in a call, so this method makes one in memory. */
-  private void checkTimes() {
-    if (hold != null || retention != null || renewFor != null) {
-      try (var store = new MemoryStore(); var trial = IdemdProperties.bind(beans.getBean(Environment.class)).executor(store).build()) {
-        trial.run(withTimes(Call.of(name(), Codec.utf8())), () -> "");
-      } catch (IdemException e) {
-        Assert.isTrue(e.kind() != IdemException.Kind.INVALID, e.getMessage());
-      }
+    /** Gets the other beans at the end of the start, or at an earlier call. A repeat is harmless. */
+    void prepare() {
+        if (prepared != null) {
+            return;
+        }
+        var executor = beans.getBean(IdemdAutoConfiguration.EXECUTOR, IdemExecutor.class);
+        checkResolver();
+        checkTimes();
+        Transactions.listen(beans);
+        Codec<Object> json = JsonCodecs.of(body().getType(), method.getDeclaringClass(), type, beans);
+        prepared = new Prepared(executor, isResponse() ? new ResponseCodec(json) : json);
     }
-  }
 
-  @Override
-  public boolean matches(Method candidate, Class<?> targetClass) {
-    return AopUtils.getMostSpecificMethod(candidate, type).equals(method);
-  }
-
-  @Override
-  public Object invoke(MethodInvocation invocation) throws Throwable {
-    prepare();
-    Transactions.rejectOpen(name());
-    if (isController) {
-      return Controllers.invoke(this, invocation);
+    private void checkResolver() {
+        String bean = annotation.resolver();
+        if (!bean.isEmpty()) {
+            Assert.isTrue(
+                    beans.containsBean(bean) && beans.isTypeMatch(bean, IdempotentResolver.class),
+                    "The resolver '" + bean + "' must be an IdempotentResolver bean.");
+        }
     }
-    Object[] arguments = invocation.getArguments();
-    return executor().run(call(key(arguments), fingerprint(arguments), arguments), () -> Transactions.proceed(name(), invocation));
-  }
 
-  String key(Object[] arguments) {
-    return Objects.toString(key.evaluate(arguments), null);
-  }
-
-  List<Object> fingerprint(Object[] arguments) {
-    return fingerprint.stream().map(part -> part.evaluate(arguments)).collect(Collectors.toCollection(ArrayList::new));
-  }
-
-  @SuppressWarnings("unchecked")
-  Call<Object> call(String key, List<Object> fingerprint, Object[] arguments) {
-    // The core rejects a null or empty key as INVALID, so the name must not hide it.
-    Call<Object> call = withTimes(Call.of(StringUtils.hasLength(key) ? name() + ":" + key : key, prepared.codec()));
-    if (!fingerprint.isEmpty()) {
-      call = call.fingerprint(Fingerprints.digest(fingerprint));
+    /** The core checks a call's times only in a call, so this method makes one in memory. */
+    private void checkTimes() {
+        if (hold != null || retention != null || renewFor != null) {
+            try (var store = new MemoryStore();
+                    var trial = IdemdProperties.bind(beans.getBean(Environment.class))
+                            .executor(store)
+                            .build()) {
+                trial.run(withTimes(Call.of(name(), Codec.utf8())), () -> "");
+            } catch (IdemException e) {
+                Assert.isTrue(e.kind() != IdemException.Kind.INVALID, e.getMessage());
+            }
+        }
     }
-    if (!annotation.resolver().isEmpty()) {
-      call = call.resolver(abandoned -> beans.getBean(annotation.resolver(), IdempotentResolver.class).resolve(key, arguments.clone()));
+
+    @Override
+    public boolean matches(Method candidate, Class<?> targetClass) {
+        return AopUtils.getMostSpecificMethod(candidate, type).equals(method);
     }
-    return call;
-  }
 
-  private <T> Call<T> withTimes(Call<T> call) {
-    call = hold == null ? call : call.hold(hold);
-    call = retention == null ? call : call.retention(retention);
-    return renewFor == null ? call : call.renewFor(renewFor);
-  }
+    @Override
+    public Object invoke(MethodInvocation invocation) throws Throwable {
+        prepare();
+        Transactions.rejectOpen(name());
+        if (isController) {
+            return Controllers.invoke(this, invocation);
+        }
+        Object[] arguments = invocation.getArguments();
+        return executor()
+                .run(
+                        call(key(arguments), fingerprint(arguments), arguments),
+                        () -> Transactions.proceed(name(), invocation));
+    }
 
-  IdemExecutor executor() { return prepared.executor(); }
+    String key(Object[] arguments) {
+        return Objects.toString(key.evaluate(arguments), null);
+    }
 
-  String name() { return annotation.name(); }
+    List<Object> fingerprint(Object[] arguments) {
+        return fingerprint.stream()
+                .map(part -> part.evaluate(arguments))
+                .collect(Collectors.toCollection(ArrayList::new));
+    }
 
-  Method method() { return method; }
+    @SuppressWarnings("unchecked")
+    Call<Object> call(String key, List<Object> fingerprint, Object[] arguments) {
+        // The core rejects a null or empty key as INVALID, so the name must not hide it.
+        Call<Object> call = withTimes(Call.of(StringUtils.hasLength(key) ? name() + ":" + key : key, prepared.codec()));
+        if (!fingerprint.isEmpty()) {
+            call = call.fingerprint(Fingerprints.digest(fingerprint));
+        }
+        if (!annotation.resolver().isEmpty()) {
+            call = call.resolver(abandoned -> beans.getBean(annotation.resolver(), IdempotentResolver.class)
+                    .resolve(key, arguments.clone()));
+        }
+        return call;
+    }
 
-  Class<?> type() { return type; }
+    private <T> Call<T> withTimes(Call<T> call) {
+        call = hold == null ? call : call.hold(hold);
+        call = retention == null ? call : call.retention(retention);
+        return renewFor == null ? call : call.renewFor(renewFor);
+    }
+
+    IdemExecutor executor() {
+        return prepared.executor();
+    }
+
+    String name() {
+        return annotation.name();
+    }
+
+    Method method() {
+        return method;
+    }
+
+    Class<?> type() {
+        return type;
+    }
 }

@@ -37,78 +37,87 @@ import org.springframework.web.servlet.HandlerExceptionResolver;
 @AutoConfiguration
 @Import({IdemdAutoConfiguration.Proxies.class, HealthRegistrar.class})
 public final class IdemdAutoConfiguration {
-  static final String EXECUTOR = "idemdExecutor";
+    static final String EXECUTOR = "idemdExecutor";
 
-  private final IdemdProperties properties;
+    private final IdemdProperties properties;
 
-  IdemdAutoConfiguration(Environment environment) {
-    properties = IdemdProperties.bind(environment);
-  }
-
-  @Bean
-  @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-  static Advisor idemdPlaceholderAdvisor() {
-    return new AdviceChain.Placeholder();
-  }
-
-  @Bean
-  static IdempotentPostProcessor idemdPostProcessor(ConfigurableListableBeanFactory beans) {
-    return new IdempotentPostProcessor(beans);
-  }
-
-  @Bean
-  @ConditionalOnMissingBean
-  Store idemdStore(ObjectProvider<SslBundles> bundles) {
-    var store = properties.store();
-    IdemdProperties.ifSet(properties.ssl().bundle(), name -> store.ssl(load("idemd.ssl.bundle", () -> ssl(bundles.getObject().getBundle(name)))));
-    return IdemdProperties.build(store::build);
-  }
-
-  private static io.lettuce.core.SslOptions ssl(SslBundle bundle) {
-    var options = io.lettuce.core.SslOptions.builder().keyManager(bundle.getManagers().getKeyManagerFactory()).trustManager(bundle.getManagers().getTrustManagerFactory());
-    IdemdProperties.ifSet(bundle.getOptions().getCiphers(), options::cipherSuites);
-    IdemdProperties.ifSet(bundle.getOptions().getEnabledProtocols(), options::protocols);
-    return options.build();
-  }
-
-  /**
-   * Spring closes beans after the listeners and the web server have stopped, and close() waits for
-   * the settler. The annotation ignores other executors, whose abortOnError could repeat a charge.
-   */
-  @Bean(EXECUTOR)
-  @Fallback
-  @Lazy(false)
-  IdemExecutor idemdExecutor(Store store, Optional<KeyRing> ring, ObjectProvider<ObservationRegistry> observations) {
-    var executor = properties.executor(store).allowPlaintext(properties.allowPlaintext());
-    Assert.isTrue(ring.isEmpty() || properties.keyFile() == null, "idemd.key-file excludes a KeyRing bean. Remove one of them.");
-    ring.ifPresent(executor::keyRing);
-    IdemdProperties.ifSet(properties.keyFile(), file -> executor.keyRing(load("idemd.key-file", () -> KeyRing.fromFile(Path.of(file)))));
-    observations.ifUnique(registry -> executor.tracer(new ObservationTracer(registry)));
-    return IdemdProperties.build(executor::build);
-  }
-
-  private static <T> T load(String property, Callable<T> loader) {
-    try {
-      return loader.call();
-    } catch (Exception e) {
-      throw new IllegalArgumentException(property + " cannot be loaded: " + e.getMessage());
+    IdemdAutoConfiguration(Environment environment) {
+        properties = IdemdProperties.bind(environment);
     }
-  }
 
-  /** Boot creates no proxies with some values of spring.aop.*. */
-  static final class Proxies implements ImportBeanDefinitionRegistrar {
-    @Override
-    public void registerBeanDefinitions(AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
-      AopConfigUtils.registerAutoProxyCreatorIfNecessary(registry);
-    }
-  }
-
-  @Configuration(proxyBeanMethods = false)
-  @ConditionalOnClass(HandlerExceptionResolver.class)
-  static class Mvc {
     @Bean
-    HandlerExceptionResolver idemdProblemSender() {
-      return new Problem.Sender();
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static Advisor idemdPlaceholderAdvisor() {
+        return new AdviceChain.Placeholder();
     }
-  }
+
+    @Bean
+    static IdempotentPostProcessor idemdPostProcessor(ConfigurableListableBeanFactory beans) {
+        return new IdempotentPostProcessor(beans);
+    }
+
+    @Bean
+    @ConditionalOnMissingBean
+    Store idemdStore(ObjectProvider<SslBundles> bundles) {
+        var store = properties.store();
+        IdemdProperties.ifSet(
+                properties.ssl().bundle(),
+                name -> store.ssl(
+                        load("idemd.ssl.bundle", () -> ssl(bundles.getObject().getBundle(name)))));
+        return IdemdProperties.build(store::build);
+    }
+
+    private static io.lettuce.core.SslOptions ssl(SslBundle bundle) {
+        var options = io.lettuce.core.SslOptions.builder()
+                .keyManager(bundle.getManagers().getKeyManagerFactory())
+                .trustManager(bundle.getManagers().getTrustManagerFactory());
+        IdemdProperties.ifSet(bundle.getOptions().getCiphers(), options::cipherSuites);
+        IdemdProperties.ifSet(bundle.getOptions().getEnabledProtocols(), options::protocols);
+        return options.build();
+    }
+
+    /**
+     * Spring closes beans after the listeners and the web server have stopped, and close() waits for
+     * the settler. The annotation ignores other executors, whose abortOnError could repeat a charge.
+     */
+    @Bean(EXECUTOR)
+    @Fallback
+    @Lazy(false)
+    IdemExecutor idemdExecutor(Store store, Optional<KeyRing> ring, ObjectProvider<ObservationRegistry> observations) {
+        var executor = properties.executor(store).allowPlaintext(properties.allowPlaintext());
+        Assert.isTrue(
+                ring.isEmpty() || properties.keyFile() == null,
+                "idemd.key-file excludes a KeyRing bean. Remove one of them.");
+        ring.ifPresent(executor::keyRing);
+        IdemdProperties.ifSet(
+                properties.keyFile(),
+                file -> executor.keyRing(load("idemd.key-file", () -> KeyRing.fromFile(Path.of(file)))));
+        observations.ifUnique(registry -> executor.tracer(new ObservationTracer(registry)));
+        return IdemdProperties.build(executor::build);
+    }
+
+    private static <T> T load(String property, Callable<T> loader) {
+        try {
+            return loader.call();
+        } catch (Exception e) {
+            throw new IllegalArgumentException(property + " cannot be loaded: " + e.getMessage());
+        }
+    }
+
+    /** Boot creates no proxies with some values of spring.aop.*. */
+    static final class Proxies implements ImportBeanDefinitionRegistrar {
+        @Override
+        public void registerBeanDefinitions(AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
+            AopConfigUtils.registerAutoProxyCreatorIfNecessary(registry);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(HandlerExceptionResolver.class)
+    static class Mvc {
+        @Bean
+        HandlerExceptionResolver idemdProblemSender() {
+            return new Problem.Sender();
+        }
+    }
 }

@@ -47,73 +47,100 @@ import org.springframework.core.env.SystemEnvironmentPropertySource;
  * @param allowPlaintext Whether to accept plain results during the migration to a key ring.
  */
 @ConfigurationProperties("idemd")
-record IdemdProperties(@DefaultValue List<String> urls, String prefix, String clusterName, boolean shards, String username, String password, String deployment,
-    Duration timeout, @DefaultValue Ssl ssl, Duration hold, Duration retention, Duration maxRetention, Duration renewFor, Duration retryFor, Duration waitFor,
-    Duration settleFor, String keyFile, boolean allowPlaintext) {
+record IdemdProperties(
+        @DefaultValue List<String> urls,
+        String prefix,
+        String clusterName,
+        boolean shards,
+        String username,
+        String password,
+        String deployment,
+        Duration timeout,
+        @DefaultValue Ssl ssl,
+        Duration hold,
+        Duration retention,
+        Duration maxRetention,
+        Duration renewFor,
+        Duration retryFor,
+        Duration waitFor,
+        Duration settleFor,
+        String keyFile,
+        boolean allowPlaintext) {
 
-  /**
-   * The TLS settings.
-   *
-   * @param bundle Name of the SSL bundle for rediss:// URLs.
-   */
-  record Ssl(String bundle) {}
+    /**
+     * The TLS settings.
+     *
+     * @param bundle Name of the SSL bundle for rediss:// URLs.
+     */
+    record Ssl(String bundle) {}
 
-  /** Binds without Boot's exceptions, whose report would print the value of "idemd.pasword". */
-  static IdemdProperties bind(Environment environment) {
-    // Kubernetes sets variables such as IDEMD_PORT for a service with the name idemd.
-    var strict = new NoUnboundElementsBindHandler(BindHandler.DEFAULT, source -> !(source.getUnderlyingSource() instanceof SystemEnvironmentPropertySource));
-    try {
-      return Binder.get(environment).bindOrCreate("idemd", Bindable.of(IdemdProperties.class), strict);
-    } catch (org.springframework.boot.context.properties.bind.BindException e) {
-      if (e.getCause() instanceof UnboundConfigurationPropertiesException unbound) {
-        var names = unbound.getUnboundProperties().stream().map(ConfigurationProperty::getName).toList();
-        throw new IllegalArgumentException("The properties " + names + " are unknown. Correct or remove them.");
-      }
-      throw new IllegalArgumentException(e.getName() + " must be a " + e.getTarget().getType().toClass().getSimpleName() + ".");
+    /** Binds without Boot's exceptions, whose report would print the value of "idemd.pasword". */
+    static IdemdProperties bind(Environment environment) {
+        // Kubernetes sets variables such as IDEMD_PORT for a service with the name idemd.
+        var strict = new NoUnboundElementsBindHandler(
+                BindHandler.DEFAULT,
+                source -> !(source.getUnderlyingSource() instanceof SystemEnvironmentPropertySource));
+        try {
+            return Binder.get(environment).bindOrCreate("idemd", Bindable.of(IdemdProperties.class), strict);
+        } catch (org.springframework.boot.context.properties.bind.BindException e) {
+            if (e.getCause() instanceof UnboundConfigurationPropertiesException unbound) {
+                var names = unbound.getUnboundProperties().stream()
+                        .map(ConfigurationProperty::getName)
+                        .toList();
+                throw new IllegalArgumentException("The properties " + names + " are unknown. Correct or remove them.");
+            }
+            throw new IllegalArgumentException(e.getName() + " must be a "
+                    + e.getTarget().getType().toClass().getSimpleName() + ".");
+        }
     }
-  }
 
-  RedisStore.Builder store() {
-    var store = RedisStore.builder().urls(urls).shards(shards);
-    ifSet(clusterName, store::clusterName);
-    ifSet(username, store::username);
-    ifSet(password, store::password);
-    ifSet(deployment, store::deployment);
-    ifSet(timeout, store::timeout);
-    return store;
-  }
-
-  /** Returns a builder with the prefix and the times. */
-  IdemExecutor.Builder executor(Store store) {
-    var executor = IdemExecutor.builder(store, prefix);
-    ifSet(hold, executor::hold);
-    ifSet(retention, executor::retention);
-    ifSet(maxRetention, executor::maxRetention);
-    ifSet(renewFor, executor::renewFor);
-    ifSet(retryFor, executor::retryFor);
-    ifSet(waitFor, executor::waitFor);
-    ifSet(settleFor, executor::settleFor);
-    return executor;
-  }
-
-  /** Boot's PropertyMapper treats null differently in versions 3 and 4. */
-  static <T> void ifSet(T value, Consumer<T> setter) {
-    if (value != null) { setter.accept(value); }
-  }
-
-  /** Runs a builder of the core, and names the property of the first option in its error. */
-  static <T> T build(Supplier<T> builder) {
-    try {
-      return builder.get();
-    } catch (IdemException e) {
-      String options = Arrays.stream(IdemdProperties.class.getRecordComponents()).map(RecordComponent::getName).collect(Collectors.joining("|", "\\b(", ")\\b"));
-      throw new IllegalArgumentException(Pattern.compile(options).matcher(e.getMessage()).replaceFirst(option -> "idemd." + DataObjectPropertyName.toDashedForm(option.group())));
+    RedisStore.Builder store() {
+        var store = RedisStore.builder().urls(urls).shards(shards);
+        ifSet(clusterName, store::clusterName);
+        ifSet(username, store::username);
+        ifSet(password, store::password);
+        ifSet(deployment, store::deployment);
+        ifSet(timeout, store::timeout);
+        return store;
     }
-  }
 
-  /** Omits the password and the URLs, which can contain one. */
-  @Override
-  public String toString() {
-    return "IdemdProperties[prefix=" + prefix + "]";
-  }
+    /** Returns a builder with the prefix and the times. */
+    IdemExecutor.Builder executor(Store store) {
+        var executor = IdemExecutor.builder(store, prefix);
+        ifSet(hold, executor::hold);
+        ifSet(retention, executor::retention);
+        ifSet(maxRetention, executor::maxRetention);
+        ifSet(renewFor, executor::renewFor);
+        ifSet(retryFor, executor::retryFor);
+        ifSet(waitFor, executor::waitFor);
+        ifSet(settleFor, executor::settleFor);
+        return executor;
+    }
+
+    /** Boot's PropertyMapper treats null differently in versions 3 and 4. */
+    static <T> void ifSet(T value, Consumer<T> setter) {
+        if (value != null) {
+            setter.accept(value);
+        }
+    }
+
+    /** Runs a builder of the core, and names the property of the first option in its error. */
+    static <T> T build(Supplier<T> builder) {
+        try {
+            return builder.get();
+        } catch (IdemException e) {
+            String options = Arrays.stream(IdemdProperties.class.getRecordComponents())
+                    .map(RecordComponent::getName)
+                    .collect(Collectors.joining("|", "\\b(", ")\\b"));
+            throw new IllegalArgumentException(Pattern.compile(options)
+                    .matcher(e.getMessage())
+                    .replaceFirst(option -> "idemd." + DataObjectPropertyName.toDashedForm(option.group())));
+        }
+    }
+
+    /** Omits the password and the URLs, which can contain one. */
+    @Override
+    public String toString() {
+        return "IdemdProperties[prefix=" + prefix + "]";
+    }
 }

@@ -30,55 +30,55 @@ import java.lang.annotation.Target;
 @Retention(RetentionPolicy.RUNTIME)
 @Target(ElementType.METHOD)
 public @interface Idempotent {
-  /**
-   * Names the operation. The record's key is {@code idemd.prefix}, the name, a colon and the key. A
-   * renamed operation therefore runs again.
-   *
-   * @return 1 to 64 characters of {@code A-Za-z0-9_.-}, unique in the application
-   */
-  String name();
+    /**
+     * Names the operation. The record's key is {@code idemd.prefix}, the name, a colon and the key. A
+     * renamed operation therefore runs again.
+     *
+     * @return 1 to 64 characters of {@code A-Za-z0-9_.-}, unique in the application
+     */
+    String name();
 
-  /**
-   * Identifies one operation. The expression can use parameters ({@code #order}, {@code #p0}) and
-   * beans. It can join values with separators, as in {@code #tenant + ':' + #id}. A null or empty
-   * value fails the call.
-   *
-   * @return a SpEL expression that yields a string or a number
-   */
-  String key();
+    /**
+     * Identifies one operation. The expression can use parameters ({@code #order}, {@code #p0}) and
+     * beans. It can join values with separators, as in {@code #tenant + ':' + #id}. A null or empty
+     * value fails the call.
+     *
+     * @return a SpEL expression that yields a string or a number
+     */
+    String key();
 
-  /**
-   * Lists the values that a repeated call must repeat. A call with other values is a conflict.
-   *
-   * @return SpEL expressions that each yield a string, a number or null
-   */
-  String[] fingerprint() default {};
+    /**
+     * Lists the values that a repeated call must repeat. A call with other values is a conflict.
+     *
+     * @return SpEL expressions that each yield a string, a number or null
+     */
+    String[] fingerprint() default {};
 
-  /**
-   * Names the bean that decides about an abandoned attempt. Without one, such a call fails.
-   *
-   * @return the name of an {@link IdempotentResolver} bean
-   */
-  String resolver() default "";
+    /**
+     * Names the bean that decides about an abandoned attempt. Without one, such a call fails.
+     *
+     * @return the name of an {@link IdempotentResolver} bean
+     */
+    String resolver() default "";
 
-  /**
-   * Overrides {@code idemd.hold}: how long the method may run before its thread is interrupted.
-   *
-   * @return a duration such as {@code 5m} or {@code ${charge.hold}}, from 1 ms to the retention
-   */
-  String hold() default "";
+    /**
+     * Overrides {@code idemd.hold}: how long the method may run before its thread is interrupted.
+     *
+     * @return a duration such as {@code 5m} or {@code ${charge.hold}}, from 1 ms to the retention
+     */
+    String hold() default "";
 
-  /**
-   * Overrides {@code idemd.retention}: how long the server keeps the record.
-   *
-   * @return a duration or a placeholder, from 1 ms to {@code idemd.max-retention}
-   */
-  String retention() default "";
+    /**
+     * Overrides {@code idemd.retention}: how long the server keeps the record.
+     *
+     * @return a duration or a placeholder, from 1 ms to {@code idemd.max-retention}
+     */
+    String retention() default "";
 
-  /**
-   * Overrides {@code idemd.renew-for}: how long the library renews the hold.
-   *
-   * @return a duration or a placeholder, from 0 to the retention minus the hold
-   */
-  String renewFor() default "";
+    /**
+     * Overrides {@code idemd.renew-for}: how long the library renews the hold.
+     *
+     * @return a duration or a placeholder, from 0 to the retention minus the hold
+     */
+    String renewFor() default "";
 }

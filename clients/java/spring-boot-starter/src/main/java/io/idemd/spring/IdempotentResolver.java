@@ -10,14 +10,14 @@ import io.idemd.Resolution;
  */
 @FunctionalInterface
 public interface IdempotentResolver<T> {
-  /**
-   * Finds out whether the abandoned attempt took effect. The resolver runs on the caller's thread.
-   *
-   * @param key the value of {@link Idempotent#key}. In a controller, a digest of the user and a
-   *     colon precede it, because two users can send the same key.
-   * @param arguments the arguments of the current call
-   * @return the decision
-   * @throws Exception if the lookup fails. The call then fails, and the record stays abandoned.
-   */
-  Resolution<T> resolve(String key, Object[] arguments) throws Exception;
+    /**
+     * Finds out whether the abandoned attempt took effect. The resolver runs on the caller's thread.
+     *
+     * @param key the value of {@link Idempotent#key}. In a controller, a digest of the user and a
+     *     colon precede it, because two users can send the same key.
+     * @param arguments the arguments of the current call
+     * @return the decision
+     * @throws Exception if the lookup fails. The call then fails, and the record stays abandoned.
+     */
+    Resolution<T> resolve(String key, Object[] arguments) throws Exception;
 }

@@ -13,63 +13,73 @@ import tools.jackson.databind.json.JsonMapper;
 
 /** Creates codecs from the application's Jackson mapper, or else from a default mapper. */
 final class JsonCodecs {
-  private static final boolean HAS_JACKSON_2 = isPresent("com.fasterxml.jackson.databind.ObjectMapper");
-  private static final boolean HAS_JACKSON_3 = isPresent("tools.jackson.databind.json.JsonMapper");
+    private static final boolean HAS_JACKSON_2 = isPresent("com.fasterxml.jackson.databind.ObjectMapper");
+    private static final boolean HAS_JACKSON_3 = isPresent("tools.jackson.databind.json.JsonMapper");
 
-  private JsonCodecs() {}
+    private JsonCodecs() {}
 
-  /** The type can use the type variables of {@code declaring}, a supertype of {@code target}. */
-  static Codec<Object> of(Type type, Class<?> declaring, Class<?> target, BeanFactory beans) {
-    Assert.state(HAS_JACKSON_2 || HAS_JACKSON_3, "The starter needs Jackson. Add spring-boot-starter-json.");
-    boolean usesJackson2 = !HAS_JACKSON_3 || HAS_JACKSON_2 && Jackson3.bean(beans) == null && Jackson2.bean(beans) != null;
-    return usesJackson2 ? Jackson2.codec(type, declaring, target, beans) : Jackson3.codec(type, declaring, target, beans);
-  }
-
-  private static boolean isPresent(String name) {
-    return ClassUtils.isPresent(name, JsonCodecs.class.getClassLoader());
-  }
-
-  private record JsonCodec(ThrowingFunction<Object, byte[]> writer, ThrowingFunction<byte[], Object> reader) implements Codec<Object> {
-    @Override
-    public byte[] encode(Object value) throws Exception {
-      return writer.applyWithException(value);
+    /** The type can use the type variables of {@code declaring}, a supertype of {@code target}. */
+    static Codec<Object> of(Type type, Class<?> declaring, Class<?> target, BeanFactory beans) {
+        Assert.state(HAS_JACKSON_2 || HAS_JACKSON_3, "The starter needs Jackson. Add spring-boot-starter-json.");
+        boolean usesJackson2 =
+                !HAS_JACKSON_3 || HAS_JACKSON_2 && Jackson3.bean(beans) == null && Jackson2.bean(beans) != null;
+        return usesJackson2
+                ? Jackson2.codec(type, declaring, target, beans)
+                : Jackson3.codec(type, declaring, target, beans);
     }
 
-    @Override
-    public Object decode(byte[] bytes) throws Exception {
-      return reader.applyWithException(bytes);
-    }
-  }
-
-  private static final class Jackson2 {
-    static ObjectMapper bean(BeanFactory beans) {
-      return beans.getBeanProvider(ObjectMapper.class).getIfUnique();
+    private static boolean isPresent(String name) {
+        return ClassUtils.isPresent(name, JsonCodecs.class.getClassLoader());
     }
 
-    static Codec<Object> codec(Type type, Class<?> declaring, Class<?> target, BeanFactory beans) {
-      var mapper = Objects.requireNonNullElseGet(bean(beans), () -> new ObjectMapper().findAndRegisterModules());
-      var variables = mapper.constructType(target).findSuperType(declaring).getBindings();
-var javaType = mapper.getTypeFactory().resolveMemberType(type, variables);
-      // The next release of the application may remove a field, and must still replay.
-      var reader = mapper.readerFor(javaType).without(com.fasterxml.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
-          .without(com.fasterxml.jackson.databind.DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE);
-      var writer = mapper.writerFor(javaType).without(com.fasterxml.jackson.databind.SerializationFeature.WRITE_DATES_AS_TIMESTAMPS);
-      return new JsonCodec(writer::writeValueAsBytes, reader::readValue);
-    }
-  }
+    private record JsonCodec(ThrowingFunction<Object, byte[]> writer, ThrowingFunction<byte[], Object> reader)
+            implements Codec<Object> {
+        @Override
+        public byte[] encode(Object value) throws Exception {
+            return writer.applyWithException(value);
+        }
 
-  private static final class Jackson3 {
-    static JsonMapper bean(BeanFactory beans) {
-      return beans.getBeanProvider(JsonMapper.class).getIfUnique();
+        @Override
+        public Object decode(byte[] bytes) throws Exception {
+            return reader.applyWithException(bytes);
+        }
     }
 
-    static Codec<Object> codec(Type type, Class<?> declaring, Class<?> target, BeanFactory beans) {
-      var mapper = Objects.requireNonNullElseGet(bean(beans), () -> JsonMapper.builder().findAndAddModules().build());
-      var variables = mapper.constructType(target).findSuperType(declaring).getBindings();
-var javaType = mapper.getTypeFactory().resolveMemberType(type, variables);
-      var reader = mapper.readerFor(javaType).without(tools.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
-          .without(DateTimeFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE);
-      return new JsonCodec(mapper.writerFor(javaType)::writeValueAsBytes, reader::readValue);
+    private static final class Jackson2 {
+        static ObjectMapper bean(BeanFactory beans) {
+            return beans.getBeanProvider(ObjectMapper.class).getIfUnique();
+        }
+
+        static Codec<Object> codec(Type type, Class<?> declaring, Class<?> target, BeanFactory beans) {
+            var mapper = Objects.requireNonNullElseGet(bean(beans), () -> new ObjectMapper().findAndRegisterModules());
+            var variables =
+                    mapper.constructType(target).findSuperType(declaring).getBindings();
+            var javaType = mapper.getTypeFactory().resolveMemberType(type, variables);
+            // The next release of the application may remove a field, and must still replay.
+            var reader = mapper.readerFor(javaType)
+                    .without(com.fasterxml.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
+                    .without(com.fasterxml.jackson.databind.DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE);
+            var writer = mapper.writerFor(javaType)
+                    .without(com.fasterxml.jackson.databind.SerializationFeature.WRITE_DATES_AS_TIMESTAMPS);
+            return new JsonCodec(writer::writeValueAsBytes, reader::readValue);
+        }
     }
-  }
+
+    private static final class Jackson3 {
+        static JsonMapper bean(BeanFactory beans) {
+            return beans.getBeanProvider(JsonMapper.class).getIfUnique();
+        }
+
+        static Codec<Object> codec(Type type, Class<?> declaring, Class<?> target, BeanFactory beans) {
+            var mapper = Objects.requireNonNullElseGet(
+                    bean(beans), () -> JsonMapper.builder().findAndAddModules().build());
+            var variables =
+                    mapper.constructType(target).findSuperType(declaring).getBindings();
+            var javaType = mapper.getTypeFactory().resolveMemberType(type, variables);
+            var reader = mapper.readerFor(javaType)
+                    .without(tools.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
+                    .without(DateTimeFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE);
+            return new JsonCodec(mapper.writerFor(javaType)::writeValueAsBytes, reader::readValue);
+        }
+    }
 }

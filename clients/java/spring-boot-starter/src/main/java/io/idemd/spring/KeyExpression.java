@@ -31,124 +31,138 @@ import org.springframework.util.Assert;
  * operations would then share a key. This class therefore joins the operands itself.
  */
 final class KeyExpression {
-  private static final int MAX_PLAIN_SCALE = 100;
-private static final Set<SpelMessage> ON_NULL = Set.of(SpelMessage.PROPERTY_OR_FIELD_NOT_READABLE_ON_NULL, SpelMessage.METHOD_CALL_ON_NULL_OBJECT_NOT_ALLOWED, SpelMessage.CANNOT_INDEX_INTO_NULL_VALUE);
+    private static final int MAX_PLAIN_SCALE = 100;
+    private static final Set<SpelMessage> ON_NULL = Set.of(
+            SpelMessage.PROPERTY_OR_FIELD_NOT_READABLE_ON_NULL,
+            SpelMessage.METHOD_CALL_ON_NULL_OBJECT_NOT_ALLOWED,
+            SpelMessage.CANNOT_INDEX_INTO_NULL_VALUE);
 
-  private final String text;
-  private final BeanResolver beans;
-  private final Map<String, Integer> variables = new HashMap<>();
-  private final List<SpelNode> operands = new ArrayList<>();
+    private final String text;
+    private final BeanResolver beans;
+    private final Map<String, Integer> variables = new HashMap<>();
+    private final List<SpelNode> operands = new ArrayList<>();
 
-  /** The parameter names are those of {@code annotated}; an override can have other names. */
-  KeyExpression(String text, Method annotated, BeanFactory beans) {
-    this.text = text;
-    this.beans = new BeanFactoryResolver(beans);
-    String[] names = new DefaultParameterNameDiscoverer().getParameterNames(annotated);
-    for (int i = 0; i < annotated.getParameterCount(); i++) {
-      variables.putIfAbsent("p" + i, i);
-      variables.putIfAbsent("a" + i, i);
-      if (names != null) {
-        variables.put(names[i], i);
-      }
+    /** The parameter names are those of {@code annotated}; an override can have other names. */
+    KeyExpression(String text, Method annotated, BeanFactory beans) {
+        this.text = text;
+        this.beans = new BeanFactoryResolver(beans);
+        String[] names = new DefaultParameterNameDiscoverer().getParameterNames(annotated);
+        for (int i = 0; i < annotated.getParameterCount(); i++) {
+            variables.putIfAbsent("p" + i, i);
+            variables.putIfAbsent("a" + i, i);
+            if (names != null) {
+                variables.put(names[i], i);
+            }
+        }
+        split(new SpelExpressionParser().parseRaw(text).getAST());
+        boolean hasInput = false;
+        for (int i = 0; i < operands.size(); i++) {
+            hasInput |= checkInputs(operands.get(i));
+            if (i > 0 && isValue(i - 1)) {
+                require(
+                        !isValue(i) && literal(i).matches("[^\\\\].*"),
+                        "needs a separator between its values, as in #a + ':' + #b.");
+            }
+        }
+        require(hasInput, "uses no parameter. Write a parameter as #name.");
     }
-    split(new SpelExpressionParser().parseRaw(text).getAST());
-    boolean hasInput = false;
-    for (int i = 0; i < operands.size(); i++) {
-      hasInput |= checkInputs(operands.get(i));
-      if (i > 0 && isValue(i - 1)) {
-        require(!isValue(i) && literal(i).matches("[^\\\\].*"), "needs a separator between its values, as in #a + ':' + #b.");
-      }
-    }
-    require(hasInput, "uses no parameter. Write a parameter as #name.");
-  }
 
-  private void split(SpelNode node) {
-    if (node instanceof OpPlus && node.getChildCount() == 2) {
-      split(node.getChild(0));
-      split(node.getChild(1));
-    } else {
-      operands.add(node);
+    private void split(SpelNode node) {
+        if (node instanceof OpPlus && node.getChildCount() == 2) {
+            split(node.getChild(0));
+            split(node.getChild(1));
+        } else {
+            operands.add(node);
+        }
     }
-  }
 
-  /** Returns whether the node reads a parameter or a bean. */
-  private boolean checkInputs(SpelNode node) {
-    require(!(node instanceof OpPlus), "has a nested +, which can hide a null. Move that part into a method.");
-    if (node instanceof VariableReference) {
-      String name = node.toStringAST();
-      require(variables.containsKey(name.substring(1)), "has the unknown variable " + name + ". Compile with -parameters, or write #p0.");
-      return true;
+    /** Returns whether the node reads a parameter or a bean. */
+    private boolean checkInputs(SpelNode node) {
+        require(!(node instanceof OpPlus), "has a nested +, which can hide a null. Move that part into a method.");
+        if (node instanceof VariableReference) {
+            String name = node.toStringAST();
+            require(
+                    variables.containsKey(name.substring(1)),
+                    "has the unknown variable " + name + ". Compile with -parameters, or write #p0.");
+            return true;
+        }
+        boolean hasInput = node instanceof BeanReference;
+        for (int i = 0; i < node.getChildCount(); i++) {
+            hasInput |= checkInputs(node.getChild(i));
+        }
+        return hasInput;
     }
-    boolean hasInput = node instanceof BeanReference;
-    for (int i = 0; i < node.getChildCount(); i++) {
-      hasInput |= checkInputs(node.getChild(i));
-    }
-    return hasInput;
-  }
 
-  boolean isJoined() {
-    return operands.size() > 1;
-  }
-
-  /** Returns a string or a Long. Returns null or the empty string if one of the values is that. */
-  Object evaluate(Object[] arguments) {
-    var context = new StandardEvaluationContext();
-    context.setBeanResolver(beans);
-    variables.forEach((name, index) -> context.setVariable(name, arguments[index]));
-    var joined = new StringBuilder();
-    for (int i = 0; i < operands.size(); i++) {
-      if (!isValue(i)) {
-        joined.append(literal(i));
-        continue;
-      }
-      Object value = value(operands.get(i), context);
-      if (!isJoined() || value == null || value.equals("")) {
-        return value;
-      }
-      joined.append(i + 2 < operands.size() ? escape(value.toString(), literal(i + 1).substring(0, 1)) : value);
+    boolean isJoined() {
+        return operands.size() > 1;
     }
-    return joined.toString();
-  }
 
-  /** Keeps ("a:b", "c") apart from ("a", "b:c"). */
-  private static String escape(String value, String separator) {
-    return value.replace("\\", "\\\\").replace(separator, "\\" + separator);
-  }
+    /** Returns a string or a Long. Returns null or the empty string if one of the values is that. */
+    Object evaluate(Object[] arguments) {
+        var context = new StandardEvaluationContext();
+        context.setBeanResolver(beans);
+        variables.forEach((name, index) -> context.setVariable(name, arguments[index]));
+        var joined = new StringBuilder();
+        for (int i = 0; i < operands.size(); i++) {
+            if (!isValue(i)) {
+                joined.append(literal(i));
+                continue;
+            }
+            Object value = value(operands.get(i), context);
+            if (!isJoined() || value == null || value.equals("")) {
+                return value;
+            }
+            joined.append(
+                    i + 2 < operands.size()
+                            ? escape(value.toString(), literal(i + 1).substring(0, 1))
+                            : value);
+        }
+        return joined.toString();
+    }
 
-  private Object value(SpelNode node, StandardEvaluationContext context) {
-    Object value;
-    try {
-      value = node.getValue(new ExpressionState(context));
-    } catch (SpelEvaluationException e) {
-      if (ON_NULL.contains(e.getMessageCode())) { return null; }
-throw e;
+    /** Keeps ("a:b", "c") apart from ("a", "b:c"). */
+    private static String escape(String value, String separator) {
+        return value.replace("\\", "\\\\").replace(separator, "\\" + separator);
     }
-    if (value == null || value instanceof String) {
-      return value;
-    }
-    if (value instanceof Long || value instanceof Integer || value instanceof Short || value instanceof Byte) {
-      return ((Number) value).longValue();
-    }
-    if (value instanceof BigDecimal decimal) {
-      // 1.5 and 1.50 are the same amount. The plain form of 1e999999999 would fill the heap.
-      BigDecimal shortest = decimal.stripTrailingZeros();
-      return Math.abs((long) shortest.scale()) > MAX_PLAIN_SCALE ? shortest.toString() : shortest.toPlainString();
-    }
-    if (value instanceof BigInteger || value instanceof Double || value instanceof Float) {
-      return value.toString();
-    }
-    throw new IllegalArgumentException("The expression \"%s\" yields a %s. Select a string or a number, as in #id.toString() for a UUID.".formatted(text, value.getClass().getName()));
-  }
 
-  private boolean isValue(int index) {
-    return !(operands.get(index) instanceof StringLiteral);
-  }
+    private Object value(SpelNode node, StandardEvaluationContext context) {
+        Object value;
+        try {
+            value = node.getValue(new ExpressionState(context));
+        } catch (SpelEvaluationException e) {
+            if (ON_NULL.contains(e.getMessageCode())) {
+                return null;
+            }
+            throw e;
+        }
+        if (value == null || value instanceof String) {
+            return value;
+        }
+        if (value instanceof Long || value instanceof Integer || value instanceof Short || value instanceof Byte) {
+            return ((Number) value).longValue();
+        }
+        if (value instanceof BigDecimal decimal) {
+            // 1.5 and 1.50 are the same amount. The plain form of 1e999999999 would fill the heap.
+            BigDecimal shortest = decimal.stripTrailingZeros();
+            return Math.abs((long) shortest.scale()) > MAX_PLAIN_SCALE ? shortest.toString() : shortest.toPlainString();
+        }
+        if (value instanceof BigInteger || value instanceof Double || value instanceof Float) {
+            return value.toString();
+        }
+        throw new IllegalArgumentException(
+                "The expression \"%s\" yields a %s. Select a string or a number, as in #id.toString() for a UUID."
+                        .formatted(text, value.getClass().getName()));
+    }
 
-  private String literal(int index) {
-    return (String) ((StringLiteral) operands.get(index)).getLiteralValue().getValue();
-  }
+    private boolean isValue(int index) {
+        return !(operands.get(index) instanceof StringLiteral);
+    }
 
-  private void require(boolean condition, String problem) {
-    Assert.isTrue(condition, () -> "The expression \"" + text + "\" " + problem);
-  }
+    private String literal(int index) {
+        return (String) ((StringLiteral) operands.get(index)).getLiteralValue().getValue();
+    }
+
+    private void require(boolean condition, String problem) {
+        Assert.isTrue(condition, () -> "The expression \"" + text + "\" " + problem);
+    }
 }

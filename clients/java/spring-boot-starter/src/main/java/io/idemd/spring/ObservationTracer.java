@@ -6,24 +6,24 @@ import io.micrometer.observation.ObservationRegistry;
 
 /** Reports each call and step to Micrometer, with the outcome as its only tag. */
 record ObservationTracer(ObservationRegistry registry) implements Tracer {
-  @Override
-  public Span start(String name, Span parent) {
-    var observation = Observation.createNotStarted(name, registry);
-    if (parent instanceof Running running) {
-      observation.parentObservation(running.observation());
-    }
-    return new Running(observation.start(), observation.openScope());
-  }
-
-  private record Running(Observation observation, Observation.Scope scope) implements Span {
     @Override
-    public void end(String outcome, boolean failed) {
-      scope.close();
-      if (failed) {
-        // The work's own exception could quote a key or a result.
-        observation.error(new RuntimeException(outcome));
-      }
-      observation.lowCardinalityKeyValue("outcome", outcome).stop();
+    public Span start(String name, Span parent) {
+        var observation = Observation.createNotStarted(name, registry);
+        if (parent instanceof Running running) {
+            observation.parentObservation(running.observation());
+        }
+        return new Running(observation.start(), observation.openScope());
     }
-  }
+
+    private record Running(Observation observation, Observation.Scope scope) implements Span {
+        @Override
+        public void end(String outcome, boolean failed) {
+            scope.close();
+            if (failed) {
+                // The work's own exception could quote a key or a result.
+                observation.error(new RuntimeException(outcome));
+            }
+            observation.lowCardinalityKeyValue("outcome", outcome).stop();
+        }
+    }
 }

@@ -14,81 +14,97 @@ import org.springframework.web.servlet.ModelAndView;
 
 /** The problem documents (RFC 9457) of a controller. The bytes equal those of the HTTP layers. */
 enum Problem {
-  UNAUTHENTICATED(401, "The request has no authenticated subject."),
-  KEY_MISSING(400, Kind.BAD_KEY, "Send one Idempotency-Key header."),
-  KEY_REPEATED(400, Kind.BAD_KEY, "There is more than one Idempotency-Key header."),
-  KEY_EMPTY(400, Kind.BAD_KEY, "The Idempotency-Key is empty."),
-  KEY_INVALID(400, Kind.BAD_KEY, "The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted."),
-  PENDING(409, Kind.IN_PROGRESS, "The first request is still running or has failed. Retry later with the same key and request."),
-  ABANDONED(409, Kind.ABANDONED, "The first request did not finish and may have taken effect. Check its effect before you use a new key."),
-  CONFLICT(409, Kind.REUSED, "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."),
-  STORE_UNAVAILABLE(503, "The idempotency store is unavailable. The handler did not run."),
-  COMPLETION_UNKNOWN(503, "The handler ran, but it is unclear whether its response was stored. Retry with the same key."),
-  COMPLETION_REFUSED(500, "The handler ran, but its response was not stored: the record has expired, or was deleted or resolved."),
-  MALFORMED_ENVELOPE(500, "The stored response cannot be read. The handler did not run."),
-  HOLD_ENDED(500, "The handler did not finish before the hold ended.");
+    UNAUTHENTICATED(401, "The request has no authenticated subject."),
+    KEY_MISSING(400, Kind.BAD_KEY, "Send one Idempotency-Key header."),
+    KEY_REPEATED(400, Kind.BAD_KEY, "There is more than one Idempotency-Key header."),
+    KEY_EMPTY(400, Kind.BAD_KEY, "The Idempotency-Key is empty."),
+    KEY_INVALID(
+            400,
+            Kind.BAD_KEY,
+            "The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted."),
+    PENDING(
+            409,
+            Kind.IN_PROGRESS,
+            "The first request is still running or has failed. Retry later with the same key and request."),
+    ABANDONED(
+            409,
+            Kind.ABANDONED,
+            "The first request did not finish and may have taken effect. Check its effect before you use a new key."),
+    CONFLICT(
+            409,
+            Kind.REUSED,
+            "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."),
+    STORE_UNAVAILABLE(503, "The idempotency store is unavailable. The handler did not run."),
+    COMPLETION_UNKNOWN(
+            503, "The handler ran, but it is unclear whether its response was stored. Retry with the same key."),
+    COMPLETION_REFUSED(
+            500,
+            "The handler ran, but its response was not stored: the record has expired, or was deleted or resolved."),
+    MALFORMED_ENVELOPE(500, "The stored response cannot be read. The handler did not run."),
+    HOLD_ENDED(500, "The handler did not finish before the hold ended.");
 
-  private record Kind(String type, String title) {
-    static final Kind BAD_KEY = new Kind("missing-or-invalid", "Idempotency-Key is missing or invalid");
-    static final Kind REUSED = new Kind("reused", "Idempotency-Key was used for another request");
-    static final Kind IN_PROGRESS = new Kind("in-progress", "A request with this Idempotency-Key is in progress");
-    static final Kind ABANDONED = new Kind("abandoned", "A request with this Idempotency-Key was abandoned");
-  }
+    private record Kind(String type, String title) {
+        static final Kind BAD_KEY = new Kind("missing-or-invalid", "Idempotency-Key is missing or invalid");
+        static final Kind REUSED = new Kind("reused", "Idempotency-Key was used for another request");
+        static final Kind IN_PROGRESS = new Kind("in-progress", "A request with this Idempotency-Key is in progress");
+        static final Kind ABANDONED = new Kind("abandoned", "A request with this Idempotency-Key was abandoned");
+    }
 
-  private final int status;
-  private final String document;
+    private final int status;
+    private final String document;
 
-  Problem(int status, String detail) {
-    this(status, null, detail);
-  }
+    Problem(int status, String detail) {
+        this(status, null, detail);
+    }
 
-  Problem(int status, Kind kind, String detail) {
-    String type = kind == null ? "about:blank" : "urn:idem:http:problem:" + kind.type();
-    String title = kind == null ? HttpStatus.valueOf(status).getReasonPhrase() : kind.title();
-    // Stripe's SDKs raise an error only for a document with the member "error".
-    String error = kind != null ? "idempotency_error" : status >= 500 ? "api_error" : "invalid_request_error";
-    this.status = status;
-    this.document = """
+    Problem(int status, Kind kind, String detail) {
+        String type = kind == null ? "about:blank" : "urn:idem:http:problem:" + kind.type();
+        String title = kind == null ? HttpStatus.valueOf(status).getReasonPhrase() : kind.title();
+        // Stripe's SDKs raise an error only for a document with the member "error".
+        String error = kind != null ? "idempotency_error" : status >= 500 ? "api_error" : "invalid_request_error";
+        this.status = status;
+        this.document = """
         {"type":"%s","title":"%s","status":%s,"detail":"%s","error":{"type":"%s","message":"%s"}}\
         """.formatted(type, title, status, detail, error, detail);
-  }
-
-  /** Carries a problem from the advice to the {@link Sender}. */
-  @SuppressWarnings("serial")
-  static final class Failure extends RuntimeException {
-    private final Problem problem;
-
-    Failure(Problem problem, Throwable cause) {
-      super(problem.document, cause);
-      this.problem = problem;
     }
-  }
 
-  /** Precedes the application's handlers, where a catch-all would turn a 409 into a 500. */
-  @Order(Ordered.HIGHEST_PRECEDENCE)
-  static final class Sender implements HandlerExceptionResolver {
-    private static final Log LOG = LogFactory.getLog(Problem.class);
+    /** Carries a problem from the advice to the {@link Sender}. */
+    @SuppressWarnings("serial")
+    static final class Failure extends RuntimeException {
+        private final Problem problem;
 
-    @Override
-    public ModelAndView resolveException(HttpServletRequest request, HttpServletResponse response, Object handler, Exception error) {
-      if (!(error instanceof Failure failure)) {
-        return null;
-      }
-      Problem problem = failure.problem;
-      if (problem.status >= 500) {
-        LOG.warn("A covered request failed with " + problem + ".", failure.getCause());
-      }
-      response.setStatus(problem.status);
-      response.setContentType("application/problem+json");
-      if (problem.status == 503 || problem == PENDING) {
-        response.setHeader("Retry-After", "1");
-      }
-      try {
-        response.getOutputStream().write(problem.document.getBytes(StandardCharsets.US_ASCII));
-      } catch (IOException e) {
-        LOG.debug("The client has disconnected.", e);
-      }
-      return new ModelAndView();
+        Failure(Problem problem, Throwable cause) {
+            super(problem.document, cause);
+            this.problem = problem;
+        }
     }
-  }
+
+    /** Precedes the application's handlers, where a catch-all would turn a 409 into a 500. */
+    @Order(Ordered.HIGHEST_PRECEDENCE)
+    static final class Sender implements HandlerExceptionResolver {
+        private static final Log LOG = LogFactory.getLog(Problem.class);
+
+        @Override
+        public ModelAndView resolveException(
+                HttpServletRequest request, HttpServletResponse response, Object handler, Exception error) {
+            if (!(error instanceof Failure failure)) {
+                return null;
+            }
+            Problem problem = failure.problem;
+            if (problem.status >= 500) {
+                LOG.warn("A covered request failed with " + problem + ".", failure.getCause());
+            }
+            response.setStatus(problem.status);
+            response.setContentType("application/problem+json");
+            if (problem.status == 503 || problem == PENDING) {
+                response.setHeader("Retry-After", "1");
+            }
+            try {
+                response.getOutputStream().write(problem.document.getBytes(StandardCharsets.US_ASCII));
+            } catch (IOException e) {
+                LOG.debug("The client has disconnected.", e);
+            }
+            return new ModelAndView();
+        }
+    }
 }

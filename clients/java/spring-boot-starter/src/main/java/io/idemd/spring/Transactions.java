@@ -22,100 +22,110 @@ import org.springframework.util.ClassUtils;
 
 /** Fails a covered method that returns normally although one of its transactions was rolled back. */
 final class Transactions implements TransactionExecutionListener {
-  private static final Transactions LISTENER = new Transactions();
-  private static final boolean HAS_POSTGRES = Stream.of("org.postgresql.core.BaseConnection", "org.springframework.jdbc.datasource.ConnectionHolder")
-      .allMatch(name -> ClassUtils.isPresent(name, Transactions.class.getClassLoader()));
+    private static final Transactions LISTENER = new Transactions();
+    private static final boolean HAS_POSTGRES = Stream.of(
+                    "org.postgresql.core.BaseConnection", "org.springframework.jdbc.datasource.ConnectionHolder")
+            .allMatch(name -> ClassUtils.isPresent(name, Transactions.class.getClassLoader()));
 
-  /** The rollbacks since the thread entered its outermost covered method, or null outside one. */
-  private static final ThreadLocal<Long> ROLLBACKS = new ThreadLocal<>();
+    /** The rollbacks since the thread entered its outermost covered method, or null outside one. */
+    private static final ThreadLocal<Long> ROLLBACKS = new ThreadLocal<>();
 
-  private Transactions() {}
+    private Transactions() {}
 
-  /** Boot adds listener beans only to the managers that it creates, so the starter adds its own. */
-  static void listen(ListableBeanFactory beans) {
-    beans.getBeanProvider(PlatformTransactionManager.class).forEach(Transactions::listenTo);
-    beans.getBeanProvider(TransactionTemplate.class).forEach(template -> listenTo(template.getTransactionManager()));
-    for (TransactionInterceptor advice : beans.getBeanProvider(TransactionInterceptor.class)) {
-      if (advice.getTransactionManager() instanceof PlatformTransactionManager manager) {
-        listenTo(manager);
-      }
-    }
-  }
-
-  private static synchronized void listenTo(PlatformTransactionManager manager) {
-    if (!(manager instanceof ConfigurableTransactionManager configurable)) {
-      throw new IllegalStateException(ClassUtils.getDescriptiveType(manager) + " does not report rollbacks. Use a ConfigurableTransactionManager.");
-    }
-    // Another thread may be reading the manager's own collection.
-    var listeners = new LinkedHashSet<>(configurable.getTransactionExecutionListeners());
-    listeners.add(LISTENER);
-    configurable.setTransactionExecutionListeners(listeners);
-  }
-
-  static void rejectOpen(String name) {
-    if (TransactionSynchronizationManager.isActualTransactionActive()) {
-      throw new IllegalTransactionStateException("The operation \"%s\" has an open transaction around it, which could roll back after COMPLETE. Begin and end the transaction inside the method.".formatted(name));
-    }
-  }
-
-  static Object proceed(String name, MethodInvocation invocation) throws Throwable {
-    Long outer = ROLLBACKS.get();
-    long before = outer == null ? 0 : outer;
-    ROLLBACKS.set(before);
-    try {
-      Object value = invocation.proceed();
-      rejectOpen(name);
-      if (ROLLBACKS.get() != before) {
-        throw new UnexpectedRollbackException("A transaction of the operation \"%s\" was rolled back. The record stays pending, without a result.".formatted(name));
-      }
-      return value;
-    } finally {
-      if (outer == null) {
-        ROLLBACKS.remove();
-      }
-    }
-  }
-
-  @Override
-  public void beforeCommit(TransactionExecution transaction) {
-    if (HAS_POSTGRES && ROLLBACKS.get() != null && PostgresState.hasFailed()) {
-      count(transaction);
-    }
-  }
-
-  @Override
-  public void afterCommit(TransactionExecution transaction, Throwable failure) {
-    if (failure != null) {
-      count(transaction);
-    }
-  }
-
-  @Override
-  public void afterRollback(TransactionExecution transaction, Throwable failure) {
-    count(transaction);
-  }
-
-  /** A read-only transaction loses nothing. After a savepoint, the transaction can still commit. */
-  private static void count(TransactionExecution transaction) {
-    Long rollbacks = ROLLBACKS.get();
-    if (rollbacks != null && !transaction.isReadOnly() && !transaction.isNested()) {
-      ROLLBACKS.set(rollbacks + 1);
-    }
-  }
-
-  /** After a failed statement, PostgreSQL turns COMMIT into ROLLBACK. Its driver reports success. */
-  private static final class PostgresState {
-    static boolean hasFailed() {
-      return TransactionSynchronizationManager.getResourceMap().values().stream()
-          .anyMatch(resource -> resource instanceof ConnectionHolder holder && holder.getConnectionHandle() != null && hasFailed(holder.getConnection()));
+    /** Boot adds listener beans only to the managers that it creates, so the starter adds its own. */
+    static void listen(ListableBeanFactory beans) {
+        beans.getBeanProvider(PlatformTransactionManager.class).forEach(Transactions::listenTo);
+        beans.getBeanProvider(TransactionTemplate.class)
+                .forEach(template -> listenTo(template.getTransactionManager()));
+        for (TransactionInterceptor advice : beans.getBeanProvider(TransactionInterceptor.class)) {
+            if (advice.getTransactionManager() instanceof PlatformTransactionManager manager) {
+                listenTo(manager);
+            }
+        }
     }
 
-    private static boolean hasFailed(Connection connection) {
-      try {
-        return connection.isWrapperFor(BaseConnection.class) && connection.unwrap(BaseConnection.class).getTransactionState() == TransactionState.FAILED;
-      } catch (SQLException e) {
-        return true;
-      }
+    private static synchronized void listenTo(PlatformTransactionManager manager) {
+        if (!(manager instanceof ConfigurableTransactionManager configurable)) {
+            throw new IllegalStateException(ClassUtils.getDescriptiveType(manager)
+                    + " does not report rollbacks. Use a ConfigurableTransactionManager.");
+        }
+        // Another thread may be reading the manager's own collection.
+        var listeners = new LinkedHashSet<>(configurable.getTransactionExecutionListeners());
+        listeners.add(LISTENER);
+        configurable.setTransactionExecutionListeners(listeners);
     }
-  }
+
+    static void rejectOpen(String name) {
+        if (TransactionSynchronizationManager.isActualTransactionActive()) {
+            throw new IllegalTransactionStateException(
+                    "The operation \"%s\" has an open transaction around it, which could roll back after COMPLETE. Begin and end the transaction inside the method."
+                            .formatted(name));
+        }
+    }
+
+    static Object proceed(String name, MethodInvocation invocation) throws Throwable {
+        Long outer = ROLLBACKS.get();
+        long before = outer == null ? 0 : outer;
+        ROLLBACKS.set(before);
+        try {
+            Object value = invocation.proceed();
+            rejectOpen(name);
+            if (ROLLBACKS.get() != before) {
+                throw new UnexpectedRollbackException(
+                        "A transaction of the operation \"%s\" was rolled back. The record stays pending, without a result."
+                                .formatted(name));
+            }
+            return value;
+        } finally {
+            if (outer == null) {
+                ROLLBACKS.remove();
+            }
+        }
+    }
+
+    @Override
+    public void beforeCommit(TransactionExecution transaction) {
+        if (HAS_POSTGRES && ROLLBACKS.get() != null && PostgresState.hasFailed()) {
+            count(transaction);
+        }
+    }
+
+    @Override
+    public void afterCommit(TransactionExecution transaction, Throwable failure) {
+        if (failure != null) {
+            count(transaction);
+        }
+    }
+
+    @Override
+    public void afterRollback(TransactionExecution transaction, Throwable failure) {
+        count(transaction);
+    }
+
+    /** A read-only transaction loses nothing. After a savepoint, the transaction can still commit. */
+    private static void count(TransactionExecution transaction) {
+        Long rollbacks = ROLLBACKS.get();
+        if (rollbacks != null && !transaction.isReadOnly() && !transaction.isNested()) {
+            ROLLBACKS.set(rollbacks + 1);
+        }
+    }
+
+    /** After a failed statement, PostgreSQL turns COMMIT into ROLLBACK. Its driver reports success. */
+    private static final class PostgresState {
+        static boolean hasFailed() {
+            return TransactionSynchronizationManager.getResourceMap().values().stream()
+                    .anyMatch(resource -> resource instanceof ConnectionHolder holder
+                            && holder.getConnectionHandle() != null
+                            && hasFailed(holder.getConnection()));
+        }
+
+        private static boolean hasFailed(Connection connection) {
+            try {
+                return connection.isWrapperFor(BaseConnection.class)
+                        && connection.unwrap(BaseConnection.class).getTransactionState() == TransactionState.FAILED;
+            } catch (SQLException e) {
+                return true;
+            }
+        }
+    }
 }

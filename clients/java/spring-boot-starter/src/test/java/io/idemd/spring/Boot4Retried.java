@@ -7,9 +7,11 @@ import org.springframework.transaction.annotation.Transactional;
 /** The profile boot3 does not compile this class. */
 @EnableResilientMethods
 class Boot4Retried implements ObjIntConsumer<Runnable> {
-  @Override
-  @org.springframework.resilience.annotation.Retryable(delay = 1)
-  @Transactional
-  @Idempotent(name = "retried", key = "#id")
-  public void accept(Runnable work, int id) { work.run(); }
+    @Override
+    @org.springframework.resilience.annotation.Retryable(delay = 1)
+    @Transactional
+    @Idempotent(name = "retried", key = "#id")
+    public void accept(Runnable work, int id) {
+        work.run();
+    }
 }

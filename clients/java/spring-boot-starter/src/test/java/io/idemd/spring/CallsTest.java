@@ -31,157 +31,191 @@ import org.junit.jupiter.api.Test;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
 class CallsTest {
-  record Order(String id, String card, BigDecimal amount) {}
+    record Order(String id, String card, BigDecimal amount) {}
 
-  record Receipt(int run, OffsetDateTime time) {}
+    record Receipt(int run, OffsetDateTime time) {}
 
-  static class Payments {
-    int runs;
+    static class Payments {
+        int runs;
 
-    @Idempotent(name = "charge", key = "#order.id", fingerprint = {"#order.card", "#order.amount"})
-    public int charge(Order order) { return ++runs; }
+        @Idempotent(
+                name = "charge",
+                key = "#order.id",
+                fingerprint = {"#order.card", "#order.amount"})
+        public int charge(Order order) {
+            return ++runs;
+        }
 
-    @Idempotent(name = "refund", key = "#p0.id")
-    public int refund(Order order) { return ++runs; }
+        @Idempotent(name = "refund", key = "#p0.id")
+        public int refund(Order order) {
+            return ++runs;
+        }
 
-    @Idempotent(name = "joined", key = "#tenant + ':' + #id")
-    public int joined(String tenant, Object id) { return ++runs; }
+        @Idempotent(name = "joined", key = "#tenant + ':' + #id")
+        public int joined(String tenant, Object id) {
+            return ++runs;
+        }
 
-    @Idempotent(name = "work", key = "#id", resolver = "lookup")
-    public String work(String id, Callable<String> work) throws Exception { return work.call(); }
+        @Idempotent(name = "work", key = "#id", resolver = "lookup")
+        public String work(String id, Callable<String> work) throws Exception {
+            return work.call();
+        }
 
-    @Idempotent(name = "slow", key = "#id", hold = "${slow.hold:1h}", retention = "3h")
-    public void slow(long id) throws IOException { throw new IOException(); }
-  }
+        @Idempotent(name = "slow", key = "#id", hold = "${slow.hold:1h}", retention = "3h")
+        public void slow(long id) throws IOException {
+            throw new IOException();
+        }
+    }
 
-  private static final Order ORDER = new Order("1", "visa", new BigDecimal("1.5"));
-  private static final Callable<String> TIMEOUT = () -> { throw new IOException("timeout"); };
+    private static final Order ORDER = new Order("1", "visa", new BigDecimal("1.5"));
+    private static final Callable<String> TIMEOUT = () -> {
+        throw new IOException("timeout");
+    };
 
-  private final ApplicationContextRunner runner = runner(Payments.class).withBean("lookup", IdempotentResolver.class,
-      () -> (IdempotentResolver<String>) (key, arguments) -> key.equals("lost") ? Resolution.runAgain() : Resolution.completed(key + "/" + arguments[0]));
+    private final ApplicationContextRunner runner = runner(Payments.class)
+            .withBean("lookup", IdempotentResolver.class, () -> (IdempotentResolver<String>) (key, arguments) ->
+                    key.equals("lost") ? Resolution.runAgain() : Resolution.completed(key + "/" + arguments[0]));
 
-  @Test
-  void aRepeatReplaysAndARefundDoesNot() {
-    runner.run(context -> {
-      var payments = context.getBean(Payments.class);
-      assertThat(payments.charge(ORDER)).isEqualTo(1);
-      assertThat(payments.charge(new Order("1", "visa", new BigDecimal("1.50")))).isEqualTo(1);
-      assertFails(Kind.CONFLICT, () -> payments.charge(new Order("1", "visa", new BigDecimal("1e999999999"))));
-      assertFails(Kind.CONFLICT, () -> payments.charge(new Order("1", null, ORDER.amount())));
-      assertThat(payments.refund(ORDER)).isEqualTo(2);
-    });
-  }
+    @Test
+    void aRepeatReplaysAndARefundDoesNot() {
+        runner.run(context -> {
+            var payments = context.getBean(Payments.class);
+            assertThat(payments.charge(ORDER)).isEqualTo(1);
+            assertThat(payments.charge(new Order("1", "visa", new BigDecimal("1.50"))))
+                    .isEqualTo(1);
+            assertFails(Kind.CONFLICT, () -> payments.charge(new Order("1", "visa", new BigDecimal("1e999999999"))));
+            assertFails(Kind.CONFLICT, () -> payments.charge(new Order("1", null, ORDER.amount())));
+            assertThat(payments.refund(ORDER)).isEqualTo(2);
+        });
+    }
 
-  // https://github.com/spring-projects/spring-framework/issues/13534
-  @Test
-  void differentOperationsNeverShareAKey() {
-    runner.run(context -> {
-      var payments = context.getBean(Payments.class);
-      assertFails(Kind.INVALID, () -> payments.refund(null));
-      assertFails(Kind.INVALID, () -> payments.refund(new Order(null, null, null)));
-      assertFails(Kind.INVALID, () -> payments.joined("a", null));
-      assertFails(Kind.INVALID, () -> payments.joined("a", ""));
-      assertThatThrownBy(() -> payments.joined("a", ORDER)).hasMessageContaining("a string or a number");
-      assertThat(payments.joined("a:b", "c")).isEqualTo(1);
-      assertThat(payments.joined("a", "b:c")).isEqualTo(2);
-      assertThat(payments.joined("a\\", "b:c")).isEqualTo(3);
-    });
-  }
+    // https://github.com/spring-projects/spring-framework/issues/13534
+    @Test
+    void differentOperationsNeverShareAKey() {
+        runner.run(context -> {
+            var payments = context.getBean(Payments.class);
+            assertFails(Kind.INVALID, () -> payments.refund(null));
+            assertFails(Kind.INVALID, () -> payments.refund(new Order(null, null, null)));
+            assertFails(Kind.INVALID, () -> payments.joined("a", null));
+            assertFails(Kind.INVALID, () -> payments.joined("a", ""));
+            assertThatThrownBy(() -> payments.joined("a", ORDER)).hasMessageContaining("a string or a number");
+            assertThat(payments.joined("a:b", "c")).isEqualTo(1);
+            assertThat(payments.joined("a", "b:c")).isEqualTo(2);
+            assertThat(payments.joined("a\\", "b:c")).isEqualTo(3);
+        });
+    }
 
-  @Test
-  void aFailedCallStaysPendingUntilTheResolverDecides() {
-    runner.run(context -> {
-      var payments = context.getBean(Payments.class);
-      for (String id : List.of("done", "lost")) {
-        assertThatThrownBy(() -> payments.work(id, TIMEOUT)).isInstanceOf(IOException.class);
-        assertFails(Kind.PENDING, () -> payments.work(id, () -> "again"));
-      }
-      Contexts.endHolds(context);
-      assertThat(payments.work("done", () -> "again")).isEqualTo("done/done");
-      assertThat(payments.work("lost", () -> "again")).isEqualTo("again");
-    });
-  }
+    @Test
+    void aFailedCallStaysPendingUntilTheResolverDecides() {
+        runner.run(context -> {
+            var payments = context.getBean(Payments.class);
+            for (String id : List.of("done", "lost")) {
+                assertThatThrownBy(() -> payments.work(id, TIMEOUT)).isInstanceOf(IOException.class);
+                assertFails(Kind.PENDING, () -> payments.work(id, () -> "again"));
+            }
+            Contexts.endHolds(context);
+            assertThat(payments.work("done", () -> "again")).isEqualTo("done/done");
+            assertThat(payments.work("lost", () -> "again")).isEqualTo("again");
+        });
+    }
 
-  @Test
-  void theAnnotationOverridesTheTimes() {
-    runner.run(context -> {
-      var payments = context.getBean(Payments.class);
-      assertThatThrownBy(() -> payments.slow(1)).isInstanceOf(IOException.class);
-      Contexts.endHolds(context);
-      assertFails(Kind.PENDING, () -> payments.slow(1));
-      context.getBean(MemoryStore.class).advance(Duration.ofHours(1));
-      assertFails(Kind.ABANDONED, () -> payments.slow(1));
-      context.getBean(MemoryStore.class).advance(Duration.ofHours(2));
-      assertThatThrownBy(() -> payments.slow(1)).isInstanceOf(IOException.class);
-    });
-    assertStartFails(runner.withPropertyValues("slow.hold=4h"), "Payments.slow. hold");
-    assertStartFails(runner.withPropertyValues("slow.hold=long"), "hold must be a duration");
-  }
+    @Test
+    void theAnnotationOverridesTheTimes() {
+        runner.run(context -> {
+            var payments = context.getBean(Payments.class);
+            assertThatThrownBy(() -> payments.slow(1)).isInstanceOf(IOException.class);
+            Contexts.endHolds(context);
+            assertFails(Kind.PENDING, () -> payments.slow(1));
+            context.getBean(MemoryStore.class).advance(Duration.ofHours(1));
+            assertFails(Kind.ABANDONED, () -> payments.slow(1));
+            context.getBean(MemoryStore.class).advance(Duration.ofHours(2));
+            assertThatThrownBy(() -> payments.slow(1)).isInstanceOf(IOException.class);
+        });
+        assertStartFails(runner.withPropertyValues("slow.hold=4h"), "Payments.slow. hold");
+        assertStartFails(runner.withPropertyValues("slow.hold=long"), "hold must be a duration");
+    }
 
-  @Test
-  void anObservationHasOnlyTheOutcome() {
-    var seen = new ArrayList<Observation.Context>();
-    var registry = ObservationRegistry.create();
-    registry.observationConfig().observationHandler(seen::add);
-    runner.withBean(ObservationRegistry.class, () -> registry).run(context -> {
-      var payments = context.getBean(Payments.class);
-      assertThat(payments.work("secret", () -> registry.getCurrentObservation().getContext().getName())).isEqualTo("idem_execute_once");
-      payments.work("secret", TIMEOUT);
-      assertThatThrownBy(() -> payments.work("2", TIMEOUT)).isInstanceOf(IOException.class);
-    });
-    assertThat(seen).map(call -> call.getLowCardinalityKeyValue("outcome").getValue()).containsExactly("executed", "replayed", "work");
-    assertThat(seen.toString()).doesNotContain("secret", "timeout");
-    assertThat(registry.getCurrentObservation()).isNull();
-  }
+    @Test
+    void anObservationHasOnlyTheOutcome() {
+        var seen = new ArrayList<Observation.Context>();
+        var registry = ObservationRegistry.create();
+        registry.observationConfig().observationHandler(seen::add);
+        runner.withBean(ObservationRegistry.class, () -> registry).run(context -> {
+            var payments = context.getBean(Payments.class);
+            assertThat(payments.work(
+                            "secret",
+                            () -> registry.getCurrentObservation().getContext().getName()))
+                    .isEqualTo("idem_execute_once");
+            payments.work("secret", TIMEOUT);
+            assertThatThrownBy(() -> payments.work("2", TIMEOUT)).isInstanceOf(IOException.class);
+        });
+        assertThat(seen)
+                .map(call -> call.getLowCardinalityKeyValue("outcome").getValue())
+                .containsExactly("executed", "replayed", "work");
+        assertThat(seen.toString()).doesNotContain("secret", "timeout");
+        assertThat(registry.getCurrentObservation()).isNull();
+    }
 
-  static class Echo<T> {
-    @Idempotent(name = "one", key = "#id")
-    public T one(int id, T value) { return value; }
+    static class Echo<T> {
+        @Idempotent(name = "one", key = "#id")
+        public T one(int id, T value) {
+            return value;
+        }
 
-    @Idempotent(name = "nested", key = "#id")
-    public Map<Long, List<T>> nested(int id, T value) { return Map.of(1L, List.of(value)); }
+        @Idempotent(name = "nested", key = "#id")
+        public Map<Long, List<T>> nested(int id, T value) {
+            return Map.of(1L, List.of(value));
+        }
 
-    @Idempotent(name = "wildcard", key = "#id")
-    public List<? extends T> wildcard(int id, T value) { return List.of(value); }
+        @Idempotent(name = "wildcard", key = "#id")
+        public List<? extends T> wildcard(int id, T value) {
+            return List.of(value);
+        }
 
-    @Idempotent(name = "optional", key = "#id")
-    public Optional<T> optional(int id, T value) { return Optional.ofNullable(value); }
+        @Idempotent(name = "optional", key = "#id")
+        public Optional<T> optional(int id, T value) {
+            return Optional.ofNullable(value);
+        }
 
-    @Idempotent(name = "nothing", key = "#id")
-    public void nothing(int id, Runnable work) { work.run(); }
-  }
+        @Idempotent(name = "nothing", key = "#id")
+        public void nothing(int id, Runnable work) {
+            work.run();
+        }
+    }
 
-  static class Receipts extends Echo<Receipt> {}
+    static class Receipts extends Echo<Receipt> {}
 
-  // https://github.com/lukas-krecan/ShedLock/issues/200
-  @Test
-  void aReplayKeepsTheGenericType() {
-    runner(Receipts.class).run(context -> {
-      var echo = context.getBean(Receipts.class);
-      var receipt = new Receipt(1, OffsetDateTime.parse("2026-01-02T03:04:05.678+09:00"));
-      var runs = new AtomicInteger();
-      for (Receipt given : Arrays.asList(receipt, null)) {
-        assertThat(echo.one(1, given)).isEqualTo(receipt);
-        assertThat(echo.nested(1, given)).isEqualTo(Map.of(1L, List.of(receipt)));
-        assertThat(echo.wildcard(1, given)).isEqualTo(List.of(receipt));
-        assertThat(echo.optional(1, given)).contains(receipt);
-        assertThat(echo.optional(2, null)).isEmpty();
-        assertThat(echo.one(2, null)).isNull();
-        echo.nothing(1, runs::incrementAndGet);
-      }
-      assertThat(runs).hasValue(1);
-    });
-  }
+    // https://github.com/lukas-krecan/ShedLock/issues/200
+    @Test
+    void aReplayKeepsTheGenericType() {
+        runner(Receipts.class).run(context -> {
+            var echo = context.getBean(Receipts.class);
+            var receipt = new Receipt(1, OffsetDateTime.parse("2026-01-02T03:04:05.678+09:00"));
+            var runs = new AtomicInteger();
+            for (Receipt given : Arrays.asList(receipt, null)) {
+                assertThat(echo.one(1, given)).isEqualTo(receipt);
+                assertThat(echo.nested(1, given)).isEqualTo(Map.of(1L, List.of(receipt)));
+                assertThat(echo.wildcard(1, given)).isEqualTo(List.of(receipt));
+                assertThat(echo.optional(1, given)).contains(receipt);
+                assertThat(echo.optional(2, null)).isEmpty();
+                assertThat(echo.one(2, null)).isNull();
+                echo.nothing(1, runs::incrementAndGet);
+            }
+            assertThat(runs).hasValue(1);
+        });
+    }
 
-  @Test
-  void aResultOfAnotherReleaseReplaysOrFailsWithoutBeingQuoted() {
-    runner(Receipts.class).run(context -> {
-      var executor = context.getBean(IdemExecutor.class);
-      executor.run(Call.of("one:1", Codec.utf8()), () -> "{\"run\":7,\"removed\":1}");
-      executor.run(Call.of("one:2", Codec.utf8()), () -> "{\"run\":\"secret\"}");
-      var echo = context.getBean(Receipts.class);
-      assertThat(echo.one(1, null).run()).isEqualTo(7);
-      assertThat(trace(catchThrowable(() -> echo.one(2, null)))).contains("decoded").doesNotContain("secret");
-    });
-  }
+    @Test
+    void aResultOfAnotherReleaseReplaysOrFailsWithoutBeingQuoted() {
+        runner(Receipts.class).run(context -> {
+            var executor = context.getBean(IdemExecutor.class);
+            executor.run(Call.of("one:1", Codec.utf8()), () -> "{\"run\":7,\"removed\":1}");
+            executor.run(Call.of("one:2", Codec.utf8()), () -> "{\"run\":\"secret\"}");
+            var echo = context.getBean(Receipts.class);
+            assertThat(echo.one(1, null).run()).isEqualTo(7);
+            assertThat(trace(catchThrowable(() -> echo.one(2, null))))
+                    .contains("decoded")
+                    .doesNotContain("secret");
+        });
+    }
 }

@@ -47,125 +47,202 @@ import org.springframework.test.util.ReflectionTestUtils;
 
 @ExtendWith(OutputCaptureExtension.class)
 class ConfigurationTest {
-  private static ApplicationContextRunner on(String url) {
-    return Contexts.withoutStore().withUserConfiguration(Counter.class).withPropertyValues("idemd.urls=" + url, "idemd.timeout=60s");
-  }
-
-  @ParameterizedTest
-  @ValueSource(strings = {"pasword=hunter2", "ssl.password=hunter2", "url=redis://a:hunter2@host", "urls=redis://a:hunter2/x@host", "urls=", "prefix=", "hold=hunter2", "hold=0", "renew-for=2d", "retention=8d", "max-retention=91d", "shards=hunter2", "cluster-name=", "deployment=x", "timeout=0", "retry-for=-1", "wait-for=-1", "settle-for=0", "ssl.bundle=absent", "key-file=absent", "allow-plaintext=true"})
-  void aWrongPropertyFailsTheStartWithItsNameAndNoPassword(String property, CapturedOutput output) {
-    var application = new SpringApplicationBuilder(IdemdAutoConfiguration.class, SslAutoConfiguration.class).web(WebApplicationType.NONE).bannerMode(Banner.Mode.OFF).lazyInitialization(true)
-        .properties("idemd.urls=redis://host", "idemd.prefix=test:", "idemd.password=hunter2");
-    String name = "idemd." + property.split("=")[0];
-    assertThat(trace(catchThrowable(() -> application.run("--idemd." + property).close()))).contains(name).doesNotContain("hunter2");
-    assertThat(output).contains(name).doesNotContain("hunter2");
-  }
-
-  @Test
-  void theEnvironmentCanHaveForeignVariables() {
-    var variables = new SystemEnvironmentPropertySource("pod-systemEnvironment", Map.of("IDEMD", "/bin/idemd", "IDEMD_PORT", "tcp://10.0.0.1:7379", "IDEMD_URLS", "redis://host"));
-    Contexts.withoutStore().withInitializer(context -> context.getEnvironment().getPropertySources().addFirst(variables)).run(context -> assertThat(context).hasSingleBean(RedisStore.class));
-  }
-
-  @Test
-  void eachPropertyHasMetadata() throws IOException {
-    var properties = new ObjectMapper().readTree(new File("target/classes/META-INF/spring-configuration-metadata.json")).get("properties");
-    assertThat(properties.findValuesAsText("name")).contains("idemd.cluster-name", "idemd.ssl.bundle");
-    assertThat(properties).allMatch(property -> property.hasNonNull("description"));
-  }
-
-  @EnableAutoConfiguration
-  static class Application {}
-
-  private static String health(BeanFactory context) {
-    Object health = ReflectionTestUtils.invokeMethod(context.getBean("healthEndpoint"), "healthForPath", (Object) new String[] {"idemd"});
-    return ReflectionTestUtils.invokeGetterMethod(health, "status").toString();
-  }
-
-  @Test
-  void aStoreThatIsDownFailsCallsAndHealthButNotTheStart() {
-    try (var server = Idemd.server()) {
-      var node = server.primary();
-      node.kill();
-      on(node.url()).withUserConfiguration(Application.class).run(context -> {
-        assertThat(health(context)).isEqualTo("DOWN");
-        assertFails(Kind.STORE, () -> context.getBean(Counter.class).count("1"));
-        assertThat(context.getBean(MeterRegistry.class).get("idem_execute_once").tag("outcome", "store").timer().count()).isOne();
-        node.start();
-        Idemd.await("the indicator is up", () -> health(context).equals("UP"));
-      });
+    private static ApplicationContextRunner on(String url) {
+        return Contexts.withoutStore()
+                .withUserConfiguration(Counter.class)
+                .withPropertyValues("idemd.urls=" + url, "idemd.timeout=60s");
     }
-    runner().withPropertyValues("management.health.idemd.enabled=false").run(context -> assertThat(context).doesNotHaveBean("idemdHealthIndicator"));
-  }
 
-  @Test
-  void aBundleAndALoginReachTheServer(@TempDir Path directory) throws Exception {
-    String certificate = directory + "/cert.pem";
-    String key = directory + "/key.pem";
-    String openssl = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test" + " -keyout key.pem -out cert.pem -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:" + Idemd.HOST;
-    assertThat(new ProcessBuilder(openssl.split(" ")).directory(directory.toFile()).start().waitFor()).isZero();
-    try (var server = Idemd.server("--tls-port", "20999", "--tls-cert-file", certificate, "--tls-key-file", key, "--tls-ca-cert-file", certificate, "--tls-auth-clients", "yes")) {
-      assertThat(server.primary().ask("ACL SETUSER app on >hunter2 ~* +@all")).isEqualTo("+OK");
-      var runner = on("rediss://" + Idemd.HOST + ":20999").withConfiguration(AutoConfigurations.of(SslAutoConfiguration.class)).withPropertyValues("idemd.username=app", "idemd.password=hunter2",
-          "spring.ssl.bundle.pem.own.truststore.certificate=" + certificate, "spring.ssl.bundle.pem.own.keystore.certificate=" + certificate, "spring.ssl.bundle.pem.own.keystore.private-key=" + key);
-      runner.run(context -> assertFails(Kind.STORE, context.getBean(Store.class)::ping));
-      runner.withPropertyValues("idemd.ssl.bundle=own").run(context -> {
-        assertThat(context.getBean(Counter.class).count("1")).isOne();
-        assertThat(server.primary().ask("CLIENT LIST")).contains("user=app");
-      });
+    @ParameterizedTest
+    @ValueSource(
+            strings = {
+                "pasword=hunter2",
+                "ssl.password=hunter2",
+                "url=redis://a:hunter2@host",
+                "urls=redis://a:hunter2/x@host",
+                "urls=",
+                "prefix=",
+                "hold=hunter2",
+                "hold=0",
+                "renew-for=2d",
+                "retention=8d",
+                "max-retention=91d",
+                "shards=hunter2",
+                "cluster-name=",
+                "deployment=x",
+                "timeout=0",
+                "retry-for=-1",
+                "wait-for=-1",
+                "settle-for=0",
+                "ssl.bundle=absent",
+                "key-file=absent",
+                "allow-plaintext=true"
+            })
+    void aWrongPropertyFailsTheStartWithItsNameAndNoPassword(String property, CapturedOutput output) {
+        var application = new SpringApplicationBuilder(IdemdAutoConfiguration.class, SslAutoConfiguration.class)
+                .web(WebApplicationType.NONE)
+                .bannerMode(Banner.Mode.OFF)
+                .lazyInitialization(true)
+                .properties("idemd.urls=redis://host", "idemd.prefix=test:", "idemd.password=hunter2");
+        String name = "idemd." + property.split("=")[0];
+        assertThat(trace(catchThrowable(
+                        () -> application.run("--idemd." + property).close())))
+                .contains(name)
+                .doesNotContain("hunter2");
+        assertThat(output).contains(name).doesNotContain("hunter2");
     }
-  }
 
-  @Test
-  void aKeyFileOrAKeyRingBeanEncrypts(@TempDir Path directory) throws IOException {
-    String keys = "{'fingerprint_secret':'%s','current':'a','keys':{'a':'%s'}}".formatted("1".repeat(64), "2".repeat(64));
-    Path file = Files.writeString(directory.resolve("keys"), keys.replace('\'', '"'));
-    var withBean = runner(Counter.class).withBean(KeyRing.class, () -> KeyRing.fromFile(file));
-    for (var runner : List.of(withBean, runner(Counter.class).withPropertyValues("idemd.key-file=" + file))) {
-      runner.run(context -> {
-        context.getBean(Counter.class).count("1");
-        try (var plain = IdemExecutor.builder(context.getBean(Store.class), "test:").build()) {
-          assertFails(Kind.UNDECODABLE, () -> plain.run(Call.of("count:1", Codec.bytes()), () -> null));
+    @Test
+    void theEnvironmentCanHaveForeignVariables() {
+        var variables = new SystemEnvironmentPropertySource(
+                "pod-systemEnvironment",
+                Map.of("IDEMD", "/bin/idemd", "IDEMD_PORT", "tcp://10.0.0.1:7379", "IDEMD_URLS", "redis://host"));
+        Contexts.withoutStore()
+                .withInitializer(
+                        context -> context.getEnvironment().getPropertySources().addFirst(variables))
+                .run(context -> assertThat(context).hasSingleBean(RedisStore.class));
+    }
+
+    @Test
+    void eachPropertyHasMetadata() throws IOException {
+        var properties = new ObjectMapper()
+                .readTree(new File("target/classes/META-INF/spring-configuration-metadata.json"))
+                .get("properties");
+        assertThat(properties.findValuesAsText("name")).contains("idemd.cluster-name", "idemd.ssl.bundle");
+        assertThat(properties).allMatch(property -> property.hasNonNull("description"));
+    }
+
+    @EnableAutoConfiguration
+    static class Application {}
+
+    private static String health(BeanFactory context) {
+        Object health = ReflectionTestUtils.invokeMethod(
+                context.getBean("healthEndpoint"), "healthForPath", (Object) new String[] {"idemd"});
+        return ReflectionTestUtils.invokeGetterMethod(health, "status").toString();
+    }
+
+    @Test
+    void aStoreThatIsDownFailsCallsAndHealthButNotTheStart() {
+        try (var server = Idemd.server()) {
+            var node = server.primary();
+            node.kill();
+            on(node.url()).withUserConfiguration(Application.class).run(context -> {
+                assertThat(health(context)).isEqualTo("DOWN");
+                assertFails(Kind.STORE, () -> context.getBean(Counter.class).count("1"));
+                assertThat(context.getBean(MeterRegistry.class)
+                                .get("idem_execute_once")
+                                .tag("outcome", "store")
+                                .timer()
+                                .count())
+                        .isOne();
+                node.start();
+                Idemd.await("the indicator is up", () -> health(context).equals("UP"));
+            });
         }
-      });
+        runner().withPropertyValues("management.health.idemd.enabled=false")
+                .run(context -> assertThat(context).doesNotHaveBean("idemdHealthIndicator"));
     }
-    assertStartFails(withBean.withPropertyValues("idemd.key-file=" + file), "excludes a KeyRing bean");
-  }
 
-  /** Makes a call in the last step of the shutdown, after all listeners and web servers have stopped. */
-  record LastCaller(Counter counter) implements DisposableBean {
-    @Override
-    public void destroy() { counter.count("last"); }
-  }
-
-  @Test
-  void theExecutorClosesAfterItsCallers() {
-    try (var server = Idemd.server()) {
-      on(server.urls().get(0)).withUserConfiguration(LastCaller.class).run(context -> assertThat(context).hasNotFailed());
-      assertThat(server.primary().ask("IDEM test:count:last INSPECT")).contains("completed");
+    @Test
+    void aBundleAndALoginReachTheServer(@TempDir Path directory) throws Exception {
+        String certificate = directory + "/cert.pem";
+        String key = directory + "/key.pem";
+        String openssl = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test"
+                + " -keyout key.pem -out cert.pem -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:"
+                + Idemd.HOST;
+        assertThat(new ProcessBuilder(openssl.split(" "))
+                        .directory(directory.toFile())
+                        .start()
+                        .waitFor())
+                .isZero();
+        try (var server = Idemd.server(
+                "--tls-port",
+                "20999",
+                "--tls-cert-file",
+                certificate,
+                "--tls-key-file",
+                key,
+                "--tls-ca-cert-file",
+                certificate,
+                "--tls-auth-clients",
+                "yes")) {
+            assertThat(server.primary().ask("ACL SETUSER app on >hunter2 ~* +@all"))
+                    .isEqualTo("+OK");
+            var runner = on("rediss://" + Idemd.HOST + ":20999")
+                    .withConfiguration(AutoConfigurations.of(SslAutoConfiguration.class))
+                    .withPropertyValues(
+                            "idemd.username=app",
+                            "idemd.password=hunter2",
+                            "spring.ssl.bundle.pem.own.truststore.certificate=" + certificate,
+                            "spring.ssl.bundle.pem.own.keystore.certificate=" + certificate,
+                            "spring.ssl.bundle.pem.own.keystore.private-key=" + key);
+            runner.run(context -> assertFails(Kind.STORE, context.getBean(Store.class)::ping));
+            runner.withPropertyValues("idemd.ssl.bundle=own").run(context -> {
+                assertThat(context.getBean(Counter.class).count("1")).isOne();
+                assertThat(server.primary().ask("CLIENT LIST")).contains("user=app");
+            });
+        }
     }
-  }
 
-  @Test
-  void theShutdownWaitsForTheSettler() {
-    try (var server = Idemd.server()) {
-      var node = server.primary();
-      on(node.url()).withPropertyValues("idemd.settle-for=5m").run(context -> {
-        var executor = context.getBean(IdemExecutor.class);
-        var killed = new CountDownLatch(1);
-        new Thread(() -> executor.run(Call.of("late", Codec.utf8()), () -> {
-          node.kill();
-          killed.countDown();
-          return "done";
-        })).start();
-        assertThat(killed.await(2, TimeUnit.MINUTES)).isTrue();
-        var shutdown = new Thread(context::close);
-        shutdown.start();
-        Idemd.await("the shutdown waits or ends", () -> !shutdown.isAlive() || shutdown.getState() == Thread.State.TIMED_WAITING);
-        node.start();
-        shutdown.join();
-      });
-      assertThat(node.ask("IDEM test:late INSPECT")).contains("completed");
+    @Test
+    void aKeyFileOrAKeyRingBeanEncrypts(@TempDir Path directory) throws IOException {
+        String keys =
+                "{'fingerprint_secret':'%s','current':'a','keys':{'a':'%s'}}".formatted("1".repeat(64), "2".repeat(64));
+        Path file = Files.writeString(directory.resolve("keys"), keys.replace('\'', '"'));
+        var withBean = runner(Counter.class).withBean(KeyRing.class, () -> KeyRing.fromFile(file));
+        for (var runner : List.of(withBean, runner(Counter.class).withPropertyValues("idemd.key-file=" + file))) {
+            runner.run(context -> {
+                context.getBean(Counter.class).count("1");
+                try (var plain = IdemExecutor.builder(context.getBean(Store.class), "test:")
+                        .build()) {
+                    assertFails(Kind.UNDECODABLE, () -> plain.run(Call.of("count:1", Codec.bytes()), () -> null));
+                }
+            });
+        }
+        assertStartFails(withBean.withPropertyValues("idemd.key-file=" + file), "excludes a KeyRing bean");
     }
-  }
+
+    /** Makes a call in the last step of the shutdown, after all listeners and web servers have stopped. */
+    record LastCaller(Counter counter) implements DisposableBean {
+        @Override
+        public void destroy() {
+            counter.count("last");
+        }
+    }
+
+    @Test
+    void theExecutorClosesAfterItsCallers() {
+        try (var server = Idemd.server()) {
+            on(server.urls().get(0))
+                    .withUserConfiguration(LastCaller.class)
+                    .run(context -> assertThat(context).hasNotFailed());
+            assertThat(server.primary().ask("IDEM test:count:last INSPECT")).contains("completed");
+        }
+    }
+
+    @Test
+    void theShutdownWaitsForTheSettler() {
+        try (var server = Idemd.server()) {
+            var node = server.primary();
+            on(node.url()).withPropertyValues("idemd.settle-for=5m").run(context -> {
+                var executor = context.getBean(IdemExecutor.class);
+                var killed = new CountDownLatch(1);
+                new Thread(() -> executor.run(Call.of("late", Codec.utf8()), () -> {
+                            node.kill();
+                            killed.countDown();
+                            return "done";
+                        }))
+                        .start();
+                assertThat(killed.await(2, TimeUnit.MINUTES)).isTrue();
+                var shutdown = new Thread(context::close);
+                shutdown.start();
+                Idemd.await(
+                        "the shutdown waits or ends",
+                        () -> !shutdown.isAlive() || shutdown.getState() == Thread.State.TIMED_WAITING);
+                node.start();
+                shutdown.join();
+            });
+            assertThat(node.ask("IDEM test:late INSPECT")).contains("completed");
+        }
+    }
 }

@@ -17,42 +17,47 @@ import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
 /** Small application contexts on a MemoryStore. */
 final class Contexts {
-static final boolean IS_BOOT_3 = SpringBootVersion.getVersion().startsWith("3.");
+    static final boolean IS_BOOT_3 = SpringBootVersion.getVersion().startsWith("3.");
 
-  private Contexts() {}
+    private Contexts() {}
 
-  static ApplicationContextRunner withoutStore() {
-    return new ApplicationContextRunner().withConfiguration(AutoConfigurations.of(AopAutoConfiguration.class, IdemdAutoConfiguration.class))
-        .withPropertyValues("idemd.prefix=test:", "idemd.hold=10m");
-  }
+    static ApplicationContextRunner withoutStore() {
+        return new ApplicationContextRunner()
+                .withConfiguration(AutoConfigurations.of(AopAutoConfiguration.class, IdemdAutoConfiguration.class))
+                .withPropertyValues("idemd.prefix=test:", "idemd.hold=10m");
+    }
 
-  static ApplicationContextRunner runner(Class<?>... beans) {
-    return withoutStore().withBean(MemoryStore.class, MemoryStore::new).withUserConfiguration(beans);
-  }
+    static ApplicationContextRunner runner(Class<?>... beans) {
+        return withoutStore().withBean(MemoryStore.class, MemoryStore::new).withUserConfiguration(beans);
+    }
 
-  static void endHolds(BeanFactory context) {
-    context.getBean(MemoryStore.class).advance(Duration.ofMinutes(11));
-  }
+    static void endHolds(BeanFactory context) {
+        context.getBean(MemoryStore.class).advance(Duration.ofMinutes(11));
+    }
 
-  static void assertFails(IdemException.Kind kind, Executable call) {
-    assertThatThrownBy(call::execute).isInstanceOfSatisfying(IdemException.class, e -> assertThat(e.kind()).isEqualTo(kind));
-  }
+    static void assertFails(IdemException.Kind kind, Executable call) {
+        assertThatThrownBy(call::execute)
+                .isInstanceOfSatisfying(
+                        IdemException.class, e -> assertThat(e.kind()).isEqualTo(kind));
+    }
 
-  static void assertStartFails(ApplicationContextRunner runner, String message) {
-    runner.run(context -> assertThat(context).getFailure().hasMessageContaining(message));
-  }
+    static void assertStartFails(ApplicationContextRunner runner, String message) {
+        runner.run(context -> assertThat(context).getFailure().hasMessageContaining(message));
+    }
 
-  static String trace(Throwable error) {
-    var text = new StringWriter();
-    error.printStackTrace(new PrintWriter(text));
-    return text.toString();
-  }
+    static String trace(Throwable error) {
+        var text = new StringWriter();
+        error.printStackTrace(new PrintWriter(text));
+        return text.toString();
+    }
 
-  /** Each run returns the next number, so a replay is visible. */
-  static class Counter {
-    int runs;
+    /** Each run returns the next number, so a replay is visible. */
+    static class Counter {
+        int runs;
 
-    @Idempotent(name = "count", key = "#id")
-    public int count(String id) { return ++runs; }
-  }
+        @Idempotent(name = "count", key = "#id")
+        public int count(String id) {
+            return ++runs;
+        }
+    }
 }

@@ -47,149 +47,190 @@ import org.springframework.web.server.ResponseStatusException;
 import org.springframework.web.servlet.config.annotation.EnableWebMvc;
 
 class ControllersTest {
-  record Receipt(int run) {}
+    record Receipt(int run) {}
 
-  @RestController
-  static class Api {
-    @Autowired Store store;
-    int runs;
+    @RestController
+    static class Api {
+        @Autowired
+        Store store;
 
-    @PostMapping("/{action}")
-    @Idempotent(name = "pay", key = "#key", fingerprint = "#body")
-    public ResponseEntity<List<Receipt>> pay(@PathVariable String action, @RequestHeader(name = "Idempotency-Key", required = false) String key, @RequestBody String body) {
-      switch (action) {
-        case "fail" -> throw new IllegalStateException();
-        case "refuse" -> throw new NoEffectException("unknown card", new ResponseStatusException(HttpStatus.NOT_FOUND));
-        case "expire" -> ((MemoryStore) store).advance(Duration.ofDays(2));
-        case "nested" -> {
-          var closed = IdemExecutor.builder(store, "nested:").build();
-          closed.close();
-          closed.run(Call.of("1", Codec.utf8()), () -> "");
+        int runs;
+
+        @PostMapping("/{action}")
+        @Idempotent(name = "pay", key = "#key", fingerprint = "#body")
+        public ResponseEntity<List<Receipt>> pay(
+                @PathVariable String action,
+                @RequestHeader(name = "Idempotency-Key", required = false) String key,
+                @RequestBody String body) {
+            switch (action) {
+                case "fail" -> throw new IllegalStateException();
+                case "refuse" ->
+                    throw new NoEffectException("unknown card", new ResponseStatusException(HttpStatus.NOT_FOUND));
+                case "expire" -> ((MemoryStore) store).advance(Duration.ofDays(2));
+                case "nested" -> {
+                    var closed = IdemExecutor.builder(store, "nested:").build();
+                    closed.close();
+                    closed.run(Call.of("1", Codec.utf8()), () -> "");
+                }
+                case "empty" -> {
+                    return ResponseEntity.noContent().build();
+                }
+                default -> runs++;
+            }
+            return ResponseEntity.status(201)
+                    .header("location", "/receipts/" + runs)
+                    .header("Set-Cookie", "session=1")
+                    .body(List.of(new Receipt(runs)));
         }
-        case "empty" -> { return ResponseEntity.noContent().build(); }
-        default -> runs++;
-      }
-      return ResponseEntity.status(201).header("location", "/receipts/" + runs).header("Set-Cookie", "session=1").body(List.of(new Receipt(runs)));
     }
-  }
 
-  @RestControllerAdvice
-  static class CatchAll {
-    @ExceptionHandler
-    ResponseEntity<String> handle(Exception error) { return ResponseEntity.status(599).body(error.getMessage()); }
-  }
-
-  /** A bearer token is an issuer, a dot and a subject. */
-  @EnableWebMvc
-  @EnableWebSecurity
-  static class Web {
-    @Bean
-    SecurityFilterChain security(HttpSecurity http) throws Exception {
-      JwtDecoder decoder = token -> Jwt.withTokenValue(token).header("alg", "none").issuer(token.split("\\.")[0]).subject(token.split("\\.")[1]).build();
-      return http.csrf(csrf -> csrf.disable()).oauth2ResourceServer(server -> server.jwt(jwt -> jwt.decoder(decoder))).build();
+    @RestControllerAdvice
+    static class CatchAll {
+        @ExceptionHandler
+        ResponseEntity<String> handle(Exception error) {
+            return ResponseEntity.status(599).body(error.getMessage());
+        }
     }
-  }
 
-  private WebApplicationContext context;
-  private MockMvc mvc;
+    /** A bearer token is an issuer, a dot and a subject. */
+    @EnableWebMvc
+    @EnableWebSecurity
+    static class Web {
+        @Bean
+        SecurityFilterChain security(HttpSecurity http) throws Exception {
+            JwtDecoder decoder = token -> Jwt.withTokenValue(token)
+                    .header("alg", "none")
+                    .issuer(token.split("\\.")[0])
+                    .subject(token.split("\\.")[1])
+                    .build();
+            return http.csrf(csrf -> csrf.disable())
+                    .oauth2ResourceServer(server -> server.jwt(jwt -> jwt.decoder(decoder)))
+                    .build();
+        }
+    }
 
-  private void serve(Executable test, Class<?>... beans) {
-    new WebApplicationContextRunner().withConfiguration(AutoConfigurations.of(IdemdAutoConfiguration.class))
-        .withPropertyValues("idemd.prefix=test:", "idemd.hold=10m").withBean(MemoryStore.class, MemoryStore::new)
-        .withUserConfiguration(Web.class, Api.class).withUserConfiguration(beans).run(started -> {
-          context = started;
-          mvc = MockMvcBuilders.webAppContextSetup(started).addFilters(started.getBean("springSecurityFilterChain", jakarta.servlet.Filter.class)).build();
-          test.execute();
+    private WebApplicationContext context;
+    private MockMvc mvc;
+
+    private void serve(Executable test, Class<?>... beans) {
+        new WebApplicationContextRunner()
+                .withConfiguration(AutoConfigurations.of(IdemdAutoConfiguration.class))
+                .withPropertyValues("idemd.prefix=test:", "idemd.hold=10m")
+                .withBean(MemoryStore.class, MemoryStore::new)
+                .withUserConfiguration(Web.class, Api.class)
+                .withUserConfiguration(beans)
+                .run(started -> {
+                    context = started;
+                    mvc = MockMvcBuilders.webAppContextSetup(started)
+                            .addFilters(started.getBean("springSecurityFilterChain", jakarta.servlet.Filter.class))
+                            .build();
+                    test.execute();
+                });
+    }
+
+    private MockHttpServletResponse send(String token, String path, String body, Object... keys) throws Exception {
+        var request = post(path).content(body);
+        if (token != null) {
+            request.header("Authorization", "Bearer " + token);
+        }
+        if (keys.length > 0) {
+            request.header("Idempotency-Key", keys);
+        }
+        return mvc.perform(request).andReturn().getResponse();
+    }
+
+    private MockHttpServletResponse send(String path, String key) throws Exception {
+        return send("a.ann", path, "42", key);
+    }
+
+    private static void assertProblem(MockHttpServletResponse response, int status, String text, String retryAfter)
+            throws Exception {
+        assertThat(response.getContentAsString()).contains(text);
+        assertThat(response.getStatus()).isEqualTo(status);
+        assertThat(response.getContentType()).isEqualTo("application/problem+json");
+        assertThat(response.getHeader("Retry-After")).isEqualTo(retryAfter);
+    }
+
+    @Test
+    void aResponseReplaysWithoutItsCookie() {
+        serve(() -> {
+            assertThat(send("/pay", "k").getHeaderNames())
+                    .contains("Set-Cookie")
+                    .doesNotContain("Idempotent-Replayed");
+            var replay = send("/pay", "\"k\"");
+            assertThat(replay.getStatus()).isEqualTo(201);
+            assertThat(replay.getContentAsString()).isEqualTo("[{\"run\":1}]");
+            assertThat(replay.getHeader("Location")).isEqualTo("/receipts/1");
+            assertThat(replay.getHeaderNames()).contains("Idempotent-Replayed").doesNotContain("Set-Cookie");
+            for (int i = 0; i < 2; i++) {
+                assertThat(send("/empty", "e").getStatus()).isEqualTo(204);
+                assertThat(send("/refuse", "r").getStatus()).isEqualTo(404);
+            }
         });
-  }
+    }
 
-  private MockHttpServletResponse send(String token, String path, String body, Object... keys) throws Exception {
-    var request = post(path).content(body);
-    if (token != null) { request.header("Authorization", "Bearer " + token); }
-    if (keys.length > 0) { request.header("Idempotency-Key", keys); }
-    return mvc.perform(request).andReturn().getResponse();
-  }
+    @Test
+    void aUserNeverGetsTheResultOfAnother() {
+        serve(() -> {
+            assertThat(send("a.ann", "/pay", "42", "k").getContentAsString()).isEqualTo("[{\"run\":1}]");
+            assertThat(send("a.bob", "/pay", "42", "k").getContentAsString()).isEqualTo("[{\"run\":2}]");
+            assertThat(send("b.ann", "/pay", "42", "k").getContentAsString()).isEqualTo("[{\"run\":3}]");
+            assertProblem(send(null, "/pay", "42", "k"), 401, "no authenticated subject", null);
 
-  private MockHttpServletResponse send(String path, String key) throws Exception { return send("a.ann", path, "42", key); }
+            assertThat(sendAs(new TestingAuthenticationToken("ann", "")).getContentAsString())
+                    .isEqualTo("[{\"run\":4}]");
+            assertProblem(sendAs(new PreAuthenticatedAuthenticationToken("ann", "")), 409, "reused", null);
+            assertThatThrownBy(() -> sendAs(new TestingAuthenticationToken(new Object(), "")))
+                    .hasMessageContaining("no stable name");
+            assertThatThrownBy(() -> sendAs(new TestingAuthenticationToken(new Receipt(1), "")))
+                    .hasMessageContaining("no stable name");
+        });
+    }
 
-  private static void assertProblem(MockHttpServletResponse response, int status, String text, String retryAfter) throws Exception {
-    assertThat(response.getContentAsString()).contains(text);
-    assertThat(response.getStatus()).isEqualTo(status);
-    assertThat(response.getContentType()).isEqualTo("application/problem+json");
-    assertThat(response.getHeader("Retry-After")).isEqualTo(retryAfter);
-  }
+    private MockHttpServletResponse sendAs(Principal user) throws Exception {
+        var request = post("/pay").content("42").header("Idempotency-Key", "k").principal(user);
+        return MockMvcBuilders.webAppContextSetup(context)
+                .build()
+                .perform(request)
+                .andReturn()
+                .getResponse();
+    }
 
-  @Test
-  void aResponseReplaysWithoutItsCookie() {
-    serve(() -> {
-      assertThat(send("/pay", "k").getHeaderNames()).contains("Set-Cookie").doesNotContain("Idempotent-Replayed");
-      var replay = send("/pay", "\"k\"");
-      assertThat(replay.getStatus()).isEqualTo(201);
-      assertThat(replay.getContentAsString()).isEqualTo("[{\"run\":1}]");
-      assertThat(replay.getHeader("Location")).isEqualTo("/receipts/1");
-      assertThat(replay.getHeaderNames()).contains("Idempotent-Replayed").doesNotContain("Set-Cookie");
-      for (int i = 0; i < 2; i++) {
-        assertThat(send("/empty", "e").getStatus()).isEqualTo(204);
-        assertThat(send("/refuse", "r").getStatus()).isEqualTo(404);
-      }
-    });
-  }
-
-  @Test
-  void aUserNeverGetsTheResultOfAnother() {
-    serve(() -> {
-      assertThat(send("a.ann", "/pay", "42", "k").getContentAsString()).isEqualTo("[{\"run\":1}]");
-      assertThat(send("a.bob", "/pay", "42", "k").getContentAsString()).isEqualTo("[{\"run\":2}]");
-      assertThat(send("b.ann", "/pay", "42", "k").getContentAsString()).isEqualTo("[{\"run\":3}]");
-      assertProblem(send(null, "/pay", "42", "k"), 401, "no authenticated subject", null);
-
-      assertThat(sendAs(new TestingAuthenticationToken("ann", "")).getContentAsString()).isEqualTo("[{\"run\":4}]");
-      assertProblem(sendAs(new PreAuthenticatedAuthenticationToken("ann", "")), 409, "reused", null);
-      assertThatThrownBy(() -> sendAs(new TestingAuthenticationToken(new Object(), ""))).hasMessageContaining("no stable name");
-      assertThatThrownBy(() -> sendAs(new TestingAuthenticationToken(new Receipt(1), ""))).hasMessageContaining("no stable name");
-    });
-  }
-
-  private MockHttpServletResponse sendAs(Principal user) throws Exception {
-    var request = post("/pay").content("42").header("Idempotency-Key", "k").principal(user);
-    return MockMvcBuilders.webAppContextSetup(context).build().perform(request).andReturn().getResponse();
-  }
-
-  @Test
-  void errorsBecomeProblemDocumentsDespiteACatchAll() {
-    String detail = "The first request is still running or has failed. Retry later with the same key and request.";
-    String pending = """
+    @Test
+    void errorsBecomeProblemDocumentsDespiteACatchAll() {
+        String detail = "The first request is still running or has failed. Retry later with the same key and request.";
+        String pending = """
         {"type":"urn:idem:http:problem:in-progress","title":"A request with this Idempotency-Key is in progress",\
         "status":409,"detail":"%s","error":{"type":"idempotency_error","message":"%<s"}}""".formatted(detail);
-    Executable test = () -> {
-      assertThat(send("/fail", "k").getStatus()).isEqualTo(599);
-      assertProblem(send("/fail", "k"), 409, pending, "1");
-      assertProblem(send("a.ann", "/fail", "43", "k"), 409, "problem:reused", null);
-      assertProblem(send("/pay", "k"), 409, "problem:reused", null);
-      assertProblem(send("/fail?dry=1", "k"), 409, "problem:reused", null);
-      Contexts.endHolds(context);
-      assertProblem(send("/fail", "k"), 409, "problem:abandoned", null);
-      assertProblem(send("a.ann", "/pay", "42"), 400, "Send one", null);
-      assertProblem(send("a.ann", "/pay", "42", "k", "k"), 400, "more than one", null);
-      assertProblem(send("/pay", ""), 400, "is empty", null);
-      assertProblem(send("/pay", "k".repeat(129)), 400, "1 to 128", null);
-      assertProblem(send("/expire", "e"), 500, "was not stored", null);
-      assertThat(send("/nested", "n").getStatus()).isEqualTo(599);
-      context.getBean(IdemExecutor.class).close();
-      assertProblem(send("/pay", "k"), 503, "store is unavailable", "1");
-    };
-    serve(test, CatchAll.class);
-  }
-
-  @Test
-  void theTextsEqualThoseOfTheNodePackage() throws IOException {
-    String node = Files.readString(Idemd.REPOSITORY.resolve("clients/node/lib/http/problem.js"));
-    for (Problem problem : Problem.values()) {
-      var document = new ObjectMapper().readTree(new Problem.Failure(problem, null).getMessage());
-      assertThat(node).contains(document.get("detail").toString());
-      if (!document.get("type").asText().equals("about:blank")) {
-        assertThat(node).contains(document.get("title").toString());
-      }
+        Executable test = () -> {
+            assertThat(send("/fail", "k").getStatus()).isEqualTo(599);
+            assertProblem(send("/fail", "k"), 409, pending, "1");
+            assertProblem(send("a.ann", "/fail", "43", "k"), 409, "problem:reused", null);
+            assertProblem(send("/pay", "k"), 409, "problem:reused", null);
+            assertProblem(send("/fail?dry=1", "k"), 409, "problem:reused", null);
+            Contexts.endHolds(context);
+            assertProblem(send("/fail", "k"), 409, "problem:abandoned", null);
+            assertProblem(send("a.ann", "/pay", "42"), 400, "Send one", null);
+            assertProblem(send("a.ann", "/pay", "42", "k", "k"), 400, "more than one", null);
+            assertProblem(send("/pay", ""), 400, "is empty", null);
+            assertProblem(send("/pay", "k".repeat(129)), 400, "1 to 128", null);
+            assertProblem(send("/expire", "e"), 500, "was not stored", null);
+            assertThat(send("/nested", "n").getStatus()).isEqualTo(599);
+            context.getBean(IdemExecutor.class).close();
+            assertProblem(send("/pay", "k"), 503, "store is unavailable", "1");
+        };
+        serve(test, CatchAll.class);
     }
-  }
+
+    @Test
+    void theTextsEqualThoseOfTheNodePackage() throws IOException {
+        String node = Files.readString(Idemd.REPOSITORY.resolve("clients/node/lib/http/problem.js"));
+        for (Problem problem : Problem.values()) {
+            var document = new ObjectMapper().readTree(new Problem.Failure(problem, null).getMessage());
+            assertThat(node).contains(document.get("detail").toString());
+            if (!document.get("type").asText().equals("about:blank")) {
+                assertThat(node).contains(document.get("title").toString());
+            }
+        }
+    }
 }

@@ -25,159 +25,280 @@ import reactor.core.publisher.Mono;
 
 /** Each class with {@link Fails} must fail the start, also as a bean that the start does not create. */
 class DeclarationsTest {
-@Retention(RetentionPolicy.RUNTIME) @interface Fails { String value(); }
+    @Retention(RetentionPolicy.RUNTIME)
+    @interface Fails {
+        String value();
+    }
 
-static Stream<Class<?>> wrongClasses() { return Stream.of(DeclarationsTest.class.getDeclaredClasses()).filter(type -> type.isAnnotationPresent(Fails.class)); }
+    static Stream<Class<?>> wrongClasses() {
+        return Stream.of(DeclarationsTest.class.getDeclaredClasses())
+                .filter(type -> type.isAnnotationPresent(Fails.class));
+    }
 
-@ParameterizedTest @MethodSource("wrongClasses")
-<T> void theStartFails(Class<T> type) {
-String message = type.getAnnotation(Fails.class).value();
-assertStartFails(runner(type), message);
-assertStartFails(runner().withBean(type, () -> BeanUtils.instantiateClass(type), bean -> bean.setLazyInit(true)), message);
-}
+    @ParameterizedTest
+    @MethodSource("wrongClasses")
+    <T> void theStartFails(Class<T> type) {
+        String message = type.getAnnotation(Fails.class).value();
+        assertStartFails(runner(type), message);
+        assertStartFails(
+                runner().withBean(type, () -> BeanUtils.instantiateClass(type), bean -> bean.setLazyInit(true)),
+                message);
+    }
 
-interface Handler<T> { void run(T id); }
+    interface Handler<T> {
+        void run(T id);
+    }
 
-interface Batch extends Handler<String> { default void runAll(List<String> ids) { ids.forEach(this::run); } }
+    interface Batch extends Handler<String> {
+        default void runAll(List<String> ids) {
+            ids.forEach(this::run);
+        }
+    }
 
-abstract static class Template<T> { abstract void run(T id);
+    abstract static class Template<T> {
+        abstract void run(T id);
 
-void start(T id) { run(id); } }
+        void start(T id) {
+            run(id);
+        }
+    }
 
-// https://github.com/spring-projects/spring-framework/issues/30938
-@Fails("is private")
-static class PrivateMethod {@Idempotent(name = "a", key = "#id")
-private void run(String id) {}}
+    // https://github.com/spring-projects/spring-framework/issues/30938
+    @Fails("is private")
+    static class PrivateMethod {
+        @Idempotent(name = "a", key = "#id")
+        private void run(String id) {}
+    }
 
-// https://github.com/spring-projects/spring-framework/issues/26729
-@Fails("is final")
-static class FinalMethod {@Idempotent(name = "a", key = "#id")
-public final void run(String id) {}}
+    // https://github.com/spring-projects/spring-framework/issues/26729
+    @Fails("is final")
+    static class FinalMethod {
+        @Idempotent(name = "a", key = "#id")
+        public final void run(String id) {}
+    }
 
-@Fails("is static")
-static class StaticMethod {@Idempotent(name = "a", key = "#id")
-public static void run(String id) {}}
+    @Fails("is static")
+    static class StaticMethod {
+        @Idempotent(name = "a", key = "#id")
+        public static void run(String id) {}
+    }
 
-@Fails("class is final")
-static final class FinalClass {@Idempotent(name = "a", key = "#id")
-public void run(String id) {}}
+    @Fails("class is final")
+    static final class FinalClass {
+        @Idempotent(name = "a", key = "#id")
+        public void run(String id) {}
+    }
 
-@Fails("is private")
-static class InheritedPrivateMethod extends PrivateMethod {}
+    @Fails("is private")
+    static class InheritedPrivateMethod extends PrivateMethod {}
 
-// https://github.com/lukas-krecan/ShedLock/issues/136
-@Fails("own class calls")
-static class SelfCall extends Counter {void other() { count("1"); }}
+    // https://github.com/lukas-krecan/ShedLock/issues/136
+    @Fails("own class calls")
+    static class SelfCall extends Counter {
+        void other() {
+            count("1");
+        }
+    }
 
-@Fails("own class calls")
-static class SuperCall extends Counter {void other() { super.count("1"); }}
+    @Fails("own class calls")
+    static class SuperCall extends Counter {
+        void other() {
+            super.count("1");
+        }
+    }
 
-@Fails("own class calls")
-static class Overload extends Counter {void count(long id) { count("" + id); }}
+    @Fails("own class calls")
+    static class Overload extends Counter {
+        void count(long id) {
+            count("" + id);
+        }
+    }
 
-@Fails("own class calls")
-static class InLambda extends Counter {Runnable task = () -> count("1");}
+    @Fails("own class calls")
+    static class InLambda extends Counter {
+        Runnable task = () -> count("1");
+    }
 
-@Fails("own class calls")
-static class InReference extends Counter {Consumer<String> task = this::count;}
+    @Fails("own class calls")
+    static class InReference extends Counter {
+        Consumer<String> task = this::count;
+    }
 
-@Fails("own class calls")
-static class InInnerClass extends Counter {class Inner { Object task = new Object() { int value = count("1"); }; }}
+    @Fails("own class calls")
+    static class InInnerClass extends Counter {
+        class Inner {
+            Object task = new Object() {
+                int value = count("1");
+            };
+        }
+    }
 
-@Fails("own class calls")
-static class ThroughBridge extends Template<String> {@Idempotent(name = "a", key = "#id")
-public void run(String id) {}}
+    @Fails("own class calls")
+    static class ThroughBridge extends Template<String> {
+        @Idempotent(name = "a", key = "#id")
+        public void run(String id) {}
+    }
 
-@Fails("own class calls")
-static class InDefaultMethod implements Batch {@Idempotent(name = "a", key = "#id")
-public void run(String id) {}}
+    @Fails("own class calls")
+    static class InDefaultMethod implements Batch {
+        @Idempotent(name = "a", key = "#id")
+        public void run(String id) {}
+    }
 
-@Fails("own class calls")
-static class ThroughCast implements Handler<String> {@Idempotent(name = "a", key = "#id")
-public void run(String id) {}
+    @Fails("own class calls")
+    static class ThroughCast implements Handler<String> {
+        @Idempotent(name = "a", key = "#id")
+        public void run(String id) {}
 
-void other() { Handler<String> self = this; self.run("1"); }}
+        void other() {
+            Handler<String> self = this;
+            self.run("1");
+        }
+    }
 
-// https://github.com/lukas-krecan/ShedLock/issues/5
-@Fails("a future or a stream")
-static class ReturnsFuture {@Idempotent(name = "a", key = "#id")
-public CompletableFuture<String> run(String id) { return null; }}
+    // https://github.com/lukas-krecan/ShedLock/issues/5
+    @Fails("a future or a stream")
+    static class ReturnsFuture {
+        @Idempotent(name = "a", key = "#id")
+        public CompletableFuture<String> run(String id) {
+            return null;
+        }
+    }
 
-@Fails("a future or a stream")
-static class ReturnsStream {@Idempotent(name = "a", key = "#id")
-public IntStream run(String id) { return null; }}
+    @Fails("a future or a stream")
+    static class ReturnsStream {
+        @Idempotent(name = "a", key = "#id")
+        public IntStream run(String id) {
+            return null;
+        }
+    }
 
-@Fails("a future or a stream")
-static class ReturnsMono {@Idempotent(name = "a", key = "#id")
-public Mono<String> run(String id) { return null; }}
+    @Fails("a future or a stream")
+    static class ReturnsMono {
+        @Idempotent(name = "a", key = "#id")
+        public Mono<String> run(String id) {
+            return null;
+        }
+    }
 
-@Fails("a future or a stream")
-static class ReturnsDeferred {@Idempotent(name = "a", key = "#id")
-public DeferredResult<String> run(String id) { return null; }}
+    @Fails("a future or a stream")
+    static class ReturnsDeferred {
+        @Idempotent(name = "a", key = "#id")
+        public DeferredResult<String> run(String id) {
+            return null;
+        }
+    }
 
-@Fails("a future or a stream")
-static class ReturnsEvents {@Idempotent(name = "a", key = "#id")
-public ResponseEntity<SseEmitter> run(String id) { return null; }}
+    @Fails("a future or a stream")
+    static class ReturnsEvents {
+        @Idempotent(name = "a", key = "#id")
+        public ResponseEntity<SseEmitter> run(String id) {
+            return null;
+        }
+    }
 
-// https://github.com/lukas-krecan/ShedLock/issues/3479
-@Fails("suspending")
-static class Suspends {@Idempotent(name = "a", key = "#id")
-public Object run(String id, kotlin.coroutines.Continuation next) { return null; }}
+    // https://github.com/lukas-krecan/ShedLock/issues/3479
+    @Fails("suspending")
+    static class Suspends {
+        @Idempotent(name = "a", key = "#id")
+        public Object run(String id, kotlin.coroutines.Continuation next) {
+            return null;
+        }
+    }
 
-@Fails("no declared type")
-static class ReturnsWildcard {@Idempotent(name = "a", key = "#id")
-public ResponseEntity<?> run(String id) { return null; }}
+    @Fails("no declared type")
+    static class ReturnsWildcard {
+        @Idempotent(name = "a", key = "#id")
+        public ResponseEntity<?> run(String id) {
+            return null;
+        }
+    }
 
-@Fails("open type variable")
-static class ReturnsVariable {@Idempotent(name = "a", key = "#id")
-public <T> List<T> run(String id) { return null; }}
+    @Fails("open type variable")
+    static class ReturnsVariable {
+        @Idempotent(name = "a", key = "#id")
+        public <T> List<T> run(String id) {
+            return null;
+        }
+    }
 
-@Fails("already uses the name")
-static class SameName {@Idempotent(name = "a", key = "#id")
-public void run(String id) {}
+    @Fails("already uses the name")
+    static class SameName {
+        @Idempotent(name = "a", key = "#id")
+        public void run(String id) {}
 
-@Idempotent(name = "a", key = "#id")
-public void run(long id) {}}
+        @Idempotent(name = "a", key = "#id")
+        public void run(long id) {}
+    }
 
-@Fails("1 to 64")
-static class ColonInName {@Idempotent(name = "a:b", key = "#id")
-public void run(String id) {}}
+    @Fails("1 to 64")
+    static class ColonInName {
+        @Idempotent(name = "a:b", key = "#id")
+        public void run(String id) {}
+    }
 
-// https://github.com/spring-projects/spring-framework/issues/32117
-@Fails("-parameters")
-static class UnknownVariable {@Idempotent(name = "a", key = "#id", fingerprint = "#cents")
-public void run(String id, String other) {}}
+    // https://github.com/spring-projects/spring-framework/issues/32117
+    @Fails("-parameters")
+    static class UnknownVariable {
+        @Idempotent(name = "a", key = "#id", fingerprint = "#cents")
+        public void run(String id, String other) {}
+    }
 
-@Fails("uses no parameter")
-static class ConstantKey {@Idempotent(name = "a", key = "'#id'")
-public void run(String id, String other) {}}
+    @Fails("uses no parameter")
+    static class ConstantKey {
+        @Idempotent(name = "a", key = "'#id'")
+        public void run(String id, String other) {}
+    }
 
-@Fails("needs a separator")
-static class NoSeparator {@Idempotent(name = "a", key = "#id + #other")
-public void run(String id, String other) {}}
+    @Fails("needs a separator")
+    static class NoSeparator {
+        @Idempotent(name = "a", key = "#id + #other")
+        public void run(String id, String other) {}
+    }
 
-@Fails("nested +")
-static class NestedPlus {@Idempotent(name = "a", key = "(#id + ':' + #other).trim()")
-public void run(String id, String other) {}}
+    @Fails("nested +")
+    static class NestedPlus {
+        @Idempotent(name = "a", key = "(#id + ':' + #other).trim()")
+        public void run(String id, String other) {}
+    }
 
-@Fails("IdempotentResolver bean")
-static class NoResolver {@Idempotent(name = "a", key = "#id", resolver = "absent")
-public void run(String id, String other) {}}
+    @Fails("IdempotentResolver bean")
+    static class NoResolver {
+        @Idempotent(name = "a", key = "#id", resolver = "absent")
+        public void run(String id, String other) {}
+    }
 
-@Fails("servlet response")
-@RestController static class WritesResponse {@PostMapping @Idempotent(name = "a", key = "#id")
-public void run(String id, HttpServletResponse response) {}}
+    @Fails("servlet response")
+    @RestController
+    static class WritesResponse {
+        @PostMapping
+        @Idempotent(name = "a", key = "#id")
+        public void run(String id, HttpServletResponse response) {}
+    }
 
-@Fails("replay a view")
-@Controller static class ReturnsView {@PostMapping @Idempotent(name = "a", key = "#id")
-public String run(String id) { return null; }}
+    @Fails("replay a view")
+    @Controller
+    static class ReturnsView {
+        @PostMapping
+        @Idempotent(name = "a", key = "#id")
+        public String run(String id) {
+            return null;
+        }
+    }
 
-@Fails("no request mapping")
-@RestController static class Unmapped {@Idempotent(name = "a", key = "#id")
-public void run(String id) {}}
+    @Fails("no request mapping")
+    @RestController
+    static class Unmapped {
+        @Idempotent(name = "a", key = "#id")
+        public void run(String id) {}
+    }
 
-static class Unrelated { public int handle(String id, String note) { return 0; } }
+    static class Unrelated {
+        public int handle(String id, String note) {
+            return 0;
+        }
+    }
 
-@Fails("Override the method")
-static class InheritsFromOutside extends Unrelated implements ProxiesTest.Handler<String> {}
+    @Fails("Override the method")
+    static class InheritsFromOutside extends Unrelated implements ProxiesTest.Handler<String> {}
 }

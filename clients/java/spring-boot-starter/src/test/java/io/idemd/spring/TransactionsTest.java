@@ -57,208 +57,235 @@ import org.springframework.validation.beanvalidation.MethodValidationPostProcess
 
 /** Rollbacks on PostgreSQL, and the order of other advice around a transaction. */
 class TransactionsTest {
-  private static Postgres postgres;
-  private static JdbcTemplate sql;
+    private static Postgres postgres;
+    private static JdbcTemplate sql;
 
-  private final DataSourceTransactionManager manager = new DataSourceTransactionManager(sql.getDataSource());
-  private final TransactionTemplate template = new TransactionTemplate(manager);
-  private final ApplicationContextRunner runner = runner(Ledger.class).withBean(PlatformTransactionManager.class, () -> manager);
+    private final DataSourceTransactionManager manager = new DataSourceTransactionManager(sql.getDataSource());
+    private final TransactionTemplate template = new TransactionTemplate(manager);
+    private final ApplicationContextRunner runner =
+            runner(Ledger.class).withBean(PlatformTransactionManager.class, () -> manager);
 
-  @BeforeAll
-  static void start() throws IOException {
-    postgres = new Postgres();
-    sql = new JdbcTemplate(new DriverManagerDataSource(postgres.url()));
-    sql.execute("CREATE TABLE entries (id int UNIQUE DEFERRABLE INITIALLY DEFERRED)");
-  }
-
-  @AfterAll
-  static void stop() throws IOException { postgres.close(); }
-
-  @AfterEach
-  void reset() {
-    sql.execute("DELETE FROM entries");
-    SecurityContextHolder.clearContext();
-  }
-
-  @EnableTransactionManagement
-  static class Ledger {
-    @Transactional
-    @Idempotent(name = "post", key = "#id")
-    public void post(int id, Runnable then) { insert(id); then.run(); }
-
-    @Idempotent(name = "plain", key = "#id")
-    public void plain(int id, Runnable work) { work.run(); }
-
-    @Transactional
-    public void callee(int id, Runnable then) { insert(id); then.run(); }
-  }
-
-  private static void insert(int id) { sql.update("INSERT INTO entries VALUES (?)", id); }
-
-  private static List<Integer> entries() { return sql.queryForList("SELECT id FROM entries", Integer.class); }
-
-  enum Fault implements Runnable {
-    EXCEPTION, FAILED_COMMIT, LOST_CONNECTION, ROLLBACK_ONLY, CAUGHT_SQL_ERROR;
-
-    @Override
-    public void run() {
-      switch (this) {
-        case EXCEPTION -> throw new IllegalStateException();
-        case FAILED_COMMIT -> sql.execute("INSERT INTO entries VALUES (0), (0)");
-        case LOST_CONNECTION -> catchThrowable(() -> sql.execute("SELECT pg_terminate_backend(pg_backend_pid())"));
-        case ROLLBACK_ONLY -> TransactionAspectSupport.currentTransactionStatus().setRollbackOnly();
-        case CAUGHT_SQL_ERROR -> catchThrowable(() -> sql.execute("SELECT 1 / 0"));
-      }
+    @BeforeAll
+    static void start() throws IOException {
+        postgres = new Postgres();
+        sql = new JdbcTemplate(new DriverManagerDataSource(postgres.url()));
+        sql.execute("CREATE TABLE entries (id int UNIQUE DEFERRABLE INITIALLY DEFERRED)");
     }
-  }
 
-  // https://github.com/lukas-krecan/ShedLock/issues/144
-  // https://github.com/spring-projects/spring-framework/issues/23527
-  @ParameterizedTest
-  @EnumSource
-  void aLostTransactionStoresNoResult(Fault fault) {
-    runner.run(context -> {
-      var ledger = context.getBean(Ledger.class);
-      assertThatThrownBy(() -> ledger.post(1, fault)).isNotInstanceOf(IdemException.class);
-      assertFails(Kind.PENDING, () -> ledger.post(1, () -> {}));
-
-      assertThatThrownBy(() -> ledger.plain(2, () -> catchThrowable(() -> ledger.callee(2, fault)))).isInstanceOf(UnexpectedRollbackException.class);
-      assertFails(Kind.PENDING, () -> ledger.plain(2, () -> {}));
-
-      ledger.post(3, () -> {});
-      ledger.post(3, fault);
-      assertThat(entries()).containsExactly(3);
-    });
-  }
-
-  @Test
-  void aTemplatesRollbackCountsAlsoAroundANestedCall() {
-    runner(Ledger.class).withBean(TransactionTemplate.class, () -> template).run(context -> {
-      var ledger = context.getBean(Ledger.class);
-      Runnable work = () -> {
-        ledger.plain(2, () -> {});
-        template.executeWithoutResult(TransactionStatus::setRollbackOnly);
-        ledger.plain(3, () -> {});
-      };
-      assertThatThrownBy(() -> ledger.plain(1, work)).isInstanceOf(UnexpectedRollbackException.class);
-      ledger.plain(3, Fault.EXCEPTION);
-    });
-  }
-
-  @Test
-  void savepointsAndReadOnlyTransactionsMayRollBack() {
-    runner.run(context -> {
-      var ledger = context.getBean(Ledger.class);
-      Runnable rollBack = () -> template.executeWithoutResult(TransactionStatus::setRollbackOnly);
-      template.setPropagationBehavior(TransactionDefinition.PROPAGATION_NESTED);
-      ledger.post(1, rollBack);
-      template.setReadOnly(true);
-      ledger.plain(2, rollBack);
-      assertThat(entries()).containsExactly(1);
-    });
-  }
-
-  @Test
-  void anOpenTransactionFailsTheCallBeforeBegin() {
-    runner.run(context -> {
-      var ledger = context.getBean(Ledger.class);
-      assertThatThrownBy(() -> ledger.callee(2, () -> ledger.post(1, () -> {}))).isInstanceOf(IllegalTransactionStateException.class);
-      ledger.post(1, () -> {});
-      assertThat(entries()).containsExactly(1);
-    });
-  }
-
-  @EnableMethodSecurity
-  @Validated
-  static class Guarded {
-    @PreAuthorize("hasRole('PAYER')")
-    @PostAuthorize("authentication.name != 'eve'")
-    @PostFilter("filterObject == authentication.name")
-    @Transactional
-    @Idempotent(name = "guarded", key = "#id")
-    public List<String> pay(int id, @Positive int cents) {
-      insert(id);
-      return new ArrayList<>(List.of("ann", "bob"));
+    @AfterAll
+    static void stop() throws IOException {
+        postgres.close();
     }
-  }
 
-  private static void logIn(String name, String role) {
-    SecurityContextHolder.getContext().setAuthentication(new TestingAuthenticationToken(name, "", "ROLE_" + role));
-  }
+    @AfterEach
+    void reset() {
+        sql.execute("DELETE FROM entries");
+        SecurityContextHolder.clearContext();
+    }
 
-  @Test
-  void securityAndValidationRunForEachReplay() {
-    runner.withUserConfiguration(Guarded.class, MethodValidationPostProcessor.class).run(context -> {
-      var guarded = context.getBean(Guarded.class);
-      logIn("ann", "PAYER");
-      assertThatThrownBy(() -> guarded.pay(1, -1)).isInstanceOf(ConstraintViolationException.class);
-      assertThat(guarded.pay(1, 1)).containsExactly("ann");
-      assertThatThrownBy(() -> guarded.pay(1, -1)).isInstanceOf(ConstraintViolationException.class);
-      logIn("bob", "PAYER");
-      assertThat(guarded.pay(1, 1)).containsExactly("bob");
-      logIn("ann", "GUEST");
-      assertThatThrownBy(() -> guarded.pay(1, 1)).isInstanceOf(AuthorizationDeniedException.class);
-      logIn("eve", "PAYER");
-      assertThatThrownBy(() -> guarded.pay(1, 1)).isInstanceOf(AuthorizationDeniedException.class);
-    });
-  }
+    @EnableTransactionManagement
+    static class Ledger {
+        @Transactional
+        @Idempotent(name = "post", key = "#id")
+        public void post(int id, Runnable then) {
+            insert(id);
+            then.run();
+        }
 
-  @EnableRetry
-  static class Retried implements ObjIntConsumer<Runnable> {
-    @Override
-    @Retryable(backoff = @Backoff(1))
-    @Transactional
-    @Idempotent(name = "retried", key = "#id")
-    public void accept(Runnable work, int id) { work.run(); }
-  }
+        @Idempotent(name = "plain", key = "#id")
+        public void plain(int id, Runnable work) {
+            work.run();
+        }
 
-  // https://github.com/spring-attic/spring-retry/issues/22
-  @Test
-  void aRetryRepeatsOnlyWorkWithoutAnEffect() {
-    assertRetriesOutside(Retried.class);
-  }
+        @Transactional
+        public void callee(int id, Runnable then) {
+            insert(id);
+            then.run();
+        }
+    }
 
-  // https://github.com/spring-projects/spring-framework/issues/35584
-  @Test
-  void theRetryOfFramework7RunsOutsideToo() throws ClassNotFoundException {
-    Assumptions.assumeFalse(Contexts.IS_BOOT_3);
-    assertRetriesOutside(Class.forName("io.idemd.spring.Boot4Retried"));
-  }
+    private static void insert(int id) {
+        sql.update("INSERT INTO entries VALUES (?)", id);
+    }
 
-  @SuppressWarnings("unchecked")
-  private void assertRetriesOutside(Class<?> type) {
-    runner.withUserConfiguration(type).run(context -> {
-      ObjIntConsumer<Runnable> retried = context.getBean(ObjIntConsumer.class);
-      var runs = new AtomicInteger();
-      Runnable work = () -> {
-        throw runs.incrementAndGet() == 1 ? new NoEffectException("refused") : new IllegalStateException();
-      };
-      assertFails(Kind.PENDING, () -> retried.accept(work, 1));
-      assertThat(runs).hasValue(2);
-    });
-  }
+    private static List<Integer> entries() {
+        return sql.queryForList("SELECT id FROM entries", Integer.class);
+    }
 
-  @EnableTransactionManagement(order = 0)
-  static class TransactionsFirst {}
+    enum Fault implements Runnable {
+        EXCEPTION,
+        FAILED_COMMIT,
+        LOST_CONNECTION,
+        ROLLBACK_ONLY,
+        CAUGHT_SQL_ERROR;
 
-  @Aspect
-  static class Permissions {
-    @Before("@annotation(io.idemd.spring.Idempotent)")
-    public void check() {}
-  }
+        @Override
+        public void run() {
+            switch (this) {
+                case EXCEPTION -> throw new IllegalStateException();
+                case FAILED_COMMIT -> sql.execute("INSERT INTO entries VALUES (0), (0)");
+                case LOST_CONNECTION ->
+                    catchThrowable(() -> sql.execute("SELECT pg_terminate_backend(pg_backend_pid())"));
+                case ROLLBACK_ONLY ->
+                    TransactionAspectSupport.currentTransactionStatus().setRollbackOnly();
+                case CAUGHT_SQL_ERROR -> catchThrowable(() -> sql.execute("SELECT 1 / 0"));
+            }
+        }
+    }
 
-  @Test
-  void adviceInsideTheTransactionFailsTheStart() {
-    assertStartFails(runner(TransactionsFirst.class, Guarded.class), "would run inside");
-    assertStartFails(runner(TransactionsFirst.class, Retried.class), "RetryOperationsInterceptor would run inside");
-    assertStartFails(runner.withUserConfiguration(Permissions.class), "Permissions would run inside");
-    runner(Counter.class, Permissions.class).run(context -> assertThat(context).hasNotFailed());
-  }
+    // https://github.com/lukas-krecan/ShedLock/issues/144
+    // https://github.com/spring-projects/spring-framework/issues/23527
+    @ParameterizedTest
+    @EnumSource
+    void aLostTransactionStoresNoResult(Fault fault) {
+        runner.run(context -> {
+            var ledger = context.getBean(Ledger.class);
+            assertThatThrownBy(() -> ledger.post(1, fault)).isNotInstanceOf(IdemException.class);
+            assertFails(Kind.PENDING, () -> ledger.post(1, () -> {}));
 
-  @Test
-  void aTransactionInAnOuterProxyFailsTheStart() {
-    var creator = new DefaultAdvisorAutoProxyCreator();
-    creator.setProxyTargetClass(true);
-    assertStartFails(runner.withBean(DefaultAdvisorAutoProxyCreator.class, () -> creator), "A second proxy");
-  }
+            assertThatThrownBy(() -> ledger.plain(2, () -> catchThrowable(() -> ledger.callee(2, fault))))
+                    .isInstanceOf(UnexpectedRollbackException.class);
+            assertFails(Kind.PENDING, () -> ledger.plain(2, () -> {}));
+
+            ledger.post(3, () -> {});
+            ledger.post(3, fault);
+            assertThat(entries()).containsExactly(3);
+        });
+    }
+
+    @Test
+    void aTemplatesRollbackCountsAlsoAroundANestedCall() {
+        runner(Ledger.class).withBean(TransactionTemplate.class, () -> template).run(context -> {
+            var ledger = context.getBean(Ledger.class);
+            Runnable work = () -> {
+                ledger.plain(2, () -> {});
+                template.executeWithoutResult(TransactionStatus::setRollbackOnly);
+                ledger.plain(3, () -> {});
+            };
+            assertThatThrownBy(() -> ledger.plain(1, work)).isInstanceOf(UnexpectedRollbackException.class);
+            ledger.plain(3, Fault.EXCEPTION);
+        });
+    }
+
+    @Test
+    void savepointsAndReadOnlyTransactionsMayRollBack() {
+        runner.run(context -> {
+            var ledger = context.getBean(Ledger.class);
+            Runnable rollBack = () -> template.executeWithoutResult(TransactionStatus::setRollbackOnly);
+            template.setPropagationBehavior(TransactionDefinition.PROPAGATION_NESTED);
+            ledger.post(1, rollBack);
+            template.setReadOnly(true);
+            ledger.plain(2, rollBack);
+            assertThat(entries()).containsExactly(1);
+        });
+    }
+
+    @Test
+    void anOpenTransactionFailsTheCallBeforeBegin() {
+        runner.run(context -> {
+            var ledger = context.getBean(Ledger.class);
+            assertThatThrownBy(() -> ledger.callee(2, () -> ledger.post(1, () -> {})))
+                    .isInstanceOf(IllegalTransactionStateException.class);
+            ledger.post(1, () -> {});
+            assertThat(entries()).containsExactly(1);
+        });
+    }
+
+    @EnableMethodSecurity
+    @Validated
+    static class Guarded {
+        @PreAuthorize("hasRole('PAYER')")
+        @PostAuthorize("authentication.name != 'eve'")
+        @PostFilter("filterObject == authentication.name")
+        @Transactional
+        @Idempotent(name = "guarded", key = "#id")
+        public List<String> pay(int id, @Positive int cents) {
+            insert(id);
+            return new ArrayList<>(List.of("ann", "bob"));
+        }
+    }
+
+    private static void logIn(String name, String role) {
+        SecurityContextHolder.getContext().setAuthentication(new TestingAuthenticationToken(name, "", "ROLE_" + role));
+    }
+
+    @Test
+    void securityAndValidationRunForEachReplay() {
+        runner.withUserConfiguration(Guarded.class, MethodValidationPostProcessor.class)
+                .run(context -> {
+                    var guarded = context.getBean(Guarded.class);
+                    logIn("ann", "PAYER");
+                    assertThatThrownBy(() -> guarded.pay(1, -1)).isInstanceOf(ConstraintViolationException.class);
+                    assertThat(guarded.pay(1, 1)).containsExactly("ann");
+                    assertThatThrownBy(() -> guarded.pay(1, -1)).isInstanceOf(ConstraintViolationException.class);
+                    logIn("bob", "PAYER");
+                    assertThat(guarded.pay(1, 1)).containsExactly("bob");
+                    logIn("ann", "GUEST");
+                    assertThatThrownBy(() -> guarded.pay(1, 1)).isInstanceOf(AuthorizationDeniedException.class);
+                    logIn("eve", "PAYER");
+                    assertThatThrownBy(() -> guarded.pay(1, 1)).isInstanceOf(AuthorizationDeniedException.class);
+                });
+    }
+
+    @EnableRetry
+    static class Retried implements ObjIntConsumer<Runnable> {
+        @Override
+        @Retryable(backoff = @Backoff(1))
+        @Transactional
+        @Idempotent(name = "retried", key = "#id")
+        public void accept(Runnable work, int id) {
+            work.run();
+        }
+    }
+
+    // https://github.com/spring-attic/spring-retry/issues/22
+    @Test
+    void aRetryRepeatsOnlyWorkWithoutAnEffect() {
+        assertRetriesOutside(Retried.class);
+    }
+
+    // https://github.com/spring-projects/spring-framework/issues/35584
+    @Test
+    void theRetryOfFramework7RunsOutsideToo() throws ClassNotFoundException {
+        Assumptions.assumeFalse(Contexts.IS_BOOT_3);
+        assertRetriesOutside(Class.forName("io.idemd.spring.Boot4Retried"));
+    }
+
+    @SuppressWarnings("unchecked")
+    private void assertRetriesOutside(Class<?> type) {
+        runner.withUserConfiguration(type).run(context -> {
+            ObjIntConsumer<Runnable> retried = context.getBean(ObjIntConsumer.class);
+            var runs = new AtomicInteger();
+            Runnable work = () -> {
+                throw runs.incrementAndGet() == 1 ? new NoEffectException("refused") : new IllegalStateException();
+            };
+            assertFails(Kind.PENDING, () -> retried.accept(work, 1));
+            assertThat(runs).hasValue(2);
+        });
+    }
+
+    @EnableTransactionManagement(order = 0)
+    static class TransactionsFirst {}
+
+    @Aspect
+    static class Permissions {
+        @Before("@annotation(io.idemd.spring.Idempotent)")
+        public void check() {}
+    }
+
+    @Test
+    void adviceInsideTheTransactionFailsTheStart() {
+        assertStartFails(runner(TransactionsFirst.class, Guarded.class), "would run inside");
+        assertStartFails(runner(TransactionsFirst.class, Retried.class), "RetryOperationsInterceptor would run inside");
+        assertStartFails(runner.withUserConfiguration(Permissions.class), "Permissions would run inside");
+        runner(Counter.class, Permissions.class)
+                .run(context -> assertThat(context).hasNotFailed());
+    }
+
+    @Test
+    void aTransactionInAnOuterProxyFailsTheStart() {
+        var creator = new DefaultAdvisorAutoProxyCreator();
+        creator.setProxyTargetClass(true);
+        assertStartFails(runner.withBean(DefaultAdvisorAutoProxyCreator.class, () -> creator), "A second proxy");
+    }
 }
