@@ -31,7 +31,8 @@ import org.springframework.validation.beanvalidation.MethodValidationInterceptor
  */
 final class AdviceChain {
     static final String TOO_EARLY =
-            "The bean has no idemd advice, because it was created too early or registered as an instance. Inject it lazily into post-processors.";
+            "The bean has no idemd advice, because it was created too early or registered as an instance."
+                    + " Inject it lazily into post-processors.";
 
     private final Object bean;
     private final List<Advised> proxies = new ArrayList<>();
@@ -119,8 +120,9 @@ final class AdviceChain {
         for (Advice advice : chain.subList(position + 1, chain.size())) {
             Assert.isTrue(
                     isTransaction(advice) || isHarmless(advice) || isValidation(advice) && outside.contains(advice),
-                    "The advice %s would run inside @Idempotent. Order it before transactions, or move @Transactional to another bean."
-                            .formatted(name(advice)));
+                    "The advice %s would run inside @Idempotent."
+                            + " Order it before transactions, or move @Transactional to another bean."
+                                    .formatted(name(advice)));
         }
     }
 

@@ -71,7 +71,8 @@ final class Controllers {
         for (Class<?> parameter : method.getParameterTypes()) {
             Assert.isTrue(
                     !isAny(parameter, ServletResponse.class, OutputStream.class, Writer.class, NativeWebRequest.class),
-                    "The method can write to the servlet response, which a replay would omit. Return a ResponseEntity.");
+                    "The method can write to the servlet response, which a replay would omit."
+                            + " Return a ResponseEntity.");
         }
         ReflectionUtils.doWithFields(
                 type,

@@ -54,7 +54,8 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         var merged = IdempotentMethods.annotation(method);
         Assert.isTrue(
                 merged.isPresent(),
-                "The method's class does not implement the annotated interface. Override the method in the bean's class.");
+                "The method's class does not implement the annotated interface."
+                        + " Override the method in the bean's class.");
         var annotated = (Method) merged.getSource();
         annotation = merged.synthesize();
         // With colons, the name "a:b" and the key "c" would equal the name "a" and the key "b:c".

@@ -33,7 +33,8 @@ enum Problem {
     CONFLICT(
             409,
             Kind.REUSED,
-            "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."),
+            "The method, URI, content type or body differs from the first request with this key."
+                    + " Use a new key for a new request."),
     STORE_UNAVAILABLE(503, "The idempotency store is unavailable. The handler did not run."),
     COMPLETION_UNKNOWN(
             503, "The handler ran, but it is unclear whether its response was stored. Retry with the same key."),

@@ -156,8 +156,6 @@ class ConfigurationTest {
                         .waitFor())
                 .isZero();
         try (var server = Idemd.server(
-                "--tls-port",
-                "20999",
                 "--tls-cert-file",
                 certificate,
                 "--tls-key-file",
@@ -168,7 +166,7 @@ class ConfigurationTest {
                 "yes")) {
             assertThat(server.primary().ask("ACL SETUSER app on >hunter2 ~* +@all"))
                     .isEqualTo("+OK");
-            var runner = on("rediss://" + Idemd.HOST + ":20999")
+            var runner = on("rediss://" + server.primary().tlsAddress())
                     .withConfiguration(AutoConfigurations.of(SslAutoConfiguration.class))
                     .withPropertyValues(
                             "idemd.username=app",
