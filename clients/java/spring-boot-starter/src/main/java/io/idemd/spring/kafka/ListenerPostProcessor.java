@@ -1,0 +1,79 @@
+package io.idemd.spring.kafka;
+
+import java.time.Duration;
+import java.util.Objects;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.core.PriorityOrdered;
+import org.springframework.kafka.config.KafkaListenerEndpoint;
+import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
+import org.springframework.kafka.listener.AbstractMessageListenerContainer;
+import org.springframework.kafka.listener.ConsumerRecordRecoverer;
+import org.springframework.kafka.listener.DefaultErrorHandler;
+
+/**
+ * Checks each listener container before it starts, and installs {@link Redelivery}.
+ *
+ * <p>Only the registry sees every endpoint together with its container. A {@code
+ * ContainerCustomizer} would miss the application's own factories.
+ */
+final class ListenerPostProcessor implements BeanPostProcessor, PriorityOrdered {
+    private final ListenerRules rules;
+    private final Redelivery redelivery;
+
+    ListenerPostProcessor(ConfigurableListableBeanFactory beans, Duration pause) {
+        rules = new ListenerRules(beans);
+        redelivery = new Redelivery(beans.getBeanProvider(ConsumerRecordRecoverer.class)::getIfAvailable, pause);
+    }
+
+    /** Precedes the ordinary post-processors, which may depend on the registry. */
+    @Override
+    public int getOrder() {
+        return LOWEST_PRECEDENCE;
+    }
+
+    @Override
+    public Object postProcessAfterInitialization(Object bean, String name) {
+        if (bean instanceof KafkaListenerEndpointRegistry) {
+            var proxy = new ProxyFactory(bean);
+            proxy.setProxyTargetClass(true);
+            proxy.addAdvice((MethodInterceptor) this::register);
+            return proxy.getProxy();
+        }
+        if (bean instanceof AbstractMessageListenerContainer<?, ?> container) {
+            install(container, rules.checkBean(name, container));
+        }
+        return bean;
+    }
+
+    /** Wraps the factory, because a late registration starts its container before it returns. */
+    private Object register(MethodInvocation call) throws Throwable {
+        Object[] arguments = call.getArguments();
+        if (call.getMethod().getName().equals("registerListenerContainer")) {
+            var factory = new ProxyFactory(arguments[1]);
+            factory.addAdvice((MethodInterceptor) this::create);
+            arguments[1] = factory.getProxy();
+        }
+        return call.proceed();
+    }
+
+    private Object create(MethodInvocation call) throws Throwable {
+        Object container = call.proceed();
+        if (call.getMethod().getName().equals("createListenerContainer")) {
+            install(container, rules.checkEndpoint((KafkaListenerEndpoint) call.getArguments()[0], container));
+        }
+        return container;
+    }
+
+    private void install(Object candidate, boolean annotated) {
+        // Any listener can call an idempotent method. But a handler would prevent a container's rollback.
+        if (candidate instanceof AbstractMessageListenerContainer<?, ?> container
+                && !ListenerRules.isTransactional(container)) {
+            var original = Objects.requireNonNullElseGet(container.getCommonErrorHandler(), DefaultErrorHandler::new);
+            container.setCommonErrorHandler(redelivery.before(original, annotated));
+        }
+    }
+}

@@ -1,0 +1,261 @@
+package io.idemd.spring.kafka;
+
+import static io.idemd.testing.Idemd.await;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.idemd.IdemExecutor;
+import io.idemd.NoEffectException;
+import io.idemd.spring.Idempotent;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.time.Duration;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Lazy;
+import org.springframework.kafka.annotation.KafkaHandler;
+import org.springframework.kafka.annotation.KafkaListener;
+import org.springframework.kafka.annotation.TopicPartition;
+import org.springframework.kafka.listener.CommonLoggingErrorHandler;
+import org.springframework.kafka.listener.ContainerProperties.AckMode;
+import org.springframework.kafka.listener.DefaultErrorHandler;
+import org.springframework.kafka.listener.MessageListener;
+import org.springframework.kafka.listener.MessageListenerContainer;
+import org.springframework.kafka.support.Acknowledgment;
+import org.springframework.util.backoff.FixedBackOff;
+
+@ExtendWith(OutputCaptureExtension.class)
+class RedeliveryTest extends KafkaFixture {
+    // https://github.com/spring-projects/spring-kafka/issues/885: a skip after ten attempts
+    // https://github.com/spring-projects/spring-kafka/issues/1027: a commit of the failed message
+    // https://github.com/spring-projects/spring-kafka/issues/1273: no commit of the recovered message
+    @ParameterizedTest
+    @ValueSource(
+            classes = {Annotated.class, Caller.class, ClassLevel.class, Assigned.class, Late.class, ContainerBean.class
+            })
+    void onlyAResultOrTheRecovererPassesAMessage(Class<?> listener) {
+        // Spring's handler skips a message with this exception at once.
+        failure = new ClassCastException();
+        consumer.send(0, "a1", "x1", "a1", "b1", "a2");
+        start(listener, Service.class);
+        context.getBean(listener);
+        assertBlockedAt(1);
+        store.advance(Duration.ofMinutes(11));
+        assertBlockedAt(1);
+        repair();
+        awaitCommit(0, 5);
+        assertThat(done).containsExactly("a1", "x1", "b1");
+        assertThat(deadLetters).containsExactly("a2");
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {Annotated.class, Caller.class})
+    void theApplicationsHandlerCannotSkipAnOperation(Class<?> listener) {
+        factory.setCommonErrorHandler(new CommonLoggingErrorHandler());
+        onlyAResultOrTheRecovererPassesAMessage(listener);
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"MANUAL", "MANUAL_IMMEDIATE"})
+    void aCallerCanAcknowledgeByHand(AckMode mode) {
+        factory.getContainerProperties().setAckMode(mode);
+        onlyAResultOrTheRecovererPassesAMessage(Acknowledging.class);
+    }
+
+    @Test
+    void aFailureWithoutAnEffectIsRedelivered() {
+        failure = new NoEffectException("The provider refused the connection.");
+        consumer.send(0, "x1");
+        start(Annotated.class);
+        assertBlockedAt(0);
+        failure = null;
+        awaitCommit(0, 1);
+    }
+
+    @Test
+    void anErrorOfTheStoreIsRedelivered(CapturedOutput output) {
+        start(Annotated.class);
+        context.getBean(IdemExecutor.class).close();
+        consumer.send(0, "a1");
+        assertBlockedAt(0);
+        assertThat(output).contains("t-0@0 failed with STORE");
+    }
+
+    @Test
+    void aConflictWithoutARecovererBlocksItsPartition(CapturedOutput output) {
+        recoverer = null;
+        consumer.send(0, "a1", "a2", "b1");
+        start(Annotated.class);
+        assertBlockedAt(1);
+        assertThat(output).contains("t-0@1 failed with CONFLICT", "Define a ConsumerRecordRecoverer");
+    }
+
+    // https://github.com/spring-projects/spring-kafka/issues/4272
+    @Test
+    void aFailedRecovererKeepsTheMessageWithoutABusyLoop() {
+        var isDown = new AtomicBoolean(true);
+        recoverer = (record, error) -> {
+            if (isDown.getAndSet(false)) {
+                throw new IllegalStateException("The broker is down.");
+            }
+            deadLetters.add(record.value());
+        };
+        startPaused("a1", "a2");
+        container().resumePartition(FakeConsumer.PARTITIONS.get(0));
+        awaitCommit(0, 2);
+        assertThat(deadLetters).containsExactly("a2");
+    }
+
+    // https://github.com/spring-projects/spring-kafka/issues/2542
+    // https://github.com/spring-projects/spring-kafka/issues/2596
+    @Test
+    void thePausedConsumerPollsAndServesItsOtherPartition() {
+        startPaused("a1", "x1");
+        consumer.send(1, "b1");
+        awaitCommit(1, 1);
+    }
+
+    // https://github.com/spring-projects/spring-kafka/issues/2222
+    @Test
+    void thePauseSurvivesARebalance() {
+        startPaused("a1", "x1");
+        consumer.rejoin();
+        awaitPolls();
+        assertThat(deliveries).hasValue(2);
+    }
+
+    // https://github.com/spring-projects/spring-kafka/issues/813
+    @Test
+    void redeliveryContinuesAfterARebalance() {
+        consumer.send(0, "x1");
+        start(Annotated.class);
+        assertBlockedAt(0);
+        consumer.rejoin();
+        assertBlockedAt(0);
+    }
+
+    // https://github.com/spring-projects/spring-kafka/issues/2179
+    @Test
+    void aStopDoesNotWaitForThePause() {
+        startPaused("a1", "x1");
+        container().stop();
+        await("the consumer is closed", consumer::closed);
+        assertThat(consumer.commits.get(0)).isEqualTo(1);
+    }
+
+    // https://github.com/spring-projects/spring-kafka/issues/3019
+    @Test
+    void aFailedOffsetCommitSkipsNothing() {
+        factory.getContainerProperties().setAckMode(AckMode.RECORD);
+        consumer.commitsToFail.set(2);
+        onlyAResultOrTheRecovererPassesAMessage(Annotated.class);
+    }
+
+    // https://github.com/spring-projects/spring-kafka/issues/1846
+    @Test
+    void theInterruptOfALostHoldDoesNotReachTheConsumer(CapturedOutput output) {
+        consumer.send(0, "a1");
+        start(Slow.class);
+        await("the hold is lost", () -> output.toString().contains("failed with HOLD_LOST"));
+        assertBlockedAt(0);
+    }
+
+    // https://github.com/spring-projects/spring-kafka/issues/1659
+    @Test
+    void anUnreadableMessageIsRecoveredAndNotLogged(CapturedOutput output) {
+        consumer.send(0, "card-secret");
+        start(Numbers.class);
+        awaitCommit(0, 1);
+        assertThat(deadLetters).containsExactly("card-secret");
+        assertThat(output).contains("t-0@0").doesNotContain("card-secret");
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void anUnrelatedListenerKeepsItsHandler(boolean hasOwn) {
+        if (hasOwn) {
+            factory.setCommonErrorHandler(new DefaultErrorHandler(new FixedBackOff(0, 2)));
+        }
+        consumer.send(0, "x1");
+        start(Unrelated.class, Service.class);
+        awaitCommit(0, 1);
+        assertThat(deliveries).hasValue(hasOwn ? 3 : 10);
+        assertThat(deadLetters).isEmpty();
+    }
+
+    private void startPaused(String good, String bad) {
+        pause = Duration.ofHours(1);
+        consumer.send(0, good, bad);
+        start(Annotated.class);
+        awaitCommit(0, 1);
+        awaitPolls();
+        assertThat(deliveries).hasValue(2);
+        assertThat(consumer.commits.get(0)).isEqualTo(1);
+    }
+
+    // https://github.com/spring-projects/spring-kafka/issues/1487
+    @Retention(RetentionPolicy.RUNTIME)
+    @KafkaListener(topics = "t")
+    @interface Orders {}
+
+    @Orders
+    static class ClassLevel extends Base {
+        @KafkaHandler
+        @Idempotent(name = "charge", key = "#p0.substring(0, 1)", fingerprint = "#p0", resolver = "resolver")
+        public void listen(String message) {
+            test.work(message);
+        }
+
+        @KafkaHandler
+        public void other(Integer message) {}
+    }
+
+    // https://github.com/spring-projects/spring-kafka/issues/2332
+    static class Assigned extends Annotated {
+        @Override
+        @KafkaListener(topicPartitions = @TopicPartition(topic = "t", partitions = "0"))
+        public void listen(String message) {
+            test.work(message);
+        }
+    }
+
+    @Lazy
+    static class Late extends Annotated {}
+
+    static class ContainerBean extends Base {
+        @Bean
+        MessageListenerContainer container(Service service) {
+            var container = test.factory.createContainer("t");
+            container.setupMessageListener((MessageListener<Object, String>) record -> service.charge(record.value()));
+            return container;
+        }
+    }
+
+    record Acknowledging(Service service) {
+        @KafkaListener(topics = "t")
+        public void listen(String message, Acknowledgment acknowledgment) {
+            service.charge(message);
+            acknowledgment.acknowledge();
+        }
+    }
+
+    static class Slow {
+        @KafkaListener(topics = "t")
+        @Idempotent(name = "slow", key = "#p0", hold = "100ms")
+        public void listen(String message) {
+            await("the thread is interrupted", Thread.currentThread()::isInterrupted);
+            throw new IllegalStateException("The work was interrupted.");
+        }
+    }
+
+    static class Numbers {
+        @KafkaListener(topics = "t")
+        @Idempotent(name = "number", key = "#p0")
+        public void listen(Integer message) {}
+    }
+}
