@@ -19,6 +19,8 @@
   <modules>
     <module>core</module>
     <module>spring-boot-starter</module>
+    <module>example/boot3</module>
+    <module>example</module>
   </modules>
 
   <properties>
