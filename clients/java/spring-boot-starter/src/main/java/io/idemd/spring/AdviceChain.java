@@ -120,9 +120,8 @@ final class AdviceChain {
         for (Advice advice : chain.subList(position + 1, chain.size())) {
             Assert.isTrue(
                     isTransaction(advice) || isHarmless(advice) || isValidation(advice) && outside.contains(advice),
-                    "The advice %s would run inside @Idempotent."
-                            + " Order it before transactions, or move @Transactional to another bean."
-                                    .formatted(name(advice)));
+                    "The advice %s would run inside @Idempotent.".formatted(name(advice))
+                            + " Order it before transactions, or move @Transactional to another bean.");
         }
     }
 

@@ -59,7 +59,8 @@ final class Transactions implements TransactionExecutionListener {
         if (TransactionSynchronizationManager.isActualTransactionActive()) {
             throw new IllegalTransactionStateException(
                     "The operation \"%s\" has an open transaction around it, which could roll back after COMPLETE."
-                            + " Begin and end the transaction inside the method.".formatted(name));
+                                    .formatted(name)
+                            + " Begin and end the transaction inside the method.");
         }
     }
 
@@ -71,8 +72,9 @@ final class Transactions implements TransactionExecutionListener {
             Object value = invocation.proceed();
             rejectOpen(name);
             if (ROLLBACKS.get() != before) {
-                throw new UnexpectedRollbackException("A transaction of the operation \"%s\" was rolled back."
-                        + " The record stays pending, without a result.".formatted(name));
+                throw new UnexpectedRollbackException(
+                        "A transaction of the operation \"%s\" was rolled back.".formatted(name)
+                                + " The record stays pending, without a result.");
             }
             return value;
         } finally {

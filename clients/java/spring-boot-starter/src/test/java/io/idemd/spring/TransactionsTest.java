@@ -6,7 +6,6 @@ import static io.idemd.spring.Contexts.runner;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowable;
-import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.post;
 
 import io.idemd.IdemException;
 import io.idemd.IdemException.Kind;
