@@ -18,6 +18,9 @@
 
   <modules>
     <module>core</module>
+    <module>spring-boot-starter</module>
+    <module>example/boot3</module>
+    <module>example</module>
   </modules>
 
   <properties>
