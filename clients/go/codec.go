@@ -18,7 +18,7 @@ import (
 // The executor reports only the type of a codec's error, because its text can quote the result.
 //
 // The default codec uses encoding/json, and decodes a number in an interface as [json.Number].
-// It rejects data that JSON would lose: invalid UTF-8, and unexported fields without the tag `json:"-"`.
+// It rejects data that JSON would lose: invalid UTF-8, hidden fields, and unexported fields without the tag `json:"-"`.
 // The error is [ErrInvalid] before the work if T shows the fault, and otherwise [ErrUnstorable].
 type Codec interface {
 	// Marshal encodes the value that pointer points to.
@@ -120,8 +120,39 @@ var shapeOf = perType(func(t reflect.Type) shape {
 			s.err = jsonError(fmt.Sprintf("JSON loses the field %s of %v; export it, tag it `json:\"-\"`, or use another type or codec", field.Name, t))
 		}
 	}
+	for _, index := range s.fields {
+		// The promoted method of an embedded time.Time encodes only that time.
+		if field := t.Field(index); field.Anonymous && len(s.fields) > 1 && (marshals(field.Type) || marshals(reflect.PointerTo(field.Type))) {
+			return shape{err: jsonError(fmt.Sprintf("JSON can lose the fields of %v beside the embedded %v; name that field", t, field.Type))}
+		}
+	}
+	if name := duplicateName(t, map[any]bool{}); name != "" {
+		s.err = jsonError(fmt.Sprintf("JSON loses a field of %v, because two fields have the name %s", t, name))
+	}
 	return s
 })
+
+// duplicateName searches a struct and its embedded structs. seen has the names and the embedded types.
+func duplicateName(t reflect.Type, seen map[any]bool) (duplicate string) {
+	for field := range t.Fields() {
+		tag, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		name, inner := cmp.Or(tag, field.Name), field.Type
+		if inner.Kind() == reflect.Pointer {
+			inner = inner.Elem()
+		}
+		switch isEmbedded := field.Anonymous && tag == "" && inner.Kind() == reflect.Struct; {
+		case tag == "-" || field.Name == "_":
+		case isEmbedded && !seen[inner]:
+			seen[inner] = true
+			duplicate = cmp.Or(duplicate, duplicateName(inner, seen))
+		case isEmbedded || seen[name]:
+			return name
+		default:
+			seen[name] = true
+		}
+	}
+	return duplicate
+}
 
 var checkResultType = perType(func(t reflect.Type) error { return checkType(t, map[reflect.Type]bool{}) })
 

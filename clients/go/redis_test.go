@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -176,9 +177,35 @@ func TestClusterWithTLSAndIdentity(t *testing.T) {
 	h.Equal(t, strings.Contains(foreign.Ask("INFO", "commandstats"), "sentinel"), false)
 }
 
-func TestSlotsEqualThoseOfTheServer(t *testing.T) {
+func TestShardsWithTheDocumentedUser(t *testing.T) {
 	t.Parallel()
-	server := h.Node(t, "--cluster-enabled", "yes").Ready()
+	config, options := newSite(t)
+	address := h.Address()
+	server := h.Node(t, "--config", config, "--tls-port", h.Port(address), "--cluster-enabled", "yes").Ready()
+	h.Until(t, func() bool {
+		create := exec.Command(h.Program("idemctl"), "shards", "create", address, "--user", "tester", "--tls", "--cacert", filepath.Dir(config)+"/ca.crt")
+		create.Env = []string{"REDISCLI_AUTH=tester"}
+		output, err := create.CombinedOutput()
+		t.Logf("%s", output)
+		return err == nil
+	})
+	store := h.Must(OpenShards([]string{"rediss://" + address}, options...))
+	e := connected(t, store, WithRetryFor(h.Patience))
+
+	// The known primary is paused, and each caller's deadline is shorter than the store's timeout.
+	silent := h.Must(net.Listen("tcp", h.Address()))
+	defer silent.Close()
+	store.routes.ranges = []slotRange{{0, slotCount - 1, silent.Addr().String()}}
+	h.Until(t, func() bool {
+		ctx, cancel := context.WithTimeout(background, 10*time.Millisecond)
+		defer cancel()
+		store.send(ctx, newCommand("IDEM", "payments:k", "INSPECT"))
+		primary, _ := store.primary(ctx, "payments:k")
+		return primary == address
+	})
+
+	is(t, try(e, "k", returning(7)), nil)
+	h.Equal(t, server.Ask("ACL", "LOG"), "[]")
 	for _, key := range []string{"123456789", "a{b}c", "{}{a}", "{{a}}", "}a{", "é\xff"} {
 		h.Equal(t, fmt.Sprint(slotOf(key)), server.Ask("CLUSTER", "KEYSLOT", key))
 	}

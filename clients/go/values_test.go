@@ -13,7 +13,19 @@ import (
 	h "idemd.example/idemd/internal/harness"
 )
 
-type private struct{ card string }
+type (
+	private   struct{ card string }
+	order     struct{ ID int }
+	charge    struct{ ID int }
+	ambiguous struct {
+		order
+		charge
+	}
+	stamped struct {
+		time.Time
+		Cents int
+	}
+)
 
 func TestLossyValuesAreRejected(t *testing.T) {
 	e := newExecutor(t, &MemoryStore{})
@@ -22,11 +34,13 @@ func TestLossyValuesAreRejected(t *testing.T) {
 		try(e, "k", returning(map[string][]*private{})),
 		try(e, "k", returning(struct{ Err error }{})),
 		try(e, "k", returning(func() {})),
+		try(e, "k", returning(stamped{})),
+		try(e, "k", returning(ambiguous{})),
 	} {
 		is(t, err, ErrInvalid)
 	}
 	h.Equal(t, state(e, "k"), "missing")
-	for i, value := range []any{[]any{private{"4242"}}, errProvider, []string{"\xff"}, map[string]big.Int{"a": {}}, math.Inf(1)} {
+	for i, value := range []any{[]any{private{"4242"}}, errProvider, []string{"\xff"}, map[string]big.Int{"a": {}}, math.Inf(1), stamped{}, ambiguous{order{1}, charge{2}}} {
 		err := try(e, fmt.Sprint(i), returning(value), WithAbortOnError())
 		is(t, err, ErrUnstorable)
 		h.Equal(t, state(e, fmt.Sprint(i)), "pending")
