@@ -92,7 +92,7 @@ abstract class Fixture {
 
     static IdemException fails(Kind kind, Executable action) {
         IdemException error = assertThrows(IdemException.class, action);
-        assertThat(error.kind()).as(trace(error)).isEqualTo(kind);
+        assertThat(error.kind()).as(() -> trace(error)).isEqualTo(kind);
         return error;
     }
 

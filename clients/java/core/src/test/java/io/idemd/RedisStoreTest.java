@@ -142,6 +142,8 @@ class RedisStoreTest extends Fixture {
             Set<Thread> before = Thread.getAllStackTraces().keySet();
             Supplier<List<Thread>> added = () -> Thread.getAllStackTraces().keySet().stream()
                     .filter(thread -> !before.contains(thread))
+                    // The JVM and the test runner start threads at any time.
+                    .filter(thread -> thread.getName().matches("(idemd|lettuce|globalEvent|parallel|boundedElastic).*"))
                     .toList();
             RedisStore redis = connect(RedisStore.builder().urls(server.urls()));
             IdemExecutor executor = open(options(redis).retryFor(LONG));
