@@ -52,7 +52,7 @@ func main() {
 		end := time.Now().Add(time.Duration(ms) * time.Millisecond)
 		for range callers {
 			group.Go(func() {
-				for time.Now().Before(end) {
+				for again := true; again; again = time.Now().Before(end) {
 					ways[way](strconv.FormatInt(count.Add(1), 10))
 				}
 			})

@@ -34,7 +34,8 @@ public class Rates {
             long callers = input.nextLong(), end = System.nanoTime() + input.nextLong() * 1_000_000;
             var count = new AtomicLong();
             Runnable caller = () -> {
-                while (System.nanoTime() < end) way.accept(Long.toString(count.incrementAndGet()));
+                do way.accept(Long.toString(count.incrementAndGet()));
+                while (System.nanoTime() < end);
             };
             var threads = Stream.generate(() -> new Thread(caller)).limit(callers).toList();
             threads.forEach(Thread::start);

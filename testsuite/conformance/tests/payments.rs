@@ -29,6 +29,8 @@ const HOLD_MS: usize = 2000;
 const DRIVERS: u64 = 12;
 /// A driver gives up a silent worker, whose work then hangs.
 const PATIENCE: Duration = Duration::from_secs(8);
+/// One payment for each library.
+const OWN_PAYMENTS: [u64; 7] = [2, 3, 5, 6, 8, 9, 10];
 const STEPS: [(&str, &str); 3] = [
     ("authorize", "repeatable"),
     ("ledger", "resolver"),
@@ -110,7 +112,9 @@ impl Shop {
 
     /// Returns the payment's result, or `None` if it needs another delivery.
     fn deliver(&self, id: u64, rng: &mut Rng, database: &mut Session) -> Option<Value> {
-        let worker = &self.workers[rng.index(self.workers.len())];
+        // Each library must finish one payment alone. These ids have no fault of their own.
+        let reserved = OWN_PAYMENTS.iter().position(|own| *own == id);
+        let worker = &self.workers[reserved.unwrap_or_else(|| rng.index(self.workers.len()))];
         drop(worker.fault.try_lock().ok()?);
         let executor = Arc::clone(&worker.process.lock().unwrap().1);
         let mut call = executor.operate(&id.to_string());
@@ -219,6 +223,7 @@ fn write(database: &mut Session, id: u64, step: &str, fence: u64, detail: &str) 
 #[test]
 fn every_payment_ends_and_no_step_has_two_effects() {
     let (count, libraries) = (quick_or_long(50, 1000), Library::value_variants());
+    assert_eq!(libraries.len(), OWN_PAYMENTS.len());
     let missing = libraries.iter().find_map(|library| library.missing());
     let postgres = match missing.map_or_else(|| Postgres::start(reserve_port()), Err) {
         Ok(postgres) => postgres,

@@ -11,7 +11,7 @@ use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use rustix::process::Signal;
 
@@ -62,13 +62,30 @@ pub enum ServerKind {
 /// The Go or Java program with this name, or the reason why it cannot run.
 pub fn built(name: &str) -> Result<Command, String> {
     let path = target_directory().join("libraries").join(name);
-    if path.exists() {
+    let package = match name.split_once('-') {
+        Some(("go", _)) => newest_change(&sources().join("../../clients/go")),
+        Some(("java", _)) => newest_change(&sources().join("../../clients/java/core/src/main")),
+        _ => None,
+    };
+    // An old program would pass the tests in the name of a changed package.
+    if path.exists() && newest_change(&path) >= package {
         Ok(Command::new(path))
     } else {
         Err(format!(
-            "{} is missing; run `testsuite/clients/build`",
+            "{} is missing or outdated; run `testsuite/clients/build`",
             path.display()
         ))
+    }
+}
+
+/// The modification time of a file, or of the newest file in a tree.
+fn newest_change(path: &Path) -> Option<SystemTime> {
+    match path.read_dir() {
+        Ok(entries) => entries
+            .flatten()
+            .filter_map(|entry| newest_change(&entry.path()))
+            .max(),
+        Err(_) => path.metadata().ok()?.modified().ok(),
     }
 }
 

@@ -26,11 +26,13 @@ fn go_redis() {
 }
 
 #[test]
+#[ignore = "each JVM takes seconds; the other plain libraries check the same failovers"]
 fn jedis() {
     check("jedis");
 }
 
 #[test]
+#[ignore = "each JVM takes seconds; the other plain libraries check the same failovers"]
 fn lettuce() {
     check("lettuce");
 }

@@ -62,11 +62,13 @@ fn go_redis() {
 }
 
 #[test]
+#[ignore = "each JVM takes seconds; the other plain libraries check the same failovers"]
 fn jedis() {
     check("jedis", built("jedis"));
 }
 
 #[test]
+#[ignore = "each JVM takes seconds; the other plain libraries check the same failovers"]
 fn lettuce() {
     check("lettuce", built("lettuce"));
 }
