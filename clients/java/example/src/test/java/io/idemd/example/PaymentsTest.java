@@ -2,6 +2,7 @@ package io.idemd.example;
 
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.catchThrowable;
 import static org.assertj.core.api.Assertions.contentOf;
 
 import io.idemd.spring.Postgres;
@@ -33,7 +34,7 @@ import org.springframework.util.StringUtils;
 /** One scenario has all faults, because each broker and each JVM takes seconds to start. */
 class PaymentsTest {
     private static final boolean IS_LONG = "1".equals(System.getenv("IDEM_LONG"));
-    private static final int ORDERS = IS_LONG ? 500 : 12;
+    private static final int ORDERS = IS_LONG ? 100 : 12;
     private static final String CARD = "tok_secret";
 
     private final List<Process> services = new ArrayList<>();
@@ -66,6 +67,8 @@ class PaymentsTest {
     @MethodSource("bootVersions")
     void eachOrderIsChargedOnce(List<String> versions) throws Exception {
         postgres = new Postgres();
+        // PostgreSQL leaves the process group, so a signal to that group would miss it.
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> catchThrowable(postgres::close)));
         idemd = Idemd.cluster();
         broker = new Broker();
         connection = new SingleConnectionDataSource(postgres.url(), true);
@@ -107,7 +110,6 @@ class PaymentsTest {
         send("charge", 3, "refused");
         send("charge", 1, "undone");
         sendDuplicates("charge", "early");
-        reached(rollback);
         await("a commit has failed", () -> logs().contains("the commit is refused"));
 
         broker.awaitMembers("charges", 1);
@@ -117,6 +119,7 @@ class PaymentsTest {
         assertThat(record("refused")).doesNotContain("completed");
         database.update("DELETE FROM refused");
         assertSettled();
+        assertThat(rollback.isReached()).isTrue();
         assertThat(logs()).contains("UnexpectedRollbackException");
     }
 

@@ -14,7 +14,7 @@ import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
 /**
  * Keeps Kafka listeners from skipping a message whose idempotent method has no result yet.
  *
- * <p>A retryable error pauses the partition for one second, and the container then redelivers the
+ * <p>A retryable error pauses the partition for 1 to 10 seconds, and the container then redelivers the
  * message. A permanent error goes to the application's {@code ConsumerRecordRecoverer} bean. A
  * listener that cannot follow these rules fails the start with an {@link IllegalStateException}.
  */

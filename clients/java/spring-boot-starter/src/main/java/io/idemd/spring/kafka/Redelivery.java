@@ -26,6 +26,7 @@ import org.springframework.kafka.listener.SeekUtils;
 /** An error handler that passes a message only after the recoverer has accepted it. */
 final class Redelivery implements CommonErrorHandler {
     private static final LogAccessor LOG = new LogAccessor(Redelivery.class);
+    private static final int MAX_PAUSE_FACTOR = 10;
     private static final Set<String> RECORD_METHODS = Set.of("handleOne", "handleRemaining");
 
     private final Supplier<ConsumerRecordRecoverer> recoverer;
@@ -85,7 +86,10 @@ final class Redelivery implements CommonErrorHandler {
         } else if (recover(error, record, consumer, event)) {
             return true;
         }
-        pause(container.getContainerFor(record.topic(), record.partition()), partition);
+        pause(
+                container.getContainerFor(record.topic(), record.partition()),
+                partition,
+                consumer.paused().size());
         return false;
     }
 
@@ -110,10 +114,12 @@ final class Redelivery implements CommonErrorHandler {
     }
 
     /** The consumer still polls, so it stays in its group and serves its other partitions. */
-    private void pause(MessageListenerContainer container, TopicPartition partition) {
+    private void pause(MessageListenerContainer container, TopicPartition partition, int alreadyPaused) {
         if (!container.isPartitionPauseRequested(partition)) {
+            // Each failure discards a fetch, so frequent failures of many partitions would starve the rest.
+            long delayMs = pause.toMillis() * Math.min(1 + alreadyPaused, MAX_PAUSE_FACTOR);
             container.pausePartition(partition);
-            CompletableFuture.delayedExecutor(pause.toMillis(), TimeUnit.MILLISECONDS, Runnable::run)
+            CompletableFuture.delayedExecutor(delayMs, TimeUnit.MILLISECONDS, Runnable::run)
                     .execute(() -> container.resumePartition(partition));
         }
     }

@@ -120,6 +120,19 @@ class RedeliveryTest extends KafkaFixture {
         awaitCommit(1, 1);
     }
 
+    @Test
+    void thePauseGrowsWithThePausedPartitions() {
+        pause = Duration.ofMillis(200);
+        start(Annotated.class);
+        awaitPolls();
+        container().pausePartition(FakeConsumer.PARTITIONS.get(1));
+        awaitPolls();
+        long start = System.nanoTime();
+        consumer.send(0, "x1");
+        await("the message is redelivered", () -> deliveries.get() > 1);
+        assertThat(Duration.ofNanos(System.nanoTime() - start)).isGreaterThan(pause.multipliedBy(2));
+    }
+
     // https://github.com/spring-projects/spring-kafka/issues/2222
     @Test
     void thePauseSurvivesARebalance() {
