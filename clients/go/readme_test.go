@@ -22,6 +22,8 @@ func TestReadmeReachesAFirstCall(t *testing.T) {
 	// With these checksums and the module cache, the test needs no network.
 	h.Must(0, os.WriteFile(dir+"/go.sum", []byte(h.Read("clients/go/go.sum")+"\n"), 0o600))
 	shell := exec.Command("sh", "-ec", block("sh", "go mod init"))
+	// Linking is much faster without debug information.
+	shell.Env = append(os.Environ(), "GOFLAGS=-ldflags=-s -buildvcs=false")
 	var log strings.Builder
 	shell.Dir, shell.Stderr = dir, &log
 	output, err := shell.Output()
