@@ -8,7 +8,8 @@ import java.nio.ByteBuffer;
 /**
  * Converts values to stored bytes and back. Many threads use one codec at once.
  *
- * <p>The library reports only the class of a codec's exception, because its message can quote the result.
+ * <p>The library reports only the class of a codec's exception, because its message can quote the result. It keeps
+ * the message of {@link IdemException#invalid}.
  *
  * @param <T> the type of the values
  */

@@ -62,7 +62,12 @@ public final class IdemException extends RuntimeException {
         this.step = step;
     }
 
-    static IdemException invalid(String message) {
+    /**
+     * {@return an exception of the kind {@code INVALID}, for a codec or a framework}
+     *
+     * @param message the fault and its remedy, without a payload or a result
+     */
+    public static IdemException invalid(String message) {
         return plain(Kind.INVALID, message);
     }
 

@@ -1,11 +1,9 @@
 package io.idemd;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import io.idemd.IdemException.Kind;
 import java.time.Duration;
-import java.util.Objects;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BiFunction;
@@ -27,15 +25,8 @@ import java.util.function.Function;
  * executor's own and the end of the work is cleared too.
  */
 public final class IdemExecutor implements AutoCloseable {
-    /** The server's limit, less the longest suffix of a step. */
-    private static final int KEY_BYTES_MAX = (16 << 20) - 65;
-
-    private final String prefix;
-    private final Duration hold;
-    private final Duration retention;
-    private final Duration renewFor;
-    private final long maxRetentionMs;
-    private final long waitMs;
+    private final Claims claims;
+    private final boolean keepAbandoned;
     private final boolean abortOnError;
     private final boolean resumable;
     private final Runner runner;
@@ -43,20 +34,16 @@ public final class IdemExecutor implements AutoCloseable {
     private final AtomicBoolean isClosed = new AtomicBoolean();
 
     private IdemExecutor(Builder options) {
-        prefix = Check.filled("prefix", options.prefix);
-        hold = Objects.requireNonNullElse(options.hold, Duration.ofSeconds(60));
-        retention = options.retention;
-        renewFor = options.renewFor;
-        maxRetentionMs = Check.millis("maxRetention", options.maxRetention, 1, Check.LONGEST_MS);
-        waitMs = Check.millis("waitFor", options.waitFor, 0, Check.LONGEST_MS);
+        claims = new Claims(options);
+        keepAbandoned = options.keepAbandoned && !options.resumable;
         abortOnError = options.abortOnError;
         resumable = options.resumable;
         Check.that(!resumable || !abortOnError, "resumable excludes abortOnError");
-        times(options.hold, null, null);
         runner = new Runner(
                 options.store,
                 new Encryption(options.keyRing, options.allowPlaintext),
                 options.tracer,
+                options.guard,
                 Check.millis("retryFor", options.retryFor, 0, Check.LONGEST_MS),
                 Check.millis("settleFor", options.settleFor, 1, Check.LONGEST_MS));
     }
@@ -99,7 +86,7 @@ public final class IdemExecutor implements AutoCloseable {
      */
     public <T, E extends Throwable> Outcome<T> execute(Call<T> call, Work<T, E> work) throws E {
         Check.given("work", work);
-        return this.<T, E>call(call, false, (own, span) -> own.run(work));
+        return this.<T, E>call(call, false, (own, span) -> own.run(() -> runner.guard.around(work)));
     }
 
     /**
@@ -137,9 +124,9 @@ public final class IdemExecutor implements AutoCloseable {
             Call<T> call, boolean isOperation, BiFunction<Hold, Tracer.Span, T> body) throws E {
         Check.given("call", call);
         Resolver<T> resolver = resumable ? abandoned -> Resolution.runAgain() : call.resolver;
-        var policy = new Runner.Policy<>(call.codec, resolver, abortOnError, null);
-        Function<Tracer.Span, Outcome<T>> inSpan =
-                span -> runner.execute(claim(call, isOperation), policy, own -> body.apply(own, span));
+        var policy = new Runner.Policy<>(call.codec, resolver, abortOnError, keepAbandoned, null);
+        Function<Tracer.Span, Outcome<T>> inSpan = span ->
+                runner.execute(claims.of(call, isOperation, runner.encryption), policy, own -> body.apply(own, span));
         calls.incrementAndGet();
         try {
             // Running work needs its nested calls to finish.
@@ -152,34 +139,6 @@ public final class IdemExecutor implements AutoCloseable {
         } finally {
             calls.decrementAndGet();
         }
-    }
-
-    private Claim claim(Call<?> call, boolean isOperation) {
-        String key = prefix + call.key;
-        Check.that(key.getBytes(UTF_8).length <= KEY_BYTES_MAX, "the prefix and the key must be shorter than 16 MiB");
-        Check.that(!isOperation || !key.contains("#"), "the prefix and the key of an operation must not contain #");
-        Check.that(!resumable || isOperation, "resumable needs work with steps; call runOperation");
-        Check.that(!resumable || call.resolver == null, "resumable excludes a resolver; give each step its own");
-        Claim.Times times = times(call.hold, call.retention, call.renewFor);
-        Encryption encryption = runner.encryption;
-        String mark = resumable ? encryption.ownerMark + "resumable-" : encryption.ownerMark;
-        return new Claim(
-                key, encryption.fingerprints(call.fingerprint), times, encryption.currentKey(key), mark, isOperation);
-    }
-
-    /** Null selects the executor's option. Only an explicit hold must fit the retention; another one is shortened. */
-    private Claim.Times times(Duration ownHold, Duration ownRetention, Duration ownRenewFor) {
-        long retentionMs = Check.millis(
-                "retention (at most maxRetention)", ownRetention == null ? retention : ownRetention, 1, maxRetentionMs);
-        long holdMs = ownHold == null
-                ? Math.min(hold.toMillis(), retentionMs)
-                : Check.millis("hold (at most the retention)", ownHold, 1, retentionMs);
-        long renewForMs = Check.millis(
-                "renewFor (at most the retention less the hold)",
-                ownRenewFor == null ? renewFor : ownRenewFor,
-                0,
-                retentionMs - holdMs);
-        return new Claim.Times(retentionMs, holdMs, renewForMs, waitMs);
     }
 
     /**
@@ -230,19 +189,21 @@ public final class IdemExecutor implements AutoCloseable {
     /** The options of an executor. All times are whole milliseconds. */
     public static final class Builder {
         private final Store store;
-        private final String prefix;
-        private Duration hold;
-        private Duration retention = Duration.ofDays(1);
-        private Duration maxRetention = Duration.ofDays(7);
-        private Duration renewFor = Duration.ZERO;
+        final String prefix;
+        Duration hold;
+        Duration retention = Duration.ofDays(1);
+        Duration maxRetention = Duration.ofDays(7);
+        Duration renewFor = Duration.ZERO;
         private Duration retryFor;
-        private Duration waitFor = Duration.ZERO;
+        Duration waitFor = Duration.ZERO;
         private Duration settleFor = Duration.ofSeconds(30);
         private boolean abortOnError;
-        private boolean resumable;
+        boolean resumable;
         private KeyRing keyRing;
         private boolean allowPlaintext;
         private Tracer tracer;
+        private Guard guard = new Guard() {};
+        private boolean keepAbandoned;
 
         private Builder(Store store, String prefix) {
             this.store = store;
@@ -379,6 +340,28 @@ public final class IdemExecutor implements AutoCloseable {
          */
         public Builder tracer(Tracer tracer) {
             this.tracer = Check.given("tracer", tracer);
+            return this;
+        }
+
+        /**
+         * Restarts the record's retention whenever a call ends as abandoned, so that endless retries never rerun the work.
+         *
+         * @param keepAbandoned false by default; steps and resumable operations ignore it
+         * @return this builder
+         */
+        public Builder keepAbandoned(boolean keepAbandoned) {
+            this.keepAbandoned = keepAbandoned;
+            return this;
+        }
+
+        /**
+         * Applies a framework's rules to each call and step.
+         *
+         * @param guard the rules; none by default
+         * @return this builder
+         */
+        public Builder guard(Guard guard) {
+            this.guard = Check.given("guard", guard);
             return this;
         }
 

@@ -92,7 +92,7 @@ public final class Operation {
      * @throws E if the work fails; the step stays pending
      */
     public <T, E extends Throwable> T step(String name, Codec<T> codec, Work<T, E> work) throws E {
-        return runStep(name, new Runner.Policy<>(codec, null, false, this), work);
+        return runStep(name, new Runner.Policy<>(codec, null, false, false, this), work);
     }
 
     /**
@@ -109,7 +109,7 @@ public final class Operation {
      */
     public <T, E extends Throwable> T step(String name, Codec<T> codec, Resolver<T> resolver, Work<T, E> work)
             throws E {
-        return runStep(name, new Runner.Policy<>(codec, resolver, false, this), work);
+        return runStep(name, new Runner.Policy<>(codec, resolver, false, false, this), work);
     }
 
     /**
@@ -124,7 +124,7 @@ public final class Operation {
      * @throws E if the work fails; the step is aborted
      */
     public <T, E extends Throwable> T repeatableStep(String name, Codec<T> codec, Work<T, E> work) throws E {
-        return runStep(name, new Runner.Policy<>(codec, abandoned -> Resolution.runAgain(), true, this), work);
+        return runStep(name, new Runner.Policy<>(codec, abandoned -> Resolution.runAgain(), true, false, this), work);
     }
 
     private <T, E extends Throwable> T runStep(String name, Runner.Policy<T> policy, Work<T, E> work) throws E {
@@ -159,7 +159,7 @@ public final class Operation {
         Check.given("codec", policy.codec());
         Check.given("work", work);
         Claim claim = hold.attempt.claim.step(name, runner.encryption.ownerMark);
-        Outcome<T> outcome = runner.execute(claim, policy, own -> own.run(work));
+        Outcome<T> outcome = runner.execute(claim, policy, own -> own.run(() -> runner.guard.around(work)));
         if (outcome instanceof Outcome.Executed<T> executed && !executed.stored()) {
             hold.lose("the record of a step has expired, or was deleted or resolved");
             throw hold.lossError(null);
@@ -178,7 +178,7 @@ public final class Operation {
     <T> T run(OperationWork<T, ?> work) {
         T value;
         try {
-            value = hold.run(() -> work.run(this));
+            value = hold.run(() -> runner.guard.around(() -> work.run(this)));
         } catch (WorkFailure e) {
             awaitSteps(false);
             throw failure.get() == null ? e : e.replaceWith(failure.get());

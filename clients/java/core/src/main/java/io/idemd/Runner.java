@@ -5,6 +5,7 @@ import io.idemd.Acquirer.State;
 import io.idemd.IdemException.Kind;
 import java.util.Locale;
 import java.util.Set;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Flow;
@@ -17,9 +18,11 @@ import org.reactivestreams.Publisher;
 /** Takes one record from BEGIN to COMPLETE, on the caller's thread. Calls and steps both use it. */
 final class Runner {
     /** The resolver can be null. Only a step has a parent. */
-    record Policy<T>(Codec<T> codec, Resolver<T> resolver, boolean abortOnError, Operation parent) {}
+    record Policy<T>(
+            Codec<T> codec, Resolver<T> resolver, boolean abortOnError, boolean keepAbandoned, Operation parent) {}
 
     final Encryption encryption;
+    final Guard guard;
     final Settler settler;
     final long settleForMs;
 
@@ -29,9 +32,10 @@ final class Runner {
     private final Tracer tracer;
     private final Set<Hold> holds = ConcurrentHashMap.newKeySet();
 
-    Runner(Store store, Encryption encryption, Tracer tracer, long retryForMs, long settleForMs) {
+    Runner(Store store, Encryption encryption, Tracer tracer, Guard guard, long retryForMs, long settleForMs) {
         this.store = store;
         this.encryption = encryption;
+        this.guard = guard;
         this.tracer = tracer;
         this.settleForMs = settleForMs;
         settler = new Settler(store, scheduler);
@@ -40,25 +44,44 @@ final class Runner {
 
     /** Throws WorkFailure or IdemException, as the body does. */
     <T> Outcome<T> execute(Claim given, Policy<T> policy, Function<Hold, T> body) {
-        Runnable guard = () -> checkWanted(policy.parent);
-        Reply reply = acquirer.begin(given, guard);
+        guard.beforeBegin();
+        Runnable check = () -> checkWanted(policy.parent);
+        Reply reply = acquirer.begin(given, check);
         if (reply.state() == State.CONFLICT && given.fingerprints().size() > 1) {
-            reply = acquirer.begin(given.withOtherFingerprint(), guard);
+            reply = acquirer.begin(given.withOtherFingerprint(), check);
         }
         if (reply.state() == State.ABANDONED && policy.resolver != null) {
-            reply = resolve(reply, policy, guard);
+            reply = resolve(reply, policy, check);
         }
         return switch (reply.state()) {
             case ACQUIRED -> complete(reply.attempt(), policy.codec, run(reply.attempt(), policy, body));
             case COMPLETED -> new Outcome.Replayed<>(decode(reply.attempt().claim, policy.codec, reply.data()));
             case PENDING -> new Outcome.Pending<>();
-            case ABANDONED -> abandoned(reply);
+            case ABANDONED -> {
+                keep(reply, policy);
+                yield abandoned(reply);
+            }
             case CONFLICT -> new Outcome.Conflict<>();
         };
     }
 
     private static <T> Outcome.Abandoned<T> abandoned(Reply reply) {
         return new Outcome.Abandoned<>(Store.text(reply.data()), reply.since());
+    }
+
+    /** A failure does not change the outcome, and the next retry sends EXTEND again. */
+    private void keep(Reply abandoned, Policy<?> policy) {
+        if (policy.keepAbandoned) {
+            Attempt old = new Attempt(abandoned.attempt().claim, abandoned.data());
+            long retentionMs = old.claim.times().retentionMs();
+            try {
+                store.send(old.command("EXTEND", "TTL", retentionMs), () -> true)
+                        .join();
+            } catch (CompletionException e) {
+                settler.warnOnce("EXTEND failed, so an abandoned record may expire: "
+                        + StoreFailure.of(e).getMessage());
+            }
+        }
     }
 
     private void checkWanted(Operation parent) {
@@ -73,12 +96,13 @@ final class Runner {
         }
     }
 
-    private <T> Reply resolve(Reply reply, Policy<T> policy, Runnable guard) {
-        guard.run();
+    private <T> Reply resolve(Reply reply, Policy<T> policy, Runnable check) {
+        check.run();
         Resolution<T> resolution;
         try {
             resolution = policy.resolver.resolve(abandoned(reply));
         } catch (Throwable e) {
+            keep(reply, policy);
             throw IdemException.ofCallback(Kind.ABANDONED, "the resolver failed", e);
         }
         if (Check.given("the resolver's decision", resolution).action == Resolution.Action.UNKNOWN) {
@@ -97,7 +121,7 @@ final class Runner {
                 throw new IdemException(Kind.STORE, e.getMessage());
             }
         }
-        return acquirer.begin(old.claim, guard);
+        return acquirer.begin(old.claim, check);
     }
 
     private <T> T run(Attempt attempt, Policy<T> policy, Function<Hold, T> body) {
@@ -179,13 +203,15 @@ final class Runner {
         }
     }
 
-    /** Keeps the class and the stack of the exception. Its message and its causes can quote the result. */
+    /** Keeps the class and the stack of the exception. A foreign message or cause can quote the result. */
     private static IdemException codecError(Kind kind, Throwable error, Object value) {
         if (error instanceof InterruptedException) {
             Thread.currentThread().interrupt();
         }
-        var redacted =
-                new IdemException(kind, "the codec threw " + error.getClass().getName(), null, value);
+        String detail = error instanceof IdemException own && own.kind() == Kind.INVALID
+                ? own.getMessage()
+                : "the codec threw " + error.getClass().getName();
+        var redacted = new IdemException(kind, detail, null, value);
         redacted.setStackTrace(error.getStackTrace());
         return redacted;
     }

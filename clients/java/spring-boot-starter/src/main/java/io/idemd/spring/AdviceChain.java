@@ -95,6 +95,7 @@ final class AdviceChain {
                 }
             }
             proxy.addAdvisor(position, new DefaultPointcutAdvisor(method, method));
+            proxy.addAdvisor(new DefaultPointcutAdvisor(method, CoveredMethod.ENTRY));
         }
     }
 
@@ -156,7 +157,8 @@ final class AdviceChain {
     }
 
     private static boolean isHarmless(Advice advice) {
-        return advice instanceof PersistenceExceptionTranslationInterceptor
+        return advice == CoveredMethod.ENTRY
+                || advice instanceof PersistenceExceptionTranslationInterceptor
                 || advice instanceof CacheInterceptor
                 || name(advice).startsWith("io.micrometer.");
     }

@@ -106,7 +106,7 @@ final class Controllers {
         try {
             outcome = method.executor().execute(method.call(key, fingerprint, arguments), () -> {
                 try {
-                    return Transactions.proceed(method.name(), invocation);
+                    return CoveredMethod.proceed(invocation);
                 } catch (IdemException e) {
                     nested.set(e);
                     throw e;

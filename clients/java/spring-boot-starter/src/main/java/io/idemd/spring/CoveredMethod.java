@@ -6,6 +6,7 @@ import io.idemd.Fingerprints;
 import io.idemd.IdemException;
 import io.idemd.IdemExecutor;
 import io.idemd.MemoryStore;
+import io.idemd.NoEffectException;
 import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -15,6 +16,7 @@ import java.util.Objects;
 import java.util.stream.Collectors;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.ProxyMethodInvocation;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.aop.support.StaticMethodMatcherPointcut;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
@@ -31,6 +33,14 @@ import org.springframework.util.StringUtils;
 final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodInterceptor {
     private static final boolean HAS_MVC = ClassUtils.isPresent(
             "org.springframework.web.servlet.DispatcherServlet", CoveredMethod.class.getClassLoader());
+
+    private static final String ENTERED = CoveredMethod.class.getName() + ".entered";
+
+    /** The innermost advice, which notes that the method's body begins. */
+    static final MethodInterceptor ENTRY = invocation -> {
+        ((ProxyMethodInvocation) invocation).setUserAttribute(ENTERED, true);
+        return invocation.proceed();
+    };
 
     private final Method method;
     private final Class<?> type;
@@ -108,7 +118,6 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         var executor = beans.getBean(IdemdAutoConfiguration.EXECUTOR, IdemExecutor.class);
         checkResolver();
         checkTimes();
-        Transactions.listen(beans);
         Codec<Object> json = JsonCodecs.of(body().getType(), method.getDeclaringClass(), type, beans);
         prepared = new Prepared(executor, isResponse() ? new ResponseCodec(json) : json);
     }
@@ -144,15 +153,22 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
     @Override
     public Object invoke(MethodInvocation invocation) throws Throwable {
         prepare();
-        Transactions.rejectOpen(name());
         if (isController) {
             return Controllers.invoke(this, invocation);
         }
         Object[] arguments = invocation.getArguments();
-        return executor()
-                .run(
-                        call(key(arguments), fingerprint(arguments), arguments),
-                        () -> Transactions.proceed(name(), invocation));
+        return executor().run(call(key(arguments), fingerprint(arguments), arguments), () -> proceed(invocation));
+    }
+
+    /** Frees the key after a failure before the body, such as a transaction that cannot begin. */
+    static Object proceed(MethodInvocation invocation) throws Throwable {
+        var call = (ProxyMethodInvocation) invocation;
+        call.setUserAttribute(ENTERED, false);
+        try {
+            return call.proceed();
+        } catch (RuntimeException e) {
+            throw (boolean) call.getUserAttribute(ENTERED) ? e : new NoEffectException("the method did not begin", e);
+        }
     }
 
     String key(Object[] arguments) {

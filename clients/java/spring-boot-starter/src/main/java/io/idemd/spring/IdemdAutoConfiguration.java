@@ -83,8 +83,16 @@ public final class IdemdAutoConfiguration {
     @Bean(EXECUTOR)
     @Fallback
     @Lazy(false)
-    IdemExecutor idemdExecutor(Store store, Optional<KeyRing> ring, ObjectProvider<ObservationRegistry> observations) {
-        var executor = properties.executor(store).allowPlaintext(properties.allowPlaintext());
+    IdemExecutor idemdExecutor(
+            Store store,
+            Optional<KeyRing> ring,
+            ObjectProvider<ObservationRegistry> observations,
+            ConfigurableListableBeanFactory beans) {
+        var executor = properties
+                .executor(store)
+                .allowPlaintext(properties.allowPlaintext())
+                .keepAbandoned(true)
+                .guard(new ExecutorGuard(beans));
         Assert.isTrue(
                 ring.isEmpty() || properties.keyFile() == null,
                 "idemd.key-file excludes a KeyRing bean. Remove one of them.");

@@ -25,6 +25,16 @@ public final class IdempotentMethods {
         return annotation(AopUtils.getMostSpecificMethod(method, targetClass)).isPresent();
     }
 
+    /**
+     * Recognizes an exception that an annotated method or the executor bean has passed on unchanged.
+     *
+     * @param error an exception; this method ignores its causes
+     * @return whether it came from the work, from the rules for transactions, or from a bean in an expression
+     */
+    public static boolean isFailureOfWork(Throwable error) {
+        return ExecutorGuard.FAILURES.contains(error);
+    }
+
     static MergedAnnotation<Idempotent> annotation(Method method) {
         return MergedAnnotations.from(method, MergedAnnotations.SearchStrategy.TYPE_HIERARCHY)
                 .get(Idempotent.class);

@@ -85,6 +85,7 @@ final class IdempotentPostProcessor implements SmartInstantiationAwareBeanPostPr
                 }
             }
         }
+        Transactions.listen(beans);
         methodsByClass.values().stream()
                 .flatMap(List::stream)
                 .forEach(method -> check(method.method(), method::prepare));

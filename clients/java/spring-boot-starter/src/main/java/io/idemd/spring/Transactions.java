@@ -1,10 +1,13 @@
 package io.idemd.spring;
 
+import io.idemd.Work;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.Collections;
 import java.util.LinkedHashSet;
+import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.stream.Stream;
-import org.aopalliance.intercept.MethodInvocation;
 import org.postgresql.core.BaseConnection;
 import org.postgresql.core.TransactionState;
 import org.springframework.beans.factory.ListableBeanFactory;
@@ -16,19 +19,24 @@ import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.interceptor.TransactionInterceptor;
+import org.springframework.transaction.support.DefaultTransactionStatus;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.util.ClassUtils;
 
-/** Fails a covered method that returns normally although one of its transactions was rolled back. */
+/** Fails work that returns normally although one of its transactions was rolled back. */
 final class Transactions implements TransactionExecutionListener {
     private static final Transactions LISTENER = new Transactions();
     private static final boolean HAS_POSTGRES = Stream.of(
                     "org.postgresql.core.BaseConnection", "org.springframework.jdbc.datasource.ConnectionHolder")
             .allMatch(name -> ClassUtils.isPresent(name, Transactions.class.getClassLoader()));
 
-    /** The rollbacks since the thread entered its outermost covered method, or null outside one. */
+    /** The rollbacks since the thread entered its outermost work, or null outside work. */
     private static final ThreadLocal<Long> ROLLBACKS = new ThreadLocal<>();
+
+    /** The thread's transactions that Spring does not report as active, such as those of Kafka. */
+    private static final ThreadLocal<Set<TransactionExecution>> UNSYNCHRONIZED =
+            ThreadLocal.withInitial(() -> Collections.newSetFromMap(new WeakHashMap<>()));
 
     private Transactions() {}
 
@@ -55,32 +63,40 @@ final class Transactions implements TransactionExecutionListener {
         configurable.setTransactionExecutionListeners(listeners);
     }
 
-    static void rejectOpen(String name) {
-        if (TransactionSynchronizationManager.isActualTransactionActive()) {
+    static void rejectOpen() {
+        if (TransactionSynchronizationManager.isActualTransactionActive()
+                || !UNSYNCHRONIZED.get().stream().allMatch(TransactionExecution::isCompleted)) {
             throw new IllegalTransactionStateException(
-                    "The operation \"%s\" has an open transaction around it, which could roll back after COMPLETE."
-                                    .formatted(name)
-                            + " Begin and end the transaction inside the method.");
+                    "An idempotent call or step has an open transaction around it, which could roll back after COMPLETE."
+                            + " Begin and end the transaction inside the work.");
         }
     }
 
-    static Object proceed(String name, MethodInvocation invocation) throws Throwable {
+    static <T> T watch(Work<T, ?> work) throws Throwable {
         Long outer = ROLLBACKS.get();
         long before = outer == null ? 0 : outer;
         ROLLBACKS.set(before);
         try {
-            Object value = invocation.proceed();
-            rejectOpen(name);
+            T value = work.run();
+            rejectOpen();
             if (ROLLBACKS.get() != before) {
                 throw new UnexpectedRollbackException(
-                        "A transaction of the operation \"%s\" was rolled back.".formatted(name)
-                                + " The record stays pending, without a result.");
+                        "A transaction of idempotent work was rolled back, so the library stores no result.");
             }
             return value;
         } finally {
             if (outer == null) {
                 ROLLBACKS.remove();
             }
+        }
+    }
+
+    @Override
+    public void afterBegin(TransactionExecution transaction, Throwable failure) {
+        if (failure == null
+                && !(transaction instanceof DefaultTransactionStatus status && status.isNewSynchronization())) {
+            UNSYNCHRONIZED.get().removeIf(TransactionExecution::isCompleted);
+            UNSYNCHRONIZED.get().add(transaction);
         }
     }
 

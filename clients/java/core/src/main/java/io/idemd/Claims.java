@@ -1,0 +1,58 @@
+package io.idemd;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.time.Duration;
+import java.util.Objects;
+
+/** Checks a call against the executor's options, and creates its claim. */
+final class Claims {
+    /** The server's limit, less the longest suffix of a step. */
+    private static final int KEY_BYTES_MAX = (16 << 20) - 65;
+
+    private final String prefix;
+    private final Duration hold;
+    private final Duration retention;
+    private final Duration renewFor;
+    private final long maxRetentionMs;
+    private final long waitMs;
+    private final boolean resumable;
+
+    Claims(IdemExecutor.Builder options) {
+        prefix = Check.filled("prefix", options.prefix);
+        hold = Objects.requireNonNullElse(options.hold, Duration.ofSeconds(60));
+        retention = options.retention;
+        renewFor = options.renewFor;
+        maxRetentionMs = Check.millis("maxRetention", options.maxRetention, 1, Check.LONGEST_MS);
+        waitMs = Check.millis("waitFor", options.waitFor, 0, Check.LONGEST_MS);
+        resumable = options.resumable;
+        times(options.hold, null, null);
+    }
+
+    Claim of(Call<?> call, boolean isOperation, Encryption encryption) {
+        String key = prefix + call.key;
+        Check.that(key.getBytes(UTF_8).length <= KEY_BYTES_MAX, "the prefix and the key must be shorter than 16 MiB");
+        Check.that(!isOperation || !key.contains("#"), "the prefix and the key of an operation must not contain #");
+        Check.that(!resumable || isOperation, "resumable needs work with steps; call runOperation");
+        Check.that(!resumable || call.resolver == null, "resumable excludes a resolver; give each step its own");
+        Claim.Times times = times(call.hold, call.retention, call.renewFor);
+        String mark = resumable ? encryption.ownerMark + "resumable-" : encryption.ownerMark;
+        return new Claim(
+                key, encryption.fingerprints(call.fingerprint), times, encryption.currentKey(key), mark, isOperation);
+    }
+
+    /** Null selects the executor's option. Only an explicit hold must fit the retention; another one is shortened. */
+    private Claim.Times times(Duration ownHold, Duration ownRetention, Duration ownRenewFor) {
+        long retentionMs = Check.millis(
+                "retention (at most maxRetention)", ownRetention == null ? retention : ownRetention, 1, maxRetentionMs);
+        long holdMs = ownHold == null
+                ? Math.min(hold.toMillis(), retentionMs)
+                : Check.millis("hold (at most the retention)", ownHold, 1, retentionMs);
+        long renewForMs = Check.millis(
+                "renewFor (at most the retention less the hold)",
+                ownRenewFor == null ? renewFor : ownRenewFor,
+                0,
+                retentionMs - holdMs);
+        return new Claim.Times(retentionMs, holdMs, renewForMs, waitMs);
+    }
+}
