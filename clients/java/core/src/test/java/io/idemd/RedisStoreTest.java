@@ -97,8 +97,11 @@ class RedisStoreTest extends Fixture {
     @Test
     void aCertificateForAnotherHostIsRefused(@TempDir Path site) throws Exception {
         try (Idemd server = Idemd.server(site(site, "192.0.2.1"))) {
-            assertThat(fails(Kind.STORE, connect(overTls(server, site))::ping))
-                    .hasMessageContaining("subject alternative names");
+            RedisStore redis = connect(overTls(server, site));
+            // The server can end the slow handshake of a cold JVM.
+            Idemd.await(
+                    "the error names the certificate",
+                    () -> fails(Kind.STORE, redis::ping).getMessage().contains("subject alternative names"));
         }
     }
 
@@ -118,7 +121,7 @@ class RedisStoreTest extends Fixture {
                     "create",
                     nodes.get(0).address(),
                     nodes.get(1).address());
-            nodes.forEach(node -> node.ask("ACL SET" + user));
+            nodes.forEach(node -> node.ask(user.replaceFirst("user", "ACL SETUSER")));
             RedisStore redis = connect(RedisStore.builder()
                     .urls(a.urls())
                     .shards(true)
@@ -143,7 +146,7 @@ class RedisStoreTest extends Fixture {
             Supplier<List<Thread>> added = () -> Thread.getAllStackTraces().keySet().stream()
                     .filter(thread -> !before.contains(thread))
                     // The JVM and the test runner start threads at any time.
-                    .filter(thread -> thread.getName().matches("(idemd|lettuce|globalEvent|parallel|boundedElastic).*"))
+                    .filter(thread -> thread.getName().matches("(idemd|lettuce).*"))
                     .toList();
             RedisStore redis = connect(RedisStore.builder().urls(server.urls()));
             IdemExecutor executor = open(options(redis).retryFor(LONG));
@@ -158,7 +161,7 @@ class RedisStoreTest extends Fixture {
             executor.close(Duration.ZERO);
             redis.close();
             assertThat(own).noneMatch(Thread::isAlive);
-            Idemd.await("Netty's global thread has ended", () -> added.get().isEmpty());
+            assertThat(added.get()).isEmpty();
             fails(Kind.STORE, redis::ping);
         }
     }

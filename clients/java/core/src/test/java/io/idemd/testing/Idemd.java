@@ -31,10 +31,13 @@ public final class Idemd implements AutoCloseable {
     /** Each JVM has its own loopback address, so no other process takes the port of a killed server. */
     public static final String HOST = "127." + (100 + (PID >> 16)) + "." + (PID >> 8 & 255) + "." + (PID & 255);
 
+    private static final Path DATA =
+            Path.of(System.getenv().getOrDefault("IDEM_TEST_DATA", System.getProperty("java.io.tmpdir")));
+
     private static final AtomicInteger NEXT_PORT = new AtomicInteger(21_000);
 
     private final List<Node> nodes = new ArrayList<>();
-    private final Path directory = unchecked(() -> Files.createTempDirectory("idemd-"));
+    private final Path directory = unchecked(() -> Files.createTempDirectory(DATA, "idemd-"));
 
     private Idemd(int size) {
         IntStream.range(0, size).forEach(index -> nodes.add(new Node()));
@@ -62,6 +65,8 @@ public final class Idemd implements AutoCloseable {
                 .collect(Collectors.joining(","));
         for (Node node : cluster.nodes) {
             Collections.addAll(node.options, "--cluster-nodes", addresses);
+            // A stall of the machine must not remove a member just before a test kills the primary.
+            Collections.addAll(node.options, "--member-timeout-ms", "5000", "--failover-timeout-ms", "10000");
             Collections.addAll(node.options, options);
             node.launch();
         }
