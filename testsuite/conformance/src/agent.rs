@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::io::Write;
+use std::net::SocketAddr;
 use std::process::ChildStdin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -57,6 +58,27 @@ impl Agent {
         Arc::new(agent)
     }
 
+    /// Starts an agent, and waits for its first call to `server`.
+    ///
+    /// A JVM needs seconds of CPU time for that call. Several starts at once would delay the timers of the running cases.
+    pub(crate) fn start_warm(library: Library, server: SocketAddr) -> Arc<Agent> {
+        static ONLY_START: Mutex<()> = Mutex::new(());
+        if matches!(library, Library::Rust | Library::Broken(_)) {
+            return Agent::start(library);
+        }
+        let _only_start = ONLY_START.lock();
+        let agent = Agent::start(library);
+        let store = json!({"kind": "server", "urls": [format!("redis://{server}")]});
+        let executor = agent.try_open(&store, &json!({"prefix": "warm-up:"})).unwrap();
+        let mut call = executor.operate(&agent.process.pid().to_string());
+        call.returns(0);
+        while call
+            .try_next(5 * TIMEOUT)
+            .is_some_and(|event| event["event"] == "began")
+        {}
+        agent
+    }
+
     /// Sends a request with a new id.
     pub fn request(self: &Arc<Self>, request: Value) -> Call {
         let (id, (sender, events)) = (self.next_id.fetch_add(1, Ordering::Relaxed), channel());
@@ -77,6 +99,8 @@ impl Agent {
     /// Creates an executor, or returns the event `error`.
     pub fn try_open(self: &Arc<Self>, store: &Value, options: &Value) -> Result<Executor, Value> {
         let mut call = self.request(json!({"do": "open", "store": store, "options": options}));
+        // The agent may still be starting.
+        call.receive(5 * TIMEOUT);
         match call.next() {
             event if event["event"] == "opened" => Ok(Executor {
                 agent: Arc::clone(self),

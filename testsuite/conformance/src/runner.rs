@@ -25,7 +25,9 @@ pub fn run(runs: &[(Library, Case)]) -> Vec<bool> {
     let run_one = |index: usize| {
         let (library, case) = runs[index];
         let mut agents = agents.lock().unwrap();
-        let agent = agents.entry(library).or_insert_with(|| Agent::start(library));
+        let agent = agents
+            .entry(library)
+            .or_insert_with(|| Agent::start_warm(library, server.address));
         let mut scene = Scene::new(case.name, library, agent.clone(), server.address);
         drop(agents);
         // The thread's name appears in the message of a panic.

@@ -52,7 +52,7 @@ impl Scene {
 
     /// Later executors run in a new process, which the case may pause, block or kill.
     pub(crate) fn use_own_agent(&mut self, library: Library) -> Arc<Agent> {
-        self.agent = Agent::start(library);
+        self.agent = Agent::start_warm(library, self.server);
         Arc::clone(&self.agent)
     }
 
