@@ -14,6 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/goleak"
+
 	h "idemd.example/idemd/internal/harness"
 )
 
@@ -275,5 +277,29 @@ func TestCloseLetsRunningWorkFinish(t *testing.T) {
 		synctest.Wait()
 		is(t, e.Close(), nil)
 		h.Equal(t, state(e, "k"), "completed")
+	})
+}
+
+func TestCloseEndsRenewalsAndRepeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		before, extending := goleak.IgnoreCurrent(), make(chan struct{})
+		e := newExecutor(t, &faultyStore{hook: func(action string) error {
+			switch action {
+			case "BEGIN":
+				return nil
+			case "EXTEND":
+				close(extending)
+				time.Sleep(time.Minute)
+			}
+			return errProvider
+		}}, WithRenewFor(time.Hour), WithSettleFor(time.Second))
+		is(t, try(e, "unsettled", returning(7)), ErrUnsettled)
+		is(t, try(e, "renewed", func(context.Context) (int, error) {
+			<-extending
+			h.Contains(t, e.Close(), "2 unfinished")
+			synctest.Wait()
+			is(t, goleak.Find(before), nil)
+			return 7, nil
+		}), ErrUnstorable)
 	})
 }

@@ -117,7 +117,7 @@ func (s *scope) startHold(c *claim) *hold {
 		done := make(chan struct{})
 		first := time.AfterFunc(time.Until(c.start.Add(c.hold/3)), func() {
 			defer close(done)
-			h.renew(ctx)
+			c.settler.runUnlessClosed(func() { h.renew(ctx) })
 		})
 		h.stopRenewal = func() {
 			cancel()

@@ -201,8 +201,8 @@ func (s *RedisStore) checkDeployment(reply any) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.deployment = cmp.Or(s.deployment, id); s.deployment != id {
-		return fmt.Errorf("the node belongs to the deployment %s, not to %s; check the address, or restart this client after a restore", id, s.deployment)
+	if s.pinned = cmp.Or(s.pinned, id); s.pinned != id {
+		return fmt.Errorf("the node belongs to the deployment %s, not to %s; check the address, or restart this client after a restore", id, s.pinned)
 	}
 	return nil
 }

@@ -19,11 +19,11 @@ func TestReadmeReachesAFirstCall(t *testing.T) {
 		return regexp.MustCompile("(?s)```" + language + "\n(" + start + ".*?)```").FindStringSubmatch(readme)[1]
 	}
 	h.Must(0, os.WriteFile(dir+"/main.go", []byte(block("go", "package main")), 0o600))
-	// With these checksums and the module cache, the test needs no network.
+	// With these checksums and the downloads of "check build", the test needs no network.
 	h.Must(0, os.WriteFile(dir+"/go.sum", []byte(h.Read("clients/go/go.sum")+"\n"), 0o600))
 	shell := exec.Command("sh", "-ec", block("sh", "go mod init"))
 	// Linking is much faster without debug information.
-	shell.Env = append(os.Environ(), "GOFLAGS=-ldflags=-s -buildvcs=false")
+	shell.Env = append(os.Environ(), "GOPROXY=off", "GOSUMDB=off", "GOFLAGS=-ldflags=-s -buildvcs=false")
 	var log strings.Builder
 	shell.Dir, shell.Stderr = dir, &log
 	output, err := shell.Output()

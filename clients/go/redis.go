@@ -17,6 +17,23 @@ import (
 //
 // It accepts no go-redis client of the application, because such a client resends commands.
 type RedisStore struct {
+	storeConfig
+
+	ctx        context.Context // It ends with Close.
+	stop       context.CancelFunc
+	goroutines sync.WaitGroup
+
+	mu         sync.Mutex
+	pinned     string           // the deployment id
+	pools      map[string]*pool // by address
+	routes     routes
+	health     map[string]health // by address
+	search     *search           // the running search for primaries, if any
+	searchedAt time.Time
+}
+
+// storeConfig is constant after open.
+type storeConfig struct {
 	seeds       []string
 	clusterName string
 	sharded     bool
@@ -25,26 +42,15 @@ type RedisStore struct {
 	database    int
 	tls         *tls.Config
 	timeout     time.Duration
-
-	ctx        context.Context // It ends with Close.
-	stop       context.CancelFunc
-	goroutines sync.WaitGroup
-
-	mu         sync.Mutex
-	deployment string
-	pools      map[string]*pool // by address
-	routes     routes
-	health     map[string]health // by address
-	search     *search           // the running search for primaries, if any
-	searchedAt time.Time
+	deployment  string
 }
 
 // StoreOption configures a [RedisStore].
-type StoreOption func(*RedisStore) *Error
+type StoreOption func(*storeConfig) error
 
 // WithLogin sets the user and the password, which then need no escaping. It overrides the login in the URLs.
 func WithLogin(username, password string) StoreOption {
-	return func(s *RedisStore) *Error {
+	return func(s *storeConfig) error {
 		s.username, s.password = username, newSecret(password)
 		return nil
 	}
@@ -52,7 +58,7 @@ func WithLogin(username, password string) StoreOption {
 
 // WithTLS sets the CAs and the client certificate. It needs rediss:// URLs. The default trusts the system's CAs.
 func WithTLS(config *tls.Config) StoreOption {
-	return func(s *RedisStore) *Error {
+	return func(s *storeConfig) error {
 		if config == nil || s.tls == nil {
 			return invalid("WithTLS needs a configuration and rediss:// URLs")
 		}
@@ -66,7 +72,7 @@ var deploymentPattern = regexp.MustCompile(`^[0-9a-f]{32}$`)
 // WithDeployment sets the id that each node must have: 32 lowercase hexadecimal digits, as "idemctl status" prints them.
 // Another deployment would run every operation again. By default, the store pins the first id that it sees.
 func WithDeployment(id string) StoreOption {
-	return func(s *RedisStore) *Error {
+	return func(s *storeConfig) error {
 		if !deploymentPattern.MatchString(id) {
 			return invalid("WithDeployment needs a deployment id of 32 lowercase hexadecimal digits")
 		}
@@ -78,9 +84,12 @@ func WithDeployment(id string) StoreOption {
 // WithTimeout limits each command, each connect and each search for a primary: whole milliseconds from 1 ms to 7 days.
 // The default is 6 s for a server, and 2.5 s for a cluster or shards.
 func WithTimeout(d time.Duration) StoreOption {
-	return func(s *RedisStore) *Error {
+	return func(s *storeConfig) error {
 		s.timeout = d
-		return checkRange("WithTimeout", d, time.Millisecond, week, "")
+		if err := checkRange("WithTimeout", d, time.Millisecond, week, ""); err != nil {
+			return err
+		}
+		return nil
 	}
 }
 
@@ -88,7 +97,7 @@ func WithTimeout(d time.Duration) StoreOption {
 //
 // The URL is redis://[user:password@]host[:port][/database], or rediss:// for TLS. The default port is 6379.
 func Open(url string, options ...StoreOption) (*RedisStore, error) {
-	return open(&RedisStore{timeout: 6 * time.Second}, []string{url}, options)
+	return open(storeConfig{timeout: 6 * time.Second}, []string{url}, options)
 }
 
 // By default, a cluster replaces a paused primary after 2 s.
@@ -100,25 +109,25 @@ func OpenCluster(name string, urls []string, options ...StoreOption) (*RedisStor
 	if name == "" {
 		return nil, invalid("the cluster's name is empty; pass the nodes' cluster-name")
 	}
-	return open(&RedisStore{clusterName: name, timeout: failoverTimeout}, urls, options)
+	return open(storeConfig{clusterName: name, timeout: failoverTimeout}, urls, options)
 }
 
 // OpenShards is like [Open], and sends each key to the primary of its shard.
 // List several nodes. The URLs may differ only in host and port.
 func OpenShards(urls []string, options ...StoreOption) (*RedisStore, error) {
-	return open(&RedisStore{sharded: true, timeout: failoverTimeout}, urls, options)
+	return open(storeConfig{sharded: true, timeout: failoverTimeout}, urls, options)
 }
 
-func open(s *RedisStore, urls []string, options []StoreOption) (*RedisStore, error) {
-	if err := s.parseURLs(urls); err != nil {
+func open(config storeConfig, urls []string, options []StoreOption) (*RedisStore, error) {
+	if err := config.parseURLs(urls); err != nil {
 		return nil, err
 	}
 	for _, option := range options {
-		if err := option(s); err != nil {
+		if err := option(&config); err != nil {
 			return nil, err
 		}
 	}
-	s.pools, s.health = map[string]*pool{}, map[string]health{}
+	s := &RedisStore{storeConfig: config, pinned: config.deployment, pools: map[string]*pool{}, health: map[string]health{}}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
 }
@@ -127,7 +136,7 @@ func open(s *RedisStore, urls []string, options []StoreOption) (*RedisStore, err
 var urlPattern = regexp.MustCompile(`^rediss?://[^/?#]+(/\d{0,4})?$`)
 
 // parseURLs drops the errors of net/url, because they quote the password.
-func (s *RedisStore) parseURLs(urls []string) *Error {
+func (s *storeConfig) parseURLs(urls []string) *Error {
 	if len(urls) == 0 {
 		return invalid("the list of URLs is empty")
 	}

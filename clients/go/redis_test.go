@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
 	h "idemd.example/idemd/internal/harness"
 )
 
@@ -36,6 +38,7 @@ func newSite(t *testing.T) (config string, options []StoreOption) {
 	return dir + "/idemd.toml", []StoreOption{patient, WithLogin("payments", "CHANGE-payments"), WithTLS(&tls.Config{RootCAs: roots})}
 }
 
+// https://github.com/mitos-run/mitos/pull/240: concurrent duplicates both miss the key, and both run.
 func TestDuplicatesRunOnceOnBoundedConnections(t *testing.T) {
 	t.Parallel()
 	server := h.Node(t).Ready()
@@ -65,15 +68,18 @@ func TestFirstCallAfterARestartSucceeds(t *testing.T) {
 	_, err := Open(server.URL(), options...)
 	h.Contains(t, err, "rediss://")
 	e := connected(t, h.Must(Open("rediss://"+address, options...)))
-	is(t, try(e, "k", returning(7)), nil)
 	for _, failures := range []int{0, 2 * connectionsMax} {
-		h.Equal(t, server.Ask("ACL", "LOG"), "[]")
-		server.Kill()
-		for range failures {
-			is(t, try(e, "k", mustNotRun), ErrStore)
-		}
-		server.Start().Ready()
-		is(t, try(e, "k", mustNotRun), nil)
+		// The server ends a TLS handshake after 5 s, so a stall can fail one round. A stale connection fails every round.
+		h.Until(t, func() bool {
+			h.Until(t, func() bool { return try(e, "k", returning(7)) == nil })
+			h.Equal(t, server.Ask("ACL", "LOG"), "[]")
+			server.Kill()
+			for range failures {
+				is(t, try(e, "k", mustNotRun), ErrStore)
+			}
+			server.Start().Ready()
+			return try(e, "k", mustNotRun) == nil
+		})
 	}
 }
 
@@ -85,22 +91,24 @@ func (f writerFunc) Write(data []byte) (int, error) { return f(data) }
 func TestCancelledBeginReturnsAndFreesItsKey(t *testing.T) {
 	t.Parallel()
 	server, proxy := h.Node(t).Ready(), h.Must(net.Listen("tcp", h.Address()))
-	defer proxy.Close()
+	var relays sync.WaitGroup
+	t.Cleanup(func() { proxy.Close(); relays.Wait() })
 	ctx, cancel := context.WithCancel(background)
 	defer cancel()
-	go func() {
+	relays.Go(func() {
 		for client, err := proxy.Accept(); err == nil; client, err = proxy.Accept() {
 			upstream := h.Must(net.Dial("tcp", server.Address))
-			go func() { io.Copy(upstream, client); upstream.Close(); client.Close() }()
-			go io.Copy(writerFunc(func(reply []byte) (int, error) {
+			relays.Go(func() { io.Copy(upstream, client); upstream.Close(); client.Close() })
+			lossy := writerFunc(func(reply []byte) (int, error) {
 				if bytes.Contains(reply, []byte("acquired")) {
 					cancel()
 					return len(reply), nil
 				}
 				return client.Write(reply)
-			}), upstream)
+			})
+			relays.Go(func() { io.Copy(lossy, upstream) })
 		}
-	}()
+	})
 	e := connected(t, h.Must(Open("redis://"+proxy.Addr().String(), WithTimeout(time.Hour))))
 	_, err := Run(ctx, e, "k", NoFingerprint, mustNotRun)
 	is(t, err, ErrStore, context.Canceled)
@@ -110,7 +118,7 @@ func TestCancelledBeginReturnsAndFreesItsKey(t *testing.T) {
 
 // https://github.com/redis/go-redis/issues/2147: callers queue without limit behind a discovery that hangs.
 func TestSilentNodesBlockNeitherCallersNorClose(t *testing.T) {
-	t.Parallel()
+	before := goleak.IgnoreCurrent()
 	silent := h.Must(net.Listen("tcp", h.Address()))
 	defer silent.Close()
 	store := h.Must(OpenShards([]string{"redis://" + silent.Addr().String()}, WithTimeout(time.Hour)))
@@ -127,6 +135,7 @@ func TestSilentNodesBlockNeitherCallersNorClose(t *testing.T) {
 	cancel()
 	callers.Wait()
 	is(t, errors.Join(e.Close(), store.Close()), nil)
+	is(t, h.Leaks(before), nil)
 }
 
 func TestClusterWithTLSAndIdentity(t *testing.T) {
@@ -137,18 +146,17 @@ func TestClusterWithTLSAndIdentity(t *testing.T) {
 	nodes := map[string]*h.Process{}
 	for _, address := range addresses {
 		urls = append(urls, "rediss://"+address)
-		nodes[address] = h.Node(t, "--config", config, "--tls-port", h.Port(address), "--cluster-nodes", strings.Join(addresses, ","))
+		nodes[address] = h.Node(t, "--config", config, "--tls-port", h.Port(address), "--cluster-nodes", strings.Join(addresses, ","),
+			"--member-timeout-ms", "50000", "--failover-timeout-ms", "60000")
 	}
 	store := h.Must(OpenCluster("idem", urls, options...))
 	e := connected(t, store, WithRetryFor(h.Patience))
 	is(t, try(e, "k", func(context.Context) (int, error) {
+		old := nodes[h.Must(store.primary(background, ""))]
 		h.Until(t, func() bool {
-			for _, node := range nodes {
-				if node.Ready().Ask("FAILOVER") == "OK" {
-					return true
-				}
-			}
-			return false
+			// The error reply of an abandoned switchover takes a whole failover timeout.
+			old.AskWithin(2*time.Second, "FAILOVER")
+			return strings.HasPrefix(old.Ask("ROLE"), "[slave")
 		})
 		return 7, nil
 	}), nil)
@@ -174,7 +182,9 @@ func TestClusterWithTLSAndIdentity(t *testing.T) {
 	foreign := h.Node(t, "--config", config, "--tls-port", h.Port(addresses[0])).Ready()
 	e = newExecutor(t, store, WithRetryFor(0))
 	h.Until(t, func() bool { return strings.Contains(try(e, "k", mustNotRun).Error(), "belongs to the deployment") })
-	h.Equal(t, strings.Contains(foreign.Ask("INFO", "commandstats"), "sentinel"), false)
+	stats := foreign.Ask("INFO", "commandstats")
+	h.Contains(t, stats, "cmdstat_deployment")
+	h.Equal(t, strings.Contains(stats, "cmdstat_sentinel") || strings.Contains(stats, "cmdstat_idem"), false)
 }
 
 func TestShardsWithTheDocumentedUser(t *testing.T) {

@@ -252,6 +252,19 @@ func (s *settler) idle(ctx context.Context) error {
 	}
 }
 
+// runUnlessClosed makes close wait for f.
+func (s *settler) runUnlessClosed(f func()) {
+	s.mu.Lock()
+	if s.ctx.Err() != nil {
+		s.mu.Unlock()
+		return
+	}
+	s.goroutines.Add(1)
+	s.mu.Unlock()
+	defer s.goroutines.Done()
+	f()
+}
+
 func (s *settler) close(limit time.Duration) error {
 	s.mu.Lock()
 	s.closing = true

@@ -6,15 +6,13 @@ import (
 	"log/slog"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	h "idemd.example/idemd/internal/harness"
 )
 
 // https://github.com/redis/go-redis/issues/1029: a goroutine outlives Close.
 func TestMain(m *testing.M) {
 	slog.SetDefault(slog.New(slog.DiscardHandler))
-	goleak.VerifyTestMain(m)
+	h.Main(m)
 }
 
 var (

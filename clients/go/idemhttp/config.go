@@ -47,6 +47,9 @@ type Config struct {
 	KeyHeader string
 	// KeyOptional passes a request without that header to the handler, unprotected.
 	KeyOptional bool
+	// ForwardKey keeps Idempotency-Key and X-Idempotency-Key in the request of the handler and of Resolve. By default, they are removed.
+	// [http.Transport] can resend a request with such a header, so pass it only to a service that deduplicates.
+	ForwardKey bool
 	// ReplayMarker names the header that marks a replay. The default is "Idempotent-Replayed", and "-" turns it off.
 	ReplayMarker string
 	// ReplayHeaders are stored in addition to Content-Type, Content-Language, ETag, Last-Modified and a redirect's Location.

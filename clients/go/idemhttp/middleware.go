@@ -13,7 +13,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/httputil"
 	"reflect"
 	"runtime"
 	"runtime/debug"
@@ -65,6 +64,7 @@ func (m *Middleware) Close() error { return m.executor.Close() }
 // Wrap covers a handler for POST, PUT, PATCH or DELETE. Other methods get 405.
 //
 // The handler runs on the request's goroutine. Its context keeps the request's values, but not its cancellation or deadline.
+// Its request has no Idempotency-Key, unless [Config.ForwardKey] is set.
 // It writes to a buffer, which is sent after it is stored. Flush sends nothing, Hijack fails, and 1xx responses are dropped.
 // A panic leaves the record pending and causes a 500; only [http.ErrAbortHandler] propagates.
 func (m *Middleware) Wrap(next http.Handler) http.Handler {
@@ -86,7 +86,7 @@ func (m *Middleware) Wrap(next http.Handler) http.Handler {
 			response.send(w, m.config.ReplayMarker)
 			return
 		}
-		if outcome = p.outcome; p.status >= 500 || x.cause != nil {
+		if outcome = p.outcome; p.status >= 500 || p == lengthRequired || x.cause != nil {
 			cmp.Or(m.config.Logger, slog.Default()).ErrorContext(ctx, "idemhttp: "+p.detail, "error", x.cause)
 		}
 		p.send(w, &m.config)
@@ -207,8 +207,8 @@ func (x *exchange) capture(ctx context.Context, handler http.Handler) (*response
 		r.Body = io.NopCloser(bytes.NewReader(x.body))
 	}
 	r.Header.Set("Accept-Encoding", "identity")
-	if _, ok := handler.(*httputil.ReverseProxy); ok && len(x.body) == 0 {
-		// With these headers, http.Transport resends a request without a body after a lost response.
+	if !x.config.ForwardKey {
+		// Any handler may be a proxy. With these headers, http.Transport resends a request after a lost response.
 		r.Header.Del("Idempotency-Key")
 		r.Header.Del("X-Idempotency-Key")
 	}

@@ -1,6 +1,7 @@
 package idemhttp
 
 import (
+	"bytes"
 	"compress/gzip"
 	"io"
 	"net/http"
@@ -117,7 +118,12 @@ func TestWrongSetUpsFailLoudly(t *testing.T) {
 		form := header("Content-Type", "application/x-www-form-urlencoded")
 		parsed.expectProblem(500, bodyConsumed, form)
 		parsed.expectProblem(500, bodyConsumed, form, chunked)
-		h.Equal(t, twice.runs.Load()+parsed.runs.Load(), 0)
+		read := start(t, &app{outer: layers{before(func(_ http.ResponseWriter, r *http.Request) { io.CopyN(io.Discard, r.Body, 2) })}})
+		read.expectProblem(500, bodyConsumed)
+		read.expectProblem(411, lengthRequired, chunked)
+		read.expectProblem(411, lengthRequired, body("{}\n"), chunked)
+		h.Equal(t, twice.runs.Load()+parsed.runs.Load()+read.runs.Load(), 0)
+		read.expect("201 first ", func(r *http.Request) { r.Body, r.ContentLength = nil, 0 })
 	})
 }
 
@@ -143,7 +149,7 @@ func TestRedirectOfAWrappedMuxDoesNotUseTheKey(t *testing.T) {
 	a.expect("201 replay ok", moved)
 }
 
-func TestReverseProxyDoesNotResend(t *testing.T) {
+func TestProxiesDoNotResend(t *testing.T) {
 	var runs atomic.Int32
 	backend := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		if runs.Add(1) == 2 {
@@ -151,9 +157,19 @@ func TestReverseProxyDoesNotResend(t *testing.T) {
 		}
 	}))
 	defer backend.Close()
-	a := new(app).build(t)
-	a.router = a.once.Wrap(httputil.NewSingleHostReverseProxy(h.Must(url.Parse(backend.URL))))
-	a.expect("200 first ", body(""), key("warm"))
-	a.expect("502 first ", body(""))
-	h.Equal(t, runs.Load(), 2)
+	proxy := httputil.NewSingleHostReverseProxy(h.Must(url.Parse(backend.URL)))
+	proxy.Transport = backend.Client().Transport
+	// The transport also resends a body that it can rewind.
+	buffering := func(w http.ResponseWriter, r *http.Request) {
+		out := h.Must(http.NewRequest(r.Method, backend.URL, bytes.NewReader(h.Must(io.ReadAll(r.Body)))))
+		out.Header = r.Header
+		proxy.ServeHTTP(w, out)
+	}
+	for text, handler := range map[string]http.HandlerFunc{"": proxy.ServeHTTP, "ok": buffering} {
+		runs.Store(0)
+		a := (&app{handler: handler}).build(t)
+		a.expect("200 first ", key("warm"))
+		a.expect("502 first ", body(text), header("X-Idempotency-Key", "k"))
+		h.Equal(t, runs.Load(), 2)
+	}
 }

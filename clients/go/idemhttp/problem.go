@@ -80,9 +80,10 @@ var (
 
 // Only this package has these texts.
 var (
-	bodyConsumed = refused(500, "The service is misconfigured: earlier middleware has read the request body.")
-	encoded      = failed("The handler ran, but its Content-Encoding is invalid or has no decoder.")
-	stepFailed   = failed("The handler ran, but one of its steps did not finish.")
+	bodyConsumed   = refused(500, "The service is misconfigured: earlier middleware has read the request body.")
+	lengthRequired = refused(411, "The request body is empty, or earlier middleware has read it. Send a Content-Length.")
+	encoded        = failed("The handler ran, but its Content-Encoding is invalid or has no decoder.")
+	stepFailed     = failed("The handler ran, but one of its steps did not finish.")
 )
 
 func problemFor(err *idemd.Error) *problem {

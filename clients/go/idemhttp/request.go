@@ -1,6 +1,7 @@
 package idemhttp
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -186,6 +187,9 @@ func readBody(r *http.Request, limit int64) (body []byte, _ *problem) {
 	case len(body) == 0 && (r.ContentLength > 0 || len(r.PostForm) > 0 || r.MultipartForm != nil):
 		// The fingerprint would not cover the body, so another request could get this response.
 		return nil, bodyConsumed
+	case r.ContentLength < 0 && len(bytes.TrimSpace(body)) == 0:
+		// net/http does not show whether this body was empty or consumed. A JSON decoder can leave the final newline.
+		return nil, lengthRequired
 	case r.ContentLength > 0 && r.ContentLength != int64(len(body)):
 		return nil, wrongLength
 	}

@@ -46,6 +46,10 @@ func TestBrokenBodiesAreRefused(t *testing.T) {
 	a.expectProblem(400, requestBroken, func(r *http.Request) { r.Body = io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF)) })
 	a.expectProblem(400, wrongLength, func(r *http.Request) { r.ContentLength = 3 })
 	a.expectProblem(413, requestTooLarge, func(r *http.Request) { r.Body = http.MaxBytesReader(nil, r.Body, 1) })
+	// https://github.com/hmchangw/newchat/pull/109: the middleware reads the body without a limit.
+	large := strings.NewReader(strings.Repeat("x", 1<<20))
+	a.expectProblem(413, requestTooLarge, chunked, func(r *http.Request) { r.Body = io.NopCloser(large) })
+	h.Equal(t, 1<<20-large.Len(), 64<<10+1)
 }
 
 func TestKeysAndFingerprints(t *testing.T) {
@@ -55,6 +59,7 @@ func TestKeysAndFingerprints(t *testing.T) {
 		for _, same := range []change{chunked, key(`"k"`), header("Accept", "a/b")} {
 			a.expect("201 replay ok", same)
 		}
+		// https://github.com/mikkelchokolate/Veil/issues/65: the fingerprint omits the Content-Type.
 		for _, other := range []change{body("no"), method("PUT"), target("/b/pay/1"), target("/a/pay/%31"), target("?dry=1"),
 			header("Content-Type", "a/b"), header("X-Http-Method-Override", "DELETE")} {
 			a.expectProblem(409, conflict, other)
@@ -102,6 +107,7 @@ func TestWrongOptionsAreNamed(t *testing.T) {
 	}
 }
 
+// https://github.com/LerianStudio/midaz/issues/1023: a duplicate gets the same error during and after the first request.
 func TestDisconnectCancelsNothing(t *testing.T) {
 	everywhere(t, func(t *testing.T) {
 		ctx, disconnect := context.WithCancel(t.Context())
@@ -171,7 +177,7 @@ func TestResolver(t *testing.T) {
 }
 
 func TestFailedStepStoresNoResponse(t *testing.T) {
-	a := (&app{handler: func(w http.ResponseWriter, r *http.Request) {
+	a := (&app{config: Config{ForwardKey: true}, handler: func(w http.ResponseWriter, r *http.Request) {
 		value, _ := idemd.Step(r.Context(), r.Header.Get("Idempotency-Key"), func(context.Context) (string, error) { return "ok", nil })
 		io.WriteString(w, value)
 	}}).build(t)

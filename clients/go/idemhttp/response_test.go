@@ -41,6 +41,8 @@ func TestResponsesEqualThoseOfNetHTTP(t *testing.T) {
 			w.Write(buffer)
 			clear(buffer)
 		},
+		// https://github.com/gofiber/fiber/pull/4693: the replay splits a header's value at its commas.
+		"commas": respond(200, "ok", "Etag", `"a,b"`, "Content-Language", "en, de"),
 		// https://github.com/go-chi/chi/pull/961: a wrapper takes a 1xx status for the final one.
 		"informational": func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusProcessing)
@@ -76,6 +78,7 @@ func TestResponsesEqualThoseOfNetHTTP(t *testing.T) {
 	})
 }
 
+// https://github.com/Warp-net/warpnet/pull/154: the middleware stores its own error as the handler's response.
 func TestUnstorableResponsesStayPending(t *testing.T) {
 	large := strings.Repeat("x", 64<<10+1)
 	cases := []struct {
@@ -136,11 +139,23 @@ func TestReplayHasOnlyStoredAndOuterHeaders(t *testing.T) {
 	})
 }
 
-func TestReleasedStatusRunsAgain(t *testing.T) {
+// A handler may redirect after its work, so only ReleaseStatuses lets the followed request run.
+func TestRedirectOfAHandler(t *testing.T) {
 	everywhere(t, func(t *testing.T) {
-		a := start(t, &app{config: Config{ReleaseStatuses: []int{307}}, handler: respond(307, "moved")})
-		a.expect("307 first moved")
-		a.expect("307 first moved", target("2"))
+		for _, status := range []int{307, 308} {
+			handler := func(w http.ResponseWriter, r *http.Request) {
+				if r.PathValue("id") == "1" {
+					http.Redirect(w, r, "/a/pay/2", status)
+				}
+			}
+			follow := func(a *app) change { return target(a.expect(fmt.Sprint(status, " first ")).Header.Get("Location")) }
+			a := start(t, &app{handler: handler})
+			a.expectProblem(409, conflict, follow(a))
+			a = start(t, &app{handler: handler, config: Config{ReleaseStatuses: []int{status}}})
+			moved := follow(a)
+			a.expect("200 first ", moved)
+			a.expect("200 replay ", moved)
+		}
 	})
 }
 

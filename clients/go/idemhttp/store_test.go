@@ -6,9 +6,11 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"regexp"
 	"strings"
 	"testing"
+	"time"
+
+	"go.uber.org/goleak"
 
 	"idemd.example/idemd"
 	h "idemd.example/idemd/internal/harness"
@@ -31,6 +33,7 @@ func TestGatewaySharesKeys(t *testing.T) {
 		server, address := h.Node(t).Ready(), h.Address()
 		a := &app{store: connect(t, server), handler: handler}
 		args := []string{"--listen", address, "--upstream", backend.URL, "--store", server.URL(), "--retry-for-ms", "100000",
+			"--connect-timeout-ms", "100000", "--response-timeout-ms", "200000",
 			"--namespace", "shop", "--scope", "fixed=acme", "--principal", "header=User", "--trusted-proxies", "127.0.0.0/8"}
 		if isEncrypted {
 			args, a.config.KeyRing = append(args, "--encryption-key-file", keyFile), h.Must(idemd.ReadKeyFile(keyFile))
@@ -43,7 +46,8 @@ func TestGatewaySharesKeys(t *testing.T) {
 			a.expect("303 first paid", append(request, order[0])...)
 			h.Equal(t, a.expect("303 replay paid", append(request, order[1])...).Header.Get("Location"), "/receipt")
 		}
-		for _, wrong := range []change{key("a"), key("a b"), header("User")} {
+		// The problem documents are equal too.
+		for _, wrong := range []change{key("a"), key("a b"), key(`""`), key("k", "k"), header("User"), header("Content-Type", "a/b", "a/b")} {
 			a.expect(a.send(wrong, gateway).text, wrong)
 		}
 		h.Equal(t, strings.Contains(server.Ask("GET", StorageKey("shop", ada, "acme", `b\`)), "paid"), !isEncrypted)
@@ -54,7 +58,7 @@ func TestGatewaySharesKeys(t *testing.T) {
 func TestNoResponseIsSentBeforeItIsStored(t *testing.T) {
 	t.Parallel()
 	server, killed := h.Node(t).Ready(), make(chan struct{})
-	a := (&app{store: connect(t, server), inner: layers{before(func(_ http.ResponseWriter, r *http.Request) {
+	a := (&app{store: connect(t, server), config: Config{ForwardKey: true}, inner: layers{before(func(_ http.ResponseWriter, r *http.Request) {
 		switch name := r.Header.Get("Idempotency-Key"); name {
 		case "deleted":
 			server.Ask("DEL", StorageKey("shop", ada, "acme", name))
@@ -68,6 +72,7 @@ func TestNoResponseIsSentBeforeItIsStored(t *testing.T) {
 	a.expectProblem(500, completionRefused, key("deleted"))
 	a.expectProblem(503, completionUnknown, key("rejected"))
 
+	// https://github.com/chakchat/chakchat-backend/pull/4: the middleware tries only once to store the response.
 	first := make(chan reply, 1)
 	go func() { first <- a.send(key("killed")) }()
 	<-killed
@@ -171,10 +176,14 @@ func TestUnreadableResponseDoesNotRunAgain(t *testing.T) {
 	}
 }
 
-func TestProblemsHaveTheTextsOfTheRustLayer(t *testing.T) {
-	rust := regexp.MustCompile(`\{\w*\}`).ReplaceAllString(h.Read("clients/rust-http/src/problem.rs"), "Idempotency-Key")
-	shared, _, _ := strings.Cut(h.Read("clients/go/idemhttp/problem.go"), "// Only this package")
-	for _, text := range regexp.MustCompile(`"[A-Z][^"]+"`).FindAllString(shared, -1) {
-		h.Contains(t, rust, text)
-	}
+func TestNoGoroutineOutlivesClose(t *testing.T) {
+	server, before := h.Node(t).Ready(), goleak.IgnoreCurrent()
+	store := h.Must(idemd.Open(server.URL(), idemd.WithTimeout(h.Patience)))
+	a := (&app{store: store, handler: func(http.ResponseWriter, *http.Request) { server.Kill() }}).build(t)
+	// A short ResponseTimeout would also limit the handler.
+	a.once.executor = h.Must(idemd.New(store, keyPrefix, idemd.WithHold(time.Hour), idemd.WithSettleFor(time.Millisecond)))
+	a.expectProblem(503, completionUnknown)
+	h.Contains(t, a.once.Close(), "1 unfinished")
+	h.Equal(t, store.Close(), nil)
+	h.Equal(t, h.Leaks(before), nil)
 }

@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/go-chi/chi/v5"
-	"go.uber.org/goleak"
 
 	"idemd.example/idemd"
 	h "idemd.example/idemd/internal/harness"
@@ -21,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) {
 	slog.SetDefault(slog.New(slog.DiscardHandler))
-	goleak.VerifyTestMain(m)
+	h.Main(m)
 }
 
 type layers = []func(http.Handler) http.Handler

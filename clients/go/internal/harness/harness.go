@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"go.uber.org/goleak"
 )
 
 // Patience limits each wait. It is long, because the machine can stall.
@@ -63,6 +64,22 @@ func Until(t *testing.T, condition func() bool) {
 		if time.Now().After(end) {
 			t.Fatal("the wait has timed out")
 		}
+	}
+}
+
+// Leaks polls until no unexpected goroutine runs. goleak alone waits for only half a second.
+func Leaks(options ...goleak.Option) error {
+	for end := time.Now().Add(Patience); ; {
+		if err := goleak.Find(options...); err == nil || time.Now().After(end) {
+			return err
+		}
+	}
+}
+
+// Main runs the tests, and panics if they leave a goroutine.
+func Main(m *testing.M) {
+	if m.Run() == 0 {
+		Must(0, Leaks())
 	}
 }
 
@@ -162,8 +179,11 @@ func (p *Process) Kill() {
 func (p *Process) URL() string { return "redis://" + p.Address }
 
 // Ask sends one command, as the user "tester" if the server has a configuration file. It formats the reply or the error.
-func (p *Process) Ask(args ...any) string {
-	options := &redis.Options{Addr: p.Address, Protocol: 2, ReadTimeout: Patience}
+func (p *Process) Ask(args ...any) string { return p.AskWithin(Patience, args...) }
+
+// AskWithin is like Ask, with a limit for each reply.
+func (p *Process) AskWithin(limit time.Duration, args ...any) string {
+	options := &redis.Options{Addr: p.Address, Protocol: 2, MaxRetries: -1, DialTimeout: Patience, ReadTimeout: limit}
 	if strings.Contains(fmt.Sprint(p.args), "--config") {
 		options.Username, options.Password = "tester", "tester"
 	}
