@@ -211,24 +211,35 @@ func checkValue(v reflect.Value) error {
 // Digest returns a fingerprint that is equal in all idemd libraries.
 // It is the hexadecimal SHA-256 of a string, or else of compact JSON with sorted keys.
 //
-// Pass a list of strings and integers, such as []any{card, cents}. A new field would change the digest of a struct.
-// Languages print fractions differently. A value that the default [Codec] rejects is [ErrInvalid].
+// Pass a list of strings and integers, such as []any{card, cents}. Languages print fractions differently.
+// A struct or a type with its own marshaler is [ErrInvalid], because its JSON can hide data. Pass id.String() for a UUID.
 func Digest(value any) (string, error) {
 	if v := reflect.ValueOf(value); v.Kind() == reflect.String && v.Type() != reflect.TypeFor[json.Number]() {
 		return sha256Hex(v.String()), nil
 	}
-	// The round trip turns structs into maps, whose keys the encoder sorts.
 	data, err := marshal(jsonCodec{}, value)
 	if err == nil {
-		value, err = unmarshal[any](jsonCodec{}, data)
-	}
-	if err == nil {
-		data, err = marshal(jsonCodec{}, value)
+		err = checkPlain(reflect.ValueOf(value))
 	}
 	if err != nil {
 		return "", invalid("Digest: %w", err)
 	}
 	return sha256Hex(needlessEscapes.Replace(string(data))), nil
+}
+
+func checkPlain(v reflect.Value) (err error) {
+	switch kind := v.Kind(); {
+	case kind == reflect.Invalid:
+	case kind == reflect.Pointer || kind == reflect.Interface:
+		return checkPlain(v.Elem())
+	case kind == reflect.Struct || shapeOf(v.Type()).pointerMarshals:
+		return fmt.Errorf("the JSON of %v can hide data; pass strings, numbers, slices and maps", v.Type())
+	case kind == reflect.Map || (kind == reflect.Slice || kind == reflect.Array) && v.Type().Elem() != reflect.TypeFor[byte]():
+		for key, element := range v.Seq2() {
+			err = cmp.Or(err, checkPlain(key), checkPlain(element))
+		}
+	}
+	return err
 }
 
 // The first pair skips an escaped backslash.

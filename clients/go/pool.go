@@ -99,6 +99,10 @@ func (p *pool) describe(cause error, sent bool) error {
 	// The limit of clients is transient, but has no code of its own.
 	if reply, ok := errors.AsType[redis.Error](cause); ok && !redis.IsMaxClientsError(cause) {
 		err.code, _, _ = strings.Cut(reply.Error(), " ")
+		// This reply quotes the arguments, which can be a password.
+		if redis.HasErrorPrefix(cause, "unknown command") {
+			err.cause = errors.New("ERR unknown command; check that the server is a current idemd")
+		}
 	}
 	return err
 }

@@ -66,8 +66,20 @@ func TestFirstValueEqualsTheReplay(t *testing.T) {
 }
 
 func TestDigestSortsFieldsAndKeepsText(t *testing.T) {
-	value := struct{ B, A any }{uint64(math.MaxUint64), `<&>\u2028`}
+	value := map[string]any{"B": uint64(math.MaxUint64), "A": `<&>\u2028`}
 	h.Equal(t, h.Must(Digest(value)), sha256Hex(`{"A":"<&>\\u2028","B":18446744073709551615}`))
+}
+
+type masked string
+
+func (masked) MarshalText() ([]byte, error) { return []byte("***"), nil }
+
+// Two cards would get one fingerprint.
+func TestDigestRejectsTypesThatCanHideData(t *testing.T) {
+	for _, value := range []any{[]any{masked("4242")}, map[masked]int{"4242": 1}, &order{1}} {
+		_, err := Digest(value)
+		is(t, err, ErrInvalid)
+	}
 }
 
 func TestFormattedOutputHasNoSecret(t *testing.T) {

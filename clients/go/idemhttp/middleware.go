@@ -16,7 +16,6 @@ import (
 	"reflect"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"sync/atomic"
 
 	"idemd.example/idemd"
@@ -152,7 +151,7 @@ func (x *exchange) serve(ctx context.Context) (_ *response, p *problem) {
 	case idemd.Conflict[idemd.Raw]:
 		return nil, conflict
 	}
-	if errors.Is(err, idemd.ErrNoEffect) {
+	if errors.Is(err, idemd.ErrNoEffect) || errors.Is(err, errUnknownEffect) {
 		x.first.outcome = "not_stored"
 		return x.first, nil
 	}
@@ -169,11 +168,12 @@ func describePanic(value any) error {
 }
 
 func (x *exchange) handle(ctx context.Context) (_ idemd.Raw, err error) {
-	if x.first, err = x.capture(ctx, x.next); err != nil {
+	var effects atomic.Uint32
+	if x.first, err = x.capture(context.WithValue(ctx, effectKey{}, &effects), x.next); err != nil {
 		return nil, err
 	}
-	if slices.Contains(x.config.ReleaseStatuses, x.first.status) {
-		return nil, idemd.NoEffect(errors.New("the status releases the key"))
+	if err = x.checkEffect(Effect(effects.Load())); err != nil {
+		return nil, err
 	}
 	return x.first.envelope(x.config.ReplayHeaders)
 }

@@ -141,12 +141,15 @@ func TestUploadsAreRemoved(t *testing.T) {
 }
 
 func TestRedirectOfAWrappedMuxDoesNotUseTheKey(t *testing.T) {
-	a, mux := new(app).build(t), http.NewServeMux()
+	mux := http.NewServeMux()
 	mux.Handle("/pay/", respond(201, "ok"))
-	a.router = a.once.Wrap(mux)
-	moved := target(a.send(target("/pay")).Header.Get("Location"))
-	a.expect("201 first ok", moved)
-	a.expect("201 replay ok", moved)
+	for _, handler := range []http.Handler{mux, middleware.RequestID(mux)} {
+		a := new(app).build(t)
+		a.router = a.once.Wrap(handler)
+		moved := target(a.send(target("/pay")).Header.Get("Location"))
+		a.expect("201 first ok", moved)
+		a.expect("201 replay ok", moved)
+	}
 }
 
 func TestProxiesDoNotResend(t *testing.T) {

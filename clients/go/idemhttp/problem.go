@@ -83,6 +83,7 @@ var (
 	bodyConsumed   = refused(500, "The service is misconfigured: earlier middleware has read the request body.")
 	lengthRequired = refused(411, "The request body is empty, or earlier middleware has read it. Send a Content-Length.")
 	encoded        = failed("The handler ran, but its Content-Encoding is invalid or has no decoder.")
+	lateError      = failed("The handler began a response, and then reported an error.")
 	stepFailed     = failed("The handler ran, but one of its steps did not finish.")
 )
 

@@ -51,6 +51,10 @@ func (w *recorder) WriteHeader(status int) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	// net/http ignores a second status. But a failed commit or a recovered panic must not be stored as a success.
+	if first := w.response.status; first != 0 && first < 400 && status >= 400 {
+		w.problem = cmp.Or(w.problem, lateError)
+	}
 	if status >= 200 || status == http.StatusSwitchingProtocols {
 		w.commit(status)
 	}

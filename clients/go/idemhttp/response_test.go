@@ -51,7 +51,7 @@ func TestResponsesEqualThoseOfNetHTTP(t *testing.T) {
 		// https://github.com/foomo/keel/issues/286: a wrapper lacks Flush, and accepts a status after the first Write.
 		"late-status": func(w http.ResponseWriter, r *http.Request) {
 			io.WriteString(w, "a")
-			respond(500, "b", "Etag", `"late"`)(w, r)
+			respond(202, "b", "Etag", `"late"`)(w, r)
 		},
 		"flushed": func(w http.ResponseWriter, _ *http.Request) {
 			io.WriteString(w, "a")
@@ -95,6 +95,8 @@ func TestUnstorableResponsesStayPending(t *testing.T) {
 		{responseBroken, respond(200, "ok", "Content-Length", "3")},
 		{headersTooLarge, respond(200, "", "Etag", large[:8193])},
 		{tooManyHeaders, respond(200, "", slices.Repeat([]string{"Etag", "a"}, 256)...)},
+		// Inner middleware fails to commit, or recovers from a panic.
+		{lateError, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(201); http.Error(w, "commit", 500) }},
 		{partial, respond(206, "ok")},
 		{trailers, respond(200, "ok", "Trailer", "Sum")},
 		{trailers, func(w http.ResponseWriter, _ *http.Request) {
@@ -170,4 +172,20 @@ func TestDecodersApplyInReverseOrder(t *testing.T) {
 	}).build(t)
 	h.Equal(t, a.expect("200 first ok").Header.Get("Content-Encoding"), "")
 	a.expect("200 replay ok")
+}
+
+func TestHandlerReportsItsEffect(t *testing.T) {
+	everywhere(t, func(t *testing.T) {
+		failing := func(effect Effect, config Config) *app {
+			a := start(t, &app{config: config, handler: func(w http.ResponseWriter, r *http.Request) {
+				SetEffect(r.Context(), effect)
+				SetEffect(r.Context(), EffectNone)
+				respond(502, "bank")(w, r)
+			}})
+			a.expect("502 first bank")
+			return a
+		}
+		failing(EffectNone, Config{}).expect("502 first bank")
+		failing(EffectUnknown, Config{ReleaseStatuses: []int{502}}).expectProblem(409, pending)
+	})
 }
