@@ -179,6 +179,9 @@
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
         <configuration>
+          <systemPropertyVariables>
+            <junit.jupiter.execution.timeout.default>3m</junit.jupiter.execution.timeout.default>
+          </systemPropertyVariables>
           <!-- Many tests fail a start on purpose. Their logs are in target/surefire-reports. -->
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
         </configuration>

@@ -5,21 +5,30 @@ import io.idemd.IdemException;
 import io.idemd.Outcome;
 import jakarta.servlet.ServletResponse;
 import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.Part;
+import java.io.InputStream;
 import java.io.OutputStream;
+import java.io.Reader;
 import java.io.Writer;
 import java.lang.reflect.Method;
 import java.security.Principal;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
+import java.util.Locale;
 import java.util.Objects;
+import java.util.TreeMap;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.beans.BeanUtils;
 import org.springframework.beans.BeanWrapper;
 import org.springframework.beans.PropertyAccessorFactory;
+import org.springframework.core.MethodParameter;
+import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.core.annotation.AnnotatedMethod;
 import org.springframework.http.HttpEntity;
 import org.springframework.http.HttpHeaders;
 import org.springframework.http.ResponseEntity;
@@ -27,11 +36,16 @@ import org.springframework.ui.Model;
 import org.springframework.util.Assert;
 import org.springframework.util.ReflectionUtils;
 import org.springframework.util.StringUtils;
+import org.springframework.web.bind.annotation.ModelAttribute;
+import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.bind.annotation.RequestMapping;
+import org.springframework.web.bind.annotation.RequestPart;
 import org.springframework.web.bind.annotation.ResponseBody;
 import org.springframework.web.context.request.NativeWebRequest;
 import org.springframework.web.context.request.RequestContextHolder;
 import org.springframework.web.context.request.ServletRequestAttributes;
+import org.springframework.web.multipart.MultipartFile;
+import org.springframework.web.multipart.MultipartRequest;
 import org.springframework.web.service.annotation.HttpExchange;
 import org.springframework.web.servlet.ModelAndView;
 import org.springframework.web.servlet.View;
@@ -82,6 +96,31 @@ final class Controllers {
                                 + ". Remove that field."));
     }
 
+    static void checkBodies(Method method, List<KeyExpression> fingerprint) {
+        for (MethodParameter parameter : new AnnotatedMethod(method).getMethodParameters()) {
+            int index = parameter.getParameterIndex();
+            boolean isBody = isBody(ResolvableType.forMethodParameter(parameter))
+                    || Stream.of(RequestBody.class, RequestPart.class, ModelAttribute.class)
+                            .anyMatch(parameter::hasParameterAnnotation);
+            Assert.isTrue(
+                    !isBody || fingerprint.stream().anyMatch(part -> part.reads(index)),
+                    "The fingerprint omits the body #p" + index
+                            + ", so another request would get this result. List the body's values.");
+        }
+    }
+
+    private static boolean isBody(ResolvableType type) {
+        return Stream.concat(Stream.of(type, type.getComponentType()), Stream.of(type.getGenerics()))
+                .anyMatch(each -> isAny(
+                        each.toClass(),
+                        HttpEntity.class,
+                        MultipartFile.class,
+                        MultipartRequest.class,
+                        Part.class,
+                        InputStream.class,
+                        Reader.class));
+    }
+
     private static boolean isAny(Class<?> type, Class<?>... supertypes) {
         return Arrays.stream(supertypes).anyMatch(supertype -> supertype.isAssignableFrom(type));
     }
@@ -97,9 +136,12 @@ final class Controllers {
         Collections.addAll(
                 fingerprint,
                 user.getClass().getSimpleName(),
+                request.getServerName().toLowerCase(Locale.ROOT),
                 request.getMethod(),
                 request.getRequestURI(),
                 request.getQueryString());
+        new TreeMap<>(request.getParameterMap())
+                .forEach((name, values) -> fingerprint.add(List.of(name, Arrays.asList(values))));
 
         var nested = new AtomicReference<IdemException>();
         Outcome<Object> outcome;
@@ -171,6 +213,7 @@ final class Controllers {
             case ABANDONED -> new Problem.Failure(Problem.ABANDONED, error);
             case UNSETTLED -> new Problem.Failure(Problem.COMPLETION_UNKNOWN, error);
             case UNDECODABLE, KEY_DESTROYED -> new Problem.Failure(Problem.MALFORMED_ENVELOPE, error);
+            case UNSTORABLE -> new Problem.Failure(Problem.UNSTORABLE, error);
             case HOLD_LOST -> new Problem.Failure(Problem.HOLD_ENDED, error);
             default -> error;
         };

@@ -91,6 +91,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
             Assert.isTrue(
                     HAS_MVC, "The starter covers only the controllers of Spring MVC. Move the method to a service.");
             Controllers.check(method, type);
+            Controllers.checkBodies(method, fingerprint);
         }
     }
 
@@ -119,6 +120,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         checkResolver();
         checkTimes();
         Codec<Object> json = JsonCodecs.of(body().getType(), method.getDeclaringClass(), type, beans);
+        ResultTypes.check(body(), json);
         prepared = new Prepared(executor, isResponse() ? new ResponseCodec(json) : json);
     }
 

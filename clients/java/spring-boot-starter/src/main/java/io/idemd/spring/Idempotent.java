@@ -43,14 +43,14 @@ public @interface Idempotent {
      * beans. It can join values with separators, as in {@code #tenant + ':' + #id}. A null or empty
      * value fails the call.
      *
-     * @return a SpEL expression that yields a string or a number
+     * @return a SpEL expression that yields a string, a number, a UUID or an enum
      */
     String key();
 
     /**
-     * Lists the values that a repeated call must repeat. A call with other values is a conflict.
+     * Lists the request's contents. A call with the same key but different contents fails with {@code CONFLICT}.
      *
-     * @return SpEL expressions that each yield a string, a number or null
+     * @return SpEL expressions that each yield a string, a number, a UUID, an enum or null
      */
     String[] fingerprint() default {};
 

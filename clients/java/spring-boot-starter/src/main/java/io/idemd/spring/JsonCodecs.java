@@ -2,12 +2,14 @@ package io.idemd.spring;
 
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.idemd.Codec;
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
 import java.lang.reflect.Type;
 import java.util.Objects;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.util.Assert;
 import org.springframework.util.ClassUtils;
-import org.springframework.util.function.ThrowingFunction;
+import tools.jackson.core.JsonGenerator;
 import tools.jackson.databind.cfg.DateTimeFeature;
 import tools.jackson.databind.json.JsonMapper;
 
@@ -32,20 +34,10 @@ final class JsonCodecs {
         return ClassUtils.isPresent(name, JsonCodecs.class.getClassLoader());
     }
 
-    private record JsonCodec(ThrowingFunction<Object, byte[]> writer, ThrowingFunction<byte[], Object> reader)
-            implements Codec<Object> {
-        @Override
-        public byte[] encode(Object value) throws Exception {
-            return writer.applyWithException(value);
-        }
-
-        @Override
-        public Object decode(byte[] bytes) throws Exception {
-            return reader.applyWithException(bytes);
-        }
-    }
-
     private static final class Jackson2 {
+        static final ObjectMapper PLAIN = new ObjectMapper()
+                .enable(com.fasterxml.jackson.databind.DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS);
+
         static ObjectMapper bean(BeanFactory beans) {
             return beans.getBeanProvider(ObjectMapper.class).getIfUnique();
         }
@@ -59,13 +51,35 @@ final class JsonCodecs {
             var reader = mapper.readerFor(javaType)
                     .without(com.fasterxml.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
                     .without(com.fasterxml.jackson.databind.DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE);
-            var writer = mapper.writerFor(javaType)
+            var writer = mapper.writer()
                     .without(com.fasterxml.jackson.databind.SerializationFeature.WRITE_DATES_AS_TIMESTAMPS);
-            return new JsonCodec(writer::writeValueAsBytes, reader::readValue);
+            return new JsonCodec(
+                    javaType.toCanonical(),
+                    writer.forType(javaType)::writeValueAsBytes,
+                    reader::readValue,
+                    (value, sources) -> {
+                        var json = new ByteArrayOutputStream();
+                        try (var generator =
+                                new com.fasterxml.jackson.core.util.JsonGeneratorDelegate(
+                                        writer.createGenerator(json), false) {
+                                    @Override
+                                    public void writeStartObject(Object source) throws IOException {
+                                        sources.accept(source);
+                                        super.writeStartObject(source);
+                                    }
+                                }) {
+                            writer.writeValue(generator, value);
+                        }
+                        return PLAIN.readValue(json.toByteArray(), Object.class);
+                    });
         }
     }
 
     private static final class Jackson3 {
+        static final JsonMapper PLAIN = JsonMapper.builder()
+                .enable(tools.jackson.databind.DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
+                .build();
+
         static JsonMapper bean(BeanFactory beans) {
             return beans.getBeanProvider(JsonMapper.class).getIfUnique();
         }
@@ -79,7 +93,25 @@ final class JsonCodecs {
             var reader = mapper.readerFor(javaType)
                     .without(tools.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
                     .without(DateTimeFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE);
-            return new JsonCodec(mapper.writerFor(javaType)::writeValueAsBytes, reader::readValue);
+            var writer = mapper.writer();
+            return new JsonCodec(
+                    javaType.toCanonical(),
+                    writer.forType(javaType)::writeValueAsBytes,
+                    reader::readValue,
+                    (value, sources) -> {
+                        var json = new ByteArrayOutputStream();
+                        try (var generator =
+                                new tools.jackson.core.util.JsonGeneratorDelegate(writer.createGenerator(json), false) {
+                                    @Override
+                                    public JsonGenerator writeStartObject(Object source) {
+                                        sources.accept(source);
+                                        return super.writeStartObject(source);
+                                    }
+                                }) {
+                            writer.writeValue(generator, value);
+                        }
+                        return PLAIN.readValue(json.toByteArray(), Object.class);
+                    });
         }
     }
 }

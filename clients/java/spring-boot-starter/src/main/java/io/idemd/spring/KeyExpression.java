@@ -1,22 +1,29 @@
 package io.idemd.spring;
 
+import io.idemd.IdemException;
 import java.lang.reflect.Method;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.util.ArrayList;
+import java.util.Date;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.UUID;
+import java.util.stream.IntStream;
+import org.springframework.beans.BeanUtils;
 import org.springframework.beans.factory.BeanFactory;
-import org.springframework.beans.factory.config.BeanReference;
 import org.springframework.context.expression.BeanFactoryResolver;
 import org.springframework.core.DefaultParameterNameDiscoverer;
+import org.springframework.core.convert.TypeDescriptor;
 import org.springframework.expression.BeanResolver;
 import org.springframework.expression.spel.ExpressionState;
 import org.springframework.expression.spel.SpelEvaluationException;
 import org.springframework.expression.spel.SpelMessage;
 import org.springframework.expression.spel.SpelNode;
+import org.springframework.expression.spel.ast.BeanReference;
 import org.springframework.expression.spel.ast.OpPlus;
 import org.springframework.expression.spel.ast.StringLiteral;
 import org.springframework.expression.spel.ast.VariableReference;
@@ -36,10 +43,13 @@ final class KeyExpression {
             SpelMessage.PROPERTY_OR_FIELD_NOT_READABLE_ON_NULL,
             SpelMessage.METHOD_CALL_ON_NULL_OBJECT_NOT_ALLOWED,
             SpelMessage.CANNOT_INDEX_INTO_NULL_VALUE);
+    private static final Set<SpelMessage> IN_BEAN =
+            Set.of(SpelMessage.EXCEPTION_DURING_BEAN_RESOLUTION, SpelMessage.EXCEPTION_DURING_PROPERTY_READ);
 
     private final String text;
     private final BeanResolver beans;
     private final Map<String, Integer> variables = new HashMap<>();
+    private final Set<Integer> inputs = new HashSet<>();
     private final List<SpelNode> operands = new ArrayList<>();
 
     /** The parameter names are those of {@code annotated}; an override can have other names. */
@@ -79,11 +89,17 @@ final class KeyExpression {
     /** Returns whether the node reads a parameter or a bean. */
     private boolean checkInputs(SpelNode node) {
         require(!(node instanceof OpPlus), "has a nested +, which can hide a null. Move that part into a method.");
+        // SpEL also calls a method that is written as a property.
+        require(
+                !node.toStringAST().matches("hashCode(\\(.*)?"),
+                "uses hashCode, which does not identify a value. Select an id.");
+        require(!node.toStringAST().equals("toString"), "needs parentheses after toString.");
         if (node instanceof VariableReference) {
             String name = node.toStringAST();
             require(
                     variables.containsKey(name.substring(1)),
                     "has the unknown variable " + name + ". Compile with -parameters, or write #p0.");
+            inputs.add(variables.get(name.substring(1)));
             return true;
         }
         boolean hasInput = node instanceof BeanReference;
@@ -91,6 +107,10 @@ final class KeyExpression {
             hasInput |= checkInputs(node.getChild(i));
         }
         return hasInput;
+    }
+
+    boolean reads(int parameter) {
+        return inputs.contains(parameter);
     }
 
     boolean isJoined() {
@@ -101,6 +121,10 @@ final class KeyExpression {
     Object evaluate(Object[] arguments) {
         var context = new StandardEvaluationContext();
         context.setBeanResolver(beans);
+        context.addMethodResolver((unused, target, name, types) -> {
+            checkPrinted(target, name, types);
+            return null;
+        });
         variables.forEach((name, index) -> context.setVariable(name, arguments[index]));
         var joined = new StringBuilder();
         for (int i = 0; i < operands.size(); i++) {
@@ -125,15 +149,48 @@ final class KeyExpression {
         return value.replace("\\", "\\\\").replace(separator, "\\" + separator);
     }
 
+    /** The text of an object can contain its address, and then each duplicate has a new key. */
+    private void checkPrinted(Object target, String method, List<TypeDescriptor> arguments) {
+        if (method.equals("toString") || method.equals("valueOf") && target == String.class) {
+            Class<?> printed = target instanceof Class && !arguments.isEmpty()
+                    ? arguments.get(0) == null ? Void.class : arguments.get(0).getType()
+                    : target.getClass();
+            // The text of a Date depends on the JVM's time zone.
+            if (!BeanUtils.isSimpleValueType(printed) || Date.class.isAssignableFrom(printed)) {
+                throw wrongType(printed);
+            }
+        }
+    }
+
     private Object value(SpelNode node, StandardEvaluationContext context) {
-        Object value;
         try {
-            value = node.getValue(new ExpressionState(context));
-        } catch (SpelEvaluationException e) {
-            if (ON_NULL.contains(e.getMessageCode())) {
+            return normalize(node.getValue(new ExpressionState(context)));
+        } catch (IdemException e) {
+            throw e;
+        } catch (RuntimeException e) {
+            SpelMessage code = e instanceof SpelEvaluationException spel ? spel.getMessageCode() : null;
+            if (code != null && ON_NULL.contains(code)) {
                 return null;
             }
-            throw e;
+            // A bean can recover, so its failure must not count as permanent.
+            if (usesBean(node) && (code == null || IN_BEAN.contains(code))) {
+                ExecutorGuard.FAILURES.add(e);
+                throw e;
+            }
+            // The message and the causes can quote an argument.
+            throw IdemException.invalid(
+                    describe("failed with " + (code == null ? e.getClass().getName() : code) + "."));
+        }
+    }
+
+    private static boolean usesBean(SpelNode node) {
+        return node instanceof BeanReference
+                || IntStream.range(0, node.getChildCount()).anyMatch(i -> usesBean(node.getChild(i)));
+    }
+
+    private Object normalize(Object value) {
+        if (value instanceof Enum<?> constant) {
+            return constant.name();
         }
         if (value == null || value instanceof String) {
             return value;
@@ -146,12 +203,16 @@ final class KeyExpression {
             BigDecimal shortest = decimal.stripTrailingZeros();
             return Math.abs((long) shortest.scale()) > MAX_PLAIN_SCALE ? shortest.toString() : shortest.toPlainString();
         }
-        if (value instanceof BigInteger || value instanceof Double || value instanceof Float) {
+        if (value instanceof BigInteger || value instanceof Double || value instanceof Float || value instanceof UUID) {
             return value.toString();
         }
-        throw new IllegalArgumentException(
-                "The expression \"%s\" yields a %s. Select a string or a number, as in #id.toString() for a UUID."
-                        .formatted(text, value.getClass().getName()));
+        throw wrongType(value.getClass());
+    }
+
+    private IdemException wrongType(Class<?> type) {
+        return IdemException.invalid(
+                describe("uses a " + type.getTypeName() + ". Select a string, a number, a UUID or an enum."
+                        + " For bytes, write T(java.util.HexFormat).of().formatHex(#bytes)."));
     }
 
     private boolean isValue(int index) {
@@ -163,6 +224,10 @@ final class KeyExpression {
     }
 
     private void require(boolean condition, String problem) {
-        Assert.isTrue(condition, () -> "The expression \"" + text + "\" " + problem);
+        Assert.isTrue(condition, () -> describe(problem));
+    }
+
+    private String describe(String problem) {
+        return "The expression \"" + text + "\" " + problem;
     }
 }

@@ -12,7 +12,7 @@ import org.springframework.http.HttpStatus;
 import org.springframework.web.servlet.HandlerExceptionResolver;
 import org.springframework.web.servlet.ModelAndView;
 
-/** The problem documents (RFC 9457) of a controller. The bytes equal those of the HTTP layers. */
+/** The problem documents (RFC 9457) of a controller. Except for UNSTORABLE, the bytes equal those of the HTTP layers. */
 enum Problem {
     UNAUTHENTICATED(401, "The request has no authenticated subject."),
     KEY_MISSING(400, Kind.BAD_KEY, "Send one Idempotency-Key header."),
@@ -41,6 +41,7 @@ enum Problem {
     COMPLETION_REFUSED(
             500,
             "The handler ran, but its response was not stored: the record has expired, or was deleted or resolved."),
+    UNSTORABLE(500, "The handler ran, but its response cannot be stored. Do not retry with a new key."),
     MALFORMED_ENVELOPE(500, "The stored response cannot be read. The handler did not run."),
     HOLD_ENDED(500, "The handler did not finish before the hold ended.");
 

@@ -5,10 +5,14 @@ import java.lang.reflect.Modifier;
 import java.lang.reflect.Type;
 import java.lang.reflect.TypeVariable;
 import java.util.Arrays;
+import java.util.Collection;
 import java.util.HashSet;
+import java.util.Map;
 import java.util.Set;
 import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.ResolvableType;
+import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.transaction.event.TransactionalEventListener;
 import org.springframework.util.Assert;
 
 /** Rejects the methods that a proxy cannot intercept, or whose result cannot be replayed. */
@@ -39,6 +43,10 @@ final class Signatures {
         int modifiers = method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC | Modifier.FINAL);
         Assert.isTrue(modifiers == 0, "The method is " + Modifier.toString(modifiers) + ". Remove that modifier.");
         Assert.isTrue(!Modifier.isFinal(type.getModifiers()), "The class is final. Remove that modifier.");
+        Assert.isTrue(
+                !AnnotatedElementUtils.hasAnnotation(method, TransactionalEventListener.class),
+                "@TransactionalEventListener runs before Spring releases the transaction."
+                        + " Call the method from an @Async listener in another bean.");
         for (Class<?> parameter : method.getParameterTypes()) {
             Assert.isTrue(
                     !parameter.getName().equals("kotlin.coroutines.Continuation"),
@@ -66,6 +74,11 @@ final class Signatures {
                         && ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) == null,
                 "The method returns " + type.getSimpleName() + ", a future or a stream. Return a finished value.");
         for (ResolvableType generic : result.getGenerics()) {
+            Assert.isTrue(
+                    generic.toClass() != Object.class
+                            || Map.class.isAssignableFrom(type)
+                            || Collection.class.isAssignableFrom(type),
+                    "The content of " + type.getSimpleName() + " has no declared type. Declare its class.");
             checkFinished(generic, seen);
         }
     }

@@ -25,8 +25,10 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.UnaryOperator;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
@@ -89,7 +91,7 @@ class CallsTest {
         });
     }
 
-    // https://github.com/spring-projects/spring-framework/issues/13534
+    // Different calls share a key: https://github.com/spring-projects/spring-framework/issues/13534
     @Test
     void differentOperationsNeverShareAKey() {
         runner.run(context -> {
@@ -98,7 +100,7 @@ class CallsTest {
             assertFails(Kind.INVALID, () -> payments.refund(new Order(null, null, null)));
             assertFails(Kind.INVALID, () -> payments.joined("a", null));
             assertFails(Kind.INVALID, () -> payments.joined("a", ""));
-            assertThatThrownBy(() -> payments.joined("a", ORDER)).hasMessageContaining("a string or a number");
+            assertFails(Kind.INVALID, () -> payments.joined("a", ORDER));
             assertThat(payments.joined("a:b", "c")).isEqualTo(1);
             assertThat(payments.joined("a", "b:c")).isEqualTo(2);
             assertThat(payments.joined("a\\", "b:c")).isEqualTo(3);
@@ -128,7 +130,7 @@ class CallsTest {
             assertFails(Kind.PENDING, () -> payments.slow(1));
             context.getBean(MemoryStore.class).advance(Duration.ofHours(1));
             assertFails(Kind.ABANDONED, () -> payments.slow(1));
-            context.getBean(MemoryStore.class).advance(Duration.ofHours(2));
+            context.getBean(MemoryStore.class).advance(Duration.ofHours(3));
             assertThatThrownBy(() -> payments.slow(1)).isInstanceOf(IOException.class);
         });
         assertStartFails(runner.withPropertyValues("slow.hold=4h"), "Payments.slow. hold");
@@ -154,6 +156,80 @@ class CallsTest {
                 .containsExactly("executed", "replayed", "work");
         assertThat(seen.toString()).doesNotContain("secret", "timeout");
         assertThat(registry.getCurrentObservation()).isNull();
+    }
+
+    static class Keys {
+        @Idempotent(name = "plain", key = "#id")
+        public int plain(Object id, int run) {
+            return run;
+        }
+
+        @Idempotent(name = "printed", key = "#id.toString()")
+        public int printed(Object id, int run) {
+            return run;
+        }
+
+        @Idempotent(name = "converted", key = "T(String).valueOf(#id)")
+        public int converted(Object id, int run) {
+            return run;
+        }
+
+        @Idempotent(name = "hex", key = "T(java.util.HexFormat).of().formatHex(#id)")
+        public int hex(Object id, int run) {
+            return run;
+        }
+
+        @Idempotent(name = "parsed", key = "T(Long).parseLong(#id)")
+        public int parsed(Object id, int run) {
+            return run;
+        }
+
+        @Idempotent(name = "found", key = "@ids.apply(#id)")
+        public int found(Object id, int run) {
+            return run;
+        }
+    }
+
+    @Test
+    void anExpressionYieldsAStableValueOrFailsWithoutThePayload() {
+        var down = new IllegalStateException();
+        runner(Keys.class)
+                .withBean("ids", UnaryOperator.class, () -> id -> {
+                    throw down;
+                })
+                .run(context -> {
+                    var keys = context.getBean(Keys.class);
+                    for (Object id : List.of(UUID.randomUUID(), Kind.STORE)) {
+                        assertThat(keys.plain(id, 1)).isEqualTo(keys.plain(id.toString(), 2));
+                        assertThat(keys.printed(id, 1)).isOne();
+                    }
+                    assertThat(keys.hex(new byte[1], 1)).isEqualTo(keys.hex(new byte[1], 2));
+                    assertFails(Kind.INVALID, () -> keys.printed(new byte[1], 1));
+                    assertFails(Kind.INVALID, () -> keys.converted(new Object(), 1));
+                    assertFails(Kind.INVALID, () -> keys.parsed("secret", 1));
+                    assertThat(trace(catchThrowable(() -> keys.parsed("secret", 1))))
+                            .doesNotContain("secret");
+                    assertThatThrownBy(() -> keys.found("1", 1))
+                            .isSameAs(down)
+                            .matches(IdempotentMethods::isFailureOfWork);
+                });
+    }
+
+    @Test
+    void retriesKeepAnAbandonedRecordBeyondItsRetention() {
+        runner().run(context -> {
+            var executor = context.getBean(IdemExecutor.class);
+            for (var call : List.of(
+                    Call.of("none", Codec.utf8()),
+                    Call.of("unknown", Codec.utf8()).resolver(old -> Resolution.unknown()),
+                    Call.of("failed", Codec.utf8()).resolver(old -> Resolution.completed(TIMEOUT.call())))) {
+                assertThatThrownBy(() -> executor.run(call, TIMEOUT::call)).matches(IdempotentMethods::isFailureOfWork);
+                for (int retry = 0; retry < 3; retry++) {
+                    context.getBean(MemoryStore.class).advance(Duration.ofHours(20));
+                    assertFails(Kind.ABANDONED, () -> executor.run(call, () -> "again"));
+                }
+            }
+        });
     }
 
     static class Echo<T> {
@@ -185,7 +261,7 @@ class CallsTest {
 
     static class Receipts extends Echo<Receipt> {}
 
-    // https://github.com/lukas-krecan/ShedLock/issues/200
+    // A skipped call has no result: https://github.com/lukas-krecan/ShedLock/issues/200
     @Test
     void aReplayKeepsTheGenericType() {
         runner(Receipts.class).run(context -> {

@@ -24,8 +24,6 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
@@ -145,13 +143,10 @@ class ConfigurationTest {
 
     @Test
     void aBundleAndALoginReachTheServer(@TempDir Path directory) throws Exception {
-        String certificate = directory + "/cert.pem";
-        String key = directory + "/key.pem";
-        String openssl = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test"
-                + " -keyout key.pem -out cert.pem -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:"
-                + Idemd.HOST;
-        assertThat(new ProcessBuilder(openssl.split(" "))
-                        .directory(directory.toFile())
+        String certificate = directory + "/node.crt";
+        String key = directory + "/node.key";
+        String authority = directory + "/ca.crt";
+        assertThat(new ProcessBuilder(Idemd.REPOSITORY + "/testsuite/clients/make-site", "" + directory, Idemd.HOST)
                         .start()
                         .waitFor())
                 .isZero();
@@ -161,7 +156,7 @@ class ConfigurationTest {
                 "--tls-key-file",
                 key,
                 "--tls-ca-cert-file",
-                certificate,
+                authority,
                 "--tls-auth-clients",
                 "yes")) {
             assertThat(server.primary().ask("ACL SETUSER app on >hunter2 ~* +@all"))
@@ -171,14 +166,19 @@ class ConfigurationTest {
                     .withPropertyValues(
                             "idemd.username=app",
                             "idemd.password=hunter2",
-                            "spring.ssl.bundle.pem.own.truststore.certificate=" + certificate,
+                            "spring.ssl.bundle.pem.own.truststore.certificate=" + authority,
                             "spring.ssl.bundle.pem.own.keystore.certificate=" + certificate,
                             "spring.ssl.bundle.pem.own.keystore.private-key=" + key);
-            runner.run(context -> assertFails(Kind.STORE, context.getBean(Store.class)::ping));
-            runner.withPropertyValues("idemd.ssl.bundle=own").run(context -> {
-                assertThat(context.getBean(Counter.class).count("1")).isOne();
-                assertThat(server.primary().ask("CLIENT LIST")).contains("user=app");
-            });
+            // The server ends a handshake after 5 s, so a slow machine needs several tries.
+            runner.run(context -> Idemd.await(
+                    "the JVM rejects the certificate",
+                    () -> trace(catchThrowable(context.getBean(Store.class)::ping))
+                            .contains("certification path")));
+            runner.withPropertyValues("idemd.ssl.bundle=own", "idemd.retry-for=2m")
+                    .run(context -> {
+                        assertThat(context.getBean(Counter.class).count("1")).isOne();
+                        assertThat(server.primary().ask("CLIENT LIST")).contains("user=app");
+                    });
         }
     }
 
@@ -222,16 +222,16 @@ class ConfigurationTest {
     void theShutdownWaitsForTheSettler() {
         try (var server = Idemd.server()) {
             var node = server.primary();
-            on(node.url()).withPropertyValues("idemd.settle-for=5m").run(context -> {
+            on(node.url()).withPropertyValues("idemd.settle-for=1ms").run(context -> {
                 var executor = context.getBean(IdemExecutor.class);
-                var killed = new CountDownLatch(1);
-                new Thread(() -> executor.run(Call.of("late", Codec.utf8()), () -> {
+                assertFails(
+                        Kind.UNSETTLED,
+                        () -> executor.run(Call.of("late", Codec.utf8()), () -> {
                             node.kill();
-                            killed.countDown();
                             return "done";
-                        }))
-                        .start();
-                assertThat(killed.await(2, TimeUnit.MINUTES)).isTrue();
+                        }));
+                // One option limits both waits, and only the call's wait may end early.
+                ReflectionTestUtils.setField(ReflectionTestUtils.getField(executor, "runner"), "settleForMs", 120_000L);
                 var shutdown = new Thread(context::close);
                 shutdown.start();
                 Idemd.await(

@@ -3,6 +3,7 @@ package io.idemd.spring;
 import static io.idemd.spring.Contexts.assertStartFails;
 import static io.idemd.spring.Contexts.runner;
 
+import com.fasterxml.jackson.annotation.JsonProperty;
 import io.idemd.spring.Contexts.Counter;
 import jakarta.servlet.http.HttpServletResponse;
 import java.lang.annotation.Retention;
@@ -15,11 +16,15 @@ import java.util.stream.Stream;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.beans.BeanUtils;
+import org.springframework.http.RequestEntity;
 import org.springframework.http.ResponseEntity;
 import org.springframework.stereotype.Controller;
+import org.springframework.transaction.event.TransactionalEventListener;
 import org.springframework.web.bind.annotation.PostMapping;
+import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.context.request.async.DeferredResult;
+import org.springframework.web.multipart.MultipartFile;
 import org.springframework.web.servlet.mvc.method.annotation.SseEmitter;
 import reactor.core.publisher.Mono;
 
@@ -63,14 +68,14 @@ class DeclarationsTest {
         }
     }
 
-    // https://github.com/spring-projects/spring-framework/issues/30938
+    // A proxy cannot advise a private method: https://github.com/spring-projects/spring-framework/issues/30938
     @Fails("is private")
     static class PrivateMethod {
         @Idempotent(name = "a", key = "#id")
         private void run(String id) {}
     }
 
-    // https://github.com/spring-projects/spring-framework/issues/26729
+    // A proxy cannot advise a final method: https://github.com/spring-projects/spring-framework/issues/26729
     @Fails("is final")
     static class FinalMethod {
         @Idempotent(name = "a", key = "#id")
@@ -92,7 +97,7 @@ class DeclarationsTest {
     @Fails("is private")
     static class InheritedPrivateMethod extends PrivateMethod {}
 
-    // https://github.com/lukas-krecan/ShedLock/issues/136
+    // A self-call bypasses the proxy: https://github.com/lukas-krecan/ShedLock/issues/136
     @Fails("own class calls")
     static class SelfCall extends Counter {
         void other() {
@@ -156,7 +161,7 @@ class DeclarationsTest {
         }
     }
 
-    // https://github.com/lukas-krecan/ShedLock/issues/5
+    // A lock ends before asynchronous work: https://github.com/lukas-krecan/ShedLock/issues/5
     @Fails("a future or a stream")
     static class ReturnsFuture {
         @Idempotent(name = "a", key = "#id")
@@ -197,7 +202,7 @@ class DeclarationsTest {
         }
     }
 
-    // https://github.com/lukas-krecan/ShedLock/issues/3479
+    // A lock cannot cover a suspending function: https://github.com/lukas-krecan/ShedLock/issues/3479
     @Fails("suspending")
     static class Suspends {
         @Idempotent(name = "a", key = "#id")
@@ -237,7 +242,7 @@ class DeclarationsTest {
         public void run(String id) {}
     }
 
-    // https://github.com/spring-projects/spring-framework/issues/32117
+    // Parameter names are missing: https://github.com/spring-projects/spring-framework/issues/32117
     @Fails("-parameters")
     static class UnknownVariable {
         @Idempotent(name = "a", key = "#id", fingerprint = "#cents")
@@ -301,4 +306,71 @@ class DeclarationsTest {
 
     @Fails("Override the method")
     static class InheritsFromOutside extends Unrelated implements ProxiesTest.Handler<String> {}
+
+    record Envelope<T>(T data) {}
+
+    record Created(
+            @JsonProperty(access = JsonProperty.Access.READ_ONLY)
+            String id) {}
+
+    @Fails("no declared type")
+    static class OpenEnvelope {
+        @Idempotent(name = "a", key = "#id")
+        public Envelope<?> run(String id) {
+            return null;
+        }
+    }
+
+    @Fails("READ_ONLY property id")
+    static class ReadOnly {
+        @Idempotent(name = "a", key = "#id")
+        public List<Created> run(String id) {
+            return null;
+        }
+    }
+
+    @Fails("cannot restore java.lang.Runnable")
+    static class Undecodable {
+        @Idempotent(name = "a", key = "#id")
+        public Envelope<List<Runnable>> run(String id) {
+            return null;
+        }
+    }
+
+    @Fails("uses hashCode")
+    static class HashedKey {
+        @Idempotent(name = "a", key = "#id?.hashCode()")
+        public void run(String id) {}
+    }
+
+    @Fails("@TransactionalEventListener")
+    static class AfterCommit {
+        @TransactionalEventListener
+        @Idempotent(name = "a", key = "#id")
+        public void run(String id) {}
+    }
+
+    @Fails("omits the body #p1")
+    @RestController
+    static class UnreadBody {
+        @PostMapping
+        @Idempotent(name = "a", key = "#id", fingerprint = "#id")
+        public void run(String id, @RequestBody String body) {}
+    }
+
+    @Fails("omits the body #p1")
+    @RestController
+    static class UnreadEntity {
+        @PostMapping
+        @Idempotent(name = "a", key = "#id", fingerprint = "#id")
+        public void run(String id, RequestEntity<String> entity) {}
+    }
+
+    @Fails("omits the body #p1")
+    @RestController
+    static class UnreadFiles {
+        @PostMapping
+        @Idempotent(name = "a", key = "#id", fingerprint = "#id")
+        public void run(String id, List<MultipartFile> files) {}
+    }
 }

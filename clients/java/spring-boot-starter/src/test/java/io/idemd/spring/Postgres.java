@@ -8,16 +8,24 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
-import org.springframework.util.FileSystemUtils;
 
-/** A PostgreSQL server with an empty database. The class needs only the JDK and spring-core. */
+/** A PostgreSQL server with an empty database. The class needs only the JDK. */
 public final class Postgres implements AutoCloseable {
     private final Path directory = Files.createTempDirectory("idemd-postgres");
     private final Path programs = Path.of(run(List.of("pg_config", "--bindir")).strip());
+    private final Process watchdog;
     private int port;
 
     /** Starts the server on a free loopback port. */
     public Postgres() throws IOException {
+        // The server detaches. This shell stops it at the end of its input, so also after a kill of the JVM's group.
+        var stop =
+                new ArrayList<>(List.of("setsid", "-w", "sh", "-c", "read end; \"$@\"; rm -rf \"$0\"", "" + directory));
+        stop.addAll(command("pg_ctl", "stop", "-m", "immediate"));
+        watchdog = new ProcessBuilder(stop)
+                .redirectErrorStream(true)
+                .redirectOutput(ProcessBuilder.Redirect.DISCARD)
+                .start();
         control("initdb", "--username=test", "--auth=trust", "--locale=C", "--no-sync");
         for (int attempt = 1; ; attempt++) {
             try (var socket = new ServerSocket(0)) {
@@ -50,11 +58,15 @@ public final class Postgres implements AutoCloseable {
 
     @Override
     public void close() throws IOException {
-        control("pg_ctl", "stop", "-m", "immediate");
-        FileSystemUtils.deleteRecursively(directory);
+        watchdog.getOutputStream().close();
+        watchdog.onExit().join();
     }
 
     private void control(String program, String... arguments) throws IOException {
+        run(command(program, arguments));
+    }
+
+    private List<String> command(String program, String... arguments) {
         var command = new ArrayList<String>();
         // PostgreSQL refuses to run as root. A user namespace gives it another id with the same access.
         if (System.getProperty("user.name").equals("root")) {
@@ -62,7 +74,7 @@ public final class Postgres implements AutoCloseable {
         }
         Collections.addAll(command, programs.resolve(program).toString(), "-D", directory + "/data");
         Collections.addAll(command, arguments);
-        run(command);
+        return command;
     }
 
     private static String run(List<String> command) throws IOException {

@@ -155,7 +155,7 @@ class ProxiesTest {
         }
     }
 
-    // https://github.com/lukas-krecan/ShedLock/issues/261
+    // A bean silently lacks its proxy: https://github.com/lukas-krecan/ShedLock/issues/261
     @Test
     void aBeanWithoutItsProxyFailsTheStart() {
         assertStartFails(runner(Counter.class, Processor.class), "too early");
@@ -174,7 +174,7 @@ class ProxiesTest {
         return runner().withInitializer(context -> context.getBeanFactory().registerSingleton("counter", counter));
     }
 
-    // https://github.com/spring-projects/spring-framework/issues/16353
+    // A bean gets two proxies: https://github.com/spring-projects/spring-framework/issues/16353
     @Test
     void aSecondProxyDoesNotRepeatTheAdvice() {
         var creator = new DefaultAdvisorAutoProxyCreator();

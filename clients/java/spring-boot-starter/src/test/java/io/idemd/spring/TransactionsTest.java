@@ -7,9 +7,14 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
+import io.idemd.Call;
+import io.idemd.Codec;
 import io.idemd.IdemException;
 import io.idemd.IdemException.Kind;
+import io.idemd.IdemExecutor;
 import io.idemd.NoEffectException;
+import io.idemd.OperationWork;
+import io.idemd.Work;
 import io.idemd.spring.Contexts.Counter;
 import jakarta.validation.ConstraintViolationException;
 import jakarta.validation.constraints.Positive;
@@ -132,8 +137,8 @@ class TransactionsTest {
         }
     }
 
-    // https://github.com/lukas-krecan/ShedLock/issues/144
-    // https://github.com/spring-projects/spring-framework/issues/23527
+    // Added advice disables rollbacks: https://github.com/lukas-krecan/ShedLock/issues/144
+    // A commit silently rolls back: https://github.com/frankframework/frankframework/issues/4822
     @ParameterizedTest
     @EnumSource
     void aLostTransactionStoresNoResult(Fault fault) {
@@ -190,6 +195,53 @@ class TransactionsTest {
         });
     }
 
+    @Test
+    void aTransactionWithoutSynchronizationIsOpenToo() {
+        // This is the default of KafkaTransactionManager.
+        manager.setTransactionSynchronization(DataSourceTransactionManager.SYNCHRONIZATION_NEVER);
+        anOpenTransactionFailsTheCallBeforeBegin();
+    }
+
+    @Test
+    void theExecutorBeanGuardsCallsAndSteps() {
+        runner().withBean(PlatformTransactionManager.class, () -> manager).run(context -> {
+            var executor = context.getBean(IdemExecutor.class);
+            var text = Codec.utf8();
+            Work<String, RuntimeException> lost = () -> {
+                template.executeWithoutResult(TransactionStatus::setRollbackOnly);
+                return "booked";
+            };
+            assertThatThrownBy(() -> template.execute(open -> executor.run(Call.of("1", text), () -> "")))
+                    .isInstanceOf(IllegalTransactionStateException.class);
+            assertThatThrownBy(() -> executor.run(Call.of("1", text), lost))
+                    .isInstanceOf(UnexpectedRollbackException.class);
+            assertFails(Kind.PENDING, () -> executor.run(Call.of("1", text), lost));
+            OperationWork<String, RuntimeException> steps = operation -> {
+                assertThatThrownBy(() -> template.execute(open -> operation.step("a", text, () -> "")))
+                        .isInstanceOf(IllegalTransactionStateException.class);
+                assertThatThrownBy(() -> operation.step("b", text, lost))
+                        .isInstanceOf(UnexpectedRollbackException.class);
+                return "booked";
+            };
+            assertThatThrownBy(() -> executor.runOperation(Call.of("2", text), steps))
+                    .isInstanceOf(UnexpectedRollbackException.class);
+        });
+    }
+
+    @Test
+    void aDatabaseThatIsDownFreesTheKeyOnlyBeforeTheBody() {
+        runner.run(context -> {
+            var ledger = context.getBean(Ledger.class);
+            manager.setDataSource(new DriverManagerDataSource("jdbc:absent"));
+            assertFails(Kind.NO_EFFECT, () -> ledger.post(1, () -> {}));
+            assertFails(Kind.NO_EFFECT, () -> ledger.plain(2, () -> ledger.post(2, () -> {})));
+            manager.setDataSource(sql.getDataSource());
+            ledger.post(1, () -> {});
+            assertFails(Kind.PENDING, () -> ledger.plain(2, () -> {}));
+            assertThat(entries()).containsExactly(1);
+        });
+    }
+
     @EnableMethodSecurity
     @Validated
     static class Guarded {
@@ -237,13 +289,13 @@ class TransactionsTest {
         }
     }
 
-    // https://github.com/spring-attic/spring-retry/issues/22
+    // A retry runs inside the transaction: https://github.com/spring-attic/spring-retry/issues/22
     @Test
     void aRetryRepeatsOnlyWorkWithoutAnEffect() {
         assertRetriesOutside(Retried.class);
     }
 
-    // https://github.com/spring-projects/spring-framework/issues/35584
+    // The order of retries is unclear: https://github.com/spring-projects/spring-framework/issues/35584
     @Test
     void theRetryOfFramework7RunsOutsideToo() throws ClassNotFoundException {
         Assumptions.assumeFalse(Contexts.IS_BOOT_3);

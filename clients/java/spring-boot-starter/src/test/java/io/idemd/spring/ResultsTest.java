@@ -1,0 +1,139 @@
+package io.idemd.spring;
+
+import static io.idemd.spring.Contexts.assertFails;
+import static io.idemd.spring.Contexts.runner;
+import static io.idemd.spring.Contexts.trace;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.catchThrowable;
+
+import com.fasterxml.jackson.annotation.JsonProperty;
+import com.fasterxml.jackson.annotation.JsonSubTypes;
+import com.fasterxml.jackson.annotation.JsonTypeInfo;
+import com.fasterxml.jackson.annotation.JsonValue;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import io.idemd.IdemException.Kind;
+import java.math.BigDecimal;
+import java.time.Instant;
+import java.time.ZonedDateTime;
+import java.util.Currency;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.UUID;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import org.springframework.http.ProblemDetail;
+
+/** The starter stores a result only if its replay is the same. */
+class ResultsTest {
+    static class Result {
+        private String hidden;
+
+        @JsonProperty(access = JsonProperty.Access.READ_ONLY)
+        public String getId() {
+            return hidden;
+        }
+    }
+
+    static class Declined extends Result {}
+
+    static class Picky {
+        public String getId() {
+            return "secret";
+        }
+
+        public void setId(String id) {
+            throw new IllegalArgumentException(id);
+        }
+    }
+
+    @JsonTypeInfo(use = JsonTypeInfo.Id.NAME)
+    @JsonSubTypes(@JsonSubTypes.Type(Card.class))
+    interface Means {}
+
+    record Card(String number) implements Means {}
+
+    record Id(@JsonValue UUID value) {}
+
+    record Usual(
+            Id id,
+            Set<String> tags,
+            List<Means> means,
+            Instant time,
+            ZonedDateTime local,
+            Currency currency,
+            byte[] bytes,
+            ProblemDetail problem,
+            Usual earlier) {
+        public int getTagCount() {
+            return tags.size();
+        }
+    }
+
+    static class Echo {
+        @Idempotent(name = "map", key = "#id")
+        public Map<String, Object> map(int id, Map<String, Object> value) {
+            return value;
+        }
+
+        @Idempotent(name = "result", key = "#id")
+        public Result result(int id, Result value) {
+            return value;
+        }
+
+        @Idempotent(name = "picky", key = "#id")
+        public Picky picky(int id, Picky value) {
+            return value;
+        }
+    }
+
+    static class Usuals extends CallsTest.Echo<Usual> {}
+
+    private static void assertUnstorable(String text, Executable call) {
+        assertThat(trace(catchThrowable(call::execute)))
+                .contains("cannot be stored", text)
+                .doesNotContain("secret");
+        assertFails(Kind.PENDING, call);
+    }
+
+    @Test
+    void aResultThatAReplayWouldChangeIsUnstorable() {
+        for (var runner : List.of(
+                runner(Echo.class), runner(Echo.class).withBean(ObjectMapper.class, () -> new ObjectMapper()))) {
+            runner.run(context -> {
+                var echo = context.getBean(Echo.class);
+                assertUnstorable("$Card", () -> echo.map(1, Map.of("secret", List.of(new Card("secret")))));
+                assertUnstorable(
+                        "other values", () -> echo.map(2, Map.of("sum", new BigDecimal("0.12345678901234567891"))));
+                assertUnstorable("$Declined", () -> echo.result(1, new Declined()));
+                var result = new Result();
+                result.hidden = "secret";
+                assertUnstorable("$Result would have other values", () -> echo.result(2, result));
+                assertUnstorable("cannot restore", () -> echo.picky(1, new Picky()));
+            });
+        }
+    }
+
+    @Test
+    void usualResultsReplay() {
+        runner(Echo.class, Usuals.class).run(context -> {
+            var echo = context.getBean(Echo.class);
+            echo.map(1, Map.of("a", 1L, "b", new BigDecimal("1.50"), "c", Set.of(Map.of("d", true), 0.1f, "e")));
+            assertThat(echo.map(1, null)).hasSize(3);
+            var usual = new Usual(
+                    new Id(UUID.randomUUID()),
+                    new LinkedHashSet<>(List.of("b", "a")),
+                    List.of(new Card("1")),
+                    Instant.now(),
+                    ZonedDateTime.parse("2026-01-02T03:04:05+09:00[Asia/Tokyo]"),
+                    Currency.getInstance("EUR"),
+                    new byte[1],
+                    ProblemDetail.forStatus(402),
+                    null);
+            var usuals = context.getBean(Usuals.class);
+            usuals.one(1, usual);
+            assertThat(usuals.one(1, null).means()).isEqualTo(usual.means());
+        });
+    }
+}
