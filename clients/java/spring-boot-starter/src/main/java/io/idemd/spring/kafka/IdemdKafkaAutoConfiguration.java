@@ -1,14 +1,12 @@
 package io.idemd.spring.kafka;
 
 import java.time.Duration;
-import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.SearchStrategy;
 import org.springframework.context.annotation.Bean;
-import org.springframework.context.annotation.Role;
 import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
 
 /**
@@ -22,12 +20,6 @@ import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
 @ConditionalOnClass(KafkaListenerEndpointRegistry.class)
 public final class IdemdKafkaAutoConfiguration {
     IdemdKafkaAutoConfiguration() {}
-
-    @Bean
-    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    static WorkFailures idemdKafkaWorkFailures() {
-        return new WorkFailures();
-    }
 
     @Bean
     @ConditionalOnMissingBean(search = SearchStrategy.CURRENT)

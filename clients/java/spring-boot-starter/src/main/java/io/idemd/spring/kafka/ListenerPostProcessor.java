@@ -5,14 +5,19 @@ import java.util.Objects;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.context.ApplicationListener;
 import org.springframework.core.PriorityOrdered;
 import org.springframework.kafka.config.KafkaListenerEndpoint;
 import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
+import org.springframework.kafka.event.ConsumerStartingEvent;
 import org.springframework.kafka.listener.AbstractMessageListenerContainer;
+import org.springframework.kafka.listener.CommonErrorHandler;
 import org.springframework.kafka.listener.ConsumerRecordRecoverer;
 import org.springframework.kafka.listener.DefaultErrorHandler;
+import org.springframework.kafka.listener.KafkaMessageListenerContainer;
 
 /**
  * Checks each listener container before it starts, and installs {@link Redelivery}.
@@ -20,7 +25,8 @@ import org.springframework.kafka.listener.DefaultErrorHandler;
  * <p>Only the registry sees every endpoint together with its container. A {@code
  * ContainerCustomizer} would miss the application's own factories.
  */
-final class ListenerPostProcessor implements BeanPostProcessor, PriorityOrdered {
+final class ListenerPostProcessor
+        implements BeanPostProcessor, PriorityOrdered, ApplicationListener<ConsumerStartingEvent> {
     private final ListenerRules rules;
     private final Redelivery redelivery;
 
@@ -47,6 +53,29 @@ final class ListenerPostProcessor implements BeanPostProcessor, PriorityOrdered 
             install(container, rules.checkBean(name, container));
         }
         return bean;
+    }
+
+    /**
+     * Covers a container that is no bean, or that got another handler later. The consumer has already
+     * copied its handler, but Spring has no earlier hook in a container's start.
+     */
+    @Override
+    public void onApplicationEvent(ConsumerStartingEvent event) {
+        if (event.getSource() instanceof KafkaMessageListenerContainer<?, ?> container
+                && !ListenerRules.isTransactional(container)) {
+            var fields = new DirectFieldAccessor(container);
+            String path = "listenerConsumer.commonErrorHandler";
+            var handler = (CommonErrorHandler) fields.getPropertyValue(path);
+            if (!(handler instanceof Redelivery.Installed)) {
+                fields.setPropertyValue(path, redelivery.before(handler, false));
+            }
+        }
+    }
+
+    /** The consumer's first poll must wait for the handler. */
+    @Override
+    public boolean supportsAsyncExecution() {
+        return false;
     }
 
     /** Wraps the factory, because a late registration starts its container before it returns. */

@@ -2,17 +2,21 @@ package io.idemd.spring.kafka;
 
 import static org.apache.kafka.clients.consumer.ConsumerConfig.ENABLE_AUTO_COMMIT_CONFIG;
 
+import io.idemd.IdemExecutor;
 import io.idemd.spring.IdempotentMethods;
+import java.lang.reflect.AnnotatedElement;
 import java.lang.reflect.Method;
 import java.util.ArrayDeque;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Properties;
+import java.util.function.Predicate;
 import java.util.stream.Stream;
 import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.core.annotation.MergedAnnotations;
 import org.springframework.kafka.config.KafkaListenerEndpoint;
 import org.springframework.kafka.config.MethodKafkaListenerEndpoint;
 import org.springframework.kafka.config.MultiMethodKafkaListenerEndpoint;
@@ -51,6 +55,7 @@ final class ListenerRules {
                 name,
                 container,
                 annotated,
+                adviceProblem(type, methods),
                 beans.getBeanNamesForType(endpoint.getBean().getClass(), true, false));
         return annotated;
     }
@@ -59,18 +64,25 @@ final class ListenerRules {
     boolean checkBean(String name, AbstractMessageListenerContainer<?, ?> container) {
         Object listener = container.getContainerProperties().getMessageListener();
         boolean annotated = listener != null && hasCoveredMethod(AopUtils.getTargetClass(listener));
-        check(name, container, annotated, name);
+        check(name, container, annotated, null, name);
         return annotated;
     }
 
-    private void check(String name, Object container, boolean annotated, String... beanNames) {
-        String service = annotated ? null : coveredDependency(beanNames);
+    private void check(String name, Object container, boolean annotated, String adviceProblem, String... beanNames) {
+        String service =
+                annotated ? null : dependency(type -> type == IdemExecutor.class || hasCoveredMethod(type), beanNames);
         if (!annotated && service == null) {
             return;
         }
         String problem = container instanceof AbstractMessageListenerContainer<?, ?> known
                 ? problem(known, annotated)
                 : "Its container cannot pause a partition. Use a ConcurrentKafkaListenerContainerFactory.";
+        String hiding = dependency(type -> adviceProblem(type, coveredMethods(type)) != null, beanNames);
+        if (adviceProblem != null) {
+            problem = adviceProblem;
+        } else if (hiding != null) {
+            problem = "The bean '" + hiding + "' can hide a pending operation. Remove its @Recover methods.";
+        }
         if (problem == null) {
             return;
         }
@@ -78,8 +90,31 @@ final class ListenerRules {
         if (annotated) {
             throw new IllegalStateException(subject + " is @Idempotent. " + problem);
         }
-        throw new IllegalStateException(subject + " depends on the @Idempotent bean '" + service + "'. " + problem
+        throw new IllegalStateException(subject + " depends on the idempotent bean '" + service + "'. " + problem
                 + " If the listener never calls that bean, move it to a bean without this dependency.");
+    }
+
+    /** Describes advice that keeps the exceptions of these methods from the container, or returns null. */
+    private static String adviceProblem(Class<?> type, List<Method> methods) {
+        for (Method declared : methods) {
+            Method method = AopUtils.getMostSpecificMethod(declared, type);
+            if (anyHas("org.springframework.scheduling.annotation.Async", type, method)) {
+                return "Its container would commit a message before the work ends. Remove @Async.";
+            }
+            if (anyHas("org.springframework.retry.annotation.Retryable", type, method)
+                    && anyHas(
+                            "org.springframework.retry.annotation.Recover",
+                            ReflectionUtils.getAllDeclaredMethods(type))) {
+                return "Its bean can hide a pending operation. Remove its @Recover methods.";
+            }
+        }
+        return null;
+    }
+
+    private static boolean anyHas(String annotation, AnnotatedElement... elements) {
+        return Stream.of(elements)
+                .map(element -> MergedAnnotations.from(element, MergedAnnotations.SearchStrategy.TYPE_HIERARCHY))
+                .anyMatch(annotations -> annotations.isPresent(annotation));
     }
 
     private String problem(AbstractMessageListenerContainer<?, ?> container, boolean annotated) {
@@ -144,14 +179,15 @@ final class ListenerRules {
         return new DirectFieldAccessor(owner).getPropertyValue(name);
     }
 
-    /** Returns a direct or indirect dependency with an idempotent method, or null. */
-    private String coveredDependency(String... beanNames) {
+    /** Returns a direct or indirect dependency whose class matches, or null. */
+    private String dependency(Predicate<Class<?>> matches, String... beanNames) {
         var queue = new ArrayDeque<>(List.of(beanNames));
         var seen = new HashSet<String>();
         while (!queue.isEmpty()) {
             for (String name : beans.getDependenciesForBean(queue.remove())) {
                 if (seen.add(name) && beans.containsBean(name)) {
-                    if (hasCoveredMethod(AutoProxyUtils.determineTargetClass(beans, name))) {
+                    Class<?> type = AutoProxyUtils.determineTargetClass(beans, name);
+                    if (matches.test(type)) {
                         return name;
                     }
                     queue.add(name);
@@ -161,9 +197,15 @@ final class ListenerRules {
         return null;
     }
 
-    private static boolean hasCoveredMethod(Class<?> type) {
-        return type != null
-                && Stream.of(ReflectionUtils.getAllDeclaredMethods(type))
-                        .anyMatch(m -> IdempotentMethods.isCovered(m, type));
+    static boolean hasCoveredMethod(Class<?> type) {
+        return !coveredMethods(type).isEmpty();
+    }
+
+    private static List<Method> coveredMethods(Class<?> type) {
+        return type == null
+                ? List.of()
+                : Stream.of(ReflectionUtils.getAllDeclaredMethods(type))
+                        .filter(m -> IdempotentMethods.isCovered(m, type))
+                        .toList();
     }
 }

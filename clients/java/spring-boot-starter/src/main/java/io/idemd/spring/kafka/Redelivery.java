@@ -1,19 +1,24 @@
 package io.idemd.spring.kafka;
 
 import io.idemd.IdemException;
+import io.idemd.spring.IdempotentMethods;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
 import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.common.TopicPartition;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.aop.support.AopUtils;
+import org.springframework.beans.BeanWrapperImpl;
 import org.springframework.core.log.LogAccessor;
 import org.springframework.kafka.KafkaException;
 import org.springframework.kafka.listener.CommonErrorHandler;
@@ -22,12 +27,14 @@ import org.springframework.kafka.listener.ConsumerRecordRecoverer;
 import org.springframework.kafka.listener.ExceptionClassifier;
 import org.springframework.kafka.listener.MessageListenerContainer;
 import org.springframework.kafka.listener.SeekUtils;
+import org.springframework.validation.method.MethodValidationException;
 
 /** An error handler that passes a message only after the recoverer has accepted it. */
 final class Redelivery implements CommonErrorHandler {
     private static final LogAccessor LOG = new LogAccessor(Redelivery.class);
     private static final int MAX_PAUSE_FACTOR = 10;
     private static final Set<String> RECORD_METHODS = Set.of("handleOne", "handleRemaining");
+    private static final Set<String> BATCH_METHODS = Set.of("handleBatch", "handleBatchAndReturnRemaining");
 
     private final Supplier<ConsumerRecordRecoverer> recoverer;
     private final Duration pause;
@@ -37,13 +44,22 @@ final class Redelivery implements CommonErrorHandler {
         this.pause = pause;
     }
 
+    /** Marks the handlers that {@link #before} returns. It is public for proxies of other class loaders. */
+    public interface Installed {}
+
     /**
-     * Takes the errors of idempotent calls away from {@code original}, or all errors of messages. A
-     * proxy forwards the rest, because the interface gains methods between Spring's versions.
+     * Returns a handler that sends the failures of idempotent calls here, and all else to {@code original}.
+     * It is a proxy, because the interface gains methods between Spring's versions.
+     *
+     * @param allErrors whether the other failures of a record listener also come here
      */
     CommonErrorHandler before(CommonErrorHandler original, boolean allErrors) {
         var proxy = new ProxyFactory(original);
+        proxy.addInterface(Installed.class);
         proxy.addAdvice((MethodInterceptor) call -> {
+            if (BATCH_METHODS.contains(call.getMethod().getName())) {
+                return interceptBatch(call);
+            }
             boolean ours = RECORD_METHODS.contains(call.getMethod().getName())
                     && (allErrors || failureOfCall((Exception) call.getArguments()[0]) != null);
             return ours
@@ -51,6 +67,38 @@ final class Redelivery implements CommonErrorHandler {
                     : call.proceed();
         });
         return (CommonErrorHandler) proxy.getProxy();
+    }
+
+    /** The original handler reruns the listener itself, so an idempotent call can first fail in such a rerun. */
+    private Object interceptBatch(MethodInvocation call) throws Throwable {
+        Object[] arguments = call.getArguments();
+        var error = new AtomicReference<>((Exception) arguments[0]);
+        var listener = (Runnable) arguments[4];
+        arguments[4] = (Runnable) () -> {
+            try {
+                listener.run();
+            } catch (RuntimeException e) {
+                if (failureOfCall(e) == null) {
+                    throw e;
+                }
+                error.set(e);
+            }
+        };
+        Object remaining = failureOfCall(error.get()) == null ? call.proceed() : null;
+        if (failureOfCall(error.get()) == null) {
+            return remaining;
+        }
+        var batch = (ConsumerRecords<?, ?>) arguments[1];
+        var consumer = (Consumer<?, ?>) arguments[2];
+        for (TopicPartition partition : batch.partitions()) {
+            if (consumer.assignment().contains(partition)) {
+                consumer.seek(partition, batch.records(partition).get(0).offset());
+                pause((MessageListenerContainer) arguments[3], partition, consumer);
+            }
+        }
+        // The container logs this exception, and does not commit the batch.
+        throw new KafkaException("A batch of " + batch.partitions() + " failed with " + reason(error.get())
+                + ". It blocks these partitions, because the failed message is unknown. Use a record listener.");
     }
 
     @Override
@@ -75,21 +123,17 @@ final class Redelivery implements CommonErrorHandler {
             Exception error, ConsumerRecord<?, ?> record, Consumer<?, ?> consumer, MessageListenerContainer container) {
         var partition = new TopicPartition(record.topic(), record.partition());
         Throwable failure = failureOfCall(error);
-        // Exceptions from outside the call, such as those of a JSON converter, quote the payload.
-        String reason = failure instanceof IdemException e ? e.kind() + ": " + e.getMessage() : types(error);
-        String event = "Message " + partition + "@" + record.offset() + " failed with " + reason + ". ";
-        boolean permanent =
-                failure instanceof IdemException e ? isPermanent(e) : failure == null && isUnreadable(error);
+        String event = "Message " + partition + "@" + record.offset() + " failed with " + reason(error) + ". ";
+        boolean permanent = failure instanceof IdemException e
+                ? isPermanent(e)
+                : failure == null ? isUnreadable(error) : !IdempotentMethods.isFailureOfWork(failure);
         if (!permanent) {
             boolean routine = failure instanceof IdemException && failure.getCause() == null;
             LOG.warn(routine ? null : failure, event + "The container will redeliver it.");
         } else if (recover(error, record, consumer, event)) {
             return true;
         }
-        pause(
-                container.getContainerFor(record.topic(), record.partition()),
-                partition,
-                consumer.paused().size());
+        pause(container, partition, consumer);
         return false;
     }
 
@@ -114,10 +158,11 @@ final class Redelivery implements CommonErrorHandler {
     }
 
     /** The consumer still polls, so it stays in its group and serves its other partitions. */
-    private void pause(MessageListenerContainer container, TopicPartition partition, int alreadyPaused) {
+    private void pause(MessageListenerContainer parent, TopicPartition partition, Consumer<?, ?> consumer) {
+        MessageListenerContainer container = parent.getContainerFor(partition.topic(), partition.partition());
         if (!container.isPartitionPauseRequested(partition)) {
             // Each failure discards a fetch, so frequent failures of many partitions would starve the rest.
-            long delayMs = pause.toMillis() * Math.min(1 + alreadyPaused, MAX_PAUSE_FACTOR);
+            long delayMs = pause.toMillis() * Math.min(1 + consumer.paused().size(), MAX_PAUSE_FACTOR);
             container.pausePartition(partition);
             CompletableFuture.delayedExecutor(delayMs, TimeUnit.MILLISECONDS, Runnable::run)
                     .execute(() -> container.resumePartition(partition));
@@ -130,8 +175,23 @@ final class Redelivery implements CommonErrorHandler {
         return causes.stream()
                 .filter(IdemException.class::isInstance)
                 .findFirst()
-                .or(() -> causes.stream().filter(WorkFailures::contains).findFirst())
+                .or(() -> causes.stream()
+                        .filter(IdempotentMethods::isFailureOfWork)
+                        .findFirst())
+                .or(() -> causes.stream().filter(Redelivery::isViolation).findFirst())
                 .orElse(null);
+    }
+
+    /** Recognizes the refusal of a {@code @Validated} idempotent bean. Jakarta Validation is optional. */
+    private static boolean isViolation(Throwable error) {
+        if (error instanceof MethodValidationException adapted) {
+            return ListenerRules.hasCoveredMethod(adapted.getTarget().getClass());
+        }
+        var properties = new BeanWrapperImpl(error);
+        String path = "constraintViolations[0].rootBeanClass";
+        return error.getClass().getName().equals("jakarta.validation.ConstraintViolationException")
+                && properties.isReadableProperty(path)
+                && ListenerRules.hasCoveredMethod((Class<?>) properties.getPropertyValue(path));
     }
 
     private static boolean isPermanent(IdemException error) {
@@ -144,6 +204,11 @@ final class Redelivery implements CommonErrorHandler {
     private static boolean isUnreadable(Exception error) {
         return ExceptionClassifier.defaultFatalExceptionsList().stream()
                 .anyMatch(type -> causes(error).stream().anyMatch(type::isInstance));
+    }
+
+    /** Exceptions from outside the call, such as those of a JSON converter, quote the payload. */
+    private static String reason(Exception error) {
+        return failureOfCall(error) instanceof IdemException e ? e.kind() + ": " + e.getMessage() : types(error);
     }
 
     private static String types(Exception error) {

@@ -3,6 +3,9 @@ package io.idemd.spring.kafka;
 import static io.idemd.testing.Idemd.await;
 import static org.assertj.core.api.Assertions.assertThat;
 
+import io.idemd.Call;
+import io.idemd.Codec;
+import io.idemd.IdemExecutor;
 import io.idemd.MemoryStore;
 import io.idemd.Resolution;
 import io.idemd.spring.IdemdAutoConfiguration;
@@ -150,6 +153,19 @@ abstract class KafkaFixture {
         @KafkaListener(topics = "t")
         public void listen(String message) {
             service.charge(message);
+        }
+    }
+
+    record Executing(IdemExecutor executor, KafkaFixture test) {
+        @KafkaListener(topics = "t")
+        public void listen(String message) {
+            var call = Call.of(message.substring(0, 1), Codec.utf8())
+                    .fingerprint(message)
+                    .resolver(abandoned -> test.failure == null ? Resolution.runAgain() : Resolution.unknown());
+            executor.run(call, () -> {
+                test.work(message);
+                return "";
+            });
         }
     }
 

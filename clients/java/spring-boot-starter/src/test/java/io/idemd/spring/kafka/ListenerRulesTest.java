@@ -21,12 +21,17 @@ import org.springframework.kafka.listener.ContainerProperties.AckMode;
 import org.springframework.kafka.listener.DefaultErrorHandler;
 import org.springframework.kafka.listener.KafkaListenerErrorHandler;
 import org.springframework.kafka.transaction.KafkaTransactionManager;
+import org.springframework.retry.annotation.EnableRetry;
+import org.springframework.retry.annotation.Recover;
+import org.springframework.retry.annotation.Retryable;
+import org.springframework.scheduling.annotation.Async;
+import org.springframework.scheduling.annotation.EnableAsync;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
 class ListenerRulesTest extends KafkaFixture {
     // https://github.com/spring-projects/spring-kafka/issues/3712
     @ParameterizedTest
-    @ValueSource(classes = {Annotated.class, Caller.class, RedeliveryTest.ClassLevel.class})
+    @ValueSource(classes = {Annotated.class, Caller.class, Executing.class, RedeliveryTest.ClassLevel.class})
     void aBatchFactory(Class<?> listener) {
         factory.setBatchListener(true);
         assertRejected("Use a record listener", listener, Service.class);
@@ -35,7 +40,7 @@ class ListenerRulesTest extends KafkaFixture {
     @Test
     void aBatchListenerWithAnIndirectDependency() {
         assertRejected(
-                "depends on the @Idempotent bean 'kafkaFixture.Service'", Batch.class, Facade.class, Service.class);
+                "depends on the idempotent bean 'kafkaFixture.Service'", Batch.class, Facade.class, Service.class);
     }
 
     @ParameterizedTest
@@ -80,6 +85,22 @@ class ListenerRulesTest extends KafkaFixture {
     @Test
     void aCallerThatReturnsAFuture() {
         assertRejected("return no future", Asynchronous.class, Service.class);
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {AsyncMethod.class, AsyncClass.class})
+    void anAsyncCaller(Class<?> listener) {
+        assertRejected("Remove @Async", listener, Service.class, Advice.class);
+    }
+
+    @Test
+    void aRecoverMethodOfTheListener() {
+        assertRejected("Remove its @Recover", RecoveringListener.class, Advice.class);
+    }
+
+    @Test
+    void aRecoverMethodOfTheService() {
+        assertRejected("Remove its @Recover", Caller.class, RecoveringService.class, Advice.class);
     }
 
     @Test
@@ -143,6 +164,34 @@ class ListenerRulesTest extends KafkaFixture {
         public CompletableFuture<Void> listen(String message) {
             return CompletableFuture.runAsync(() -> service.charge(message));
         }
+    }
+
+    @EnableAsync
+    @EnableRetry
+    static class Advice {}
+
+    static class AsyncMethod extends Caller {
+        @Async
+        @Override
+        public void listen(String message) {}
+    }
+
+    @Async
+    static class AsyncClass extends Caller {}
+
+    static class RecoveringListener extends Annotated {
+        @Retryable
+        @Override
+        public void listen(String message) {}
+
+        @Recover
+        public void swallow(Exception error) {}
+    }
+
+    @Retryable
+    static class RecoveringService extends Service {
+        @Recover
+        public void swallow(Exception error) {}
     }
 
     static class Swallowing {

@@ -6,13 +6,16 @@ import static org.assertj.core.api.Assertions.assertThat;
 import io.idemd.IdemExecutor;
 import io.idemd.NoEffectException;
 import io.idemd.spring.Idempotent;
+import jakarta.validation.constraints.Size;
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.boot.test.system.OutputCaptureExtension;
@@ -28,6 +31,8 @@ import org.springframework.kafka.listener.MessageListener;
 import org.springframework.kafka.listener.MessageListenerContainer;
 import org.springframework.kafka.support.Acknowledgment;
 import org.springframework.util.backoff.FixedBackOff;
+import org.springframework.validation.annotation.Validated;
+import org.springframework.validation.beanvalidation.MethodValidationPostProcessor;
 
 @ExtendWith(OutputCaptureExtension.class)
 class RedeliveryTest extends KafkaFixture {
@@ -36,7 +41,14 @@ class RedeliveryTest extends KafkaFixture {
     // https://github.com/spring-projects/spring-kafka/issues/1273: no commit of the recovered message
     @ParameterizedTest
     @ValueSource(
-            classes = {Annotated.class, Caller.class, ClassLevel.class, Assigned.class, Late.class, ContainerBean.class
+            classes = {
+                Annotated.class,
+                Caller.class,
+                Executing.class,
+                ClassLevel.class,
+                Assigned.class,
+                Late.class,
+                ContainerBean.class
             })
     void onlyAResultOrTheRecovererPassesAMessage(Class<?> listener) {
         // Spring's handler skips a message with this exception at once.
@@ -68,6 +80,68 @@ class RedeliveryTest extends KafkaFixture {
     }
 
     @Test
+    void aContainerThatIsNoBeanKeepsTheMessage() {
+        consumer.send(0, "x1");
+        start(Service.class);
+        var container = factory.createContainer("t");
+        container.setupMessageListener((MessageListener<Object, String>)
+                record -> context.getBean(Service.class).charge(record.value()));
+        container.setCommonErrorHandler(new CommonLoggingErrorHandler());
+        container.start();
+        try {
+            assertBlockedAt(0);
+            repair();
+            awaitCommit(0, 1);
+        } finally {
+            container.stop();
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"true, x1", "false, x1", "true, x-rerun"})
+    void aBatchWithAHiddenCallIsRedelivered(boolean seeks, String message, CapturedOutput output) {
+        var handler = new DefaultErrorHandler();
+        handler.setSeekAfterError(seeks);
+        factory.setCommonErrorHandler(handler);
+        consumer.send(0, "a1", message, "b1");
+        consumer.send(1, "c1");
+        start(HiddenBatch.class, Service.class);
+        assertBlockedAt(0);
+        repair();
+        awaitCommit(0, 3);
+        awaitCommit(1, 1);
+        assertThat(done).containsExactlyInAnyOrder("a1", message, "b1", "c1");
+        assertThat(output).contains("failed with PENDING", "Use a record listener");
+    }
+
+    @Test
+    void anUnrelatedBatchKeepsItsHandler() {
+        factory.setCommonErrorHandler(new DefaultErrorHandler(recoverer, new FixedBackOff(0, 2)));
+        consumer.send(0, "a1");
+        // Without the service, each delivery fails outside an idempotent call.
+        start(HiddenBatch.class);
+        awaitCommit(0, 1);
+        assertThat(deadLetters).containsExactly("a1");
+    }
+
+    @ParameterizedTest
+    @CsvSource({"false, false", "true, false", "true, true"})
+    void aViolationIsRecoveredAndNotLogged(boolean isService, boolean adapts, CapturedOutput output) {
+        context.registerBean(
+                MethodValidationPostProcessor.class,
+                definition -> definition.getPropertyValues().add("adaptConstraintViolations", adapts));
+        consumer.send(0, "card-secret", "b1");
+        if (isService) {
+            start(StrictCaller.class, Strict.class);
+        } else {
+            start(StrictListener.class);
+        }
+        awaitCommit(0, 2);
+        assertThat(deadLetters).containsExactly("card-secret");
+        assertThat(output).doesNotContain("card-secret");
+    }
+
+    @Test
     void aFailureWithoutAnEffectIsRedelivered() {
         failure = new NoEffectException("The provider refused the connection.");
         consumer.send(0, "x1");
@@ -78,7 +152,7 @@ class RedeliveryTest extends KafkaFixture {
     }
 
     @Test
-    void anErrorOfTheStoreIsRedelivered(CapturedOutput output) {
+    void aClosedExecutorKeepsTheMessage(CapturedOutput output) {
         start(Annotated.class);
         context.getBean(IdemExecutor.class).close();
         consumer.send(0, "a1");
@@ -254,6 +328,35 @@ class RedeliveryTest extends KafkaFixture {
         public void listen(String message, Acknowledgment acknowledgment) {
             service.charge(message);
             acknowledgment.acknowledge();
+        }
+    }
+
+    static class HiddenBatch extends Base {
+        @KafkaListener(topics = "t", batch = "true")
+        public void listen(List<String> messages) {
+            if (test.deliveries.incrementAndGet() == 1 && messages.contains("x-rerun")) {
+                throw new IllegalStateException("The listener failed before its call.");
+            }
+            messages.forEach(test.context.getBean(Service.class)::charge);
+        }
+    }
+
+    @Validated
+    static class Strict {
+        @Idempotent(name = "strict", key = "#p0")
+        public void charge(@Size(max = 2) String message) {}
+    }
+
+    static class StrictListener extends Strict {
+        @Override
+        @KafkaListener(topics = "t")
+        public void charge(String message) {}
+    }
+
+    record StrictCaller(Strict service) {
+        @KafkaListener(topics = "t")
+        public void listen(String message) {
+            service.charge(message);
         }
     }
 
