@@ -29,7 +29,7 @@ import org.springframework.scheduling.annotation.EnableAsync;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
 class ListenerRulesTest extends KafkaFixture {
-    // https://github.com/spring-projects/spring-kafka/issues/3712
+    // https://github.com/spring-projects/spring-kafka/issues/4070: a batch for a record method loses messages
     @ParameterizedTest
     @ValueSource(classes = {Annotated.class, Caller.class, Executing.class, RedeliveryTest.ClassLevel.class})
     void aBatchFactory(Class<?> listener) {
@@ -75,7 +75,7 @@ class ListenerRulesTest extends KafkaFixture {
         assertRejected("would never acknowledge", Annotated.class);
     }
 
-    // https://github.com/spring-projects/spring-kafka/issues/4032
+    // https://github.com/spring-projects/spring-kafka/issues/4032: async acks stop the automatic commits
     @Test
     void asyncAcksWithAnAutomaticAckMode() {
         factory.getContainerProperties().setAsyncAcks(true);

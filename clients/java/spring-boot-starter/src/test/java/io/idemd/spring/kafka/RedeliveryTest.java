@@ -169,7 +169,7 @@ class RedeliveryTest extends KafkaFixture {
         assertThat(output).contains("t-0@1 failed with CONFLICT", "Define a ConsumerRecordRecoverer");
     }
 
-    // https://github.com/spring-projects/spring-kafka/issues/4272
+    // https://github.com/spring-projects/spring-kafka/issues/4272: a failing recoverer causes an endless loop
     @Test
     void aFailedRecovererKeepsTheMessageWithoutABusyLoop() {
         var isDown = new AtomicBoolean(true);
@@ -185,8 +185,8 @@ class RedeliveryTest extends KafkaFixture {
         assertThat(deadLetters).containsExactly("a2");
     }
 
-    // https://github.com/spring-projects/spring-kafka/issues/2542
-    // https://github.com/spring-projects/spring-kafka/issues/2596
+    // https://github.com/spring-projects/spring-kafka/issues/2542: a long back-off ends the group membership
+    // https://github.com/spring-projects/spring-kafka/issues/2596: the consumer pauses after a handled error
     @Test
     void thePausedConsumerPollsAndServesItsOtherPartition() {
         startPaused("a1", "x1");
@@ -207,7 +207,7 @@ class RedeliveryTest extends KafkaFixture {
         assertThat(Duration.ofNanos(System.nanoTime() - start)).isGreaterThan(pause.multipliedBy(2));
     }
 
-    // https://github.com/spring-projects/spring-kafka/issues/2222
+    // https://github.com/spring-projects/spring-kafka/issues/2222: a rebalance resumes a paused partition
     @Test
     void thePauseSurvivesARebalance() {
         startPaused("a1", "x1");
@@ -216,7 +216,7 @@ class RedeliveryTest extends KafkaFixture {
         assertThat(deliveries).hasValue(2);
     }
 
-    // https://github.com/spring-projects/spring-kafka/issues/813
+    // https://github.com/spring-projects/spring-kafka/issues/813: no pause works after a rebalance
     @Test
     void redeliveryContinuesAfterARebalance() {
         consumer.send(0, "x1");
@@ -226,7 +226,7 @@ class RedeliveryTest extends KafkaFixture {
         assertBlockedAt(0);
     }
 
-    // https://github.com/spring-projects/spring-kafka/issues/2179
+    // https://github.com/spring-projects/spring-kafka/issues/2179: retries continue after a stop
     @Test
     void aStopDoesNotWaitForThePause() {
         startPaused("a1", "x1");
@@ -235,7 +235,7 @@ class RedeliveryTest extends KafkaFixture {
         assertThat(consumer.commits.get(0)).isEqualTo(1);
     }
 
-    // https://github.com/spring-projects/spring-kafka/issues/3019
+    // https://github.com/spring-projects/spring-kafka/issues/3019: no seek after a failed commit
     @Test
     void aFailedOffsetCommitSkipsNothing() {
         factory.getContainerProperties().setAckMode(AckMode.RECORD);
@@ -243,7 +243,7 @@ class RedeliveryTest extends KafkaFixture {
         onlyAResultOrTheRecovererPassesAMessage(Annotated.class);
     }
 
-    // https://github.com/spring-projects/spring-kafka/issues/1846
+    // https://github.com/spring-projects/spring-kafka/issues/1846: an interrupt causes a busy loop
     @Test
     void theInterruptOfALostHoldDoesNotReachTheConsumer(CapturedOutput output) {
         consumer.send(0, "a1");
@@ -252,7 +252,7 @@ class RedeliveryTest extends KafkaFixture {
         assertBlockedAt(0);
     }
 
-    // https://github.com/spring-projects/spring-kafka/issues/1659
+    // https://github.com/spring-projects/spring-kafka/issues/1659: the log contains the payload
     @Test
     void anUnreadableMessageIsRecoveredAndNotLogged(CapturedOutput output) {
         consumer.send(0, "card-secret");
@@ -285,7 +285,7 @@ class RedeliveryTest extends KafkaFixture {
         assertThat(consumer.commits.get(0)).isEqualTo(1);
     }
 
-    // https://github.com/spring-projects/spring-kafka/issues/1487
+    // https://github.com/spring-projects/spring-kafka/issues/1487: a meta-annotation on a class is ignored
     @Retention(RetentionPolicy.RUNTIME)
     @KafkaListener(topics = "t")
     @interface Orders {}
@@ -302,7 +302,7 @@ class RedeliveryTest extends KafkaFixture {
         public void other(Integer message) {}
     }
 
-    // https://github.com/spring-projects/spring-kafka/issues/2332
+    // https://github.com/spring-projects/spring-kafka/issues/2332: no pause with assigned partitions
     static class Assigned extends Annotated {
         @Override
         @KafkaListener(topicPartitions = @TopicPartition(topic = "t", partitions = "0"))
