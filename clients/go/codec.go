@@ -156,6 +156,25 @@ func duplicateName(t reflect.Type, seen map[any]bool) (duplicate string) {
 
 var checkResultType = perType(func(t reflect.Type) error { return checkType(t, map[reflect.Type]bool{}) })
 
+// isExact says whether JSON restores every value of a type that checkValue accepts.
+var isExact = perType(hasOnlyScalars)
+
+func hasOnlyScalars(t reflect.Type) bool {
+	// A method can change the encoding or the decoding.
+	if reflect.PointerTo(t).NumMethod() > 0 {
+		return false
+	}
+	if t.Kind() != reflect.Struct {
+		return t.Kind() == reflect.String || t.Kind() >= reflect.Bool && t.Kind() <= reflect.Uint64
+	}
+	for field := range t.Fields() {
+		if !field.IsExported() || field.Tag.Get("json") == "-" || !hasOnlyScalars(field.Type) {
+			return false
+		}
+	}
+	return true
+}
+
 func checkType(t reflect.Type, seen map[reflect.Type]bool) error {
 	s := shapeOf(t)
 	if seen[t] || s.pointerMarshals {

@@ -14,7 +14,7 @@ type Outcome[T any] interface {
 
 // Executed means that the work ran in this call.
 type Executed[T any] struct {
-	Value  T    // Value has passed through the codec, so it equals the value of a replay.
+	Value  T    // Value equals the value of a replay.
 	Stored bool // Stored is false if the record had expired, or was deleted or resolved.
 }
 

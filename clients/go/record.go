@@ -177,6 +177,9 @@ func encode[T any](r *record, value T) (result string, decoded T, err error) {
 	if len(result) > resultBytesMax {
 		return "", decoded, fmt.Errorf("the result has %d bytes, expected at most %d", len(result), resultBytesMax)
 	}
+	if _, isJSON := r.codec.(jsonCodec); isJSON && isExact(reflect.TypeFor[T]()) {
+		return result, value, nil
+	}
 	decoded, err = unmarshal[T](r.codec, plain)
 	return result, decoded, err
 }

@@ -179,7 +179,18 @@ func (s *RedisStore) Close() error {
 
 func (s *RedisStore) hasFailover() bool { return s.sharded || s.clusterName != "" }
 
+// limit applies the command's end, unless the timeouts for a search, a connect, a write and a read come first.
+// A context with a timer costs a twentieth of a call's CPU time.
+func (s *RedisStore) limit(ctx context.Context, c command) (context.Context, context.CancelFunc) {
+	if c.end.IsZero() || time.Until(c.end) > 4*s.timeout {
+		return ctx, func() {}
+	}
+	return context.WithDeadline(ctx, c.end)
+}
+
 func (s *RedisStore) send(ctx context.Context, c command) (any, error) {
+	ctx, cancel := s.limit(ctx, c)
+	defer cancel()
 	if !s.hasFailover() {
 		return s.sendTo(ctx, s.seeds[0], c)
 	}
@@ -202,6 +213,8 @@ func (s *RedisStore) send(ctx context.Context, c command) (any, error) {
 		if address = movedTo(err); address == "" || !s.sharded || redirects == redirectsMax {
 			return nil, err
 		}
+		ctx, cancel = s.limit(ctx, c)
+		defer cancel()
 	}
 }
 

@@ -221,3 +221,12 @@ func TestShardsWithTheDocumentedUser(t *testing.T) {
 	}
 	h.Equal(t, movedTo(&storeError{code: "MOVED", cause: errors.New("MOVED 1 ::1:7379")}), "[::1]:7379")
 }
+
+func TestCommandEndsBeforeALongerTimeout(t *testing.T) {
+	silent := h.Must(net.Listen("tcp", h.Address()))
+	defer silent.Close()
+	store := h.Must(Open("redis://"+silent.Addr().String(), WithTimeout(time.Hour)))
+	defer store.Close()
+	_, err := store.send(background, newCommand("PING").until(time.Now().Add(50*time.Millisecond)))
+	h.Equal(t, err != nil, true)
+}

@@ -56,10 +56,8 @@ func newSettler(store Store, logger *slog.Logger) *settler {
 
 // complete reports whether the result is stored. After settleFor it fails, and the repeats continue.
 func (c *claim) complete(result string) (bool, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), c.settleFor)
-	defer cancel()
-	complete := c.command("COMPLETE", result)
-	stored, err := sendForBool(ctx, c.settler.store, complete)
+	complete, end := c.command("COMPLETE", result), time.Now().Add(c.settleFor)
+	stored, err := sendForBool(context.Background(), c.settler.store, complete.until(end))
 	// A resolver has sent no BEGIN with this token, and loses no result.
 	if err == nil && !stored && c.begins > 0 {
 		c.settler.logDropped(errRecordGone)
@@ -72,17 +70,15 @@ func (c *claim) complete(result string) (bool, error) {
 	select {
 	case <-j.done:
 		return j.reply, j.err
-	case <-ctx.Done():
+	case <-time.After(time.Until(end)):
 		return false, fmt.Errorf("COMPLETE did not succeed within %v: %w", c.settleFor, err)
 	}
 }
 
 // abort waits only for the first ABORT, and reports whether the server has answered it.
 func (c *claim) abort() bool {
-	ctx, cancel := context.WithTimeout(context.Background(), c.settleFor)
-	defer cancel()
 	j := c.abortJob()
-	_, err := sendForBool(ctx, c.settler.store, j.command)
+	_, err := sendForBool(context.Background(), c.settler.store, j.until(time.Now().Add(c.settleFor)))
 	if err != nil || c.unanswered {
 		c.settler.start(j, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Store keeps the records. It is a [*RedisStore], or a [*MemoryStore] in tests. Executors can share a store.
@@ -17,6 +18,12 @@ type Store interface {
 type command struct {
 	words    []string
 	isWanted func() bool // If set, it can withdraw the command after a slow connect.
+	end      time.Time   // If set, the store stops waiting at this time.
+}
+
+func (c command) until(end time.Time) command {
+	c.end = end
+	return c
 }
 
 func newCommand(words ...string) command { return command{words: words} }

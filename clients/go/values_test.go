@@ -63,6 +63,13 @@ func TestFirstValueEqualsTheReplay(t *testing.T) {
 	first := h.Must(Run(background, e, "k", NoFingerprint, work))
 	h.Equal(t, first, h.Must(Run(background, e, "k", NoFingerprint, work)))
 	h.Equal(t, []any{first.ID, first.Sum.Int64()}, []any{json.Number("9223372036854775807"), int64(5)})
+
+	type flat struct {
+		ID   string
+		Note string `json:"-"`
+	}
+	h.Equal(t, h.Must(Run(background, e, "flat", NoFingerprint, returning(flat{"1", "lost"}))), flat{ID: "1"})
+	h.Equal(t, h.Must(Run(background, e, "masked", NoFingerprint, returning(masked("4242")))), "***")
 }
 
 func TestDigestSortsFieldsAndKeepsText(t *testing.T) {

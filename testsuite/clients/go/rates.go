@@ -28,7 +28,8 @@ func must[T any](value T, err error) T {
 func main() {
 	ctx, address := context.Background(), os.Getenv("IDEMD_NODES")
 	fingerprint, value := strings.Repeat("f", 64), strings.Repeat("r", 254)
-	once := must(idemd.New(must(idemd.Open("redis://"+address, idemd.WithTimeout(time.Minute))), "payments:"))
+	// Both limits are ten times their defaults, so that a busy machine causes no error.
+	once := must(idemd.New(must(idemd.Open("redis://"+address, idemd.WithTimeout(time.Minute))), "payments:", idemd.WithSettleFor(5*time.Minute)))
 	// The default pool has fewer connections than there are callers.
 	client := redis.NewClient(&redis.Options{Addr: address, PoolSize: 100, ReadTimeout: time.Minute})
 	ways := map[string]func(key string){
