@@ -27,7 +27,7 @@ public final class IdemException extends RuntimeException {
         /** The work ran, but the codec or the server rejects its value. Do not retry. */
         UNSTORABLE("the work ran, but its value cannot be stored; fix the cause, and do not retry"),
         /** The work ran before, but its result cannot be decrypted or decoded. Do not retry. */
-        UNDECODABLE("the stored result cannot be decoded, and the work did not run; check the codec and the prefix"),
+        UNDECODABLE("the work ran before, but its result cannot be decoded; check the codec and the prefix"),
         /** The encryption key no longer exists. The work did not run. Do not retry. */
         KEY_DESTROYED("the encryption key no longer exists, and the work did not run; do not retry"),
         /** The key ring failed, or does not know the key yet. The work did not run. Retry later. */

@@ -143,6 +143,7 @@ final class Link {
             reply = "ERR unknown command " + verb + "; check that the server is a current idemd";
         }
         String advice = switch (StoreFailure.refused(reply).code) {
+            case "NOPERM" -> "; give the user +idem and a key pattern that covers the prefix";
             case "NOTLS" -> "; use rediss://";
             case "READONLY" -> settings.hasFailover() ? "" : "; use the primary's address, or set clusterName";
             case "MOVED" -> settings.shards ? "" : "; set shards";

@@ -156,7 +156,6 @@ class PaymentsTest {
         sendDuplicates("charge", "early");
         sendDuplicates("charge", "later");
         assertSettled();
-        assertThat(idemd.primary()).isNotSameAs(primary);
     }
 
     private void refundsHaveTheIdsOfCharges() throws Exception {

@@ -96,8 +96,13 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
     }
 
     private Duration duration(String attribute, String text) {
+        if (text.isEmpty()) {
+            return null;
+        }
+        String value = String.valueOf(beans.resolveEmbeddedValue(text));
+        IdemdProperties.requireUnit(attribute, value);
         try {
-            return text.isEmpty() ? null : DurationStyle.detectAndParse(beans.resolveEmbeddedValue(text));
+            return DurationStyle.detectAndParse(value);
         } catch (IllegalArgumentException e) {
             throw new IllegalArgumentException(attribute + " must be a duration such as 90s.", e);
         }
@@ -192,7 +197,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         }
         if (!annotation.resolver().isEmpty()) {
             call = call.resolver(abandoned -> beans.getBean(annotation.resolver(), IdempotentResolver.class)
-                    .resolve(key, arguments.clone()));
+                    .resolve(key(arguments), arguments.clone()));
         }
         return call;
     }

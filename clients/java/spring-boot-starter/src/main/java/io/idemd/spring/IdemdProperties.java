@@ -23,6 +23,7 @@ import org.springframework.boot.context.properties.bind.handler.NoUnboundElement
 import org.springframework.boot.context.properties.source.ConfigurationProperty;
 import org.springframework.core.env.Environment;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
+import org.springframework.util.Assert;
 
 /**
  * The {@code idemd.*} properties.
@@ -81,6 +82,12 @@ record IdemdProperties(
                 BindHandler.DEFAULT,
                 source -> !(source.getUnderlyingSource() instanceof SystemEnvironmentPropertySource));
         try {
+            for (RecordComponent option : IdemdProperties.class.getRecordComponents()) {
+                if (option.getType() == Duration.class) {
+                    String name = "idemd." + DataObjectPropertyName.toDashedForm(option.getName());
+                    Binder.get(environment).bind(name, String.class).ifBound(text -> requireUnit(name, text));
+                }
+            }
             return Binder.get(environment).bindOrCreate("idemd", Bindable.of(IdemdProperties.class), strict);
         } catch (org.springframework.boot.context.properties.bind.BindException e) {
             if (e.getCause() instanceof UnboundConfigurationPropertiesException unbound) {
@@ -92,6 +99,11 @@ record IdemdProperties(
             throw new IllegalArgumentException(e.getName() + " must be a "
                     + e.getTarget().getType().toClass().getSimpleName() + ".");
         }
+    }
+
+    /** Boot would read a retention of 86400 as milliseconds, and a retry after two minutes would run again. */
+    static void requireUnit(String name, String duration) {
+        Assert.isTrue(!duration.strip().matches("\\+?0*[1-9]\\d*"), name + " needs a unit, as in 90s or 1d.");
     }
 
     RedisStore.Builder store() {

@@ -13,8 +13,8 @@ public interface IdempotentResolver<T> {
     /**
      * Finds out whether the abandoned attempt took effect. The resolver runs on the caller's thread.
      *
-     * @param key the value of {@link Idempotent#key}. In a controller, a digest of the user and a
-     *     colon precede it, because two users can send the same key.
+     * @param key the value of {@link Idempotent#key}. In a controller, two users can send the same
+     *     key, so search only the current user's operations.
      * @param arguments the arguments of the current call
      * @return the decision
      * @throws Exception if the lookup fails. The call then fails, and the record stays abandoned.

@@ -1,9 +1,12 @@
 package io.idemd.spring;
 
+import com.fasterxml.jackson.annotation.JacksonAnnotation;
 import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import io.idemd.Codec;
+import java.lang.reflect.AnnotatedElement;
 import java.lang.reflect.Field;
+import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.nio.charset.StandardCharsets;
 import java.util.Collection;
@@ -11,9 +14,13 @@ import java.util.HashSet;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.stream.Stream;
 import org.springframework.core.ResolvableType;
+import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.util.Assert;
+import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
+import org.springframework.util.StringUtils;
 
 /** Finds the faults of a result that its declared type shows. {@link JsonCodec} finds them only after the work. */
 final class ResultTypes {
@@ -55,6 +62,10 @@ final class ResultTypes {
                 || !seen.add(field)) {
             return;
         }
+        Assert.isTrue(
+                !isOnlyFluent(field),
+                "Jackson does not see the field %s of %s. Add @JsonProperty, or use a record."
+                        .formatted(field.getName(), owner));
         var property = field.getAnnotation(JsonProperty.class);
         if (property == null || property.access() != JsonProperty.Access.READ_ONLY) {
             visit(ResolvableType.forField(field, owner), place.formatted("{\"" + field.getName() + "\":%s}"));
@@ -65,6 +76,20 @@ final class ResultTypes {
                     "A replay would lose the READ_ONLY property %s of %s. Return a class without it."
                             .formatted(field.getName(), owner));
         }
+    }
+
+    /** A caller reads such a field with id(), which Jackson takes for a getter only in a record. */
+    private static boolean isOnlyFluent(Field field) {
+        Class<?> owner = field.getDeclaringClass();
+        Method accessor = ClassUtils.getMethodIfAvailable(owner, field.getName(), new Class<?>[0]);
+        return accessor != null
+                && !owner.isRecord()
+                && owner.getClassLoader() != null
+                && !Modifier.isPublic(field.getModifiers())
+                && Stream.of("get", "is")
+                        .noneMatch(verb -> ClassUtils.hasMethod(owner, verb + StringUtils.capitalize(field.getName())))
+                && Stream.<AnnotatedElement>of(field, accessor, owner)
+                        .noneMatch(part -> AnnotatedElementUtils.hasAnnotation(part, JacksonAnnotation.class));
     }
 
     private void decodeSample(Class<?> type, String sample) {

@@ -134,6 +134,7 @@ class CallsTest {
             assertThatThrownBy(() -> payments.slow(1)).isInstanceOf(IOException.class);
         });
         assertStartFails(runner.withPropertyValues("slow.hold=4h"), "Payments.slow. hold");
+        assertStartFails(runner.withPropertyValues("slow.hold=60"), "hold needs a unit");
         assertStartFails(runner.withPropertyValues("slow.hold=long"), "hold must be a duration");
     }
 

@@ -10,6 +10,7 @@ import io.idemd.Codec;
 import io.idemd.IdemExecutor;
 import io.idemd.MemoryStore;
 import io.idemd.NoEffectException;
+import io.idemd.Resolution;
 import io.idemd.Store;
 import io.idemd.testing.Idemd;
 import java.io.IOException;
@@ -173,6 +174,31 @@ class ControllersTest {
                 assertThat(send("/refuse", "r").getStatus()).isEqualTo(404);
             }
         });
+    }
+
+    @RestController
+    static class Finder {
+        @PostMapping("/find")
+        @Idempotent(name = "find", key = "#key", resolver = "finder")
+        public String pay(@RequestHeader("Idempotency-Key") String key) {
+            throw new ResponseStatusException(HttpStatus.BAD_GATEWAY);
+        }
+
+        @Bean
+        static IdempotentResolver<String> finder() {
+            return (key, arguments) -> Resolution.completed(key);
+        }
+    }
+
+    /** With another key, the resolver would miss the charge, and run it again. */
+    @Test
+    void theResolverGetsTheKeyThatTheMethodSaw() {
+        Executable test = () -> {
+            assertThat(send("/find", "k").getStatus()).isEqualTo(502);
+            Contexts.endHolds(context);
+            assertThat(send("/find", "k").getContentAsString()).isEqualTo("k");
+        };
+        serve(test, Finder.class);
     }
 
     @Test

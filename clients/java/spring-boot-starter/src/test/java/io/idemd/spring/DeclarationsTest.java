@@ -321,6 +321,22 @@ class DeclarationsTest {
         }
     }
 
+    static class Fluent {
+        private String id;
+
+        public String id() {
+            return id;
+        }
+    }
+
+    @Fails("does not see the field id")
+    static class FluentResult {
+        @Idempotent(name = "a", key = "#id")
+        public Fluent run(String id) {
+            return null;
+        }
+    }
+
     @Fails("READ_ONLY property id")
     static class ReadOnly {
         @Idempotent(name = "a", key = "#id")
