@@ -166,8 +166,7 @@ impl ControlCopy {
         }
         match u32_at(slot, 8) {
             FORMAT_VERSION => Self::decode_body(&checked[PREFIX_BYTES..]).map_err(|_| HeaderError::Damaged),
-            0 => Err(HeaderError::Damaged),
-            newer => Err(HeaderError::NewerFormat(newer)),
+            other => Err(HeaderError::of_format(other)),
         }
     }
 

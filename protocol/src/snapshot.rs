@@ -5,17 +5,17 @@
 //! Items are StringPut and HashPut records, with the lsn and time at which the server wrote them. A shard's first
 //! item is its Ownership record. The trailer starts with a length that no record can have.
 //!
-//! Format 2 refers to result files. It adds the item [`SnapshotItem::Spilled`], and the list of the files after the
-//! trailer. A snapshot without result files keeps format 1.
+//! A snapshot holds no completed record with a deadline; it names their result files instead. With any such file, it has
+//! format 4, and repeats their list after the trailer. A reader of that list can thus skip the items.
 //!
 //! A snapshot is *fuzzy*: the server runs commands while it writes the items. Replaying the log from the start lsn
 //! gives the exact state. The server publishes the file only after the log is synced to the trailer's end lsn.
 
-use crate::cursor::{Cursor, put_epoch, put_string, u32_at};
-use crate::results::{FileId, ListedFile, Reference};
+use crate::cursor::{Cursor, put_epoch, u32_at};
+use crate::results::{Bucket, ListedFile, Place};
 use crate::wal::record::encode_with;
 use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, RawRecord, Record};
-use crate::{ClusterId, Deadline, Epoch, HistoryEntry, Lsn, UnixMs, idem};
+use crate::{ClusterId, Epoch, HistoryEntry, Lsn, UnixMs};
 
 /// The number of valid snapshots that a directory keeps. It takes as many new ones to free what they hold.
 pub const SNAPSHOTS_KEPT: u8 = 2;
@@ -28,10 +28,12 @@ pub const TRAILER_MARK: u32 = u32::MAX;
 /// The size of the trailer's mark and length.
 pub const TRAILER_PREFIX_BYTES: usize = 8;
 /// The format of a snapshot that lists result files.
-pub const FORMAT_WITH_FILES: u32 = 2;
-/// The opcode of [`SnapshotItem::Spilled`]. It never appears in a log.
-pub const SPILLED_OPCODE: u8 = 64;
-/// The size of the list's offset, which ends a snapshot of format 2.
+pub const FORMAT_WITH_FILES: u32 = 4;
+/// These opcodes never appear in a log. Version 0.1.0 used 64.
+const FILE_OPCODE: u8 = 65;
+const TOMBSTONE_OPCODE: u8 = 66;
+const HIDDEN_OPCODE: u8 = 67;
+/// The size of the list's offset, which ends a snapshot of format 4.
 pub const LIST_OFFSET_BYTES: usize = 8;
 
 /// The header of a snapshot file.
@@ -41,7 +43,7 @@ pub struct SnapshotHeader {
     pub cluster: ClusterId,
     /// The lsn at which replay starts. The file is named after it.
     pub start_lsn: Lsn,
-    /// The snapshot has format 2.
+    /// The snapshot has format 4.
     pub lists_files: bool,
 }
 
@@ -72,8 +74,7 @@ impl SnapshotHeader {
         let lists_files = match u32_at(bytes, 8) {
             FORMAT_VERSION => false,
             FORMAT_WITH_FILES => true,
-            0 => return Err(HeaderError::Damaged),
-            newer => return Err(HeaderError::NewerFormat(newer)),
+            other => return Err(HeaderError::of_format(other)),
         };
         let mut cursor = Cursor::new(&bytes[12..40]);
         let damaged = |_| HeaderError::Damaged;
@@ -89,19 +90,23 @@ impl SnapshotHeader {
     }
 }
 
-/// One key of a snapshot, or a part of a large hash.
+/// One entry of a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub enum SnapshotItem<'a> {
-    /// A record that holds the value.
+    /// A key, a part of a large hash, or the Ownership record.
     Record(Record<'a>),
-    /// A completed IDEM record in a result file.
-    Spilled {
-        /// The key.
-        key: &'a [u8],
-        /// When the key expires.
-        deadline: Deadline,
-        /// The location of the record.
-        reference: Reference,
+    /// A result file whose Seal lies below the snapshot's start.
+    File(ListedFile),
+    /// A hidden item of an earlier [`SnapshotItem::File`].
+    Tombstone(Place, Bucket),
+    /// The items in a range of buckets are hidden below a position.
+    Hidden {
+        /// The first bucket.
+        first: Bucket,
+        /// The last bucket.
+        last: Bucket,
+        /// The position.
+        below: u64,
     },
 }
 
@@ -110,63 +115,57 @@ impl<'a> SnapshotItem<'a> {
     pub fn encode(&self, lsn: Lsn, time: UnixMs, db: u8, out: &mut Vec<u8>) {
         match *self {
             SnapshotItem::Record(record) => record.encode(lsn, time, db, out),
-            SnapshotItem::Spilled {
-                key,
-                deadline,
-                reference,
-            } => encode_with(lsn, time, SPILLED_OPCODE, db, out, |out| {
-                put_string(out, key);
-                out.extend_from_slice(&deadline.get().to_le_bytes());
-                out.extend_from_slice(&reference.file.0.to_le_bytes());
-                out.extend_from_slice(&reference.offset.to_le_bytes());
-                out.extend_from_slice(&reference.value_bytes.to_le_bytes());
-            }),
+            SnapshotItem::File(file) => encode_with(lsn, time, FILE_OPCODE, db, out, |out| file.put(out)),
+            SnapshotItem::Tombstone(item, bucket) => {
+                encode_with(lsn, time, TOMBSTONE_OPCODE, db, out, |out| {
+                    out.extend(item.position.to_le_bytes());
+                    out.push(item.class);
+                    out.extend(bucket.get().to_le_bytes());
+                })
+            }
+            SnapshotItem::Hidden { first, last, below } => {
+                encode_with(lsn, time, HIDDEN_OPCODE, db, out, |out| {
+                    out.extend(first.get().to_le_bytes());
+                    out.extend(last.get().to_le_bytes());
+                    out.extend(below.to_le_bytes());
+                })
+            }
         };
     }
 
     /// Decodes the body of an item.
     pub fn decode(raw: &RawRecord<'a>) -> Result<Self, BodyError> {
-        if raw.opcode != SPILLED_OPCODE {
-            return raw.decode().map(SnapshotItem::Record);
-        }
         let mut cursor = Cursor::new(raw.body);
-        let (key, deadline) = (cursor.string()?, Deadline::at(cursor.u64()?));
-        let reference = Reference {
-            file: FileId(cursor.u64()?),
-            offset: cursor.u32()?,
-            value_bytes: cursor.u32()?,
+        let bucket = |number| Bucket::new(number).ok_or(BodyError::Bucket(number));
+        let item = match raw.opcode {
+            FILE_OPCODE => SnapshotItem::File(ListedFile::read(&mut cursor)?),
+            TOMBSTONE_OPCODE => {
+                let (position, class) = (cursor.u64()?, cursor.u8()?);
+                SnapshotItem::Tombstone(Place { position, class }, bucket(cursor.u16()?)?)
+            }
+            HIDDEN_OPCODE => SnapshotItem::Hidden {
+                first: bucket(cursor.u16()?)?,
+                last: bucket(cursor.u16()?)?,
+                below: cursor.u64()?,
+            },
+            _ => return raw.decode().map(SnapshotItem::Record),
         };
-        if reference.value_bytes as usize
-            > idem::HEADER_BYTES + 2 * idem::TOKEN_BYTES_MAX + idem::RESULT_BYTES_MAX
-        {
-            return Err(BodyError::ReferenceTooLong(reference.value_bytes));
-        }
-        if !cursor.is_at_end() {
-            return Err(BodyError::TrailingBytes);
-        }
-        Ok(SnapshotItem::Spilled {
-            key,
-            deadline,
-            reference,
-        })
+        cursor.is_at_end().then_some(item).ok_or(BodyError::TrailingBytes)
     }
 }
 
-/// Appends the end of a snapshot of format 2: the list, its checksum, and `offset`, at which the list begins.
+/// Appends the end of a snapshot of format 4: the list, its checksum, and `offset`, at which the list begins.
 pub fn encode_file_list(files: &[ListedFile], offset: u64, out: &mut Vec<u8>) {
     let start = out.len();
     let count = u32::try_from(files.len()).expect("a directory has fewer than 2^32 files");
     out.extend_from_slice(&count.to_le_bytes());
-    for file in files {
-        let fields = [file.id.0, file.bytes, file.last_deadline.get()];
-        out.extend(fields.into_iter().flat_map(u64::to_le_bytes));
-    }
+    files.iter().for_each(|file| file.put(out));
     let crc = crc32fast::hash(&out[start..]);
     out.extend_from_slice(&crc.to_le_bytes());
     out.extend_from_slice(&offset.to_le_bytes());
 }
 
-/// Decodes the bytes from `offset` to the end of a snapshot of format 2. Returns `None` if they are damaged.
+/// Decodes the bytes from `offset` to the end of a snapshot of format 4. Returns `None` if they are damaged.
 pub fn decode_file_list(bytes: &[u8], offset: u64) -> Option<Vec<ListedFile>> {
     let (rest, stored_offset) = bytes.split_last_chunk::<LIST_OFFSET_BYTES>()?;
     let (list, crc) = rest.split_last_chunk::<4>()?;
@@ -176,11 +175,7 @@ pub fn decode_file_list(bytes: &[u8], offset: u64) -> Option<Vec<ListedFile>> {
     let mut cursor = Cursor::new(list);
     let mut files = Vec::new();
     for _ in 0..cursor.u32().ok()? {
-        files.push(ListedFile {
-            id: FileId(cursor.u64().ok()?),
-            bytes: cursor.u64().ok()?,
-            last_deadline: Deadline::at(cursor.u64().ok()?),
-        });
+        files.push(ListedFile::read(&mut cursor).ok()?);
     }
     cursor.is_at_end().then_some(files)
 }

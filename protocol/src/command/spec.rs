@@ -72,6 +72,7 @@ pub enum CommandId {
     Acl,
     Bgsave,
     Command,
+    Compact,
     Config,
     Dbsize,
     Debug,

@@ -100,11 +100,12 @@ fn put_type_and_body(out: &mut Vec<u8>, message: &Message<'_>) {
         }
         Message::WantFile(id) => {
             out.push(10);
-            put_u64s(out, id.map(|id| id.0).as_slice());
+            id.inspect(|id| id.put(out));
         }
         Message::ResultFile { id, size } => {
             out.push(11);
-            put_u64s(out, &[id.0, *size]);
+            id.put(out);
+            put_u64s(out, &[*size]);
         }
     }
 }
@@ -222,9 +223,9 @@ fn read_body<'a>(kind: u8, cursor: &mut Cursor<'a>) -> Result<Message<'a>, Malfo
         },
         9 => Message::Cluster(cursor.rest()),
         10 if cursor.is_at_end() => Message::WantFile(None),
-        10 => Message::WantFile(Some(FileId(cursor.u64()?))),
+        10 => Message::WantFile(Some(FileId::read(cursor)?)),
         11 => Message::ResultFile {
-            id: FileId(cursor.u64()?),
+            id: FileId::read(cursor)?,
             size: cursor.u64()?,
         },
         _ => return Err(Malformed),

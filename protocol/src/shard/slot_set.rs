@@ -9,7 +9,7 @@ use crate::cursor::Cursor;
 use crate::slot::SLOT_COUNT;
 
 /// A set of slots. Its text is a list of ranges, such as `0-99,200`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SlotSet {
     /// First and last slots, ascending, with a gap between two ranges.
     ranges: Vec<(u16, u16)>,

@@ -35,9 +35,9 @@ pub enum BodyError {
     /// An address is not valid UTF-8.
     #[error("address is not valid UTF-8")]
     AddressNotUtf8,
-    /// A reference names a value that is longer than any IDEM record.
-    #[error("a reference to a record of {0} bytes")]
-    ReferenceTooLong(u32),
+    /// A bucket number is too high.
+    #[error("bucket {0} does not exist")]
+    Bucket(u16),
     /// A time does not fit in six bytes.
     #[error("time {0} exceeds the maximum of 2^48 - 1")]
     Time(u64),

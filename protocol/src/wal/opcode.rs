@@ -19,7 +19,9 @@ pub enum Opcode {
     FlushDb = 6,
     /// Deletes all keys of all databases.
     FlushAll = 7,
-    /// Applies several changes (opcodes 1–7 and 53) atomically.
+    /// Hides one item of a result file.
+    Tombstone = 8,
+    /// Applies several changes (opcodes 1–8 and 53) atomically.
     Transaction = 32,
     /// Starts a primary's epoch.
     EpochStart = 48,
@@ -27,13 +29,17 @@ pub enum Opcode {
     Ownership = 49,
     /// Advances the log's time.
     Clock = 50,
+    /// Ends a span, and with it the open result files.
+    Seal = 51,
+    /// Drops a result file that has no visible item left.
+    DropFile = 52,
     /// Stores an IDEM transition together with its deadline.
     IdempotencyPut = 53,
 }
 
 impl Opcode {
     /// All opcodes in ascending order.
-    pub const ALL: [Opcode; 12] = [
+    pub const ALL: [Opcode; 15] = [
         Opcode::StringPut,
         Opcode::Delete,
         Opcode::DeadlinePut,
@@ -41,10 +47,13 @@ impl Opcode {
         Opcode::HashDelete,
         Opcode::FlushDb,
         Opcode::FlushAll,
+        Opcode::Tombstone,
         Opcode::Transaction,
         Opcode::EpochStart,
         Opcode::Ownership,
         Opcode::Clock,
+        Opcode::Seal,
+        Opcode::DropFile,
         Opcode::IdempotencyPut,
     ];
 
@@ -72,6 +81,9 @@ impl Opcode {
             Opcode::EpochStart => "EpochStart",
             Opcode::Ownership => "Ownership",
             Opcode::Clock => "Clock",
+            Opcode::Tombstone => "Tombstone",
+            Opcode::Seal => "Seal",
+            Opcode::DropFile => "DropFile",
             Opcode::IdempotencyPut => "IdempotencyPut",
         }
     }
@@ -87,6 +99,7 @@ impl Opcode {
                 | Opcode::HashDelete
                 | Opcode::FlushDb
                 | Opcode::FlushAll
+                | Opcode::Tombstone
                 | Opcode::IdempotencyPut
         )
     }

@@ -16,6 +16,7 @@
 
 use crate::cursor::{Cursor, put_epoch, put_string};
 use crate::idem::IdemRecord;
+use crate::results::{FileId, Place};
 use crate::shard::Ownership;
 use crate::wal::body_error::BodyError;
 use crate::wal::{DeleteReason, EpochReason, Opcode, Pairs, Strings};
@@ -72,6 +73,23 @@ pub enum Record<'a> {
     FlushDb,
     /// Empties all databases.
     FlushAll,
+    /// Hides one item. It precedes the edit of that item's key, in the same transaction.
+    Tombstone {
+        /// The key.
+        key: &'a [u8],
+        /// The item.
+        item: Place,
+    },
+    /// Ends a span, and with it the open result files.
+    Seal {
+        /// A random number, so that two histories never share a file name.
+        nonce: u64,
+    },
+    /// Drops a result file that has no visible item left.
+    DropFile {
+        /// The file.
+        file: FileId,
+    },
     /// Applies several changes atomically.
     Transaction {
         /// At least one sub-record.
@@ -121,6 +139,18 @@ pub enum SubRecords<'a> {
 }
 
 impl<'a> Record<'a> {
+    /// The put of a string. An IDEM record with a deadline becomes opcode 53, so that walctl shows its state.
+    pub fn put(key: &'a [u8], deadline: Deadline, value: &'a [u8]) -> Self {
+        match IdemRecord::decode_stored(value) {
+            Ok(record) if deadline.is_some() => Record::IdempotencyPut {
+                key,
+                deadline,
+                record,
+            },
+            _ => Record::StringPut { key, deadline, value },
+        }
+    }
+
     /// The record's type.
     pub const fn opcode(&self) -> Opcode {
         match self {
@@ -135,6 +165,9 @@ impl<'a> Record<'a> {
             Record::EpochStart { .. } => Opcode::EpochStart,
             Record::Ownership { .. } => Opcode::Ownership,
             Record::Clock => Opcode::Clock,
+            Record::Tombstone { .. } => Opcode::Tombstone,
+            Record::Seal { .. } => Opcode::Seal,
+            Record::DropFile { .. } => Opcode::DropFile,
             Record::IdempotencyPut { .. } => Opcode::IdempotencyPut,
         }
     }
@@ -147,12 +180,15 @@ impl<'a> Record<'a> {
             | Record::DeadlinePut { key, .. }
             | Record::HashPut { key, .. }
             | Record::HashDelete { key, .. }
+            | Record::Tombstone { key, .. }
             | Record::IdempotencyPut { key, .. } => Some(key),
             Record::FlushDb
             | Record::FlushAll
             | Record::Transaction { .. }
             | Record::EpochStart { .. }
             | Record::Ownership { .. }
+            | Record::Seal { .. }
+            | Record::DropFile { .. }
             | Record::Clock => None,
         }
     }
@@ -167,6 +203,9 @@ impl<'a> Record<'a> {
             Record::HashPut { key, fields, .. } => string(key) + 8 + fields.body_len(),
             Record::HashDelete { key, fields } => string(key) + fields.body_len(),
             Record::FlushDb | Record::FlushAll | Record::Clock => 0,
+            Record::Tombstone { key, .. } => string(key) + 8 + 1,
+            Record::Seal { .. } => 8,
+            Record::DropFile { .. } => 8 + 8 + 1,
             Record::Transaction { records } => records.body_len(),
             Record::EpochStart { .. } => 16 + 16 + 16 + 1,
             Record::Ownership { body } => body.len() as u64,
@@ -226,6 +265,13 @@ impl<'a> Record<'a> {
                 fields.put(out);
             }
             Record::FlushDb | Record::FlushAll | Record::Clock => {}
+            Record::Tombstone { key, item } => {
+                put_string(out, key);
+                out.extend_from_slice(&item.position.to_le_bytes());
+                out.push(item.class);
+            }
+            Record::Seal { nonce } => out.extend_from_slice(&nonce.to_le_bytes()),
+            Record::DropFile { file } => file.put(out),
             Record::Transaction { records } => records.put(out),
             Record::Ownership { body } => out.extend_from_slice(body),
             Record::EpochStart {
@@ -284,6 +330,17 @@ impl<'a> Record<'a> {
             Opcode::FlushDb => Record::FlushDb,
             Opcode::FlushAll => Record::FlushAll,
             Opcode::Clock => Record::Clock,
+            Opcode::Tombstone => Record::Tombstone {
+                key: cursor.string()?,
+                item: Place {
+                    position: cursor.u64()?,
+                    class: cursor.u8()?,
+                },
+            },
+            Opcode::Seal => Record::Seal { nonce: cursor.u64()? },
+            Opcode::DropFile => Record::DropFile {
+                file: FileId::read(&mut cursor)?,
+            },
             Opcode::Ownership => {
                 Ownership::decode(cursor.rest())?;
                 Record::Ownership { body }

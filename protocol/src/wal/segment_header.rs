@@ -12,7 +12,7 @@ use crate::wal::Salt;
 use crate::{ClusterId, Epoch, Lsn, NodeId};
 
 /// The version of the disk formats that this build reads and writes.
-pub const FORMAT_VERSION: u32 = 1;
+pub const FORMAT_VERSION: u32 = 3;
 /// Bytes before the first frame.
 pub const SEGMENT_HEADER_BYTES: usize = 4096;
 /// The offset of the second header copy.
@@ -59,6 +59,20 @@ pub enum HeaderError {
     /// Undamaged, written by a newer version.
     #[error("format {0}, this version reads up to {FORMAT_VERSION}")]
     NewerFormat(u32),
+    /// Undamaged, written by version 0.1.0.
+    #[error("format {0} of version 0.1.0; convert the data with `walctl convert`")]
+    OlderFormat(u32),
+}
+
+impl HeaderError {
+    /// The error for an undamaged header whose format this version does not read.
+    pub(crate) fn of_format(format: u32) -> HeaderError {
+        match format {
+            0 => HeaderError::Damaged,
+            1..FORMAT_VERSION => HeaderError::OlderFormat(format),
+            _ => HeaderError::NewerFormat(format),
+        }
+    }
 }
 
 impl SegmentHeader {
@@ -116,8 +130,7 @@ impl SegmentHeader {
         // version.
         match u32_at(bytes, 8) {
             FORMAT_VERSION => {}
-            0 => return Err(HeaderError::Damaged),
-            newer => return Err(HeaderError::NewerFormat(newer)),
+            other => return Err(HeaderError::of_format(other)),
         }
         let mut cursor = Cursor::new(&bytes[12..100]);
         let damaged = |_| HeaderError::Damaged;

@@ -87,6 +87,7 @@ static TABLE: [CommandSpec; COUNT] = [
     acl::ACL,
     server::BGSAVE,
     server::COMMAND,
+    server::COMPACT,
     server::CONFIG,
     server::DBSIZE,
     server::DEBUG,

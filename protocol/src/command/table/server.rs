@@ -16,6 +16,14 @@ pub(super) const BGSAVE: CommandSpec = CommandSpec {
     ..ADMIN_BASE
 };
 
+pub(super) const COMPACT: CommandSpec = CommandSpec {
+    id: CommandId::Compact,
+    name: "compact",
+    arity: 1,
+    summary: "Starts to erase deleted results from the result files.",
+    ..ADMIN_BASE
+};
+
 pub(super) const COMMAND: CommandSpec = CommandSpec {
     id: CommandId::Command,
     name: "command",

@@ -1,0 +1,133 @@
+//! Encodes one result file as a stream of writes.
+
+use super::file::{Checksum, FileId, ListedFile};
+use super::item::{Bucket, Item};
+use super::keys::{Counts, KeyEntry, block_crc};
+use super::requests::FileOp;
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// A key block ends with this many keys, or once its items have this length. Both are part of the format.
+const BLOCK_KEYS: usize = 128;
+const BLOCK_ITEM_BYTES: u64 = 256 << 10;
+/// The builder emits a write once it has this many bytes.
+const WRITE_BYTES: usize = 256 << 10;
+
+/// A file before its Seal. It keeps the keys in memory, and passes the items on.
+#[derive(Default)]
+pub struct FileBuilder {
+    /// `bytes` is the length of the emitted writes.
+    file: ListedFile,
+    checksum: Box<Checksum>,
+    pending: Vec<u8>,
+    blocks: Vec<Vec<u8>>,
+    key_bytes: u64,
+    /// The keys of the last block, and the length of their items. Both are zero after a full block.
+    filled: (usize, u64),
+    counts: BTreeMap<Bucket, u32>,
+}
+
+impl FileBuilder {
+    /// The file so far. Only `first`, `last_deadline` and `items` are meaningful.
+    pub fn file(&self) -> &ListedFile {
+        &self.file
+    }
+
+    /// The bytes that the builder has not emitted yet.
+    pub fn buffered_bytes(&self) -> u64 {
+        self.pending.len() as u64 + self.key_bytes
+    }
+
+    /// The present counts.
+    pub fn counts(&self) -> Counts {
+        self.counts
+            .iter()
+            .map(|(bucket, count)| (*bucket, *count))
+            .collect()
+    }
+
+    /// Stops counting the items so far in the selected buckets.
+    pub fn hide(&mut self, is_hidden: impl Fn(Bucket) -> bool) {
+        self.counts.retain(|bucket, _| !is_hidden(*bucket));
+    }
+
+    /// Appends an item, and returns its bucket. Positions must rise.
+    pub fn push(&mut self, item: &Item<'_>, ops: &mut Vec<FileOp>) -> Bucket {
+        let entry = KeyEntry {
+            db: item.db,
+            key: item.key,
+            deadline: item.deadline,
+            position: item.position,
+            value_bytes: u32::try_from(item.value.len()).expect("a value fits one record"),
+            offset: self.end(),
+        };
+        if self.file.items == 0 {
+            self.file.first = item.position;
+        }
+        self.file.items += 1;
+        self.file.last_deadline = self.file.last_deadline.max(item.deadline);
+        self.push_key(&entry);
+        item.encode(&mut self.pending);
+        self.emit_above(WRITE_BYTES, ops);
+        let bucket = Bucket::of(item.db, item.key);
+        *self.counts.entry(bucket).or_default() += 1;
+        bucket
+    }
+
+    fn push_key(&mut self, entry: &KeyEntry<'_>) {
+        if self.filled.0 == 0 {
+            self.blocks.push(Vec::new());
+        }
+        let block = self.blocks.last_mut().expect("a block is open");
+        let before = block.len();
+        entry.put(block);
+        self.key_bytes += (block.len() - before) as u64;
+        self.filled = (self.filled.0 + 1, self.filled.1 + entry.item_bytes());
+        if self.filled.0 == BLOCK_KEYS || self.filled.1 >= BLOCK_ITEM_BYTES {
+            self.filled = (0, 0);
+        }
+    }
+
+    /// Emits the rest of the file. The caller then emits [`FileOp::Seal`].
+    pub fn finish(mut self, id: FileId, ops: &mut Vec<FileOp>) -> ListedFile {
+        (self.file.id, self.file.blocks) = (id, self.blocks.len() as u64);
+        let (mut counts, mut directory) = (Vec::new(), Vec::new());
+        for (bucket, count) in &self.counts {
+            counts.extend(bucket.get().to_le_bytes());
+            counts.extend(count.to_le_bytes());
+        }
+        for (number, block) in (0..).zip(std::mem::take(&mut self.blocks).into_iter().chain([counts])) {
+            directory.extend(self.end().to_le_bytes());
+            self.pending.extend_from_slice(&block);
+            self.pending.extend(block_crc(id, number, &block));
+            self.emit_above(WRITE_BYTES, ops);
+        }
+        directory.extend(self.end().to_le_bytes());
+        self.pending.extend(directory);
+        self.emit_above(0, ops);
+        ListedFile {
+            checksum: self.checksum.digest(),
+            ..self.file
+        }
+    }
+
+    fn end(&self) -> u64 {
+        self.file.bytes + self.pending.len() as u64
+    }
+
+    fn emit_above(&mut self, limit: usize, ops: &mut Vec<FileOp>) {
+        if self.pending.len() > limit {
+            let bytes = std::mem::replace(&mut self.pending, Vec::with_capacity(limit + limit / 8));
+            let (first, offset) = (self.file.first, self.file.bytes);
+            self.checksum.update(&bytes);
+            self.file.bytes += bytes.len() as u64;
+            ops.push(FileOp::Write { first, offset, bytes });
+        }
+    }
+}
+
+impl fmt::Debug for FileBuilder {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.file.fmt(out)
+    }
+}
