@@ -106,6 +106,8 @@ pub(crate) struct Scratch<'a> {
     /// The digits of any 64-bit integer fit inline.
     digits: OnceCell<SmallVec<[u8; 24]>>,
     records: OnceCell<Vec<(u8, Record<'a>)>>,
+    with_tombstones: OnceCell<Vec<(u8, Record<'a>)>>,
+    copy: OnceCell<Vec<u8>>,
     counter: OnceCell<[u8; RECORD_BYTES]>,
 }
 
@@ -113,6 +115,16 @@ impl<'a> Scratch<'a> {
     /// Stores an encoded LIMIT record.
     pub(crate) fn counter(&self, record: LimitRecord) -> &[u8] {
         self.counter.get_or_init(|| record.encode())
+    }
+
+    /// Stores a copy of a key's value.
+    pub(crate) fn copy(&self, value: &[u8]) -> &[u8] {
+        self.copy.get_or_init(|| value.to_vec())
+    }
+
+    /// Stores the command's records together with their tombstones.
+    pub(crate) fn with_tombstones(&self, parts: Vec<(u8, Record<'a>)>) -> &[(u8, Record<'a>)] {
+        self.with_tombstones.get_or_init(|| parts)
     }
 
     /// Stores field-value pairs.

@@ -11,11 +11,10 @@
 
 use std::fmt;
 
-use idem_protocol::UnixMs;
-use idem_protocol::results::Reference;
+use idem_protocol::{Deadline, UnixMs};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::keyspace::{EntryRef, HashValue, Keyspace, ValueRef};
+use crate::keyspace::{HashValue, Keyspace, ValueRef};
 
 /// The digest of a state. Displays as 32 hexadecimal digits; all zeros is the empty state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -27,58 +26,50 @@ impl fmt::Display for Digest {
     }
 }
 
-/// Digests the entries that are live at `log_time`. Reads the whole keyspace, so use it only in tools and tests.
-///
-/// # Panics
-/// If a live record is spilled. Such a keyspace needs [`digest_with`].
-pub fn digest(keyspace: &Keyspace, log_time: UnixMs) -> Digest {
-    digest_with(keyspace, log_time, |_, _, _| {
-        panic!("a spilled record needs a reader")
-    })
+impl Digest {
+    /// Adds one live key. `value` is `None` for a result that is lost.
+    pub fn add(&mut self, db: u8, key: &[u8], deadline: Deadline, value: Option<ValueRef<'_>>) {
+        self.0 = u128::from_be_bytes(self.0)
+            .wrapping_add(digest_entry(db, key, deadline, value))
+            .to_be_bytes();
+    }
 }
 
-/// Like [`digest`]. `read` gets the database, key and reference of each spilled record, in the order of the files. It
-/// returns the record, or `None` if the record is lost. A lost record changes the digest.
-pub fn digest_with(
-    keyspace: &Keyspace,
-    log_time: UnixMs,
-    mut read: impl FnMut(u8, &[u8], Reference) -> Option<Vec<u8>>,
-) -> Digest {
-    let in_memory = keyspace.iter().filter(|(_, entry)| entry.reference().is_none());
-    let live = in_memory
-        .chain(keyspace.spilled_in_file_order())
-        .filter(|(_, entry)| !entry.deadline().has_expired(log_time));
-    let sum = live.fold(0_u128, |sum, (db, entry)| {
-        let loaded = entry
-            .reference()
-            .and_then(|reference| read(db, entry.key(), reference));
-        let value = loaded.as_deref().map_or(entry.value(), ValueRef::String);
-        sum.wrapping_add(digest_entry(db, entry, value))
-    });
-    Digest(sum.to_be_bytes())
+/// Digests the entries of the table that are live at `log_time`. Reads the whole table, so use it only in tools and tests.
+///
+/// The caller adds the visible, live items that the table lacks.
+pub fn digest(keyspace: &Keyspace, log_time: UnixMs) -> Digest {
+    let mut digest = Digest::default();
+    for (db, entry) in keyspace
+        .iter()
+        .filter(|(_, entry)| !entry.deadline().has_expired(log_time))
+    {
+        digest.add(db, entry.key(), entry.deadline(), Some(entry.value()));
+    }
+    digest
 }
 
 const TYPE_STRING: u8 = 0;
 const TYPE_HASH: u8 = 1;
 const TYPE_LOST: u8 = 2;
 
-fn digest_entry(db: u8, entry: EntryRef<'_>, value: ValueRef<'_>) -> u128 {
+fn digest_entry(db: u8, key: &[u8], deadline: Deadline, value: Option<ValueRef<'_>>) -> u128 {
     let mut hasher = Xxh3Default::new();
     let kind = match value {
-        ValueRef::String(_) => TYPE_STRING,
-        ValueRef::Hash(_) => TYPE_HASH,
-        ValueRef::Spilled(_) => TYPE_LOST,
+        Some(ValueRef::String(_)) => TYPE_STRING,
+        Some(ValueRef::Hash(_)) => TYPE_HASH,
+        None => TYPE_LOST,
     };
     hasher.update(&[db, kind]);
-    hasher.update(&entry.deadline().get().to_le_bytes());
-    update_with_length(&mut hasher, entry.key());
+    hasher.update(&deadline.get().to_le_bytes());
+    update_with_length(&mut hasher, key);
     match value {
-        ValueRef::String(value) => hasher.update(value),
-        ValueRef::Hash(value) => {
+        Some(ValueRef::String(value)) => hasher.update(value),
+        Some(ValueRef::Hash(value)) => {
             hasher.update(&length(value.len()).to_le_bytes());
             hasher.update(&sum_of_fields(value).to_le_bytes());
         }
-        ValueRef::Spilled(_) => {}
+        None => {}
     }
     hasher.digest128()
 }

@@ -12,7 +12,8 @@
 //!
 //! # IDEM records are protected
 //!
-//! Evicting an IDEM record lets its operation run twice. No policy evicts one unless `idem-evictable` is set. When only
+//! Evicting an IDEM record lets its operation run twice. No policy evicts a completed one, because a Seal frees its memory.
+//! Only `idem-evictable` allows evicting a pending one. When only
 //! IDEM records remain, the node rejects writes as with `noeviction`. ONCE markers and LIMIT counters are ordinary
 //! strings and can be evicted.
 
@@ -62,7 +63,7 @@ pub struct MemoryLimit {
     pub policy: EvictionPolicy,
     /// `maxmemory-samples`: the number of keys compared per eviction; at least 1.
     pub samples: usize,
-    /// `idem-evictable`: allows evicting IDEM records.
+    /// `idem-evictable`: allows evicting pending IDEM records.
     pub idem_evictable: bool,
 }
 
@@ -94,7 +95,7 @@ impl MemoryLimit {
     /// Whether the settings allow evicting this entry. Expired entries get no special treatment.
     pub(crate) fn is_evictable(&self, entry: &EntryRef<'_>) -> bool {
         self.policy != EvictionPolicy::NoEviction
-            && (self.idem_evictable || !entry.is_idem())
+            && ((self.idem_evictable && entry.is_pending()) || !entry.is_idem())
             && (!self.policy.is_volatile() || entry.deadline().is_some())
     }
 }

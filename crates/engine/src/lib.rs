@@ -13,7 +13,7 @@
 //! * **log time**: the time of the newest record. The server's clock is never behind it.
 //! * **expired**: past its deadline. An expired entry is invisible, but stays in memory until a tick removes it.
 //! * **live**: present and not expired.
-//! * **spill**: move a completed IDEM record from memory into a result file ([`results`]). No reply depends on it.
+//! * **item**: a completed IDEM record with a deadline. It goes into a result file, and later leaves the table ([`results`]).
 //! * **foreign**: in a slot that this shard does not own. Commands never see a foreign key.
 //!
 //! # Invariants
@@ -64,7 +64,7 @@ pub use decide::limits;
 pub use eviction::{EvictionPolicy, MemoryLimit};
 pub use keyspace::Keyspace;
 pub use log::{Log, Reservation};
-pub use node::{Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, Retry};
+pub use node::{Admission, Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, Retry};
 pub use request::Request;
 #[cfg(feature = "sabotage")]
 pub use sabotage::Sabotage;

@@ -1,4 +1,4 @@
-//! A non-cryptographic random number generator (splitmix64) for eviction sampling and the ids of result files.
+//! A non-cryptographic random number generator (splitmix64) for eviction sampling and the ids of Seals.
 //!
 //! The node seeds it from its hash seed, so a test with the same seed sees the same choices. Replay does not depend on
 //! it.
@@ -18,11 +18,6 @@ impl Random {
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(STEP);
         mix(self.0)
-    }
-
-    /// An independent generator.
-    pub(crate) const fn fork(self) -> Self {
-        Random(mix(self.0 ^ STEP))
     }
 }
 

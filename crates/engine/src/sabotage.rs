@@ -13,6 +13,10 @@ pub enum Sabotage {
     /// An IDEM transition logs its value now and its deadline with the next command or tick. A crash between the two
     /// leaves a record that never expires.
     DeadlineInSecondRecord,
+    /// An item leaves the table at its Seal, before its file is indexed.
+    ReleaseBeforeIndex,
+    /// The edit of an item logs no tombstone.
+    LostTombstone,
 }
 
 /// Deadlines that were not written with their values.

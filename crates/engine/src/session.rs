@@ -17,7 +17,7 @@ pub struct Session {
     pub subscribed: bool,
     pub(crate) transaction: Option<Box<Transaction>>,
     pub(crate) watched: Watched,
-    /// The spilled records that the next command needs.
+    /// The reads that the next command needs.
     pub loads: Loads,
 }
 

@@ -1,7 +1,7 @@
 //! Serializes a keyspace incrementally while it changes: the fuzzy snapshot.
 //!
-//! A [`SnapshotCursor`] visits each database in hash order and encodes entries as StringPut and HashPut records. A
-//! spilled record stays in its result file, and the snapshot gets its reference.
+//! A [`SnapshotCursor`] visits each database in hash order and encodes entries as StringPut and HashPut records. It skips
+//! the completed records with a deadline. A listed file or the log after the start has each of them.
 //!
 //! The node applies commands between steps, so the snapshot alone is not consistent. Loading it and replaying the log from
 //! its start lsn to its end lsn gives the exact state:
@@ -20,23 +20,24 @@
 //! parts have expired at the time of the later items. An extended hash thus loses no field, and a new hash inherits
 //! none.
 
-mod schedule;
-
+use idem_protocol::results::ListedFile;
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
-pub use self::schedule::{Conditions, Due, Schedule};
 use crate::keyspace::{EntryRef, HashPart, HashValue, Keyspace, ValueRef};
 
 /// The maximum field bytes of one HashPut item. A larger field gets an item of its own.
 const HASH_ITEM_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of partitions that one step visits, including empty ones.
-const PARTITIONS_PER_STEP: usize = 64;
+const PARTITIONS_PER_STEP: usize = 16;
 
 /// The progress of a snapshot.
 #[derive(Debug, Default)]
 pub struct SnapshotCursor {
+    files: Vec<ListedFile>,
+    /// The index of the next file, and the position of its next tombstone once the file is written.
+    next_file: (usize, Option<u64>),
     db: u8,
     /// Everything below this hash in `db` is written.
     position: u64,
@@ -61,9 +62,22 @@ struct LargeHash {
 }
 
 impl SnapshotCursor {
-    /// Starts a snapshot. The current end of the log is its start lsn.
-    pub fn new() -> Self {
-        Self::default()
+    /// Begins a snapshot. No span may have items on both sides of `start`, and the files below it must be synced.
+    pub fn new(keyspace: &Keyspace, start: Lsn) -> Self {
+        let files = keyspace
+            .catalog()
+            .listed()
+            .filter(|file| file.id.seal < start)
+            .collect();
+        SnapshotCursor {
+            files,
+            ..Self::default()
+        }
+    }
+
+    /// The result files of the snapshot, for the list after its trailer.
+    pub fn files(&self) -> &[ListedFile] {
+        &self.files
     }
 
     /// Appends the next items to `out`. `at` and `log_time` must be the log's current end and time.
@@ -84,16 +98,22 @@ impl SnapshotCursor {
             full_at: out.len().saturating_add(max_bytes.max(1)),
             out,
         };
-        if !std::mem::replace(&mut self.has_begun, true)
-            && let Some(ownership) = keyspace.ownership()
-        {
-            items.record(
-                0,
-                &Record::Ownership {
-                    body: &ownership.encode(),
-                },
-            );
+        if !std::mem::replace(&mut self.has_begun, true) {
+            if let Some(ownership) = keyspace.ownership() {
+                items.record(
+                    0,
+                    &Record::Ownership {
+                        body: &ownership.encode(),
+                    },
+                );
+            }
+            keyspace
+                .catalog()
+                .hidden_ranges()
+                .filter(|_| !self.files.is_empty())
+                .for_each(|range| items.item(range));
         }
+        self.write_files(keyspace, &mut items);
         for _ in 0..PARTITIONS_PER_STEP {
             while !items.is_full() && self.write_large(keyspace, &mut items) {}
             if items.is_full() || self.walked {
@@ -112,10 +132,28 @@ impl SnapshotCursor {
         &self.counts
     }
 
+    /// Writes files and their tombstones until the output is full. A file that has died meanwhile needs no tombstones.
+    fn write_files(&mut self, keyspace: &Keyspace, items: &mut ItemWriter<'_>) {
+        while let Some(listed) = self.files.get(self.next_file.0).filter(|_| !items.is_full()) {
+            let (index, from) = self.next_file;
+            let Some(from) = from else {
+                items.item(SnapshotItem::File(*listed));
+                self.next_file.1 = Some(0);
+                continue;
+            };
+            let next = keyspace
+                .catalog()
+                .file(listed.id)
+                .and_then(|file| file.tombstones(from).next());
+            next.inspect(|(item, bucket)| items.item(SnapshotItem::Tombstone(*item, *bucket)));
+            self.next_file = next.map_or((index + 1, None), |(item, _)| (index, Some(item.position + 1)));
+        }
+    }
+
     /// Writes entries until the current partition ends or the output is full.
     fn walk(&mut self, keyspace: &Keyspace, items: &mut ItemWriter<'_>) {
         let db = self.db;
-        let next = keyspace.walk(db, self.position, &mut |entry| {
+        let next = keyspace.walk_others(db, self.position, &mut |entry| {
             if !entry.deadline().has_expired(items.log_time) {
                 match entry.value() {
                     ValueRef::Hash(value) if value.is_large() => {
@@ -136,7 +174,10 @@ impl SnapshotCursor {
             }
             !items.is_full()
         });
-        match (next, self.db.checked_add(1)) {
+        match (
+            next,
+            (db..=u8::MAX).skip(1).find(|db| keyspace.others(*db, false) > 0),
+        ) {
             (Some(next), _) => self.position = next,
             (None, Some(db)) => (self.db, self.position) = (db, 0),
             (None, None) => self.walked = true,
@@ -151,7 +192,8 @@ impl SnapshotCursor {
         if large.deadline.has_expired(items.log_time) {
             large.from = 0;
         }
-        let live = |entry: &EntryRef<'_>| !entry.deadline().has_expired(items.log_time);
+        let live =
+            |entry: &EntryRef<'_>| entry.item().is_none() && !entry.deadline().has_expired(items.log_time);
         let next = match keyspace.get(large.db, &large.key).filter(live) {
             // The key was deleted or has expired. Replay reproduces both.
             None => None,
@@ -209,15 +251,11 @@ impl ItemWriter<'_> {
         match value {
             ValueRef::String(value) => self.record(db, &Record::StringPut { key, deadline, value }),
             ValueRef::Hash(value) => self.fields(db, key, deadline, &value.iter().collect::<Vec<_>>()),
-            ValueRef::Spilled(reference) => {
-                let item = SnapshotItem::Spilled {
-                    key,
-                    deadline,
-                    reference,
-                };
-                item.encode(self.at, self.log_time, db, self.out);
-            }
         }
+    }
+
+    fn item(&mut self, item: SnapshotItem<'_>) {
+        item.encode(self.at, self.log_time, 0, self.out);
     }
 
     /// Writes one item of a large hash from position `from`, and returns the next position.

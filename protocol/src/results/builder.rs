@@ -53,14 +53,7 @@ impl FileBuilder {
 
     /// Appends an item, and returns its bucket. Positions must rise.
     pub fn push(&mut self, item: &Item<'_>, ops: &mut Vec<FileOp>) -> Bucket {
-        let entry = KeyEntry {
-            db: item.db,
-            key: item.key,
-            deadline: item.deadline,
-            position: item.position,
-            value_bytes: u32::try_from(item.value.len()).expect("a value fits one record"),
-            offset: self.end(),
-        };
+        let entry = KeyEntry::of(item, self.end());
         if self.file.items == 0 {
             self.file.first = item.position;
         }
@@ -74,6 +67,11 @@ impl FileBuilder {
         bucket
     }
 
+    /// Whether a key block ends after this many keys, whose items have this length.
+    pub fn is_block_full(keys: usize, item_bytes: u64) -> bool {
+        keys == BLOCK_KEYS || item_bytes >= BLOCK_ITEM_BYTES
+    }
+
     fn push_key(&mut self, entry: &KeyEntry<'_>) {
         if self.filled.0 == 0 {
             self.blocks.push(Vec::new());
@@ -83,7 +81,7 @@ impl FileBuilder {
         entry.put(block);
         self.key_bytes += (block.len() - before) as u64;
         self.filled = (self.filled.0 + 1, self.filled.1 + entry.item_bytes());
-        if self.filled.0 == BLOCK_KEYS || self.filled.1 >= BLOCK_ITEM_BYTES {
+        if Self::is_block_full(self.filled.0, self.filled.1) {
             self.filled = (0, 0);
         }
     }

@@ -95,7 +95,8 @@ impl ListedFile {
         (self.first..self.id.seal.get()).contains(&position)
     }
 
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+    /// Appends the 65 bytes of the description.
+    pub fn put(&self, out: &mut Vec<u8>) {
         self.id.put(out);
         let fields = [
             self.first,
@@ -108,7 +109,8 @@ impl ListedFile {
         out.extend(fields.into_iter().flat_map(u64::to_le_bytes));
     }
 
-    pub(crate) fn read(cursor: &mut Cursor<'_>) -> Result<ListedFile, Short> {
+    /// The inverse of [`ListedFile::put`].
+    pub fn read(cursor: &mut Cursor<'_>) -> Result<ListedFile, Short> {
         Ok(ListedFile {
             id: FileId::read(cursor)?,
             first: cursor.u64()?,

@@ -1,7 +1,7 @@
 //! The blocks after a file's items. Each ends with a CRC-32 over the file's name, the block's number and its bytes.
 
 use super::file::FileId;
-use super::item::Bucket;
+use super::item::{Bucket, Item};
 use crate::Deadline;
 use crate::cursor::{Cursor, Short, put_string};
 use crate::wal::RECORD_HEADER_BYTES;
@@ -27,6 +27,18 @@ pub struct KeyEntry<'a> {
 }
 
 impl<'a> KeyEntry<'a> {
+    /// Describes the item at `offset`.
+    pub fn of(item: &Item<'a>, offset: u64) -> Self {
+        KeyEntry {
+            db: item.db,
+            key: item.key,
+            deadline: item.deadline,
+            position: item.position,
+            value_bytes: u32::try_from(item.value.len()).expect("a value fits one record"),
+            offset,
+        }
+    }
+
     /// The length of the item.
     pub fn item_bytes(&self) -> u64 {
         // Two length prefixes and the deadline.

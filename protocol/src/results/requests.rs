@@ -65,6 +65,15 @@ pub enum Select {
     All,
 }
 
+/// The memory that further reads may still use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Budget {
+    /// A longer value becomes [`Value::Skipped`].
+    pub value_bytes: usize,
+    /// Each key of [`Select::Keys`] costs its length plus 16.
+    pub key_bytes: usize,
+}
+
 /// The answer to a [`Read`]. It knows nothing of tombstones, hidden ranges or the time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {

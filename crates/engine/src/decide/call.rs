@@ -10,10 +10,9 @@ use idem_protocol::resp::Args;
 
 use crate::decision::{Decision, Scratch};
 use crate::request::Request;
-use crate::results::Stop;
 
-/// A decision, an error reply without effects, or the need for a load.
-pub(crate) type Decided<'c, 'k> = Result<Decision<'c, 'k>, Stop>;
+/// A decision, or an error reply without effects.
+pub(crate) type Decided<'c, 'k> = Result<Decision<'c, 'k>, Text>;
 
 /// A request bound to a database.
 #[derive(Clone, Copy, Debug)]

@@ -10,8 +10,7 @@ use idem_protocol::wal::Record;
 
 use super::call::{Call, Decided};
 use crate::decision::Decision;
-use crate::keyspace::ValueRef;
-use crate::view::View;
+use crate::view::{Content, View};
 
 pub(super) fn incrby<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let increment = parse_i64(call.arg(2)).ok_or_else(errors::not_an_integer)?;
@@ -28,12 +27,12 @@ pub(super) fn decrby<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 pub(super) fn add<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, increment: i64) -> Decided<'c, 'k> {
     let key = call.arg(1);
     let found = view.live(call.db, key);
-    let (before, deadline) = match found.map(|entry| (entry.value(), entry.deadline())) {
-        Some((ValueRef::String(bytes), deadline)) => {
+    let (before, deadline) = match found.map(|entry| (entry.value, entry.deadline)) {
+        Some((Content::String(bytes), deadline)) => {
             (parse_i64(bytes).ok_or_else(errors::not_an_integer)?, deadline)
         }
-        Some((ValueRef::Spilled(_), _)) => return Err(errors::not_an_integer().into()),
-        Some((ValueRef::Hash(_), _)) => return Err(errors::wrong_type().into()),
+        Some((Content::Skipped(_) | Content::Lost, _)) => return Err(errors::not_an_integer().into()),
+        Some((Content::Hash(_), _)) => return Err(errors::wrong_type().into()),
         None => (0, Deadline::NONE),
     };
     let after = before

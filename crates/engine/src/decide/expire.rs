@@ -10,8 +10,9 @@ use idem_protocol::wal::{DeleteReason, Record};
 use super::call::{Call, Decided};
 use super::time::{Base, Unit, absolute};
 use crate::decision::Decision;
+use crate::keyspace::is_completed;
 use crate::request::excerpt;
-use crate::view::View;
+use crate::view::{Found, View};
 
 #[derive(Clone, Copy, Default)]
 struct Conditions {
@@ -32,9 +33,10 @@ pub(super) fn expire<'c: 'k, 'k>(
     let time = parse_i64(call.arg(2)).ok_or_else(errors::not_an_integer)?;
     let at = absolute(time, unit, base.ms(view.now()), call.name())?;
 
-    let Some(current) = view.live(call.db, key).map(|entry| entry.deadline()) else {
+    let Some(found) = view.live(call.db, key) else {
         return Ok(Decision::reply(Reply::Int(0)));
     };
+    let current = found.deadline;
     // For GT and LT, a missing deadline counts as infinite.
     let current_ms = if current.is_some() {
         i128::from(current.get())
@@ -55,7 +57,7 @@ pub(super) fn expire<'c: 'k, 'k>(
             key,
         }
     } else {
-        Record::DeadlinePut { key, deadline }
+        with_deadline(call, found, deadline)?
     };
     Ok(Decision::record(call.db, record, Reply::Int(1)))
 }
@@ -88,7 +90,7 @@ pub(super) fn ttl<'c: 'k, 'k>(
     unit: Unit,
     base: Base,
 ) -> Decided<'c, 'k> {
-    let time = match view.live(call.db, call.arg(1)).map(|entry| entry.deadline()) {
+    let time = match view.live(call.db, call.arg(1)).map(|entry| entry.deadline) {
         None => -2,
         Some(deadline) if deadline.is_none() => -1,
         Some(deadline) => {
@@ -100,20 +102,29 @@ pub(super) fn ttl<'c: 'k, 'k>(
 }
 
 pub(super) fn persist<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
+    Ok(
+        match view
+            .live(call.db, call.arg(1))
+            .filter(|found| found.deadline.is_some())
+        {
+            Some(found) => Decision::record(
+                call.db,
+                with_deadline(call, found, Deadline::NONE)?,
+                Reply::Int(1),
+            ),
+            None => Decision::reply(Reply::Int(0)),
+        },
+    )
+}
+
+/// The record that changes a deadline. It repeats a completed IDEM record, because an item never changes.
+fn with_deadline<'c>(call: Call<'c>, found: Found<'_>, deadline: Deadline) -> Result<Record<'c>, Text> {
     let key = call.arg(1);
-    let has_deadline = view
-        .live(call.db, key)
-        .is_some_and(|entry| entry.deadline().is_some());
-    Ok(if has_deadline {
-        Decision::record(
-            call.db,
-            Record::DeadlinePut {
-                key,
-                deadline: Deadline::NONE,
-            },
-            Reply::Int(1),
-        )
-    } else {
-        Decision::reply(Reply::Int(0))
-    })
+    Ok(
+        if found.item.is_some() || found.value.string().is_ok_and(is_completed) {
+            Record::put(key, deadline, call.scratch.copy(found.value.string()?))
+        } else {
+            Record::DeadlinePut { key, deadline }
+        },
+    )
 }

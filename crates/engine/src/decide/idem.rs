@@ -169,7 +169,7 @@ fn complete<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> 
 
 fn abort<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let (key, fingerprint, owner) = tokens(call)?;
-    let found = view.idem_in_memory(call.db, key)?;
+    let found = view.pending(call.db, key)?;
     Ok(
         match (
             transition::abort(found.map(|(record, _)| record), fingerprint, owner),
@@ -205,7 +205,7 @@ fn extend<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     } else {
         return Err(Text::from("ERR syntax error: HOLD hold_ms or TTL ttl_ms must follow the owner").into());
     };
-    let found = view.idem_in_memory(call.db, key)?;
+    let found = view.pending(call.db, key)?;
     let live = found.map(|(record, deadline)| (record, deadline.get()));
     let refused = || Decision::reply(Reply::Int(0)).counted(IdemMetric::RefusedExtend);
     Ok(

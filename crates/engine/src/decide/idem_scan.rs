@@ -1,7 +1,7 @@
 //! `IDEMSCAN cursor [MATCH pattern] [COUNT count] [ABANDONED]`.
 //!
 //! The cursor has the guarantees of SCAN's. A step reads whole partitions until it has examined `count` entries, and stops
-//! earlier once it has found `count` records or [`KEY_BYTES_MAX`]. Pending records are never spilled, so no step reads a result file.
+//! earlier once it has found `count` records or [`KEY_BYTES_MAX`]. Pending records never leave the table, so no step reads a result file.
 
 use idem_protocol::command::args::parse_u64;
 use idem_protocol::command::errors;

@@ -7,9 +7,8 @@ use smallvec::SmallVec;
 use super::call::{Call, Decided};
 use super::limits;
 use crate::decision::Decision;
-use crate::keyspace::ValueRef;
 use crate::request::count;
-use crate::view::View;
+use crate::view::{Content, View};
 
 /// A key that is named twice counts twice, as in Redis.
 pub(super) fn exists<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
@@ -26,9 +25,9 @@ pub(super) fn exists<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 pub(super) fn keys<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let pattern = Glob::new(limits::pattern(call.arg(1))?, false);
     let mut found = SmallVec::new();
-    view.scan(call.db, 0, usize::MAX, &mut |entry| {
-        if pattern.matches(entry.key()) {
-            found.push(entry.key());
+    view.scan(call.db, 0, usize::MAX, Some(call.arg(1)), &mut |key, _| {
+        if pattern.matches(key) {
+            found.push(key);
         }
     });
     Ok(Decision::reply(Reply::Bulks(found)))
@@ -37,14 +36,14 @@ pub(super) fn keys<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
 pub(super) fn type_of<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let entry = view.live(call.db, call.arg(1));
     Ok(Decision::reply(Reply::Simple(
-        entry.map_or("none", |entry| type_name(&entry.value())),
+        entry.map_or("none", |entry| type_name(&entry.value)),
     )))
 }
 
 /// The name of a value's type, as `TYPE` and `SCAN … TYPE` spell it.
-pub(super) fn type_name(value: &ValueRef<'_>) -> &'static str {
+pub(super) fn type_name(value: &Content<'_>) -> &'static str {
     match value {
-        ValueRef::String(_) | ValueRef::Spilled(_) => "string",
-        ValueRef::Hash(_) => "hash",
+        Content::String(_) | Content::Skipped(_) | Content::Lost => "string",
+        Content::Hash(_) => "hash",
     }
 }

@@ -12,8 +12,7 @@ use idem_protocol::wal::Record;
 
 use super::call::{Call, Decided};
 use crate::decision::Decision;
-use crate::keyspace::ValueRef;
-use crate::view::View;
+use crate::view::{Content, View};
 
 const SYNTAX: &str = "ERR syntax error: the options are SLIDING or TOKENS [COST n], then WITHRETRY";
 
@@ -46,12 +45,12 @@ fn counter(call: Call<'_>, view: &mut View<'_>) -> Result<Option<(LimitRecord, D
     let Some(entry) = view.live(call.db, call.arg(1)) else {
         return Ok(None);
     };
-    let record = match entry.value() {
-        ValueRef::String(bytes) => LimitRecord::decode(bytes),
-        ValueRef::Hash(_) | ValueRef::Spilled(_) => None,
+    let record = match entry.value {
+        Content::String(bytes) => LimitRecord::decode(bytes),
+        Content::Hash(_) | Content::Skipped(_) | Content::Lost => None,
     };
     let record = record.ok_or_else(errors::wrong_type)?;
-    Ok(Some((record, entry.deadline())))
+    Ok(Some((record, entry.deadline)))
 }
 
 fn other_mode(live: Option<(LimitRecord, Deadline)>) -> Text {

@@ -2,7 +2,7 @@
 //!
 //! A new command needs a row in the command table, an arm in [`decide`] and a function in this directory. A write command
 //! also needs an example in `tests/node/log_bound.rs`, which checks that EXEC reserves enough log space for it. A
-//! command that reads a string's bytes belongs in [`reads_strings`].
+//! command that reads a string's bytes belongs in [`reads_strings`]. A command must look up each key that it writes.
 //!
 //! Commands validate their arguments before they read keys, so that argument errors do not wait for the log.
 
@@ -23,6 +23,7 @@ mod scan;
 mod set;
 mod string;
 mod time;
+mod tombstones;
 mod transaction;
 
 use idem_protocol::command::{CommandId, Flags, SubcommandId, errors};
@@ -31,20 +32,20 @@ use self::call::Call;
 use self::time::{Base, Unit};
 use crate::decision::Decision;
 use crate::request::Request;
-use crate::results::{NotLoaded, Stop};
+
 use crate::view::View;
 
-/// Decides one command without changing anything.
+/// Decides one command without changing anything. Returns `None` if the view wants reads first.
 /// `may_read` is the client's permission for a key that the command does not name.
 pub(crate) fn decide<'c: 'k, 'k>(
     call: Call<'c>,
     view: &mut View<'k>,
     may_read: &dyn Fn(&[u8]) -> bool,
-) -> Result<Decision<'c, 'k>, NotLoaded> {
+) -> Option<Decision<'c, 'k>> {
     if is_read(call) {
         view.count_lookups();
     }
-    let decided = match call.route.spec.id {
+    let mut decided = match call.route.spec.id {
         CommandId::Idem => idem::decide(call, view),
         CommandId::Idemscan => idem_scan::decide(call, view, may_read),
         CommandId::Limit => limit::decide(call, view),
@@ -101,14 +102,27 @@ pub(crate) fn decide<'c: 'k, 'k>(
         CommandId::Echo => connection::echo(call),
         _ => Err(errors::unknown_command(call.args).into()),
     };
-    match decided {
-        Ok(decision) => Ok(decision),
-        Err(Stop::Error(text)) => Ok(Decision::error(text)),
-        Err(Stop::NotLoaded) => Err(NotLoaded),
+    if view.has_seen_item
+        && let Ok(decision) = &mut decided
+        && let Some((db, record)) = &mut decision.effects.record
+    {
+        *record = tombstones::add(*db, *record, call.scratch, view);
     }
+    if let Some(failure) = view.failure {
+        decided = Err(failure.into());
+    }
+    view.wanted
+        .is_empty()
+        .then(|| decided.unwrap_or_else(Decision::error))
 }
 
-/// Whether the command may need the bytes of the strings under its keys. The node loads spilled ones first.
+/// Whether the command's record repeats the value of a completed IDEM record.
+pub(crate) fn edits_deadline(id: CommandId) -> bool {
+    use CommandId::{Expire, Expireat, Persist, Pexpire, Pexpireat};
+    matches!(id, Expire | Expireat | Persist | Pexpire | Pexpireat)
+}
+
+/// Whether the command may need the bytes of the strings under its keys. Reads for other commands skip the values.
 pub(crate) fn reads_strings(request: Request<'_>) -> bool {
     use CommandId::{Get, Idem, Mget, Set};
     match request.route.spec.id {
@@ -122,7 +136,7 @@ pub(crate) fn reads_strings(request: Request<'_>) -> bool {
             .tail(3)
             .iter()
             .any(|option| option.eq_ignore_ascii_case(b"get")),
-        _ => false,
+        id => edits_deadline(id),
     }
 }
 

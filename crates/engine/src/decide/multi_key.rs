@@ -8,27 +8,25 @@ use idem_protocol::wal::{DeleteReason, Record};
 use super::call::{Call, Decided, distinct};
 use super::limits::ReplyBytes;
 use crate::decision::Decision;
-use crate::keyspace::ValueRef;
 use crate::request::count;
-use crate::view::View;
+use crate::view::{Content, View};
 
 /// Replies null for missing keys and for other types.
 pub(super) fn mget<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let mut bytes = ReplyBytes::new(view);
     let mut values = Vec::with_capacity(call.args.len().saturating_sub(1));
-    // A reply that is too large fails before anything is loaded.
+    // The error for a reply that is too large comes first, because the values beyond that limit are not read.
     let mut failure = None;
     for key in call.args.tail(1).iter() {
-        values.push(match view.live(call.db, key).map(|entry| entry.value()) {
-            Some(ValueRef::String(value)) => Reply::Bulk(bytes.take(value)?),
-            Some(ValueRef::Spilled(reference)) => {
-                bytes.count(reference.value_bytes as usize)?;
-                let loaded = view
-                    .loaded(reference)
-                    .map_err(|error| _ = failure.get_or_insert(error));
-                loaded.map_or(Reply::Null, Reply::Bulk)
+        values.push(match view.live(call.db, key).map(|entry| entry.value) {
+            Some(Content::Hash(_)) | None => Reply::Null,
+            Some(value) => {
+                bytes.count(value.string_len().unwrap_or(0))?;
+                value
+                    .string()
+                    .map_err(|error| failure = Some(error))
+                    .map_or(Reply::Null, Reply::Bulk)
             }
-            Some(ValueRef::Hash(_)) | None => Reply::Null,
         });
     }
     failure.map_or(Ok(Decision::reply(Reply::Array(values))), Err)

@@ -12,13 +12,12 @@ use idem_protocol::wal::Record;
 
 use super::call::{Call, Decided};
 use crate::decision::Decision;
-use crate::keyspace::ValueRef;
-use crate::view::View;
+use crate::view::{Content, View};
 
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let key = call.arg(1);
     let ttl_ms = call.positive(2, "ttl_ms", TTL_MS_MAX)?;
-    match view.live(call.db, key).map(|entry| entry.value()) {
+    match view.live(call.db, key).map(|entry| entry.value) {
         None => Ok(Decision::record(
             call.db,
             Record::StringPut {
@@ -28,7 +27,7 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
             },
             Reply::Int(1),
         )),
-        Some(ValueRef::String(ONCE_MARKER)) => Ok(Decision::reply(Reply::Int(0))),
+        Some(Content::String(ONCE_MARKER)) => Ok(Decision::reply(Reply::Int(0))),
         Some(_) => Err(errors::wrong_type().into()),
     }
 }

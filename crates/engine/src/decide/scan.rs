@@ -43,12 +43,12 @@ pub(super) fn scan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
     let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
     let filter = filter(call, 2)?;
     let mut keys = Vec::new();
-    let next = view.scan(call.db, cursor, filter.count, &mut |entry| {
+    let next = view.scan(call.db, cursor, filter.count, None, &mut |key, entry| {
         let of_type = filter
             .type_name
-            .is_none_or(|wanted| is(wanted, type_name(&entry.value())));
-        if of_type && filter.matches(entry.key()) {
-            keys.push(entry.key());
+            .is_none_or(|wanted| is(wanted, type_name(&entry.value)));
+        if of_type && filter.matches(key) {
+            keys.push(key);
         }
     });
     Ok(step(next, Reply::Bulks(keys.into())))

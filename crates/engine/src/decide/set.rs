@@ -75,7 +75,7 @@ fn store<'c: 'k, 'k>(
         Expires::At(expiry) => Some(expiry.deadline(call.name(), view)?),
     };
 
-    let found = view.live(call.db, key).map(|entry| entry.deadline());
+    let found = view.live(call.db, key).map(|entry| entry.deadline);
     let previous = if options.get {
         view.count_lookups();
         Some(view.string(call.db, key)?)

@@ -13,6 +13,8 @@ pub(super) fn get<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c
 }
 
 pub(super) fn strlen<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    let length = view.string_len(call.db, call.arg(1))?;
+    let length = view
+        .live(call.db, call.arg(1))
+        .map_or(Ok(0), |found| found.value.string_len())?;
     Ok(Decision::reply(Reply::Int(count(length))))
 }

@@ -26,7 +26,7 @@ pub(super) fn exec<'c, 'k>() -> Decided<'c, 'k> {
 }
 
 /// The reply reveals nothing about the keys, so it does not wait for the log.
-pub(super) fn watch<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
+pub(super) fn watch<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     if view.session().transaction.is_some() {
         return Err("ERR WATCH inside MULTI is not allowed".into());
     }

@@ -13,10 +13,11 @@
 //! | HashDelete | no change | no change |
 
 use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::results::{Bucket, Item};
 use idem_protocol::shard::Ownership;
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{Pairs, Record, Strings};
-use idem_protocol::{Deadline, UnixMs};
+use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::Keyspace;
 use super::database::Database;
@@ -26,9 +27,22 @@ use super::lazy_free::FREED_PER_RECORD;
 
 impl Keyspace {
     /// Applies one record. `time` is the record's time; during a replay it can be older than the state.
-    pub fn apply(&mut self, time: UnixMs, db: u8, record: &Record<'_>) {
+    ///
+    /// `at` is the record's lsn, or the position of a transaction's part. The catalog needs each record once, in order.
+    pub fn apply(&mut self, at: Lsn, time: UnixMs, db: u8, record: &Record<'_>) {
+        let position = at.get();
         self.lazy_free.free(FREED_PER_RECORD);
+        self.catalog.begin_record(position, time);
         match *record {
+            Record::StringPut { key, deadline, value } if deadline.is_some() && is_completed(value) => self
+                .put_item(&Item {
+                    position,
+                    time,
+                    db,
+                    key,
+                    deadline,
+                    value,
+                }),
             Record::StringPut { key, deadline, value } => {
                 self.put(time, db, key, deadline, Content::String(value));
             }
@@ -40,21 +54,48 @@ impl Keyspace {
                 fields,
             } => self.put_fields(time, db, key, deadline, &fields),
             Record::HashDelete { key, fields } => self.delete_fields(time, db, key, &fields),
-            Record::FlushDb => self.flush(db),
-            Record::FlushAll => (0..=u8::MAX).for_each(|db| self.flush(db)),
+            Record::FlushDb => self.flush(db, position),
+            Record::FlushAll => (0..=u8::MAX).for_each(|db| self.flush(db, position)),
             Record::Transaction { records } => {
-                for (db, record) in records.iter() {
-                    self.apply(time, db, &record);
+                for (part, (db, record)) in (0..).zip(records.iter()) {
+                    self.apply(at.plus(part), time, db, &record);
                 }
             }
             Record::IdempotencyPut {
                 key,
                 deadline,
                 record,
-            } => self.put_idem(time, db, key, deadline, &record),
+            } => match record.state {
+                IdemState::Pending | IdemState::Held { .. } => {
+                    self.put(time, db, key, deadline, Content::Idem(&record))
+                }
+                IdemState::Aborted => self.delete(db, key),
+                IdemState::Completed => {
+                    let mut packed = std::mem::take(&mut self.packed);
+                    packed.clear();
+                    record.encode(&mut packed);
+                    self.put_item(&Item {
+                        position,
+                        time,
+                        db,
+                        key,
+                        deadline,
+                        value: &packed,
+                    });
+                    self.packed = packed;
+                }
+            },
+            Record::Tombstone { key, item } => {
+                self.catalog.add_tombstone(item, Bucket::of(db, key));
+                if item.position < self.catalog.indexed().get() {
+                    self.prune_scan_order(2);
+                    self.catalog.scan_order.add_key(db, key);
+                }
+            }
+            Record::Seal { nonce } => self.catalog.seal(at..at.plus(record.encoded_len()), nonce),
+            Record::DropFile { file } => self.catalog.drop_file(file),
             Record::Ownership { body } => {
-                let ownership = Ownership::decode(body).expect("a record's body is valid");
-                self.ownership = Some(ownership.into());
+                self.put_ownership(Ownership::decode(body).expect("a record's body is valid"))
             }
             Record::EpochStart { .. } | Record::Clock => {}
         }
@@ -63,12 +104,16 @@ impl Keyspace {
     /// Stores one item of a snapshot.
     pub fn load(&mut self, time: UnixMs, db: u8, item: &SnapshotItem<'_>) {
         match *item {
-            SnapshotItem::Record(record) => self.apply(time, db, &record),
-            SnapshotItem::Spilled {
-                key,
-                deadline,
-                reference,
-            } => self.put(time, db, key, deadline, Content::Spilled(reference)),
+            // A value of a snapshot has no position, so it must not become an item.
+            SnapshotItem::Record(Record::StringPut { key, deadline, value }) => {
+                self.put(time, db, key, deadline, Content::String(value))
+            }
+            SnapshotItem::Record(record) => self.apply(Lsn::ZERO, time, db, &record),
+            SnapshotItem::File(file) => self.catalog.load(file),
+            SnapshotItem::Tombstone(item, bucket) => self.catalog.add_tombstone(item, bucket),
+            SnapshotItem::Hidden { first, last, below } => self
+                .catalog
+                .hide(first.get().into()..usize::from(last.get()) + 1, below),
         }
     }
 
@@ -86,16 +131,13 @@ impl Keyspace {
         self.lazy_free.discard(old);
     }
 
-    fn put_idem(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline, record: &IdemRecord<'_>) {
-        match record.state {
-            IdemState::Pending | IdemState::Held { .. } | IdemState::Completed => {
-                self.put(time, db, key, deadline, Content::Idem(record));
-            }
-            IdemState::Aborted => self.delete(db, key),
-        }
+    fn put_item(&mut self, item: &Item<'_>) {
+        let content = Content::Item(item.value, self.catalog.add_item(item));
+        self.put(item.time, item.db, item.key, item.deadline, content);
     }
 
     fn delete(&mut self, db: u8, key: &[u8]) {
+        self.catalog.scan_order.remove_key(db, key);
         let hash = self.hasher.hash(key);
         let Some(database) = self.existing_mut(db) else {
             return;
@@ -152,7 +194,10 @@ impl Keyspace {
         }
     }
 
-    fn flush(&mut self, db: u8) {
+    fn flush(&mut self, db: u8, position: u64) {
+        if !self.catalog.is_empty() {
+            self.catalog.hide(Bucket::of_database(db), position);
+        }
         self.flushes += u64::from(db == 0);
         if let Some(database) = self.databases.get_mut(usize::from(db)).and_then(Option::take) {
             self.lazy_free.push_database(database.into_flushed());
@@ -170,6 +215,11 @@ fn database_mut(databases: &mut Vec<Option<Box<Database>>>, db: u8, is_shard: bo
         databases.resize_with(index + 1, || None);
     }
     databases[index].get_or_insert_with(|| Box::new(Database::new(is_shard && db == 0)))
+}
+
+/// Whether a string is a completed IDEM record.
+pub(crate) fn is_completed(value: &[u8]) -> bool {
+    IdemRecord::decode_stored(value).is_ok_and(|record| record.state == IdemState::Completed)
 }
 
 fn is_live(entry: &EntryRef<'_>, time: UnixMs) -> bool {

@@ -3,25 +3,23 @@
 //! Layout: `deadline 8 | wheel index 4 | key length 4 | value length 4 | flags 1 | key | value`. For a
 //! hash, the value length holds the hash's slab index instead.
 //!
-//! A completed IDEM record has 8 more bytes at the end. In memory, they link it into the queue for spilling. After the
-//! spill, the value is gone, and they hold a file number and an offset.
+//! An item has 17 more bytes at the end: its place, and its links in the queue of the items.
 //!
 //! A pending IDEM record with a 20-byte key, a 64-byte fingerprint and a 32-byte owner takes a 152-byte cell. It also
 //! takes 9 bytes in the table and 4 bytes in the wheel.
 
-mod completed;
 mod header;
+mod residents;
 
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemRecord;
-use idem_protocol::results::Reference;
+use idem_protocol::results::Place;
 
-use self::completed::{Completed, SUFFIX_BYTES};
 use self::header::{
-    DEADLINE_AT, FLAG_ENTRY, FLAG_HASH, FLAG_IDEM, FLAG_PENDING, FLAG_SPILLED, FLAGS_AT, HEADER_BYTES,
-    INDEX_AT, KEY_BYTES_AT, LEVEL_MASK, LEVEL_SHIFT, VALUE_BYTES_AT, is_completed, is_resident, put_u32,
-    put_u64, read_u32, read_u64,
+    DEADLINE_AT, FLAG_ENTRY, FLAG_HASH, FLAG_IDEM, FLAG_ITEM, FLAG_PENDING, FLAGS_AT, HEADER_BYTES, INDEX_AT,
+    KEY_BYTES_AT, LEVEL_MASK, LEVEL_SHIFT, VALUE_BYTES_AT, is_item, put_u32, put_u64, read_u32, read_u64,
 };
+use self::residents::{Residents, SUFFIX_BYTES};
 use super::arena::{Arena, Defrag, Handle};
 use super::hash_value::HashValue;
 use super::slab::Slab;
@@ -34,8 +32,8 @@ pub(super) enum Content<'a> {
     /// An IDEM record, which is encoded directly into the cell.
     Idem(&'a IdemRecord<'a>),
     Hash(HashValue),
-    /// A completed IDEM record in a result file.
-    Spilled(Reference),
+    /// A packed, completed IDEM record that is an item.
+    Item(&'a [u8], Place),
 }
 
 /// All entries of a database, addressed by handle.
@@ -47,7 +45,7 @@ pub(super) struct Entries {
     hash_bytes: usize,
     /// The page that is being emptied.
     defrag: Option<Defrag>,
-    completed: Completed,
+    residents: Residents,
 }
 
 /// The result of one defragmentation step.
@@ -62,19 +60,18 @@ pub(super) enum DefragStep {
 impl Entries {
     /// Stores an entry. The caller adds it to the wheel.
     pub(super) fn add(&mut self, key: &[u8], deadline: u64, content: Content<'_>) -> Handle {
-        let (flags, value_bytes, stored_bytes) = match &content {
+        let (flags, value_bytes, suffix_bytes) = match &content {
             Content::String(value) => {
                 let flags = IdemRecord::decode_stored(value).map_or(0, |record| idem_flags(&record));
-                (flags, value.len(), value.len())
+                (flags, value.len(), 0)
             }
-            Content::Idem(record) => (idem_flags(record), record.encoded_len(), record.encoded_len()),
+            Content::Idem(record) => (idem_flags(record), record.encoded_len(), 0),
             Content::Hash(_) => (FLAG_HASH, 0, 0),
-            Content::Spilled(reference) => (FLAG_IDEM | FLAG_SPILLED, reference.value_bytes as usize, 0),
+            Content::Item(value, _) => (FLAG_IDEM | FLAG_ITEM, value.len(), SUFFIX_BYTES),
         };
-        let suffix_bytes = if is_completed(flags) { SUFFIX_BYTES } else { 0 };
         let handle = self
             .arena
-            .add(HEADER_BYTES + key.len() + stored_bytes + suffix_bytes);
+            .add(HEADER_BYTES + key.len() + value_bytes + suffix_bytes);
         let cell = self.arena.get_mut(handle);
         put_u64(cell, DEADLINE_AT, deadline);
         put_u32(cell, INDEX_AT, Location::NONE.index);
@@ -91,10 +88,10 @@ impl Entries {
                 let number = self.hashes.add(value);
                 put_u32(self.arena.get_mut(handle), VALUE_BYTES_AT, number);
             }
-            Content::Spilled(reference) => self.completed.add_spilled(cell, reference),
-        }
-        if is_resident(flags) {
-            self.completed.enqueue(&mut self.arena, handle);
+            Content::Item(value, place) => {
+                cell[value_at..value_at + value_bytes].copy_from_slice(value);
+                self.residents.enqueue(&mut self.arena, handle, place);
+            }
         }
         handle
     }
@@ -102,8 +99,8 @@ impl Entries {
     /// Frees an entry that has left the wheel. Returns its hash value, if any, so that the caller can free it lazily.
     pub(super) fn remove(&mut self, handle: Handle) -> Option<HashValue> {
         let cell = self.arena.get(handle);
-        let value = if is_completed(cell[FLAGS_AT]) {
-            self.completed.remove(&mut self.arena, handle);
+        let value = if is_item(cell) {
+            self.residents.remove(&mut self.arena, handle);
             None
         } else if cell[FLAGS_AT] & FLAG_HASH == 0 {
             None
@@ -142,8 +139,8 @@ impl Entries {
         let bytes = self.arena.get(from).to_vec();
         let to = self.arena.add(bytes.len());
         self.arena.get_mut(to).copy_from_slice(&bytes);
-        if is_resident(bytes[FLAGS_AT]) {
-            self.completed.moved(&mut self.arena, to);
+        if is_item(&bytes) {
+            self.residents.moved(&mut self.arena, to);
         }
         self.free(from);
         Some(DefragStep::Entry { from, to })
@@ -156,13 +153,13 @@ impl Entries {
         }
     }
 
-    pub(super) fn completed(&self) -> &Completed {
-        &self.completed
+    pub(super) fn residents(&self) -> &Residents {
+        &self.residents
     }
 
-    /// The completed records in memory, oldest first.
-    pub(super) fn residents(&self) -> impl Iterator<Item = EntryRef<'_>> {
-        self.completed.queue(&self.arena).map(|handle| self.get(handle))
+    /// The items, oldest first.
+    pub(super) fn oldest_items(&self) -> impl Iterator<Item = EntryRef<'_>> {
+        self.residents.queue(&self.arena).map(|handle| self.get(handle))
     }
 
     pub(super) fn set_deadline(&mut self, handle: Handle, deadline: u64) {
@@ -215,10 +212,10 @@ impl Entries {
             .iter()
             .filter_map(|handle| match self.get(*handle).value() {
                 ValueRef::Hash(value) => Some(value.heap_bytes()),
-                ValueRef::String(_) | ValueRef::Spilled(_) => None,
+                ValueRef::String(_) => None,
             });
         assert_eq!(hashes.sum::<usize>(), self.hash_bytes);
-        self.completed.check(&self.arena, handles);
+        self.residents.check(&self.arena, handles);
     }
 
     pub(super) fn into_parts(self) -> (Arena, Slab<HashValue>) {
@@ -252,8 +249,6 @@ pub enum ValueRef<'a> {
     String(&'a [u8]),
     /// Fields and their values; never empty.
     Hash(&'a HashValue),
-    /// A string that is a completed IDEM record in a result file.
-    Spilled(Reference),
 }
 
 impl<'a> EntryRef<'a> {
@@ -273,24 +268,19 @@ impl<'a> EntryRef<'a> {
         if self.cell[FLAGS_AT] & FLAG_HASH != 0 {
             return ValueRef::Hash(self.entries.hashes.get(number));
         }
-        if self.cell[FLAGS_AT] & FLAG_SPILLED != 0 {
-            return ValueRef::Spilled(self.entries.completed.reference(self.cell));
-        }
         let at = self.value_at();
         ValueRef::String(&self.cell[at..at + number as usize])
     }
 
-    /// The location of the value, if it is in a result file.
-    pub fn reference(&self) -> Option<Reference> {
-        (self.cell[FLAGS_AT] & FLAG_SPILLED != 0).then(|| self.entries.completed.reference(self.cell))
+    /// The place of a completed IDEM record with a deadline.
+    #[inline]
+    pub fn item(&self) -> Option<Place> {
+        is_item(self.cell).then(|| residents::place(self.cell))
     }
 
-    /// The value, if it is a completed IDEM record in memory.
-    pub fn resident(&self) -> Option<&'a [u8]> {
-        match self.value() {
-            ValueRef::String(value) if is_resident(self.cell[FLAGS_AT]) => Some(value),
-            _ => None,
-        }
+    /// The size of an item in the table.
+    pub(super) fn resident_bytes(&self) -> u64 {
+        residents::cell_bytes(self.cell)
     }
 
     /// Whether the value is a well-formed stored IDEM record. Reads a flag and does not parse the value.
@@ -299,7 +289,7 @@ impl<'a> EntryRef<'a> {
     }
 
     /// Whether the value is a pending IDEM record.
-    pub(super) fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         self.cell[FLAGS_AT] & FLAG_PENDING != 0
     }
 
@@ -314,6 +304,10 @@ impl<'a> EntryRef<'a> {
             level: (self.cell[FLAGS_AT] & LEVEL_MASK) >> LEVEL_SHIFT,
             index: read_u32(self.cell, INDEX_AT),
         }
+    }
+
+    pub(super) fn is_item(&self) -> bool {
+        is_item(self.cell)
     }
 
     pub(super) fn is_hash(&self) -> bool {

@@ -8,12 +8,12 @@
 //! * **wheel**: a database's index by deadline.
 //! * **expired**: an entry whose deadline has been reached. It stays in memory until [`Keyspace::remove_expired`] frees
 //!   it, so readers must check [`EntryRef::deadline`].
-//! * **resident**, **spilled**: a completed IDEM record in memory, or in a result file. Its entry is in memory either way.
+//! * **item**: a completed IDEM record with a deadline. The table has only the recent ones, which are *resident*.
 //! * **lazy free**: the incremental freeing of flushed databases and large hashes.
 //!
 //! # Invariants
 //!
-//! 1. Only [`Keyspace::apply`] changes live data. Spilling changes only where a value is stored.
+//! 1. Only [`Keyspace::apply`] changes live data. [`Keyspace::release`] removes only what a file has too.
 //! 2. The data is a function of the applied records. The hash seed and the timing of `remove_expired` affect only
 //!    iteration order and memory use.
 //! 3. Applying a record takes bounded time in a keyspace of any size. Growth moves one partition (about a thousand
@@ -23,7 +23,7 @@
 //!
 //! # Deliberately absent
 //!
-//! A clock (callers pass the time), lsns, and eviction. The node builds eviction on [`Keyspace::sample`].
+//! A clock (callers pass the time), and eviction. The node builds eviction on [`Keyspace::sample`].
 
 mod apply;
 mod arena;
@@ -33,6 +33,7 @@ mod entry;
 mod expired;
 mod hash_value;
 mod hasher;
+mod items;
 mod lazy_free;
 mod memory;
 mod ownership;
@@ -42,7 +43,6 @@ mod scan;
 mod slab;
 mod slot;
 mod slot_counts;
-mod spill;
 mod table;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -51,9 +51,11 @@ mod wheel;
 use std::sync::Arc;
 
 use idem_protocol::UnixMs;
+use idem_protocol::results::Bucket;
 use idem_protocol::shard::Ownership;
 use smallvec::SmallVec;
 
+pub(crate) use self::apply::is_completed;
 pub use self::entry::{EntryRef, ValueRef};
 pub use self::expired::{ExpiredPending, KeyExcerpt};
 pub(crate) use self::hash_value::HashPart;
@@ -65,6 +67,10 @@ use self::database::{Database, Removal};
 use self::expired::ExpiryWatch;
 use self::hasher::KeyHasher;
 use self::lazy_free::LazyFree;
+use crate::results::Catalog;
+
+/// The memory of a tombstone in a half-full B-tree.
+const TOMBSTONE_BYTES: u64 = 24;
 
 /// A good number of keys for one [`Keyspace::prefetch`].
 pub const PREFETCH_KEYS: usize = 64;
@@ -90,6 +96,9 @@ pub struct Keyspace {
     is_shard: bool,
     ownership: Option<Arc<Ownership>>,
     flushes: u64,
+    catalog: Catalog,
+    /// The buffer in which `apply` packs a completed record.
+    packed: Vec<u8>,
 }
 
 impl Keyspace {
@@ -111,10 +120,12 @@ impl Keyspace {
             is_shard: false,
             ownership: None,
             flushes: 0,
+            catalog: Catalog::default(),
+            packed: Vec::new(),
         }
     }
 
-    /// The entry under `key`, even if it has expired.
+    /// The entry under `key`, even if it has expired. Without one, a result file can still have the key.
     pub fn get(&self, db: u8, key: &[u8]) -> Option<EntryRef<'_>> {
         self.get_hashed(db, self.key_hash(key), key)
     }
@@ -122,7 +133,9 @@ impl Keyspace {
     /// Like [`Keyspace::get`]. `hash` must be the key's [`Keyspace::key_hash`].
     #[inline]
     pub(crate) fn get_hashed(&self, db: u8, hash: u64, key: &[u8]) -> Option<EntryRef<'_>> {
-        self.database(db)?.find(hash, key)
+        self.database(db)?
+            .find(hash, key)
+            .filter(|entry| !self.is_hidden(db, entry))
     }
 
     /// Brings the table's memory for these keys into the cache. A caller does this before it changes many keys.
@@ -138,7 +151,7 @@ impl Keyspace {
         }
     }
 
-    /// Removes entries whose deadline is at or below `up_to`, earliest wheel slot first.
+    /// Removes entries whose deadline is at or below `up_to`, earliest wheel slot first. Also ends one expired file.
     ///
     /// A slot spans 256 ms and is freed once `up_to` reaches its end. An entry therefore becomes removable up to 255 ms
     /// after its deadline, and never before. `budget` limits the entries freed or cascaded; each takes a few hundred
@@ -159,6 +172,7 @@ impl Keyspace {
             total.count += done.freed;
             total.more |= done.more;
         }
+        total.more |= self.catalog.expire_file(up_to);
         total
     }
 
@@ -171,6 +185,7 @@ impl Keyspace {
             .iter()
             .flatten()
             .any(|database| database.wheel().due(at.get()))
+            || self.catalog.next_deadline().has_expired(at)
     }
 
     /// Runs background work on at most `budget` entries: cascades wheel slots early, defragments, and frees lazily.
@@ -187,17 +202,41 @@ impl Keyspace {
             more |= done.more;
         }
         self.lazy_free.free(left);
+        self.prune_scan_order(left);
         more || !self.lazy_free.is_empty()
     }
 
-    /// The number of entries in a database, including expired entries that are still in memory.
+    /// The number of keys in a database. It includes the expired ones that are still in memory or in a live file.
     pub fn len(&self, db: u8) -> u64 {
-        self.database(db).map_or(0, Database::len)
+        self.others(db, false) + self.catalog.items(Bucket::of_database(db))
+    }
+
+    /// The entries of a database that are not items: all, or those with a deadline.
+    pub(crate) fn others(&self, db: u8, needs_deadline: bool) -> u64 {
+        self.database(db).map_or(0, |database| {
+            let entries = if needs_deadline {
+                database.wheel().len()
+            } else {
+                database.len()
+            };
+            entries.saturating_sub(database.entries().residents().count())
+        })
+    }
+
+    /// The visible items of all databases, in the table or not.
+    pub fn items(&self) -> u64 {
+        self.catalog.items(0..Bucket::COUNT)
+    }
+
+    /// Whether every entry is an IDEM record.
+    pub(crate) fn has_only_idem(&self) -> bool {
+        self.existing()
+            .all(|(_, database)| database.idem_records() == database.len())
     }
 
     /// The sum of [`Keyspace::len`] over all databases.
     pub(crate) fn total_len(&self) -> u64 {
-        self.existing().map(|(_, database)| database.len()).sum()
+        self.existing().map(|(_, database)| database.len()).sum::<u64>() - self.residents() + self.items()
     }
 
     /// The milliseconds from `now` to the average deadline of a database, or 0. Expired entries lower it until they are freed.
@@ -210,7 +249,7 @@ impl Keyspace {
 
     /// Entries of a database that have a deadline.
     pub fn expires(&self, db: u8) -> u64 {
-        self.database(db).map_or(0, |database| database.wheel().len())
+        self.others(db, true) + self.catalog.items(Bucket::of_database(db))
     }
 
     /// Entries of all databases that are well-formed stored IDEM records.
@@ -219,7 +258,9 @@ impl Keyspace {
             .iter()
             .flatten()
             .map(|database| database.idem_records())
-            .sum()
+            .sum::<u64>()
+            - self.residents()
+            + self.items()
     }
 
     /// The pending ones among [`Keyspace::idem_records`], with or without a hold.
@@ -240,17 +281,20 @@ impl Keyspace {
     pub fn clear(&mut self) {
         self.databases.clear();
         self.ownership = None;
+        self.catalog = Catalog::new(self.is_shard);
         self.lazy_free = LazyFree::default();
         self.expiry_watch = ExpiryWatch::default();
     }
 
-    /// Bytes used by entries, tables, wheels and the lazy-free queue, rounded up to allocation sizes.
+    /// Bytes used by entries, tables, wheels, tombstones and the lazy-free queue, rounded up to allocation sizes.
     ///
     /// Free cells in partly used pages count only in [`Keyspace::held_bytes`]. [`Keyspace::maintain`] keeps the
     /// difference within 25 % plus 1 MiB per database. In a keyspace that only grows, the difference is a few percent.
     pub fn memory_bytes(&self) -> u64 {
         let databases = self.databases.iter().flatten();
-        databases.map(|database| database.used_bytes()).sum::<u64>() + self.lazy_free.bytes()
+        databases.map(|database| database.used_bytes()).sum::<u64>()
+            + self.lazy_free.bytes()
+            + self.catalog.tombstones() * TOMBSTONE_BYTES
     }
 
     /// The part of [`Keyspace::memory_bytes`] that is queued for lazy freeing.
@@ -268,7 +312,9 @@ impl Keyspace {
     /// Bytes currently obtained from the allocator, including free cells.
     pub fn held_bytes(&self) -> u64 {
         let databases = self.databases.iter().flatten();
-        databases.map(|database| database.held_bytes()).sum::<u64>() + self.lazy_free.bytes()
+        databases.map(|database| database.held_bytes()).sum::<u64>()
+            + self.lazy_free.bytes()
+            + self.catalog.tombstones() * TOMBSTONE_BYTES
     }
 
     /// The keyed 64-bit hash of a key, as the tables use it.
@@ -291,5 +337,6 @@ impl Keyspace {
     pub fn iter(&self) -> impl Iterator<Item = (u8, EntryRef<'_>)> {
         self.existing()
             .flat_map(|(db, database)| database.iter().map(move |entry| (db, entry)))
+            .filter(|(db, entry)| !self.is_hidden(*db, entry))
     }
 }

@@ -3,9 +3,11 @@
 //! A shard holds *foreign* keys during a move and after a restore: it does not own their slots. The server checks the
 //! keys that a command names. Commands without keys use the functions here, so that they never see a foreign key.
 
+use crate::results::Catalog;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-use idem_protocol::shard::{Ownership, SlotSet, Step};
+use idem_protocol::shard::{Change, Ownership, SlotSet, Step};
 use idem_protocol::slot::slot;
 
 use super::Keyspace;
@@ -14,11 +16,23 @@ impl Keyspace {
     /// Makes an empty keyspace that of a shard. It then counts the keys of each slot, and hides foreign keys.
     pub(crate) fn make_shard(&mut self) {
         assert!(self.databases.is_empty(), "the counts begin with the first key");
-        self.is_shard = true;
+        (self.is_shard, self.catalog) = (true, Catalog::new(true));
     }
 
     pub(crate) fn is_shard(&self) -> bool {
         self.is_shard
+    }
+
+    /// Applies an Ownership record. The start of an import and a cleanup hide the items of their slots.
+    pub(super) fn put_ownership(&mut self, ownership: Ownership) {
+        let open = ownership
+            .open
+            .iter()
+            .filter(|open| open.step == Step::Cleaning || ownership.change == Change::Importing);
+        for range in open.flat_map(|open| open.slots.ranges()) {
+            self.catalog.hide(buckets_of(&range), ownership.lsn.get());
+        }
+        self.ownership = Some(ownership.into());
     }
 
     /// The newest Ownership record.
@@ -29,7 +43,11 @@ impl Keyspace {
     /// The number of a shard's entries in `slots`, including expired ones. It is 0 on other servers.
     pub fn keys_in(&self, slots: &SlotSet) -> u64 {
         let counts = self.database(0).and_then(|database| database.slot_counts());
-        counts.map_or(0, |counts| counts.sum(slots))
+        let items = slots
+            .ranges()
+            .filter(|_| self.is_shard)
+            .map(|range| self.catalog.items(buckets_of(&range)));
+        counts.map_or(0, |counts| counts.sum(slots)) + items.sum::<u64>()
     }
 
     /// [`Keyspace::len`] without the foreign keys.
@@ -74,4 +92,8 @@ impl Keyspace {
     pub fn flushes(&self) -> u64 {
         self.flushes
     }
+}
+
+fn buckets_of(slots: &RangeInclusive<u16>) -> Range<usize> {
+    usize::from(*slots.start())..usize::from(*slots.end()) + 1
 }

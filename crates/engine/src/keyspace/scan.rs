@@ -7,7 +7,9 @@
 //! clients would round a cursor above 2^53 and silently skip entries.
 
 use super::entry::EntryRef;
+use super::slot::Slot;
 use super::table::Hashed;
+use super::table::Ordered;
 use super::{Keyspace, PREFETCH_KEYS};
 
 /// One call may visit this many partitions even when `count` is small, to skip those that a mass deletion emptied.
@@ -67,8 +69,30 @@ impl Keyspace {
         from: u64,
         visit: &mut dyn FnMut(EntryRef<'k>) -> bool,
     ) -> Option<u64> {
+        self.visit_ordered(db, &self.database(db)?.ordered(from), visit)
+    }
+
+    /// Like [`Keyspace::walk`], without the items. They are most of a table, and are not sorted then.
+    pub(crate) fn walk_others<'k>(
+        &'k self,
+        db: u8,
+        from: u64,
+        visit: &mut dyn FnMut(EntryRef<'k>) -> bool,
+    ) -> Option<u64> {
         let database = self.database(db)?;
-        let ordered = database.ordered(from);
+        if database.entries().residents().count() == 0 {
+            return self.walk(db, from, visit);
+        }
+        self.visit_ordered(db, &database.ordered_where(from, |entry| !entry.is_item()), visit)
+    }
+
+    fn visit_ordered<'k>(
+        &'k self,
+        db: u8,
+        ordered: &Ordered<'k, Slot>,
+        visit: &mut dyn FnMut(EntryRef<'k>) -> bool,
+    ) -> Option<u64> {
+        let database = self.database(db)?;
         let (mut enough, mut ahead) = (false, ordered.entries.chunks(PREFETCH_KEYS));
         for (number, same_hash) in ordered.entries.chunk_by(|a, b| a.hash() == b.hash()).enumerate() {
             if enough {
@@ -82,7 +106,9 @@ impl Keyspace {
             }
             same_hash
                 .iter()
-                .for_each(|slot| enough |= !visit(database.entry(**slot)));
+                .map(|slot| database.entry(**slot))
+                .filter(|entry| !self.is_hidden(db, entry))
+                .for_each(|entry| enough |= !visit(entry));
         }
         ordered.next
     }

@@ -179,7 +179,7 @@ impl Node {
 
     /// Whether all keys are IDEM records and protected from eviction.
     fn only_idem_is_left(&self) -> bool {
-        !self.memory_limit.idem_evictable && self.keyspace.idem_records() == self.keyspace.total_len()
+        !self.memory_limit.idem_evictable && self.keyspace.has_only_idem()
     }
 
     /// Picks a random database, weighted by its number of candidate keys.
@@ -197,11 +197,7 @@ impl Node {
 
     /// The number of keys in `db` that the policy considers.
     fn weight(&self, db: u8) -> u64 {
-        if self.memory_limit.policy.is_volatile() {
-            self.keyspace.expires(db)
-        } else {
-            self.keyspace.len(db)
-        }
+        self.keyspace.others(db, self.memory_limit.policy.is_volatile())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Queues commands after `MULTI` and runs them at `EXEC`.
 //!
-//! 1. Load the spilled records that the commands read. Compute an upper bound of the record size ([`log_bound`]).
+//! 1. Load the items that the commands need. Compute an upper bound of the record size ([`log_bound`]).
 //! 2. Reserve that much log space. If that fails, no command has run.
 //! 3. Run the commands in order on the keyspace, all at the same time value, and collect their records.
 //! 4. Append them as one Transaction record, and register its changes with the barrier and the watches.
@@ -86,7 +86,7 @@ impl Node {
         host: &mut dyn Host,
         out: &mut Vec<u8>,
     ) -> Result<Lsn, Shortage> {
-        if self.keyspace.spilled() > 0 && self.plan_loads(session, None, attempt.now) {
+        if self.catalog().indexed() > Lsn::ZERO && self.plan_transaction(session, attempt.now) {
             return Err(Shortage::NotLoaded);
         }
         let transaction = session.transaction.as_deref().expect("the session is in MULTI");
@@ -189,15 +189,15 @@ impl Node {
             let decided = decide(call, &mut view, &|key| host.may_read(key));
             let lookups = view.lookups();
             dependency.merge(view.dependency());
-            // A record is not loaded only if it exceeds the limit for loads.
+            // The plan has covered every read.
             let decision = decided
-                .ok()
                 .filter(|decision| budget.admits(&decision.reply, out))
                 .unwrap_or_else(|| Decision::error(REPLIES_TOO_LARGE));
             let (effects, error) = decision.encode(session.protocol, out);
             if let Some((db, record)) = &effects.record {
+                let position = self.appended().plus(records.records().len() as u64);
                 records.push(*db, record);
-                self.keyspace.apply(now, *db, record);
+                self.keyspace.apply(position, now, *db, record);
             }
             self.counters.count_lookups(lookups);
             self.finish(session, call, effects, error, host);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!    ┌──▶ decide (EXEC: bound the record size)
-//!    │    a spilled record is needed, or spilling is behind ──▶ Retry
+//!    │    an item must be read, or the result files are behind ──▶ Retry
 //!    ├─── memory full: evict, or refuse with OOM on the next attempt
 //!    │    reserve log space ── log busy ──▶ Retry
 //!    └─── log full: refuse writes with MISCONF on the next attempt
@@ -26,7 +26,7 @@ use super::reserve::{Attempt, Shortage, reserve};
 use super::role::READ_ONLY;
 use crate::counters::{ErrorCode, IdemMetric};
 use crate::decide::call::Call;
-use crate::decide::decide;
+use crate::decide::{decide, reads_strings};
 use crate::decision::{Decision, Effects, Scratch};
 use crate::group;
 use crate::log::{Log, Priority};
@@ -38,7 +38,7 @@ use crate::view::{Dependency, State, View};
 /// The command has not run and has no reply yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retry {
-    /// Execute it again after the next log event or spill.
+    /// Execute it again after the next event of the log or the store.
     Later,
     /// Execute it again after reading the records of [`Loads::take_wanted`](crate::results::Loads::take_wanted).
     LoadFirst,
@@ -95,7 +95,7 @@ impl Node {
                     return Ok(depends_on);
                 }
                 Err(Shortage::NotLoaded) => return Err(Retry::LoadFirst),
-                Err(Shortage::LogBusy | Shortage::SpillBehind) => return Err(Retry::Later),
+                Err(Shortage::LogBusy | Shortage::FilesBehind) => return Err(Retry::Later),
                 Err(Shortage::LogFull) => can_write = false,
                 Err(Shortage::Memory) => {
                     match self.make_room(Call::new(request, session.db, &Scratch::default()), now, log) {
@@ -142,9 +142,11 @@ impl Node {
         let scratch = Scratch::default();
         let call = Call::new(request, session.db, &scratch);
         let mut view = self.view(session, attempt.now);
-        let Some(mut decision) = decide(call, &mut view, &|key| host.may_read(key)).ok() else {
-            let is_missing = self.plan_loads(session, Some(request), attempt.now);
-            assert!(is_missing, "`reads_strings` lacks {}", request.route.full_name());
+        let Some(mut decision) = decide(call, &mut view, &|key| host.may_read(key)) else {
+            let wanted = view.wanted;
+            session
+                .loads
+                .want(wanted, self.read_budget(reads_strings(request)));
             return Err(Shortage::NotLoaded);
         };
         let (dependency, lookups) = (view.dependency(), view.lookups());

@@ -5,7 +5,7 @@
 //! command ───── execute(request, log, host, out) ─▶ decide ─▶ make room ─▶ reserve ─▶ commit
 //! primary ───── replicate(record, log) ───────────▶ check ─▶ reserve ─▶ append and apply
 //! wal thread ── progress(written, synced) ────────▶ barrier(now) advances
-//! spill thread ─ next_spill(), finish_spill() ───▶ old results leave memory
+//! store ─────── append_seal(), release() ─────────▶ old results leave memory
 //! timer ─────── tick(now, log) ───────────────────▶ expired entries are removed
 //! ```
 //!
@@ -36,6 +36,7 @@ use idem_protocol::{Epoch, Lsn, UnixMs};
 pub use crate::barrier::Durability;
 pub use execute::Retry;
 pub use host::{Host, NoHost};
+pub use reserve::Admission;
 pub use role::NotReplicated;
 pub use shard::NotImported;
 
@@ -47,7 +48,7 @@ use crate::eviction::MemoryLimit;
 use crate::keyspace::Keyspace;
 use crate::log::Log;
 use crate::random::Random;
-use crate::results::Spiller;
+use crate::results::Loads;
 #[cfg(feature = "sabotage")]
 use crate::sabotage::{LateDeadlines, Sabotage};
 use crate::session::Session;
@@ -83,7 +84,7 @@ pub struct NodeConfig {
 pub struct Node {
     config: NodeConfig,
     keyspace: Keyspace,
-    spiller: Spiller,
+    admission: Admission,
     census: Census,
     barrier: Barrier,
     counters: Counters,
@@ -105,6 +106,8 @@ pub struct Node {
     watches: WatchTable,
     /// The running copy of a move's source.
     export: Option<Box<Export>>,
+    /// The reads of a move, on its source or its target.
+    move_loads: Loads,
     transaction_bytes_max: usize,
     ttl_ms_max: u64,
     #[cfg(feature = "sabotage")]
@@ -126,7 +129,7 @@ impl Node {
         }
         Node {
             keyspace,
-            spiller: Spiller::new(config.hash_seed),
+            admission: Admission::Open,
             census: Census::default(),
             barrier: Barrier::new(config.policy, Lsn::ZERO, UnixMs::ZERO),
             counters: Counters::default(),
@@ -143,6 +146,7 @@ impl Node {
             last_clock_record: (Lsn::ZERO, UnixMs::ZERO),
             watches: WatchTable::default(),
             export: None,
+            move_loads: Loads::default(),
             transaction_bytes_max: TRANSACTION_BYTES_DEFAULT,
             ttl_ms_max: TTL_MS_MAX,
             #[cfg(feature = "sabotage")]
@@ -165,12 +169,18 @@ impl Node {
 
     /// Applies a log record during recovery. `end` is its end lsn.
     pub fn recover(&mut self, end: Lsn, time: UnixMs, db: u8, record: &Record<'_>) {
-        self.recover_item(end, time, db, &SnapshotItem::Record(*record));
+        self.keyspace
+            .apply(Lsn::new(end.get() - record.encoded_len()), time, db, record);
+        self.note_recovered(end, time);
     }
 
     /// Stores a snapshot item during recovery. `end` is the lsn at which it was captured. The log must reach that lsn.
     pub fn recover_item(&mut self, end: Lsn, time: UnixMs, db: u8, item: &SnapshotItem<'_>) {
         self.keyspace.load(time, db, item);
+        self.note_recovered(end, time);
+    }
+
+    fn note_recovered(&mut self, end: Lsn, time: UnixMs) {
         self.recovered_end = self.recovered_end.max(end);
         self.recovered_time = self.recovered_time.max(time);
     }
@@ -181,6 +191,7 @@ impl Node {
     /// Never call it between snapshot items. An item may look expired although a log record, replayed later, extends
     /// its deadline.
     pub fn expire_recovered(&mut self, time: UnixMs) -> usize {
+        while self.catalog_mut().expire_file(time) {}
         self.keyspace.maintain(time, RECOVERY_BUDGET);
         self.keyspace.remove_expired(time, RECOVERY_BUDGET).count
     }
@@ -196,7 +207,13 @@ impl Node {
             "recovered up to {}, opened at {end}",
             self.recovered_end
         );
-        self.barrier.reopen(end, log_time.max(self.recovered_time));
+        let log_time = log_time.max(self.recovered_time);
+        while self.catalog_mut().expire_file(log_time) {}
+        assert!(
+            self.catalog().is_searchable(),
+            "a result file without an index would cause false misses"
+        );
+        self.barrier.reopen(end, log_time);
         self.keyspace.watch_expiries_since_stop(self.recovered_time);
         self.epoch = epoch;
         self.last_clock_record = (end, UnixMs::ZERO);
@@ -303,11 +320,14 @@ impl Node {
     /// Appends and applies a record whose space is reserved. Returns its end lsn.
     fn commit<L: Log>(&mut self, log: &mut L, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
         #[cfg(feature = "sabotage")]
-        if let Some(end) = self.commit_without_deadline(log, time, db, record) {
+        if let Some(end) = self
+            .commit_without_deadline(log, time, db, record)
+            .or_else(|| self.commit_without_tombstone(log, time, record))
+        {
             return end;
         }
-        let end = self.append(log, time, db, record);
-        self.keyspace.apply(time, db, record);
+        let (start, end) = (self.appended(), self.append(log, time, db, record));
+        self.keyspace.apply(start, time, db, record);
         end
     }
 
@@ -348,7 +368,8 @@ fn note(changes: &mut RecentChanges, keyspace: &Keyspace, db: u8, record: &Recor
         | Record::IdempotencyPut { key, .. } => changes.note_key(db, keyspace.key_hash(key), end),
         Record::FlushDb => changes.note_database(db, end),
         // A miss in a slot that has just arrived depends on the Ownership record.
-        Record::FlushAll | Record::Ownership { .. } => changes.note_all(end),
+        // A miss on an expired item of a dropped file depends on the time of the DropFile record.
+        Record::FlushAll | Record::Ownership { .. } | Record::DropFile { .. } => changes.note_all(end),
         // Inserting and later removing half a million keys would block all clients. Instead, all readers of the
         // database wait for this one record.
         Record::Transaction { records } if records.len() > TRACKED_KEYS_MAX => {
@@ -362,6 +383,7 @@ fn note(changes: &mut RecentChanges, keyspace: &Keyspace, db: u8, record: &Recor
                 .iter()
                 .for_each(|(db, record)| note(changes, keyspace, db, &record, end));
         }
-        Record::EpochStart { .. } | Record::Clock => {}
+        // The edit after a tombstone has the same key.
+        Record::Tombstone { .. } | Record::Seal { .. } | Record::EpochStart { .. } | Record::Clock => {}
     }
 }

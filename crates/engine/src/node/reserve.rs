@@ -13,6 +13,17 @@ const NO_SPACE_FOR_RESULTS: &str =
 
 pub(super) const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
+/// The result store's limit on writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// Writes run.
+    Open,
+    /// New data waits while the items in the table have at least this size. Completions wait at twice that.
+    WaitFrom(u64),
+    /// New data gets `MISCONF`. Completions, deletions and the records of a primary are accepted.
+    Refuse,
+}
+
 /// The conditions of one attempt to run a command. They include what earlier attempts found out.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Attempt {
@@ -30,13 +41,24 @@ pub(super) enum Shortage {
     /// The log can accept the record later.
     LogBusy,
     LogFull,
-    /// The command needs spilled records.
+    /// The command needs reads of result files.
     NotLoaded,
-    /// Too many results wait for their spill.
-    SpillBehind,
+    /// Too many results wait for their file.
+    FilesBehind,
 }
 
 impl Node {
+    /// Sets the limit on writes. A new node has no limit.
+    pub fn set_admission(&mut self, admission: Admission) {
+        self.admission = admission;
+    }
+
+    /// Whether a write must wait for the result files.
+    #[inline]
+    pub fn waits_for_files(&self, is_new_data: bool) -> bool {
+        matches!(self.admission, Admission::WaitFrom(bytes) if self.keyspace.resident_bytes() >> u8::from(!is_new_data) >= bytes)
+    }
+
     /// Checks whether a write may proceed. Returns the error reply if it must be refused.
     #[inline]
     pub(super) fn check_write(
@@ -44,10 +66,10 @@ impl Node {
         needs_memory: bool,
         attempt: Attempt,
     ) -> Result<Option<&'static str>, Shortage> {
-        if self.spiller.is_behind(&self.keyspace) {
-            return Err(Shortage::SpillBehind);
+        if self.waits_for_files(needs_memory) {
+            return Err(Shortage::FilesBehind);
         }
-        if needs_memory && self.spiller.is_paused() {
+        if needs_memory && self.admission == Admission::Refuse {
             return Ok(Some(NO_SPACE_FOR_RESULTS));
         }
         // Eviction writes records. If the log is full too, the error is MISCONF.

@@ -1,129 +1,129 @@
-//! The node's part in spilling: it plans a command's loads, and lends its keyspace to the [`Spiller`].
+//! The node's part in the result store. It plans the reads of commands, and appends the records that the store asks for.
 
+use idem_protocol::UnixMs;
 use idem_protocol::command::{self, CommandId};
-use idem_protocol::results::Spill;
-use idem_protocol::{Deadline, UnixMs};
+use idem_protocol::results::{Budget, FileId, Read, Stored};
+use idem_protocol::wal::{Record, SubRecords};
 
 use super::Node;
 use crate::decide::call::Call;
 use crate::decide::limits::reply_bytes_max;
 use crate::decide::{decide, reads_strings};
 use crate::decision::Scratch;
-use crate::keyspace::Keyspace;
-use crate::log::Log;
-use crate::request::Request;
-use crate::results::{Load, Location, Spiller};
+use crate::log::{Log, Reservation};
+use crate::results::Catalog;
 use crate::session::{Session, SessionChange};
 
 impl Node {
-    /// The state of spilling.
-    pub fn spiller(&self) -> &Spiller {
-        &self.spiller
+    /// The result files.
+    pub fn catalog(&self) -> &Catalog {
+        self.keyspace.catalog()
     }
 
-    /// The spiller, and the keyspace that its methods need.
-    pub fn spilling(&mut self) -> (&mut Spiller, &Keyspace) {
-        (&mut self.spiller, &self.keyspace)
+    /// See [`Keyspace::catalog_mut`](crate::Keyspace::catalog_mut).
+    pub fn catalog_mut(&mut self) -> &mut Catalog {
+        self.keyspace.catalog_mut()
     }
 
-    /// See [`Spiller::next_spill`].
-    pub fn next_spill(&mut self) -> Option<Spill> {
-        self.spiller.next_spill(&self.keyspace, self.log_time())
-    }
-
-    /// See [`Spiller::finish`].
-    pub fn finish_spill(&mut self, spill: &Spill, is_written: bool) {
-        self.spiller.finish(&mut self.keyspace, spill, is_written);
-    }
-
-    /// Appends a Clock record if a result file has expired by `now`, but not by the log's time.
-    ///
-    /// A full log refuses the Clock records of ticks. Without this one, the file would stay, and so would the shortage.
-    pub fn expire_result_files<L: Log>(&mut self, now: UnixMs, log: &mut L) {
-        if self.spiller.files().expires_between(self.log_time(), now) {
-            self.append_clock(now, log);
+    /// Removes indexed items from the table; see [`Keyspace::release`](crate::Keyspace::release).
+    pub fn release(&mut self, keep_bytes: u64, budget: usize) -> bool {
+        let indexed = self.catalog().indexed();
+        #[cfg(feature = "sabotage")]
+        if self.sabotage == crate::sabotage::Sabotage::ReleaseBeforeIndex {
+            return self
+                .keyspace
+                .release(self.catalog().span_start(), keep_bytes, budget);
         }
+        // The items of a discarded draft are in no file. A miss on them must not reveal an expiry that a crash could undo.
+        indexed <= self.barrier.stable().max(self.recovered_end)
+            && self.keyspace.release(indexed, keep_bytes, budget)
     }
 
-    /// Brings a straggler back into memory, unless its entry has changed.
-    pub fn unspill(&mut self, load: &Load, value: &[u8]) {
-        if self.keyspace.unspill(load.db, &load.key, load.reference, value) {
-            self.spiller.note_moved_record(load.reference);
-        }
-    }
-
-    /// Whether the entry still has the reference of `load`. Otherwise its file may be gone, and a failed read means nothing.
-    pub fn is_current(&self, load: &Load) -> bool {
-        let entry = self.keyspace.get(load.db, &load.key);
-        entry.is_some_and(|entry| entry.reference() == Some(load.reference))
-    }
-
-    /// The completed record of `key`, if it has this deadline and this length. Another node has lost such a record.
-    pub fn locate(&self, db: u8, key: &[u8], deadline: Deadline, value_bytes: u32) -> Option<Location> {
-        let entry = self
-            .keyspace
-            .get(db, key)
-            .filter(|entry| entry.deadline() == deadline)?;
-        let Some(reference) = entry.reference() else {
-            let value = entry
-                .resident()
-                .filter(|value| value.len() == value_bytes as usize)?;
-            return Some(Location::Memory(value.to_vec()));
+    /// Appends a Seal to a primary's log, and returns whether it fits. It may take the last bytes of a full log.
+    pub fn append_seal<L: Log>(&mut self, now: UnixMs, log: &mut L) -> bool {
+        let record = Record::Seal {
+            nonce: self.random.next(),
         };
-        let key = key.into();
-        (reference.value_bytes == value_bytes).then_some(Location::Disk(Load { db, key, reference }))
+        self.commit_if(log.reserve_essential(record.encoded_len()), log, now, 0, &record)
     }
 
-    /// Plans the loads of `request`, or without one, of the session's transaction. Returns whether any is missing.
-    #[cold]
-    pub(super) fn plan_loads(
-        &self,
-        session: &mut Session,
-        request: Option<Request<'_>>,
+    /// Logs a visible, live item again, and returns whether it fits. `value` was read from its file.
+    pub fn append_again<L: Log>(&mut self, stored: &Stored, value: &[u8], now: UnixMs, log: &mut L) -> bool {
+        let (db, key, item) = (stored.db, &*stored.key, stored.place);
+        assert!(
+            self.catalog().is_visible(db, key, item) && !stored.deadline.has_expired(self.log_time()),
+            "the put would undo a later write"
+        );
+        let parts = [
+            (db, Record::Tombstone { key, item }),
+            (db, Record::put(key, stored.deadline, value)),
+        ];
+        let record = Record::Transaction {
+            records: SubRecords::Slice(&parts),
+        };
+        // The key does not change, so no transaction may fail.
+        let watches = std::mem::take(&mut self.watches);
+        let fits = self.commit_if(log.reserve(record.encoded_len()), log, now, db, &record);
+        self.watches = watches;
+        fits
+    }
+
+    /// Drops a file without a visible item that is live at `now`, and returns whether the record fits.
+    pub fn append_drop<L: Log>(&mut self, file: FileId, now: UnixMs, log: &mut L) -> bool {
+        let record = Record::DropFile { file };
+        self.commit_if(log.reserve_completion(record.encoded_len()), log, now, 0, &record)
+    }
+
+    fn commit_if<L: Log>(
+        &mut self,
+        space: Reservation,
+        log: &mut L,
         now: UnixMs,
+        db: u8,
+        record: &Record<'_>,
     ) -> bool {
-        let mut loads = std::mem::take(&mut session.loads);
-        let queued = session
+        if space == Reservation::Granted {
+            self.commit(log, now.max(self.log_time()), db, record);
+        }
+        space == Reservation::Granted
+    }
+
+    /// The memory for the reads of one command or transaction.
+    pub(super) fn read_budget(&self, needs_values: bool) -> Budget {
+        let bytes = reply_bytes_max(self.config.bulk_bytes_max);
+        Budget {
+            value_bytes: if needs_values { bytes } else { 0 },
+            key_bytes: bytes,
+        }
+    }
+
+    /// Asks for every read that the session's transaction can need. Returns whether any is missing.
+    pub(super) fn plan_transaction(&self, session: &mut Session, now: UnixMs) -> bool {
+        let (mut wanted, mut db, mut needs_values) = (Vec::<Read>::new(), session.db, false);
+        for request in session
             .transaction
             .iter()
-            .flat_map(|transaction| transaction.requests(now));
-        let mut db = session.db;
-        let requests = request
-            .into_iter()
-            .chain(queued.filter(|_| request.is_none()))
-            .map(|request| {
-                db = self.selected_by(request, session, now).unwrap_or(db);
-                (db, request)
-            });
-        let needed = requests
-            .filter(|(_, request)| reads_strings(*request))
-            .flat_map(|(db, request)| {
-                command::keys(request.route.spec, request.args).map(move |key| (db, key))
-            })
-            .filter_map(|(db, key)| {
-                let entry = self.keyspace.get(db, key)?;
-                let reference = entry.reference().filter(|_| !entry.deadline().has_expired(now))?;
-                Some((db, key, reference))
-            });
-        let is_missing = loads.plan(needed, reply_bytes_max(self.config.bulk_bytes_max));
-        session.loads = loads;
+            .flat_map(|transaction| transaction.requests(now))
+        {
+            let scratch = Scratch::default();
+            let mut view = self.view(session, now);
+            // An earlier command of the transaction can remove a key from the table, so the table's answer does not suffice.
+            command::keys(request.route.spec, request.args).for_each(|key| _ = view.in_files(db, key));
+            if matches!(
+                request.route.spec.id,
+                CommandId::Select | CommandId::Scan | CommandId::Keys
+            ) && let Some(decision) = decide(Call::new(request, db, &scratch), &mut view, &|_| false)
+                && let Some(SessionChange::Select(selected)) = decision.effects.session
+            {
+                db = selected;
+            }
+            wanted.append(&mut view.wanted);
+            needs_values |= reads_strings(request);
+        }
+        let is_missing = !wanted.is_empty();
+        if is_missing {
+            session.loads.want(wanted, self.read_budget(needs_values));
+        }
         is_missing
-    }
-
-    /// The database that a valid SELECT chooses.
-    fn selected_by(&self, request: Request<'_>, session: &Session, now: UnixMs) -> Option<u8> {
-        if request.route.spec.id != CommandId::Select {
-            return None;
-        }
-        let scratch = Scratch::default();
-        let decision = decide(
-            Call::new(request, session.db, &scratch),
-            &mut self.view(session, now),
-            &|_| false,
-        );
-        match decision.ok()?.effects.session? {
-            SessionChange::Select(db) => Some(db),
-            _ => None,
-        }
     }
 }

@@ -12,7 +12,7 @@ pub(super) const READ_ONLY: &str = "READONLY You can't write against a read only
 /// The reason why a record from the primary was not appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotReplicated {
-    /// The log has no room, or spilling is behind. Retry after the next log event or spill.
+    /// The log has no room, or the result files are behind. Retry after the next event.
     NoRoom,
     /// The record does not start at the end of the log, or its time is before the log time.
     OutOfOrder,
@@ -103,14 +103,13 @@ impl Node {
             return Err(NotReplicated::OutOfOrder);
         }
         let record = raw.decode().map_err(NotReplicated::Malformed)?;
-        if self.spiller.is_behind(&self.keyspace)
-            || log.reserve_essential(raw.bytes.len() as u64) != Reservation::Granted
+        if self.waits_for_files(true) || log.reserve_essential(raw.bytes.len() as u64) != Reservation::Granted
         {
             return Err(NotReplicated::NoRoom);
         }
         let end = log.append_raw(raw, &record);
         self.note_appended(end, raw.time, raw.db, &record);
-        self.keyspace.apply(raw.time, raw.db, &record);
+        self.keyspace.apply(raw.lsn, raw.time, raw.db, &record);
         Ok(end)
     }
 }

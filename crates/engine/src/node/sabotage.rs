@@ -2,7 +2,7 @@
 //! one.
 
 use idem_protocol::idem::IdemState;
-use idem_protocol::wal::Record;
+use idem_protocol::wal::{Record, SubRecords};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::Node;
@@ -48,6 +48,22 @@ impl Node {
         }
         self.late.push((db, key.to_vec(), deadline));
         Some(self.commit(log, now, db, &half))
+    }
+
+    /// Commits the edit of one item without its tombstone. Returns `None` if the bug does not apply to this record.
+    pub(super) fn commit_without_tombstone<L: Log>(
+        &mut self,
+        log: &mut L,
+        now: UnixMs,
+        record: &Record<'_>,
+    ) -> Option<Lsn> {
+        let Record::Transaction {
+            records: SubRecords::Slice([(_, Record::Tombstone { .. }), (db, edit)]),
+        } = record
+        else {
+            return None;
+        };
+        (self.sabotage == Sabotage::LostTombstone).then(|| self.commit(log, now, *db, edit))
     }
 
     /// Logs the deadlines that `commit_without_deadline` omitted.

@@ -2,11 +2,13 @@
 
 use idem_protocol::shard::{Ownership, SlotSet, Step};
 use idem_protocol::slot::slot;
-use idem_protocol::wal::{DeleteReason, RawRecord, Record};
+use idem_protocol::wal::{DeleteReason, RECORD_BYTES_MAX, RawRecord, Record, SubRecords, scan};
 use idem_protocol::{Lsn, UnixMs};
 
 use super::Node;
+use super::reserve::Admission;
 use crate::log::{Log, Reservation};
+use crate::results::{Loads, Lookup};
 use crate::transfer::{Backlog, Export, KeyBatch, shifted};
 
 /// The partitions that one step of a cleanup examines.
@@ -17,8 +19,10 @@ const CLEANUP_KEYS_MAX: usize = 1024;
 /// The reason why the node has not appended all records of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotImported {
-    /// Pass the rest again after the next log event or spill.
+    /// Pass the rest again after the next event of the log or the store.
     Later,
+    /// Pass the rest again after the reads of [`Node::move_loads`].
+    LoadFirst,
     /// The move must be cancelled, for this reason.
     Refused(&'static str),
 }
@@ -43,12 +47,13 @@ impl Node {
 
     /// Begins to copy `slots`, and to track the changes of their keys.
     pub fn begin_export(&mut self, slots: SlotSet) {
-        self.export = Some(Box::new(Export::new(slots)));
+        self.export = Some(Box::new(Export::new(slots, self.appended())));
     }
 
     /// Forgets the copy.
     pub fn end_export(&mut self) {
         self.export = None;
+        self.move_loads.clear();
     }
 
     /// The remaining work, during a copy.
@@ -56,17 +61,20 @@ impl Node {
         self.export.as_deref().map(Export::backlog)
     }
 
-    /// The next keys. The batch can be empty although work remains.
+    /// The next keys. The batch can be empty although work remains. The caller then performs the reads of [`Node::move_loads`].
     pub fn export_batch(&mut self, now: UnixMs) -> KeyBatch {
+        let (loads, budget) = (std::mem::take(&mut self.move_loads), self.read_budget(true));
         let export = self.export.as_deref_mut();
-        export.map_or_else(KeyBatch::default, |export| export.next_batch(&self.keyspace, now))
+        let mut batch = export.map_or_else(KeyBatch::default, |export| {
+            export.next_batch(&self.keyspace, &loads, now)
+        });
+        self.move_loads.want(std::mem::take(&mut batch.wanted), budget);
+        batch
     }
 
-    /// Makes a later batch send `key`, because its record has left the result file that the caller has tried to read.
-    pub fn export_again(&mut self, key: &[u8]) {
-        if let Some(export) = &mut self.export {
-            export.queue(key, key.len() as u64);
-        }
+    /// The reads of a move.
+    pub fn move_loads(&mut self) -> &mut Loads {
+        &mut self.move_loads
     }
 
     /// Appends the records at the front of `records` as its own, and removes them from the slice. `sent` is the source's
@@ -98,10 +106,28 @@ impl Node {
             let record = record.ok_or(Refused("a record does not belong to the move"))?;
             if self.is_full() {
                 return Err(Refused("the target has reached maxmemory"));
-            } else if self.spiller.is_paused() {
+            } else if self.admission == Admission::Refuse {
                 return Err(Refused("the target's disk has no room for more results"));
-            } else if self.spiller.is_behind(&self.keyspace) {
+            } else if self.waits_for_files(true) {
                 return Err(Later);
+            }
+            // The source sends a key again when it changes.
+            let key = record.key().unwrap_or_default();
+            let earlier = match self.keyspace.get(0, key) {
+                Some(entry) => entry.item(),
+                None => match self.catalog().look_up(0, key, &self.move_loads, now) {
+                    Lookup::Miss | Lookup::Expired(_) => None,
+                    Lookup::Found(stored) => Some(stored.place),
+                    Lookup::Doubt => return Err(Refused("the target cannot read a result file")),
+                    Lookup::Wanted(_) => return Err(self.want_keys(records, now)),
+                },
+            };
+            let parts = earlier.map(|item| [(0, Record::Tombstone { key, item }), (0, record)]);
+            let record = parts.as_ref().map_or(record, |parts| Record::Transaction {
+                records: SubRecords::Slice(parts),
+            });
+            if record.encoded_len() > RECORD_BYTES_MAX {
+                return Err(Refused("a key with its value exceeds 512 MiB"));
             }
             match log.reserve(record.encoded_len()) {
                 Reservation::Granted => _ = self.commit(log, now, 0, &record),
@@ -110,10 +136,25 @@ impl Node {
             }
             *records = &records[raw.bytes.len()..];
         }
+        self.move_loads.clear();
         Ok(())
     }
 
-    /// Removes some keys of `slots`, from `position` in hash order on. Returns false if the log has no room.
+    /// Asks for the reads of all `records` at once.
+    fn want_keys(&mut self, records: &[u8], now: UnixMs) -> NotImported {
+        let keys = scan::records(records).filter_map(|(_, raw)| raw.decode().ok()?.key());
+        let wanted = keys.filter_map(
+            |key| match self.catalog().look_up(0, key, &self.move_loads, now) {
+                Lookup::Wanted(read) => Some(read),
+                _ => None,
+            },
+        );
+        let (wanted, budget) = (wanted.collect(), self.read_budget(false));
+        self.move_loads.want(wanted, budget);
+        NotImported::LoadFirst
+    }
+
+    /// Removes some keys of `slots` other than items, from `position` in hash order on. Returns false if the log has no room.
     ///
     /// The position starts at 0, and returns to 0 after the last key. [`Keyspace::keys_in`](crate::Keyspace::keys_in) tells
     /// when the work is done.
@@ -134,7 +175,7 @@ impl Node {
         );
         let (mut keys, mut next) = (Vec::new(), *position);
         for _ in 0..CLEANUP_PARTITIONS_MAX {
-            let found = self.keyspace.walk(0, next, &mut |entry| {
+            let found = self.keyspace.walk_others(0, next, &mut |entry| {
                 if slots.contains(slot(entry.key())) {
                     keys.push(entry.key().to_vec());
                 }

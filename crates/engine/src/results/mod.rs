@@ -1,22 +1,20 @@
-//! Decides which results leave memory, which files hold them, and when a file can go. The caller does all I/O.
+//! The engine's knowledge of the result files. The store crate decides when they are written, and its caller does all I/O.
 //!
 //! ```text
-//! resident ── Spiller::next_spill ─▶ write ─▶ Spiller::finish ─▶ spilled ── Loads ─▶ read ─▶ the command runs again
+//! apply ─▶ draft ── Seal ─▶ file ── indexed ─▶ its items may leave the table ── expired or dropped ─▶ dead
 //! ```
 //!
 //! # Invariants
 //!
-//! * An entry gets a reference only after its item is written, and only if its value is unchanged.
-//! * A closed file never gains a reference. A file without references can therefore wait for its removal safely.
-//! * A snapshot's list contains every file that had a reference at any time during the snapshot. All of them are closed.
-//! * Loaded bytes count only for the reference that they were read from.
+//! * A key has at most one visible, live item. If the table has another value for the key, the key has no such item.
+//! * An item is in the table until its file is indexed.
+//! * The files, the tombstones and the hidden buckets are a function of the log. Replaying over a fuzzy snapshot converges.
 
-mod files;
+mod buckets;
+mod catalog;
 mod loads;
-mod spiller;
-mod stragglers;
+mod scan_order;
 
-pub use self::files::Files;
-pub use self::loads::{Load, Loads, Location};
-pub(crate) use self::loads::{NotLoaded, Stop};
-pub use self::spiller::Spiller;
+pub(crate) use self::catalog::Lookup;
+pub use self::catalog::{Catalog, File};
+pub use self::loads::Loads;

@@ -134,7 +134,11 @@ impl WatchTable {
                     self.slots_lost = end;
                 }
             }
-            Record::EpochStart { .. } | Record::Clock => {}
+            Record::Tombstone { .. }
+            | Record::Seal { .. }
+            | Record::DropFile { .. }
+            | Record::EpochStart { .. }
+            | Record::Clock => {}
         }
     }
 

@@ -1,50 +1,47 @@
-//! The source's side of a copy: one pass over the keyspace, and the keys that change behind it.
+//! The source's side of a copy: one pass over the table and the result files, and the keys that change meanwhile.
 
 use std::collections::BTreeMap;
 
-use idem_protocol::idem::IdemRecord;
+use idem_protocol::results::{ListedFile, Read, Select, Stored, Value};
 use idem_protocol::shard::SlotSet;
 use idem_protocol::slot::slot;
 use idem_protocol::wal::{DeleteReason, Record};
-use idem_protocol::{Deadline, Lsn, UnixMs};
+use idem_protocol::{Lsn, UnixMs};
 
 use crate::keyspace::{EntryRef, HashPart, Keyspace, ValueRef};
-use crate::results::Load;
+use crate::results::{Loads, Lookup};
 
 /// The limits for each of a batch's two parts. Encoding or appending a batch blocks all clients for about a millisecond.
 const PART_KEYS_MAX: usize = 1024;
 const PART_BYTES_MAX: usize = 512 << 10;
 /// The partitions that one batch examines. Each has about a thousand entries.
 const PARTITIONS_MAX: usize = 4;
+/// The key blocks that one batch reads.
+const BLOCKS_MAX: u64 = 4;
 
 /// Some keys for the target.
 #[derive(Debug, Default)]
 pub struct KeyBatch {
     /// Encoded records.
     pub records: Vec<u8>,
-    /// Spilled records. The caller reads each one, and passes it to [`KeyBatch::put_string`].
-    pub loads: Vec<(Load, Deadline)>,
-    /// The size of the present part, including its loads.
+    /// The key or the file that the source cannot read. The move must then fail.
+    pub unreadable: Option<Vec<u8>>,
+    /// The reads that the next batch needs.
+    pub(crate) wanted: Vec<Read>,
+    /// The size of the present part.
     keys: usize,
     bytes: usize,
 }
 
 impl KeyBatch {
-    /// Whether the batch has no key.
-    pub fn is_empty(&self) -> bool {
-        self.records.is_empty() && self.loads.is_empty()
-    }
-
-    /// Adds a string. An IDEM record becomes opcode 53, so that `walctl` finds it in the target's log.
-    pub fn put_string(&mut self, key: &[u8], deadline: Deadline, value: &[u8]) {
-        self.put(&match IdemRecord::decode_stored(value) {
-            Ok(record) if deadline.is_some() => Record::IdempotencyPut {
-                key,
-                deadline,
-                record,
-            },
-            _ => Record::StringPut { key, deadline, value },
-        });
+    /// Adds an item. Returns false if its value is not there.
+    fn put_item(&mut self, item: &Stored) -> bool {
+        match &item.value {
+            Value::Bytes(value) => self.put(&Record::put(&item.key, item.deadline, value)),
+            Value::Lost => self.unreadable = Some(item.key.to_vec()),
+            Value::Skipped(_) => {}
+        }
+        matches!(item.value, Value::Bytes(_))
     }
 
     fn put(&mut self, record: &Record<'_>) {
@@ -80,7 +77,7 @@ pub struct Backlog {
     pub keys: usize,
     /// Their approximate size.
     pub bytes: u64,
-    /// The position of the pass in hash order, or the maximum after it.
+    /// The progress of the pass, up to the maximum.
     pub position: u64,
 }
 
@@ -90,6 +87,11 @@ pub(crate) struct Export {
     slots: SlotSet,
     /// The pass has visited every key below this position in hash order.
     position: Option<u64>,
+    /// The end of the log when the copy began. Each later item is sent as a change.
+    began: Lsn,
+    /// After the table: the files to read, the index of the next one, and its next block.
+    files: Vec<ListedFile>,
+    next_block: (usize, u64),
     /// The keys that the target may have in an older state, with their approximate size.
     changed: BTreeMap<Box<[u8]>, u64>,
     changed_bytes: u64,
@@ -99,10 +101,13 @@ pub(crate) struct Export {
 }
 
 impl Export {
-    pub(crate) fn new(slots: SlotSet) -> Export {
+    pub(crate) fn new(slots: SlotSet, began: Lsn) -> Export {
         Export {
             slots,
             position: Some(0),
+            began,
+            files: Vec::new(),
+            next_block: (0, 0),
             changed: BTreeMap::new(),
             changed_bytes: 0,
             found_hashes: Vec::new(),
@@ -111,11 +116,15 @@ impl Export {
     }
 
     pub(crate) fn backlog(&self) -> Backlog {
+        let files_left = (self.files.len() - self.next_block.0) as u64;
+        let file_share = u64::MAX / 2 / self.files.len().max(1) as u64;
         Backlog {
-            is_pass_done: self.position.is_none() && self.found_hashes.is_empty(),
+            is_pass_done: self.position.is_none() && self.found_hashes.is_empty() && files_left == 0,
             keys: self.changed.len() + usize::from(self.changed_hash.is_some()),
             bytes: self.changed_bytes,
-            position: self.position.unwrap_or(u64::MAX),
+            position: self
+                .position
+                .map_or(u64::MAX - files_left * file_share, |position| position / 2),
         }
     }
 
@@ -131,18 +140,14 @@ impl Export {
         }
     }
 
-    /// Sends the key again, if it belongs to the move and the pass has visited it.
+    /// Sends the key, if it belongs to the move. The pass could miss a key that changes between the table and a file.
     #[cold]
     pub(crate) fn note_key(&mut self, keyspace: &Keyspace, key: &[u8], record_bytes: u64) {
-        if self.slots.contains(slot(key))
-            && self
-                .position
-                .is_none_or(|position| keyspace.position_of_key(key) < position)
-        {
+        if self.slots.contains(slot(key)) {
             // A small change, such as a new deadline, makes the source send the whole value again.
             let value_bytes = keyspace.get(0, key).map_or(0, |entry| match entry.value() {
                 ValueRef::String(value) => value.len() as u64,
-                ValueRef::Spilled(reference) => reference.value_bytes.into(),
+
                 ValueRef::Hash(hash) => hash.heap_bytes() as u64,
             });
             self.queue(key, record_bytes.max(value_bytes));
@@ -150,14 +155,14 @@ impl Export {
     }
 
     /// Makes a later batch send the key.
-    pub(crate) fn queue(&mut self, key: &[u8], bytes: u64) {
+    fn queue(&mut self, key: &[u8], bytes: u64) {
         self.changed_bytes += bytes;
         self.changed_bytes -= self.changed.insert(key.into(), bytes).unwrap_or(0);
     }
 
     /// Takes some changed keys, and continues the pass. Each has its own share, so that writes cannot stall the pass.
-    pub(crate) fn next_batch(&mut self, keyspace: &Keyspace, now: UnixMs) -> KeyBatch {
-        let mut batch = KeyBatch::default();
+    pub(crate) fn next_batch(&mut self, keyspace: &Keyspace, loads: &Loads, now: UnixMs) -> KeyBatch {
+        let (mut batch, mut unread) = (KeyBatch::default(), Vec::new());
         let live = |key: &[u8]| {
             keyspace
                 .get(0, key)
@@ -170,12 +175,27 @@ impl Export {
                 self.changed_bytes -= bytes;
                 match live(&key) {
                     Some(entry) => self.changed_hash = put_entry(&mut batch, entry).map(|next| (key, next)),
-                    None => batch.delete(&key),
+                    None => match keyspace.catalog().look_up(0, &key, loads, now) {
+                        Lookup::Miss | Lookup::Expired(_) => batch.delete(&key),
+                        Lookup::Found(item) if batch.put_item(item) => {}
+                        lookup => {
+                            if matches!(lookup, Lookup::Doubt) {
+                                batch.unreadable = Some(key.to_vec());
+                            }
+                            batch.count(usize::try_from(bytes).unwrap_or(PART_BYTES_MAX));
+                            batch.wanted.push(Read::Key {
+                                db: 0,
+                                key: key.clone(),
+                            });
+                            unread.push((key, bytes));
+                        }
+                    },
                 }
             } else {
                 break;
             }
         }
+        unread.iter().for_each(|(key, bytes)| self.queue(key, *bytes));
         batch.begin_part();
         for _ in 0..PARTITIONS_MAX {
             if batch.is_part_full() {
@@ -185,16 +205,68 @@ impl Export {
                 self.found_hashes.extend(next.map(|next| (key, next)));
             } else if let Some(position) = self.position {
                 self.position = keyspace.walk(0, position, &mut |entry| {
-                    if self.slots.contains(slot(entry.key())) && !entry.deadline().has_expired(now) {
+                    let is_covered = keyspace.is_indexed(&entry)
+                        || entry.item().is_some_and(|item| item.position >= self.began.get());
+                    if !is_covered
+                        && self.slots.contains(slot(entry.key()))
+                        && !entry.deadline().has_expired(now)
+                    {
                         let next = put_entry(&mut batch, entry);
                         self.found_hashes
                             .extend(next.map(|next| (entry.key().into(), next)));
                     }
                     !batch.is_part_full()
                 });
+                if self.position.is_none() {
+                    let indexed = keyspace.catalog().scan_order.files(0).map(|(_, file)| *file);
+                    self.files = indexed.filter(|file| file.first < self.began.get()).collect();
+                }
             }
         }
+        self.pass_files(&mut batch, keyspace, loads, now);
         batch
+    }
+
+    /// Adds the blocks that the caller has read since the last batch, and asks for the next ones.
+    fn pass_files(&mut self, batch: &mut KeyBatch, keyspace: &Keyspace, loads: &Loads, now: UnixMs) {
+        let catalog = keyspace.catalog();
+        while let Some(file) = self.files.get(self.next_block.0) {
+            let (index, first) = self.next_block;
+            if first >= file.blocks
+                || file.last_deadline.has_expired(now)
+                || !catalog.may_show(file.id, |bucket| self.slots.contains(bucket))
+            {
+                self.next_block = (index + 1, 0);
+                continue;
+            }
+            let range = (first, file.blocks.min(first + BLOCKS_MAX));
+            let read = Read::Blocks {
+                file: Box::new(*file),
+                range,
+                select: Select::Slots(self.slots.clone()),
+            };
+            let Some(answer) = loads.get(&read) else {
+                return batch.wanted.push(read);
+            };
+            if !answer.doubts.is_empty() {
+                batch.unreadable = Some(file.id.name().into());
+                return;
+            }
+            let is_due = |item: &&Stored| {
+                item.place.position < self.began.get()
+                    && !item.deadline.has_expired(now)
+                    && catalog.is_visible(0, &item.key, item.place)
+            };
+            if !answer
+                .items
+                .iter()
+                .filter(is_due)
+                .all(|item| batch.put_item(item))
+            {
+                return batch.wanted.push(read);
+            }
+            self.next_block.1 = range.1;
+        }
     }
 }
 
@@ -202,19 +274,7 @@ impl Export {
 fn put_entry(batch: &mut KeyBatch, entry: EntryRef<'_>) -> Option<u64> {
     let (key, deadline) = (entry.key(), entry.deadline());
     match entry.value() {
-        ValueRef::String(value) => batch.put_string(key, deadline, value),
-        ValueRef::Spilled(reference) => {
-            batch.count(key.len() + reference.value_bytes as usize);
-            let key = key.into();
-            batch.loads.push((
-                Load {
-                    db: 0,
-                    key,
-                    reference,
-                },
-                deadline,
-            ));
-        }
+        ValueRef::String(value) => batch.put(&Record::put(key, deadline, value)),
         ValueRef::Hash(_) => {
             // HashPut would keep the fields of an earlier copy.
             batch.delete(key);

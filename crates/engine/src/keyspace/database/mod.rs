@@ -127,12 +127,13 @@ impl Database {
         let new = self.entries.get(handle);
         self.idem_records += u64::from(new.is_idem());
         self.idem_pending_records += u64::from(new.is_pending());
+        if let Some(counts) = &mut self.slot_counts {
+            counts.add(new);
+        }
         let entries = &self.entries;
         let Some(slot) = self.table.find_mut(hash, holds_key(entries, hash, key)) else {
             self.table.insert(Slot::new(hash, handle));
-            if let Some(counts) = &mut self.slot_counts {
-                counts.add(key);
-            }
+
             self.link(handle, deadline, time);
             return None;
         };
@@ -141,6 +142,9 @@ impl Database {
         let (old_deadline, old_location) = (old.deadline_ms(), old.location());
         self.idem_records -= u64::from(old.is_idem());
         self.idem_pending_records -= u64::from(old.is_pending());
+        if let Some(counts) = &mut self.slot_counts {
+            counts.remove(old);
+        }
         // The common case is a completion, which keeps its deadline and therefore its location in the wheel.
         if old_deadline == deadline {
             if deadline != 0 {
@@ -157,29 +161,11 @@ impl Database {
         self.entries.remove(old_handle)
     }
 
-    /// Stores the same value in another form, if the entry exists and `is_unchanged`. Keeps its deadline.
-    pub(super) fn relocate(
-        &mut self,
-        hash: u64,
-        key: &[u8],
-        content: Content<'_>,
-        is_unchanged: impl FnOnce(&EntryRef<'_>) -> bool,
-    ) -> bool {
-        let Some(slot) = self.table.find_mut(hash, holds_key(&self.entries, hash, key)) else {
-            return false;
-        };
-        let old = self.entries.get(slot.handle);
-        if !is_unchanged(&old) {
-            return false;
-        }
-        let (deadline, location) = (old.deadline_ms(), old.location());
-        let handle = self.entries.add(key, deadline, content);
-        if deadline != 0 {
-            self.wheel.replace(deadline, location, handle);
-            self.entries.set_location(handle, location);
-        }
-        self.entries.remove(std::mem::replace(&mut slot.handle, handle));
-        true
+    /// Removes the oldest item, whose key has `hash`.
+    pub(super) fn remove_oldest_item(&mut self, hash: u64) {
+        let oldest = self.entries.residents().oldest();
+        let slot = self.table.remove(hash, |slot| Some(slot.handle) == oldest);
+        self.release(slot.expect("each item is in the table").handle);
     }
 
     /// Removes an entry and returns its hash value, if any.
@@ -226,7 +212,7 @@ impl Database {
         self.idem_records -= u64::from(entry.is_idem());
         self.idem_pending_records -= u64::from(entry.is_pending());
         if let Some(counts) = &mut self.slot_counts {
-            counts.remove(entry.key());
+            counts.remove(entry);
         }
         self.unlink(deadline, location);
         self.entries.remove(handle)

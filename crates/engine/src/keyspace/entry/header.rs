@@ -18,16 +18,11 @@ pub(super) const FLAG_PENDING: u8 = 8;
 /// The next three bits of the flags hold the wheel level.
 pub(super) const LEVEL_SHIFT: u32 = 4;
 pub(super) const LEVEL_MASK: u8 = 0x70;
-/// Flag: the completed IDEM record is in a result file.
-pub(super) const FLAG_SPILLED: u8 = 0x80;
+/// Flag: the completed IDEM record is an item of a result file.
+pub(super) const FLAG_ITEM: u8 = 0x80;
 
-pub(super) fn is_completed(flags: u8) -> bool {
-    flags & (FLAG_IDEM | FLAG_PENDING) == FLAG_IDEM
-}
-
-/// Whether the entry is a completed IDEM record in memory.
-pub(super) fn is_resident(flags: u8) -> bool {
-    flags & (FLAG_IDEM | FLAG_PENDING | FLAG_SPILLED) == FLAG_IDEM
+pub(super) fn is_item(cell: &[u8]) -> bool {
+    cell[FLAGS_AT] & FLAG_ITEM != 0
 }
 
 pub(super) fn read_u64(cell: &[u8], at: usize) -> u64 {

@@ -2,17 +2,25 @@
 //!
 //! Every read records the lsn of the change that it observes. The node returns the highest one with the reply, so a
 //! command cannot reveal data ahead of the disk by mistake.
+//!
+//! A key that needs the disk, or that the disk cannot supply, looks absent to the command. The view notes that, and
+//! [`decide`](crate::decide::decide) then discards the decision. One pass thus finds all reads of a command.
+
+mod found;
+mod scan;
 
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::idem::IdemRecord;
-use idem_protocol::results::Reference;
+use idem_protocol::results::Read;
 use idem_protocol::slot::slot;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
+use self::found::UNREADABLE;
+pub(crate) use self::found::{Content, Found};
 use crate::barrier::Barrier;
 use crate::counters::Lookups;
-use crate::keyspace::{EntryRef, HashValue, Keyspace, PendingPart, ValueRef};
-use crate::results::Stop;
+use crate::keyspace::{HashValue, Keyspace, PendingPart};
+use crate::results::Lookup;
 use crate::session::Session;
 use crate::transaction::watch::{Watch, WatchedKey};
 
@@ -55,6 +63,12 @@ pub(crate) struct View<'k> {
     dependency: Dependency,
     /// `None` while lookups are not counted.
     lookups: Option<Lookups>,
+    /// The reads that the session lacks.
+    pub(crate) wanted: Vec<Read>,
+    /// The error of a read that has failed.
+    pub(crate) failure: Option<&'static str>,
+    /// A lookup has found an item, so an edit needs a tombstone.
+    pub(crate) has_seen_item: bool,
 }
 
 impl<'k> View<'k> {
@@ -65,6 +79,9 @@ impl<'k> View<'k> {
             follows_write: false,
             dependency: Dependency::default(),
             lookups: None,
+            wanted: Vec::new(),
+            failure: None,
+            has_seen_item: false,
         }
     }
 
@@ -129,18 +146,18 @@ impl<'k> View<'k> {
 
     /// The key's entry, unless it is missing or expired.
     #[inline]
-    pub(crate) fn live(&mut self, db: u8, key: &[u8]) -> Option<EntryRef<'k>> {
+    pub(crate) fn live(&mut self, db: u8, key: &[u8]) -> Option<Found<'k>> {
         self.live_hashed(db, key).0
     }
 
     /// Like [`View::live`], and also returns the key's seeded hash.
     #[inline(always)]
-    pub(crate) fn live_hashed(&mut self, db: u8, key: &[u8]) -> (Option<EntryRef<'k>>, u64) {
+    pub(crate) fn live_hashed(&mut self, db: u8, key: &[u8]) -> (Option<Found<'k>>, u64) {
         let keyspace = self.state.keyspace;
         let hash = keyspace.key_hash(key);
         self.depend_on(self.state.barrier.of_key(db, hash));
-        let entry = keyspace.get_hashed(db, hash, key);
-        let entry = entry.filter(|entry| !self.is_expired(entry.deadline()));
+        let entry = self.find(db, hash, key);
+        self.has_seen_item |= entry.is_some_and(|entry| entry.item.is_some());
         if let Some(lookups) = &mut self.lookups {
             lookups.hits += u32::from(entry.is_some());
             lookups.misses += u32::from(entry.is_none());
@@ -148,96 +165,75 @@ impl<'k> View<'k> {
         (entry, hash)
     }
 
-    /// Captures a key's state for WATCH. This adds no dependency, because the reply does not reveal the state.
-    pub(crate) fn watch(&self, db: u8, key: &[u8]) -> (WatchedKey, Watch) {
-        let keyspace = self.state.keyspace;
-        let deadline = keyspace.get(db, key).map(|entry| entry.deadline());
-        let watch = Watch {
-            since: self.state.barrier.marks().appended(),
-            deadline: deadline.filter(|deadline| !deadline.has_expired(self.now)),
-        };
-        ((db, keyspace.key_hash(key)), watch)
+    #[inline(always)]
+    fn find(&mut self, db: u8, hash: u64, key: &[u8]) -> Option<Found<'k>> {
+        match self.state.keyspace.get_hashed(db, hash, key) {
+            Some(entry) => (!self.is_expired(entry.deadline())).then(|| entry.into()),
+            None => self.in_files(db, key),
+        }
+    }
+
+    /// The key's live item in the indexed files.
+    #[inline]
+    pub(crate) fn in_files(&mut self, db: u8, key: &[u8]) -> Option<Found<'k>> {
+        match self
+            .state
+            .keyspace
+            .catalog()
+            .look_up(db, key, &self.state.session.loads, self.now)
+        {
+            Lookup::Miss => {}
+            Lookup::Found(item) => return Some(item.into()),
+            Lookup::Expired(deadline) => self.depend_on_time(deadline.get()),
+            Lookup::Doubt => self.failure = Some(UNREADABLE),
+            Lookup::Wanted(read) => self.wanted.push(read),
+        }
+        None
+    }
+
+    /// Like [`View::live`], for a state that the reply does not reveal. It adds no dependency.
+    pub(crate) fn peek(&mut self, db: u8, key: &[u8]) -> Option<Found<'k>> {
+        let dependency = self.dependency;
+        let found = self.find(db, self.state.keyspace.key_hash(key), key);
+        self.dependency = dependency;
+        found
+    }
+
+    /// Captures a key's state for WATCH.
+    pub(crate) fn watch(&mut self, db: u8, key: &[u8]) -> (WatchedKey, Watch) {
+        let deadline = self.peek(db, key).map(|found| found.deadline);
+        // A failed WATCH would leave a pipelined transaction unguarded. A doubtful key counts as existing instead.
+        let deadline = deadline.or(self.failure.take().map(|_| Deadline::NONE));
+        let since = self.state.barrier.marks().appended();
+        ((db, self.state.keyspace.key_hash(key)), Watch { since, deadline })
     }
 
     /// The key's string, or WRONGTYPE.
-    pub(crate) fn string(&mut self, db: u8, key: &[u8]) -> Result<Option<&'k [u8]>, Stop> {
-        match self.live(db, key).map(|entry| entry.value()) {
-            None => Ok(None),
-            Some(ValueRef::String(bytes)) => Ok(Some(bytes)),
-            Some(ValueRef::Spilled(reference)) => self.loaded(reference).map(Some),
-            Some(ValueRef::Hash(_)) => Err(errors::wrong_type().into()),
-        }
-    }
-
-    /// The length of the key's string, 0 if it is missing, or WRONGTYPE. It needs no load.
-    pub(crate) fn string_len(&mut self, db: u8, key: &[u8]) -> Result<usize, Text> {
-        match self.live(db, key).map(|entry| entry.value()) {
-            None => Ok(0),
-            Some(ValueRef::String(bytes)) => Ok(bytes.len()),
-            Some(ValueRef::Spilled(reference)) => Ok(reference.value_bytes as usize),
-            Some(ValueRef::Hash(_)) => Err(errors::wrong_type()),
-        }
-    }
-
-    /// The bytes of a spilled record. See [`Loads::get`](crate::results::Loads::get) for the errors.
-    #[cold]
-    pub(crate) fn loaded(&self, reference: Reference) -> Result<&'k [u8], Stop> {
-        self.state.session.loads.get(reference)
+    pub(crate) fn string(&mut self, db: u8, key: &[u8]) -> Result<Option<&'k [u8]>, Text> {
+        self.live(db, key).map(|found| found.value.string()).transpose()
     }
 
     /// The key's hash and deadline, or WRONGTYPE.
     pub(crate) fn hash(&mut self, db: u8, key: &[u8]) -> Result<Option<(&'k HashValue, Deadline)>, Text> {
-        match self.live(db, key).map(|entry| (entry.value(), entry.deadline())) {
+        match self.live(db, key).map(|found| (found.value, found.deadline)) {
             None => Ok(None),
-            Some((ValueRef::Hash(hash), deadline)) => Ok(Some((hash, deadline))),
-            Some((ValueRef::String(_) | ValueRef::Spilled(_), _)) => Err(errors::wrong_type()),
+            Some((Content::Hash(hash), deadline)) => Ok(Some((hash, deadline))),
+            Some(_) => Err(errors::wrong_type()),
         }
     }
 
     /// The key's IDEM record and deadline. A malformed record is WRONGTYPE, even if its deadline is missing too.
     #[inline(always)]
-    pub(crate) fn idem(&mut self, db: u8, key: &[u8]) -> Result<Option<(IdemRecord<'k>, Deadline)>, Stop> {
-        self.live(db, key).map(|entry| self.idem_of(entry)).transpose()
+    pub(crate) fn idem(&mut self, db: u8, key: &[u8]) -> Result<Option<(IdemRecord<'k>, Deadline)>, Text> {
+        self.live(db, key).map(idem_of).transpose()
     }
 
-    /// Like [`View::idem`], but a spilled record gives `None` and needs no load. Such a record is never pending.
-    pub(crate) fn idem_in_memory(
-        &mut self,
-        db: u8,
-        key: &[u8],
-    ) -> Result<Option<(IdemRecord<'k>, Deadline)>, Stop> {
-        match self.live(db, key) {
-            Some(entry) if entry.reference().is_some() => Ok(idem_deadline(entry).map(|_| None)?),
-            entry => entry.map(|entry| self.idem_of(entry)).transpose(),
-        }
-    }
-
-    #[inline(always)]
-    fn idem_of(&self, entry: EntryRef<'k>) -> Result<(IdemRecord<'k>, Deadline), Stop> {
-        let bytes = match entry.value() {
-            ValueRef::String(bytes) => bytes,
-            ValueRef::Spilled(reference) => self.loaded(reference)?,
-            ValueRef::Hash(_) => return Err(errors::wrong_type().into()),
-        };
-        let record = IdemRecord::decode_stored(bytes).map_err(|_| errors::wrong_type())?;
-        Ok((record, idem_deadline(entry)?))
-    }
-
-    /// Visits the live entries of one scan step. Returns the next cursor, or 0 at the end.
-    pub(crate) fn scan(
-        &mut self,
-        db: u8,
-        cursor: u64,
-        count: usize,
-        visit: &mut dyn FnMut(EntryRef<'k>),
-    ) -> u64 {
-        self.depend_on_everything();
-        let keyspace = self.state.keyspace;
-        keyspace.scan(db, cursor, count, &mut |entry| {
-            if !keyspace.is_foreign(entry.key()) && !self.is_expired(entry.deadline()) {
-                visit(entry);
-            }
-        })
+    /// Like [`View::idem`], but an item gives `None`, so its value is not needed.
+    pub(crate) fn pending(&mut self, db: u8, key: &[u8]) -> Result<Option<(IdemRecord<'k>, Deadline)>, Text> {
+        self.live(db, key)
+            .filter(|found| found.item.is_none())
+            .map(idem_of)
+            .transpose()
     }
 
     /// The pending records of one partition. The caller must skip those for which [`View::is_expired`] is true.
@@ -246,7 +242,7 @@ impl<'k> View<'k> {
         self.state.keyspace.pending_part(db, from)
     }
 
-    /// The number of entries in a database. As in Redis, it includes expired entries that are still in memory.
+    /// The number of entries in a database. As in Redis, it includes expired entries that are still in memory or in a live file.
     pub(crate) fn len(&mut self, db: u8) -> u64 {
         self.depend_on_everything();
         self.state.keyspace.owned_len(db)
@@ -302,8 +298,10 @@ impl<'k> View<'k> {
 }
 
 #[inline(always)]
-fn idem_deadline(entry: EntryRef<'_>) -> Result<Deadline, Text> {
-    Some(entry.deadline())
-        .filter(|deadline| deadline.is_some())
-        .ok_or("ERR the record has no deadline, for example after PERSIST; set one with PEXPIRE".into())
+fn idem_of(found: Found<'_>) -> Result<(IdemRecord<'_>, Deadline), Text> {
+    let record = IdemRecord::decode_stored(found.value.string()?).map_err(|_| errors::wrong_type())?;
+    if found.deadline.is_none() {
+        return Err("ERR the record has no deadline, for example after PERSIST; set one with PEXPIRE".into());
+    }
+    Ok((record, found.deadline))
 }
