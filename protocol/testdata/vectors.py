@@ -3,9 +3,11 @@
 
 An independent implementation of the layouts in docs/internals/wal-format.md. It shares no code with the Rust
 codecs, so a bug in an encoder cannot reach the expected bytes. Run it only when
-a format changes on purpose: `python3 protocol/testdata/vectors.py`. Standard library only.
+a format changes on purpose: `python3 protocol/testdata/vectors.py`. It needs the C library libxxhash.
 """
 
+import binascii
+import ctypes.util
 import pathlib
 import struct
 import zlib
@@ -172,6 +174,10 @@ EMPTY = idem(1, FINGERPRINT, OWNER)
 ABORTED = idem(2, FINGERPRINT, OWNER)
 HELD = idem(3, FINGERPRINT, OWNER, hold_until=DEADLINE - 1000)
 
+NONCE = u64(0x1122334455667788, "id of the Seal")
+FILE_ID = u64(4968, "lsn of the Seal") + NONCE + u8(26, "class")
+PLACE = u64(4000, "position") + u8(26, "class")
+
 RECORDS = [
     ("string-put", 1, "StringPut", 0, string_put(b"greeting", DEADLINE, b"hello\r\n")),
     ("string-put-forever", 1, "StringPut", 255, string_put(b"", 0, b"")),
@@ -212,6 +218,9 @@ RECORDS = [
     ("delete-moved", 2, "Delete", 0, u8(2, "reason: moved") + string(b"order:1", "key")),
     ("ownership-moving", 49, "Ownership", 0, MOVING),
     ("ownership-restored", 49, "Ownership", 0, RESTORED),
+    ("tombstone", 8, "Tombstone", 3, string(b"order:1", "key") + PLACE),
+    ("seal", 51, "Seal", 0, NONCE),
+    ("drop-file", 52, "DropFile", 0, FILE_ID),
 ]
 
 
@@ -249,7 +258,7 @@ def frames():
 
 
 def segment_copy(first, value, before):
-    rows = raw(b"IDEMWAL1", "magic") + u32(1, "format 1") + u32(0, "zero")
+    rows = raw(b"IDEMWAL1", "magic") + u32(3, "format 3") + u32(0, "zero")
     rows += raw(NODE_A, "node id") + raw(CLUSTER, "cluster id") + u64(first, f"first lsn {first}")
     rows += raw(SALT, "salt") + epoch(value, "epoch in force at the first lsn")
     start, end, checksum = before or (0, 0, 0)
@@ -284,7 +293,7 @@ def history(entries):
 HISTORY = [(BEFORE, NODE_B, 0), (EPOCH, NODE_A, 4_000_000_000)]
 
 
-def snapshot(start, items, end, value, end_crc, log_time, entries, databases, version=1):
+def snapshot(start, items, end, value, end_crc, log_time, entries, databases, version=3):
     rows = raw(b"IDEMSNP1", "magic") + u32(version, f"format {version}") + u32(0, "zero")
     rows += raw(CLUSTER, "cluster id") + u64(start, f"start lsn {start}")
     rows += u32(crc(join(rows)), "CRC-32 of bytes 0-39")
@@ -312,18 +321,55 @@ def snapshots():
     return [("full", full), ("empty", empty)]
 
 
+def xxh3(data):
+    function = ctypes.CDLL(ctypes.util.find_library("xxhash")).XXH3_64bits
+    function.restype = ctypes.c_uint64
+    return function(data, ctypes.c_size_t(len(data)))
+
+
+def bucket(db, key):
+    return 16383 + db if db else binascii.crc_hqx(key, 0) % 16384
+
+
+def result_file(items):
+    """Returns the file and its description. Item n has position 4000 + n, and expires n ms before DEADLINE."""
+    rows, blocks, keys, start = [], [], 0, 0
+    for number, (db, key, value) in enumerate(items):
+        offset = len(join(rows))
+        if keys in (0, 128) or offset - start >= 256 * 1024:
+            blocks.append(u64(offset, "key block: offset of its first item"))
+            keys, start = 0, offset
+        keys += 1
+        rows += record(4000 + number, TIME, 1, "StringPut", db, string_put(key, DEADLINE - number, value))
+        blocks[-1] += u8(db, "database") + string(key, "key") + u64(DEADLINE - number, "deadline, Unix ms")
+        blocks[-1] += u64(4000 + number, "position") + u32(len(value), "length of the value")
+    buckets, counts, directory = [bucket(db, key) for db, key, _ in items], [], []
+    for number in sorted(set(buckets)):
+        counts += u16(number, "counts: bucket") + u32(buckets.count(number), "counts: items")
+    for number, block in enumerate([*blocks, counts]):
+        directory += u64(len(join(rows)), f"directory: offset of block {number}")
+        rows += block + u32(crc(join(FILE_ID + u64(number, "") + block)), "CRC-32 of file id, block number and block")
+    rows += directory + u64(len(join(rows)), "directory: its own offset")
+    listed = FILE_ID + u64(4000, "first position") + u64(len(join(rows)), "length") + u64(xxh3(join(rows)), "XXH3-64")
+    return rows, listed + u64(DEADLINE, "last deadline") + u64(len(items), "items") + u64(len(blocks), "key blocks")
+
+
+def file_list(listed, offset):
+    rows = u32(1, "file count") + listed
+    return rows + u32(crc(join(rows)), "CRC-32 of the list") + u64(offset, "offset of the list")
+
+
 def results():
-    """The second item of a result file, and a snapshot that refers to it."""
-    file, offset, value = 0xFFFFFFFFFFFFFF00, 300, join(COMPLETED)
-    item = record((file + offset) % 2**64, TIME, 1, "StringPut", 3, string_put(b"order:1", DEADLINE, value))
-    body = string(b"order:1", "key") + u64(DEADLINE + 1, "deadline, Unix ms")
-    body += u64(file, "file id") + u32(offset, "offset of the item") + u32(len(value), "length of the IDEM record")
-    items = [record(5000, TIME, 64, "Spilled", 3, body)]
-    rows = snapshot(5000, items, 7000, EPOCH, 0xCAFEF00D, TIME + 9, HISTORY, [(3, 1)], version=2)
-    files = u32(1, "file count") + u64(file, "file: id") + u64(offset + len(join(item)), "file: length")
-    files += u64(DEADLINE, "file: last deadline, Unix ms")
-    files += u32(crc(join(files)), "CRC-32 of the list") + u64(len(join(rows)), "offset of the list")
-    return [("item", item), ("snapshot", rows + files)]
+    file, listed = result_file([(3, b"order:1", join(COMPLETED)), (0, b"order:2", join(COMPLETED))])
+    items = [
+        record(5000, TIME, 65, "File", 0, listed),
+        record(5000, TIME, 66, "Tombstone", 0, PLACE + u16(bucket(3, b""), "bucket")),
+        record(5000, TIME, 67, "Hidden", 0, u16(5, "first bucket") + u16(99, "last bucket") + u64(4500, "position")),
+    ]
+    rows = snapshot(5000, items, 7000, EPOCH, 0xCAFEF00D, TIME + 9, HISTORY, [], version=4)
+    rows += file_list(listed, len(join(rows)))
+    _, large = result_file([(0, b"k", bytes(256 * 1024 - 41) if number == 128 else b"v") for number in range(130)])
+    return [("file", file), ("snapshot", rows), ("list-of-three-blocks", file_list(large, 0))]
 
 
 def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, detail, floor=0):
@@ -342,7 +388,7 @@ def control(sequence, role, address, newest, clock_offset, entries, snapshot_at,
     body += u8(pending, "pending change") + string(detail, "pending change's details")
     if floor:
         body += u64(floor, "committed floor")
-    rows = raw(b"IDEMCTL2", "magic") + u32(1, "format 1") + u32(len(join(body)), "body length") + body
+    rows = raw(b"IDEMCTL2", "magic") + u32(3, "format 3") + u32(len(join(body)), "body length") + body
     return rows + u32(crc(join(rows)), "CRC-32 of all bytes before it")
 
 
@@ -374,7 +420,7 @@ def link_history():
 
 def hello(kind, word, entries):
     rows = raw(NODE_B, "node id") + raw(CLUSTER, "cluster id") + string(b"10.0.0.2:6379", "address")
-    rows += u8(kind, f"kind: {word}") + u32(1, "format version") + entries
+    rows += u8(kind, f"kind: {word}") + u32(3, "format version") + entries
     return rows + u64(7000, "durable end lsn") + u32(0xCAFEF00D, "CRC of the record that ends there")
 
 
@@ -392,9 +438,9 @@ def links():
         message(7, "heartbeat", in_round + u64(TIME, "time, Unix ms") + u64(7000, "sent lsn")),
         message(8, "ack", in_round + u64(7024, "received") + u64(7000, "durable") + u64(6999, "applied")),
         message(9, "cluster", raw(b"opaque", "message of the consensus library")),
-        message(10, "want-file", u64(0x1122334455667788, "file id")),
+        message(10, "want-file", FILE_ID),
         message(10, "want-log", []),
-        message(11, "result-file", u64(0x1122334455667788, "file id") + u64(2**26, "size in bytes")),
+        message(11, "result-file", FILE_ID + u64(2**26, "size in bytes")),
     ]
     name, rows = message(1, "hello", hello(1, "observer", u32(0, "history count")))
     return vectors + [(f"{name}-observer", rows)]
@@ -462,7 +508,7 @@ def main():
     write("frame", "Frames: a group of two records, and a seal; salt 50 51 52 53 54 55 56 57", frames())
     write("segment-header", "The first page of a segment, without and with a predecessor", segments())
     write("snapshot", "Whole snapshot files", snapshots())
-    write("results", "An item of a result file, and a snapshot of format 2", results())
+    write("results", "A result file, and a snapshot of format 4", results())
     write("control", "Whole control files", controls())
     write("link", "Messages of the link, each type once", links())
     write("shard-link", "Messages between shards", shard_links())

@@ -3,6 +3,7 @@
 use std::io;
 
 use idem_protocol::repl::ReplError;
+use idem_protocol::results::FileId;
 use idem_protocol::{ClusterId, Epoch, Lsn};
 use idem_wal::recovery::OpenError;
 use idem_wal::{FatalError, WriteError};
@@ -58,9 +59,14 @@ pub enum LinkError {
     /// A cluster node must truncate its log before it can follow.
     #[error("the replica's log differs from the primary's log after lsn {0}")]
     Diverged(Lsn),
-    /// The primary has found damage at this offset of a result file. It repairs the file before it sends a copy.
-    #[error("the primary must first repair results/{0}, which is damaged at offset {1}")]
-    DamagedResults(idem_protocol::results::FileId, u64),
+    /// The primary has found damage in a result file. It repairs the file before it sends a copy.
+    #[error("the primary must first repair results/{0}, which is damaged")]
+    DamagedResults(FileId),
+    /// Neither node has a result file that is live at the end of the copy.
+    #[error(
+        "the primary lacks results/{0}, so a copy would lose its keys; see \"A file is damaged\" in runbook.md"
+    )]
+    MissingResults(FileId),
     /// The primary has started from an old copy of a directory.
     #[error(
         "the primary lacks the committed records from lsn {shared} to {committed}, so it has started from an old copy of \

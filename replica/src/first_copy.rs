@@ -3,33 +3,33 @@
 //! A new replica, a full resync, and `walctl fetch` all use this code. The copy has no control file until
 //! [`Copied::commit`], so recovery never accepts an incomplete one. The next attempt reuses its result files.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use idem_protocol::control::{Control, Role};
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::snapshot::SnapshotTrailer;
-use idem_protocol::wal::{RawRecord, scan, snapshot_name};
+use idem_protocol::wal::{RawRecord, Record, scan, snapshot_name};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 use idem_transport::Dialer;
 use idem_wal::batch::{NotReserved, Spare};
 use idem_wal::control::ControlFile;
 use idem_wal::reader::snapshot;
 use idem_wal::recovery::{self, OpenParams, Opened};
-use idem_wal::results::marks;
 use idem_wal::segment::make_spare;
-use idem_wal::storage::durable::sync_directory;
+use idem_wal::storage::durable::{sync_directory, sync_file};
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 use idem_wal::{FatalError, WriteError};
 
 use crate::Address;
 use crate::error::LinkError;
 use crate::follower::{Follower, Step};
-use crate::history::{Relation, compare, hello, newest_epoch};
+use crate::history::{hello, newest_epoch};
 use crate::install::{self, Keep};
 use crate::link::LinkHandle;
 use crate::node_list::NodeList;
 use crate::receiver::Receiver;
-use crate::result_files;
+use crate::result_files::Transfer;
 
 /// The settings of a copy.
 pub struct CopyParams {
@@ -74,27 +74,21 @@ impl Copied {
     }
 }
 
-/// Receives a copy into `dir/next` after [`Step::FullResync`]. An error removes the partial copy, but a broken
-/// link leaves its result files.
+/// Receives a copy into `dir/next` after [`Step::FullResync`]. An error removes the partial copy, apart from the
+/// received result files.
 pub fn receive(receiver: &mut Receiver, dir: &Path, params: CopyParams) -> Result<Copied, LinkError> {
     let storage = install::create_next(dir)?;
-    let log = receive_files(receiver, storage, params).inspect_err(|error| {
+    let log = receive_files(receiver, dir, storage, params).inspect_err(|error| {
         // The next attempt repeats a failed removal.
         let _ = match error {
             LinkError::Fatal(_) => Ok(()),
-            LinkError::Disk(_) => install::remove_next(dir),
             _ => install::discard_incomplete(dir, Keep::ResultFiles),
         };
     })?;
-    // A primary that sends log from below the replica's end has found a difference there. The old log may also have the
-    // last intact copy of a result.
-    let local = receiver.follower().local();
-    let includes_old_log = compare(local, receiver.primary()) == Relation::Prefix
-        && log.opened.control.read().newest_snapshot > Some(local.durable)
-        && marks::list(&log.storage).is_empty();
+    let start = log.opened.control.read().newest_snapshot;
     Ok(Copied {
         dir: dir.to_owned(),
-        includes_old_log,
+        includes_old_log: receiver.is_behind(start.unwrap_or_default()),
         end: log.end(),
         control: log.opened.control,
     })
@@ -126,6 +120,7 @@ pub fn into_new_directory(
 
 fn receive_files(
     receiver: &mut Receiver,
+    dir: &Path,
     storage: DiskStorage,
     mut params: CopyParams,
 ) -> Result<LocalLog, LinkError> {
@@ -143,11 +138,19 @@ fn receive_files(
     }
     // A log is never empty: it begins with an EpochStart.
     let mut end = receiver.primary().durable.min(params.until).max(Lsn::new(1));
+    let mut lacking = BTreeMap::new();
     if let Step::Snapshot { start, size } = receiver.next_step()? {
         storage.create_dir(Dir::Snap).map_err(WriteError::Retry)?;
-        receiver.receive_file(&storage, Dir::Snap, &snapshot_name(start), size)?;
+        let file = receiver.receive_file(&storage, Dir::Snap, &snapshot_name(start), size)?;
+        sync_file(&storage, &file, Dir::Snap, &snapshot_name(start))?;
         sync_directory(&storage, Dir::Snap)?;
-        result_files::receive(receiver, &storage, start, params.warn)?;
+        let transfer = Transfer {
+            receiver,
+            next: &storage,
+            segment_bytes: params.open.segment_bytes,
+            warn: params.warn,
+        };
+        lacking = transfer.run(dir, start)?;
         let Step::Continue(_) = receiver.next_step()? else {
             return Err(LinkError::unexpected_message());
         };
@@ -168,6 +171,7 @@ fn receive_files(
             .collect();
         // A snapshot is fuzzy. It is a valid state only together with the log up to its end.
         end = end.max(verified.end_lsn);
+        lacking.retain(|_, file| !file.last_deadline.has_expired(verified.log_time));
     }
     let first = control.newest_snapshot.unwrap_or(Lsn::ZERO);
     let mut log = LocalLog::new(
@@ -177,7 +181,19 @@ fn receive_files(
     while log.end() < end {
         if let Step::Records(records) = receiver.next_step()? {
             log.append(&records, end)?;
+            for (_, raw) in scan::records(&records).take_while(|(_, raw)| raw.lsn < end) {
+                if let Ok(Record::DropFile { file }) = raw.decode() {
+                    lacking.remove(&file);
+                }
+            }
         }
+    }
+    // A primary on a short disk removes dead files that its snapshot still lists.
+    if let Some(live) = lacking
+        .values()
+        .find(|file| !file.last_deadline.has_expired(log.time()))
+    {
+        return Err(LinkError::MissingResults(live.id));
     }
     log.close()?;
     Ok(log)

@@ -195,6 +195,12 @@ impl Follower {
                 return Err(self.redirection(sanitize(&text), &primary_address));
             }
             (_, Message::Refuse { text, .. }) => return Err(LinkError::Refused(sanitize(&text))),
+            (Phase::Hello, Message::Hello(hello)) if hello.format < self.local.format => {
+                return Err(LinkError::Rejected(
+                    "the primary runs version 0.1.0; stop it, run `walctl convert`, and upgrade it"
+                        .to_owned(),
+                ));
+            }
             // The bound keeps the arithmetic on lsns from overflowing.
             (Phase::Hello, Message::Hello(hello)) if hello.durable.get() < 1 << 63 => {
                 (self.primary, self.phase) = (hello, Phase::Choice);

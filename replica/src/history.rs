@@ -48,11 +48,6 @@ pub fn common_prefix(replica: &Hello, primary: &Hello) -> Option<Lsn> {
         .find_map(|entry| Some(epoch_end(primary, entry)?.min(epoch_end(replica, entry)?)))
 }
 
-/// Whether one log is a prefix of the other.
-pub fn is_either_a_prefix(one: &Hello, other: &Hello) -> bool {
-    compare(one, other) == Relation::Prefix || compare(other, one) == Relation::Prefix
-}
-
 /// Fails if the primary lacks any of the replica's records below `committed`.
 pub fn check_committed(replica: &Hello, primary: &Hello, committed: Lsn) -> Result<(), crate::LinkError> {
     // Histories are bounded. Without a common epoch, only two whole histories prove that the logs differ.

@@ -15,12 +15,12 @@ use std::path::{Path, PathBuf};
 
 use idem_protocol::control::Control;
 use idem_protocol::wal::segment_name;
-use idem_protocol::{Epoch, Lsn, UnixMs};
+use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::{OpenParams, create_cluster_log};
 use idem_wal::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX};
 use idem_wal::storage::durable::list_lsns;
-use idem_wal::storage::{Dir, DiskStorage, Storage};
+use idem_wal::storage::{Dir, DiskStorage};
 use idem_wal::{FatalError, WriteError, results};
 
 /// The control file's pending change after REPLICAOF: the replica may resync from a primary that lacks its epoch.
@@ -85,7 +85,7 @@ pub fn commit_empty(
     create_cluster_log(&storage, params, prepare).map_err(io::Error::other)
 }
 
-pub(crate) fn remove_next(dir: &Path) -> io::Result<()> {
+fn remove_next(dir: &Path) -> io::Result<()> {
     ignore_missing(fs::remove_dir_all(dir.join(NEXT)))
 }
 
@@ -189,6 +189,13 @@ pub fn discard_incomplete(dir: &Path, keep: Keep) -> io::Result<()> {
     for subdirectory in [Dir::Wal, Dir::Snap] {
         ignore_missing(fs::remove_dir_all(next.join(subdirectory.path())))?;
     }
+    // A hard link would keep its space after the old log has removed the file. The next attempt links it again.
+    let inode = |path: PathBuf| path.metadata().ok().map(|file| file.ino());
+    for entry in fs::read_dir(next.join(Dir::Results.path()))?.flatten() {
+        if inode(entry.path()) == inode(dir.join(Dir::Results.path()).join(entry.file_name())) {
+            ignore_missing(fs::remove_file(entry.path()))?;
+        }
+    }
     ignore_missing(fs::remove_file(next.join("control.tmp")))
 }
 
@@ -198,30 +205,31 @@ fn has_only(dir: &Path, names: &[&str]) -> bool {
     fs::read_dir(dir).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_named)))
 }
 
-/// Removes the result files in `diverged/` whose last deadline has passed. Removes all of them if
-/// `is_space_short`. Returns whether any remain.
-pub fn expire_diverged(dir: &Path, now: UnixMs, is_space_short: bool) -> bool {
-    let mut any_remains = false;
-    for entry in fs::read_dir(dir.join(Dir::Diverged.path()))
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
-        let Ok(storage) = DiskStorage::open(&entry.path()) else {
-            continue;
-        };
+pub(crate) fn diverged_logs(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(dir.join(Dir::Diverged.path())).into_iter().flatten();
+    entries.flatten().map(|entry| entry.path())
+}
+
+/// Removes the result files in `diverged/` whose last deadline has passed, or all if `is_space_short`. Returns the next deadline.
+///
+/// After a mistaken REPLICAOF, these files are the only copy of results that are older than the kept log.
+pub fn expire_diverged(dir: &Path, now: UnixMs, is_space_short: bool) -> Option<Deadline> {
+    let mut deadlines = Vec::new();
+    for storage in diverged_logs(dir).flat_map(|old| DiskStorage::open(&old)) {
         // Only snapshots refer to result files. This only frees space, so errors do not matter.
         let _ = results::remove_unlisted(&storage, |_| true);
+        let mut present = results::list(&storage).unwrap_or_default();
         let starts = list_lsns(&storage, Dir::Snap).unwrap_or_default().into_iter();
-        for file in starts.flat_map(|start| results::listed_by(&storage, start).unwrap_or_default()) {
+        let listed = starts.flat_map(|start| results::listed_by(&storage, start).unwrap_or_default());
+        for file in listed.filter(|file| present.remove(&file.id)) {
             if is_space_short || file.last_deadline.has_expired(now) {
-                let _ = storage.remove(Dir::Results, &file.id.name());
+                let _ = results::remove(&storage, file.id);
             } else {
-                any_remains |= results::file_bytes(&storage, file.id).is_ok();
+                deadlines.push(file.last_deadline);
             }
         }
     }
-    any_remains
+    deadlines.into_iter().min()
 }
 
 fn move_log(source: &Path, target: &Path) -> io::Result<()> {

@@ -16,6 +16,7 @@
 //! * A replica continues only if its log is a prefix of the primary's log. Both sides check this.
 //! * The follower passes on only whole records with a valid CRC, layout, lsn and time.
 //! * The log on disk is the only buffer. A slow replica costs the primary one frame and one message of memory.
+//! * A copy is committed only if it has every result file that is live at its end.
 //! * After a full resync, an old log that has more than the copy moves to `diverged/`.
 //!
 //! # Deliberately absent
@@ -37,6 +38,7 @@ mod node_list;
 mod progress;
 pub mod receiver;
 mod reconnect;
+pub mod repair;
 mod result_files;
 pub mod sender;
 

@@ -13,6 +13,7 @@ use crate::Address;
 use crate::error::LinkError;
 use crate::feeder::HEARTBEAT_EVERY;
 use crate::follower::{Follower, Step};
+use crate::history::{Relation, compare};
 use crate::link::{Link, LinkHandle};
 use crate::progress::Progress;
 
@@ -65,6 +66,13 @@ impl Receiver {
         self.follower.primary()
     }
 
+    /// Whether the local log is a prefix of the primary's log, and ends below the `start` of the copy.
+    /// A primary that sends log from below the replica's end has found a difference there.
+    pub(crate) fn is_behind(&self, start: Lsn) -> bool {
+        let local = self.follower.local();
+        compare(local, self.primary()) == Relation::Prefix && start > local.durable
+    }
+
     /// Waits for the next step, and sends acks meanwhile.
     pub fn next_step(&mut self) -> Result<Step, LinkError> {
         loop {
@@ -83,7 +91,7 @@ impl Receiver {
         }
     }
 
-    /// Writes the `size` bytes that the last step has announced into a new file, and syncs it.
+    /// Writes the `size` bytes that the last step has announced into a new file. The caller syncs it.
     pub(crate) fn receive_file(
         &mut self,
         storage: &DiskStorage,
@@ -104,7 +112,6 @@ impl Receiver {
                 synced = offset;
             }
         }
-        sync_file(storage, &file, dir, name)?;
         Ok(file)
     }
 

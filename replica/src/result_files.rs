@@ -1,79 +1,174 @@
-//! The result files of a full copy. After the snapshot, the receiver asks for each listed file that it lacks.
+//! The result files of a full copy. The receiver links those that it has into `next/`, and asks for the others.
 //!
-//! A damaged or missing file does not fail the copy. The receiver marks it, so that its server begins the repair.
+//! A hard link needs no space, and leaves the old log complete. Neither log can remove a file of the other one.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::{fs, thread};
 
 use idem_protocol::Lsn;
 use idem_protocol::repl::Message;
-use idem_protocol::results::ListedFile;
-use idem_wal::WriteError;
+use idem_protocol::results::{FileId, ListedFile};
+use idem_wal::WriteError::Retry;
 use idem_wal::results::{self, marks};
-use idem_wal::storage::durable::sync_directory;
-use idem_wal::storage::{Dir, DiskStorage, Storage};
+use idem_wal::storage::durable::{sync_directory, sync_file};
+use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage};
 
 use crate::error::LinkError;
 use crate::follower::Step;
+use crate::install;
 use crate::receiver::Receiver;
 
-/// The name of a file until it is checked and synced.
-const TEMPORARY: &str = "copy.tmp";
+/// Small files share one round trip, and are synced together. A batch ends with the file that reaches either limit.
+pub(crate) const BATCH_FILES: usize = 32;
+const BATCH_BYTES: u64 = 1 << 20;
 
-/// Completes `results/` for the received snapshot that begins at `start`. Calls `warn` for each damaged file.
-pub(crate) fn receive(
-    receiver: &mut Receiver,
-    storage: &DiskStorage,
-    start: Lsn,
-    warn: fn(&str),
-) -> Result<(), LinkError> {
-    let listed = results::listed_by(storage, start)
-        .map_err(|problem| LinkError::Protocol(format!("the primary's snapshot is invalid: {problem}")))?;
-    // An earlier attempt may have copied the files of an older snapshot.
-    results::remove_unlisted(storage, |_| true)?;
-    if listed.is_empty() {
-        return Ok(());
-    }
-    storage.create_dir(Dir::Results).map_err(WriteError::Retry)?;
-    for file in listed {
-        // The second attempt shows whether the link or the primary's disk has caused the damage.
-        let is_missing = results::file_bytes(storage, file.id).unwrap_or(0) < file.bytes;
-        if is_missing
-            && fetch(receiver, storage, file)?.is_some()
-            && let Some(damage) = fetch(receiver, storage, file)?
-        {
-            warn(&format!(
-                "the primary's results/{} {damage}; the affected keys get IOERR unless another node has them",
-                file.id
-            ));
-            marks::set(storage, file.id).map_err(WriteError::Retry)?;
-        }
-        if is_missing {
-            storage
-                .rename(Dir::Results, TEMPORARY, &file.id.name())
-                .map_err(WriteError::Retry)?;
-        }
-        receiver.acknowledge();
-    }
-    sync_directory(storage, Dir::Results)?;
-    receiver.send(&Message::WantFile(None));
-    Ok(())
+type Files = BTreeMap<FileId, ListedFile>;
+
+/// The transfer of the files that one snapshot lists.
+pub(crate) struct Transfer<'a> {
+    pub(crate) receiver: &'a mut Receiver,
+    pub(crate) next: &'a DiskStorage,
+    pub(crate) segment_bytes: u64,
+    pub(crate) warn: fn(&str),
 }
 
-/// Receives and syncs one file under the temporary name. Returns a description of its damage.
-fn fetch(
-    receiver: &mut Receiver,
-    storage: &DiskStorage,
-    listed: ListedFile,
-) -> Result<Option<String>, LinkError> {
-    receiver.send(&Message::WantFile(Some(listed.id)));
-    let size = match receiver.next_step()? {
-        Step::ResultFile { id, size } if id == listed.id && size <= listed.bytes => size,
-        _ => return Err(LinkError::unexpected_message()),
-    };
-    let file = receiver.receive_file(storage, Dir::Results, TEMPORARY, size)?;
-    let damage =
-        results::first_damage(file, listed.id, &mut receiver.keep_alive()).map_err(WriteError::Retry)?;
-    Ok(if size < listed.bytes {
-        Some(format!("has {size} of {} bytes", listed.bytes))
-    } else {
-        damage.map(|offset| format!("is damaged at offset {offset}"))
+impl Transfer<'_> {
+    /// Completes `dir/next/results/` for the snapshot that begins at `start`. Returns the files that both nodes lack.
+    pub(crate) fn run(mut self, dir: &Path, start: Lsn) -> Result<Files, LinkError> {
+        let listed = results::listed_by(self.next, start).map_err(|problem| {
+            LinkError::Protocol(format!("the primary's snapshot is invalid: {problem}"))
+        })?;
+        let listed = Files::from_iter(listed.into_iter().map(|file| (file.id, file)));
+        let mut lacking = listed.clone();
+        self.keep_received(&mut lacking)?;
+        if !listed.is_empty() {
+            self.next.create_dir(Dir::Results).map_err(Retry)?;
+        }
+        self.link(dir, &mut lacking);
+        install::diverged_logs(dir).for_each(|old| self.link(&old, &mut lacking));
+        if self.receiver.is_behind(start) && !self.has_room(start, &lacking) {
+            // The primary had all these files, so those that it does not list are dead.
+            let old = DiskStorage::open(dir).map_err(Retry)?;
+            for id in results::list(&old).map_err(Retry)? {
+                if id.seal < start && !listed.contains_key(&id) {
+                    results::remove(&old, id).map_err(Retry)?;
+                    self.receiver.acknowledge();
+                }
+            }
+        }
+        if !listed.is_empty() {
+            // The second request shows whether the link or the primary's disk has caused a damage.
+            self.fetch_all(&mut lacking, false)?;
+            self.fetch_all(&mut lacking, true)?;
+            sync_directory(self.next, Dir::Results)?;
+            self.receiver.send(&Message::WantFile(None));
+        }
+        Ok(lacking)
+    }
+
+    /// Keeps the wanted, intact files of an earlier attempt, and removes all else.
+    fn keep_received(&mut self, lacking: &mut Files) -> Result<(), LinkError> {
+        // The names are sorted, so a damaged file goes before its mark.
+        for name in self.next.list(Dir::Results).map_err(Retry)? {
+            match FileId::parse(&name).and_then(|id| lacking.get(&id).copied()) {
+                Some(file) if is_usable(self.next, &file) => _ = lacking.remove(&file.id),
+                _ => self.next.remove(Dir::Results, &name).map_err(Retry)?,
+            }
+            self.receiver.acknowledge();
+        }
+        Ok(())
+    }
+
+    /// Takes the files that the log in `dir` has. After any failure, the primary sends the file instead.
+    fn link(&mut self, dir: &Path, lacking: &mut Files) {
+        let Ok(old) = DiskStorage::open(dir) else { return };
+        let next = self.next.current_path();
+        lacking.retain(|id, file| {
+            self.receiver.acknowledge();
+            let name = Dir::Results.join(&id.name());
+            !is_usable(&old, file) || fs::hard_link(dir.join(&name), next.join(&name)).is_err()
+        });
+    }
+
+    /// The estimate is generous: a segment can end half empty, and the old log may still create a spare.
+    fn has_room(&self, start: Lsn, lacking: &Files) -> bool {
+        let log_bytes = self.receiver.primary().durable.get() - start.get();
+        let needed = lacking.values().map(|file| file.bytes).chain([2 * log_bytes]);
+        let needed = needed.fold(3 * self.segment_bytes, u64::saturating_add);
+        self.next.available_bytes().is_ok_and(|free| free >= needed)
+    }
+
+    fn fetch_all(&mut self, lacking: &mut Files, accepts_damage: bool) -> Result<(), LinkError> {
+        let mut wanted = lacking.clone().into_values().peekable();
+        while wanted.peek().is_some() {
+            let (mut batch, mut bytes) = (Vec::new(), 0_u64);
+            while let Some(file) = wanted.next_if(|_| batch.len() < BATCH_FILES && bytes < BATCH_BYTES) {
+                bytes = bytes.saturating_add(file.bytes);
+                batch.push(file);
+            }
+            // The files outlive a failed attempt, so they must not take the last space of the running server.
+            if self.next.available_bytes().map_err(Retry)? < bytes.saturating_add(self.segment_bytes) {
+                return Err(Retry(rustix::io::Errno::NOSPC.into()).into());
+            }
+            batch
+                .iter()
+                .for_each(|file| self.receiver.send(&Message::WantFile(Some(file.id))));
+            let mut received = Vec::new();
+            for listed in &batch {
+                received.extend(
+                    self.receive(listed, accepts_damage)?
+                        .map(|file| (listed.id, file)),
+                );
+            }
+            sync_together(self.next, &received)?;
+            for (id, _) in received {
+                self.next
+                    .rename(Dir::Results, &results::incoming_name(id), &id.name())
+                    .map_err(Retry)?;
+                lacking.remove(&id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Receives one file under its temporary name. A short file has lost its keys, so it counts as missing.
+    fn receive(&mut self, listed: &ListedFile, accepts_damage: bool) -> Result<Option<DiskFile>, LinkError> {
+        let (id, size) = match self.receiver.next_step()? {
+            Step::ResultFile { id, size } if id == listed.id && size <= listed.bytes => (id, size),
+            _ => return Err(LinkError::unexpected_message()),
+        };
+        let name = results::incoming_name(id);
+        let file = self.receiver.receive_file(self.next, Dir::Results, &name, size)?;
+        let written = self.next.open(Dir::Results, &name).map_err(Retry)?;
+        if let Err(damage) = results::check(written, listed, &mut || self.receiver.acknowledge()) {
+            if !accepts_damage || size < listed.bytes {
+                self.next.remove(Dir::Results, &name).map_err(Retry)?;
+                return Ok(None);
+            }
+            (self.warn)(&format!(
+                "the primary's results/{id} is damaged: {damage}; the affected keys get IOERR unless another node has the file"
+            ));
+            marks::set(self.next, id).map_err(Retry)?;
+        }
+        Ok(Some(file))
+    }
+}
+
+fn is_usable(storage: &DiskStorage, file: &ListedFile) -> bool {
+    results::are_present(storage, &[*file]) && !marks::is_set(storage, file.id)
+}
+
+/// The file system serves concurrent syncs with one commit of its journal.
+fn sync_together(storage: &DiskStorage, files: &[(FileId, DiskFile)]) -> Result<(), LinkError> {
+    thread::scope(|scope| {
+        let syncs = Vec::from_iter(files.iter().map(|(id, file)| {
+            let sync = move || sync_file(storage, file, Dir::Results, &id.name());
+            (thread::Builder::new().spawn_scoped(scope, sync), sync)
+        }));
+        for (thread, sync) in syncs {
+            thread.map_or_else(|_| sync(), |thread| thread.join().expect("a sync does not panic"))?;
+        }
+        Ok(())
     })
 }

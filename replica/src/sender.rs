@@ -1,6 +1,6 @@
 //! Serves one link on the primary: the handshake, the snapshot and its result files if needed, and then the log from disk.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use idem_wal::reader::{LogTail, snapshot};
 use idem_wal::results;
 use idem_wal::retention::{Pin, Pins};
 use idem_wal::storage::durable::{list_lsns, read_exact_or_end};
-use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
+use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use crate::Address;
 use crate::error::LinkError;
@@ -22,6 +22,8 @@ use crate::event::LinkEvent;
 use crate::feeder::{Feeder, HEARTBEAT_EVERY};
 use crate::history::{Relation, compare, newest_epoch};
 use crate::link::{Link, LinkHandle, Refusal};
+use crate::repair;
+use crate::result_files::BATCH_FILES;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -55,11 +57,11 @@ pub struct Source {
     pub snapshot: Option<Lsn>,
     /// The pins that its retention respects.
     pub pins: Pins,
-    /// The result files whose lost records this node has not yet asked its peers for. If one is damaged, the replica
-    /// gets no copy yet. It could lose the last intact copy of a record, or count as a member without having one.
-    pub unrepaired: BTreeSet<FileId>,
-    /// Takes any other result file that a copy finds damaged, and the offset.
-    pub on_damage: Box<dyn Fn(FileId, u64) + Send>,
+    /// The result files that this node has already asked its peers for. Any other damaged file makes a copy wait. The
+    /// replica would otherwise count as a member without an intact file. With `None`, no copy waits.
+    pub tried_repairs: Option<BTreeSet<FileId>>,
+    /// Takes each result file that a copy finds damaged or missing. The owner must ignore a dead file.
+    pub on_damage: Box<dyn Fn(FileId) + Send>,
     /// The node's role on this link.
     pub role: SourceRole,
     /// The server's clock.
@@ -77,6 +79,9 @@ pub fn serve(
     let peer = stream.socket().peer_addr()?.ip().to_canonical();
     let mut link = Link::new(stream, input, handle)?;
     let replica = exchange_hellos(&mut link, source)?;
+    if replica.kind == LinkKind::Repair {
+        return repair::answer(link, &source.storage);
+    }
     let (tail, full_resync) =
         choose_start(&replica, source).map_err(|error| cannot_start(&mut link, source, &error))?;
     let mut joined = None;
@@ -102,7 +107,7 @@ pub fn serve(
         pin: resumed.or_else(|| full_resync.is_some().then(|| pin_copy(source))),
         returning: (full_resync.is_some() && !replica.address.is_empty()).then_some(name),
         feeder: Feeder::new(newest_epoch(&source.hello), tail.lsn(), Duration::ZERO),
-        request: None,
+        requests: VecDeque::new(),
         began: Instant::now(),
         backup_goal: (replica.kind == LinkKind::Observer).then(|| (link.handle.position(), Instant::now())),
         events,
@@ -112,9 +117,9 @@ pub fn serve(
     };
     if let Some(reason) = full_resync {
         sender.link.queue(&Message::FullResync { reason });
-        source.snapshot.map_or(Ok(()), |start| {
-            sender.send_snapshot(start, !replica.history.is_empty())
-        })?;
+        source
+            .snapshot
+            .map_or(Ok(()), |start| sender.send_snapshot(start))?;
     }
     sender.send_log(tail)
 }
@@ -157,7 +162,7 @@ fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError>
         };
     };
     let mut primary_address = String::new();
-    let (code, text) = if matches!(replica.kind, LinkKind::Voter | LinkKind::Repair) {
+    let (code, text) = if replica.kind == LinkKind::Voter {
         (
             Refusal::Other,
             "a link on the client port only reads; cluster nodes use the peer port".to_owned(),
@@ -244,12 +249,12 @@ struct Sender<'a> {
     /// The name of a replica that will close this link after its copy, and return for the pin. An observer
     /// that will not return has no address.
     returning: Option<String>,
-    /// The replica's unanswered [`Message::WantFile`].
-    request: Option<Option<FileId>>,
+    /// The replica's unanswered [`Message::WantFile`]s.
+    requests: VecDeque<Option<FileId>>,
 }
 
 impl Sender<'_> {
-    fn send_snapshot(&mut self, start: Lsn, replica_has_log: bool) -> Result<(), LinkError> {
+    fn send_snapshot(&mut self, start: Lsn) -> Result<(), LinkError> {
         let name = snapshot_name(start);
         let opened = self
             .source
@@ -272,67 +277,62 @@ impl Sender<'_> {
         if listed.is_empty() {
             return Ok(());
         }
-        let mut last = None;
+
+        let mut listed = BTreeMap::from_iter(listed.into_iter().map(|file| (file.id, (file, false))));
         while let Some(id) = self.next_request()? {
-            let wanted = listed.iter().find(|listed| listed.id == id);
-            let wanted = *wanted.ok_or_else(LinkError::unexpected_message)?;
-            // A replica asks again for a file that has arrived damaged.
-            let (is_repeated, is_unrepaired) =
-                (last.replace(id) == Some(id), self.source.unrepaired.contains(&id));
-            if (is_repeated || (replica_has_log && is_unrepaired))
-                && let Some(offset) = results::first_fault(&self.source.storage, wanted)
-            {
-                if is_unrepaired {
-                    return Err(self.link.fail(LinkError::DamagedResults(id, offset)));
-                }
-                (self.source.on_damage)(id, offset);
+            let (wanted, was_sent) = listed.get_mut(&id).ok_or_else(LinkError::unexpected_message)?;
+            // A replica asks again for a file that has not arrived intact.
+            if std::mem::replace(was_sent, true) {
+                self.check_result_file(wanted)?;
             }
-            let opened = match self.source.storage.open(Dir::Results, &id.name()) {
-                Ok(opened) => Some(opened),
-                // A file is lost only if its snapshot is still kept. Otherwise retention has removed both.
-                Err(error)
-                    if results::is_lost(&error)
-                        && self.source.storage.is_still_linked(Dir::Snap, &name, &file, 0)? =>
-                {
-                    None
-                }
-                Err(error) => {
-                    let error = io::Error::new(error.kind(), format!("results/{id}: {error}"));
-                    return Err(cannot_start(&mut self.link, self.source, &error));
-                }
-            };
-            self.send_result_file(wanted, opened.as_ref(), &mut chunk)?;
+            self.send_result_file(wanted)?;
         }
         Ok(())
     }
 
     fn next_request(&mut self) -> Result<Option<FileId>, LinkError> {
         loop {
-            if let Some(request) = self.request.take() {
+            if let Some(request) = self.requests.pop_front() {
                 return Ok(request);
             }
             self.drain()?;
-            if self.request.is_none() {
+            if self.requests.is_empty() {
                 self.wait(HEARTBEAT_EVERY)?;
             }
         }
     }
 
-    fn send_result_file(
-        &mut self,
-        listed: ListedFile,
-        file: Option<&DiskFile>,
-        chunk: &mut [u8],
-    ) -> Result<(), LinkError> {
-        let size = file.map_or(Ok(0), StorageFile::len)?.min(listed.bytes);
-        self.link.queue(&Message::ResultFile { id: listed.id, size });
-        let Some(file) = file else { return Ok(()) };
-        for offset in (0..size).step_by(CHUNK_BYTES) {
-            let count = usize::try_from(size - offset).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES));
-            results::read_for_copy(file, offset, &mut chunk[..count]);
-            self.send_raw(&chunk[..count])?;
+    fn check_result_file(&mut self, listed: &ListedFile) -> Result<(), LinkError> {
+        let (source, id) = (self.source, listed.id);
+        let opened = source.storage.open(Dir::Results, &id.name());
+        let Err(error) = opened.and_then(|file| results::check(file, listed, &mut || {})) else {
+            return Ok(());
+        };
+        (source.on_damage)(id);
+        // A missing file may be dead. The replica learns that from the log.
+        let is_untried = source
+            .tried_repairs
+            .as_ref()
+            .is_some_and(|tried| !tried.contains(&id));
+        if is_untried && error.kind() != io::ErrorKind::NotFound {
+            return Err(self.link.fail(LinkError::DamagedResults(id)));
         }
         Ok(())
+    }
+
+    fn send_result_file(&mut self, &ListedFile { id, bytes, .. }: &ListedFile) -> Result<(), LinkError> {
+        let file = match self.source.storage.open(Dir::Results, &id.name()) {
+            Err(error) if !results::is_lost(&error) => {
+                let error = io::Error::other(format!("results/{id}: {error}"));
+                return Err(unreadable(&mut self.link, &error));
+            }
+            opened => opened.ok(),
+        };
+        let size = file.as_ref().map_or(Ok(0), StorageFile::len)?.min(bytes);
+        self.link.queue(&Message::ResultFile { id, size });
+        file.iter()
+            .flat_map(|file| results::chunks(file, size))
+            .try_for_each(|chunk| self.send_raw(&chunk))
     }
 
     fn send_raw(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
@@ -409,7 +409,7 @@ impl Sender<'_> {
         let (now, mut newest) = (self.began.elapsed(), None);
         while let Some(message) = self.link.next_message()? {
             match message {
-                Message::WantFile(id) if self.request.is_none() => self.request = Some(id),
+                Message::WantFile(id) if self.requests.len() < BATCH_FILES => self.requests.push_back(id),
                 message => newest = Some(self.feeder.receive(&message, now)?),
             }
         }

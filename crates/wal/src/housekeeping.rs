@@ -272,10 +272,7 @@ impl<S: Storage> Housekeeper<S> {
                 events(TaskEvent::ResultsRemoved(removed));
             }
             Task::DiscardResults(dead) => {
-                let is_gone = |id: &FileId| match self.storage.remove(Dir::Results, &id.name()) {
-                    Ok(()) => true,
-                    Err(error) => error.kind() == io::ErrorKind::NotFound,
-                };
+                let is_gone = |id: &FileId| results::remove(&self.storage, *id).is_ok();
                 events(TaskEvent::ResultsRemoved(
                     dead.into_iter().filter(is_gone).collect(),
                 ));

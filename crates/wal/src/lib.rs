@@ -10,7 +10,7 @@
 //!   called.
 //! * **seal**: an empty frame at the end of an idle log. Its synced mark proves that the last group was durable.
 //! * **clean mark**: the end lsn that a clean shutdown stores in the control file.
-//! * **result file**: `results/<id>.res`, which holds completed records that have left memory. Snapshots refer to it.
+//! * **result file**: `results/<id>.res`, which holds completed records with their keys. Snapshots list it.
 //! * **verdict**: the classification of a data directory by the table in [`recovery`].
 //!
 //! # Components

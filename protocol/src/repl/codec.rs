@@ -143,8 +143,8 @@ fn body_sizes(kind: u8) -> Option<RangeInclusive<usize>> {
         7 => 40..=40,
         8 => 48..=48,
         9 => 0..=BODY_BYTES_MAX,
-        10 => 0..=8,
-        11 => 16..=16,
+        10 => 0..=17,
+        11 => 25..=25,
         _ => return None,
     })
 }

@@ -12,7 +12,7 @@ pub enum LinkKind {
     Observer = 1,
     /// A cluster node exchanges [`Message::Cluster`] with another one.
     Voter = 2,
-    /// A cluster node asks another one for results that it has lost.
+    /// A node asks another one for one result file.
     Repair = 3,
     /// A node of a shard exchanges [`ShardMessage`](crate::shard::ShardMessage)s with another one.
     Shard = 4,

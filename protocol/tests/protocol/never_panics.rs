@@ -15,13 +15,14 @@ fn try_all(input: &[u8]) {
         try_both(format, input);
     }
     let _ = SnapshotTrailer::decode(input);
+    crate::results::decode_with_valid_crc(input);
     // Also decode the input as a record body, with every known opcode and some unknown ones.
     let mut record = vec![0; RECORD_HEADER_BYTES];
     record.extend_from_slice(input);
     for opcode in Opcode::ALL
         .into_iter()
         .map(Opcode::to_byte)
-        .chain([0, 8, 31, 33, 51, 52, 54, 255])
+        .chain([0, 9, 31, 33, 54, 65, 255])
     {
         record[22] = opcode;
         fix_record_crc(&mut record);

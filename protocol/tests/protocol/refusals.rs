@@ -132,7 +132,7 @@ fn validates_the_sub_records_of_a_transaction() {
             Err(BodyError::NotTransactional(opcode))
         );
     }
-    assert_eq!(read(&|bytes| bytes[28] = 52), Err(BodyError::UnknownOpcode(52)));
+    assert_eq!(read(&|bytes| bytes[28] = 54), Err(BodyError::UnknownOpcode(54)));
     assert_eq!(read(&|bytes| bytes[24] = 6), Err(BodyError::TrailingBytes));
     assert_eq!(read(&|bytes| bytes[24] = 0), Err(BodyError::EmptyList));
 }
@@ -192,7 +192,7 @@ fn record_errors_report_the_sizes() {
 }
 
 #[test]
-fn reports_newer_formats_and_treats_version_0_as_damage() {
+fn reports_other_formats_and_treats_version_0_as_damage() {
     for (file, name) in [
         ("segment-header", "successor"),
         ("snapshot", "full"),
@@ -204,9 +204,11 @@ fn reports_newer_formats_and_treats_version_0_as_damage() {
             "snapshot" => idem_protocol::snapshot::SnapshotHeader::decode(bytes).map(|_| ()),
             _ => idem_protocol::control::Control::decode(bytes).map(|_| ()),
         };
-        let newer = if file == "snapshot" { 3 } else { 2 };
+        let newer = if file == "snapshot" { 5 } else { 4 };
         for (version, expected) in [
             (0, HeaderError::Damaged),
+            (1, HeaderError::OlderFormat(1)),
+            (2, HeaderError::OlderFormat(2)),
             (newer, HeaderError::NewerFormat(newer)),
             (u32::MAX, HeaderError::NewerFormat(u32::MAX)),
         ] {

@@ -20,7 +20,6 @@ use super::error::StartError;
 use crate::config::Options;
 use crate::core::Shared;
 use crate::replication::{announced_address, copy_params, is_own_address};
-use crate::results::Room;
 
 /// The delay between two attempts to truncate the log on a full disk.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -28,31 +27,29 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The interval between two checks of the result files in `diverged/`.
 const EXPIRE_EVERY: Duration = Duration::from_secs(2);
 
-/// Removes the result files in `diverged/` as they expire, and before they can cost service. Only a start adds to them,
-/// so the task ends with the last one.
-pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf) {
-    let expire = async |is_space_short| {
-        let (dir, now) = (dir.clone(), shared.core.borrow().state.clock.now());
-        let any_remains =
-            tokio::task::spawn_blocking(move || install::expire_diverged(&dir, now, is_space_short));
-        any_remains.await.unwrap_or(false)
+/// Removes the result files in `diverged/` as they expire. Only a start adds to them, so the task ends with the last one.
+///
+/// `is_space_short` removes them all. It must hold before a lack of space can cost service.
+pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf, is_space_short: fn(&Shared) -> bool) {
+    let now = || shared.core.borrow().state.clock.now();
+    let expire = async |all| {
+        let (dir, now) = (dir.clone(), now());
+        let next = tokio::task::spawn_blocking(move || install::expire_diverged(&dir, now, all));
+        next.await.ok().flatten()
     };
-    while dir.join(Dir::Diverged.path()).is_dir() && expire(false).await {
-        let is_space_short = {
-            let core = shared.core.borrow();
-            // During a repair, these files may be the last intact copies. They then stay until clients are refused.
-            match core.state.scrubber.is_repairing() {
-                true => core.node.spiller().is_paused(),
-                false => Room::of(&core.node, core.state.config.options()).disk_bytes == 0,
+    while dir.join(Dir::Diverged.path()).is_dir()
+        && let Some(deadline) = expire(false).await
+    {
+        while !deadline.has_expired(now()) {
+            if is_space_short(&shared) {
+                tracing::warn!(
+                    "disk space is getting short; removing the result files in diverged/. Its logs stay"
+                );
+                expire(true).await;
+                return;
             }
-        };
-        if is_space_short {
-            tracing::warn!(
-                "disk space is getting short; removing the result files in diverged/. Its logs stay"
-            );
-            expire(true).await;
+            tokio::time::sleep(EXPIRE_EVERY).await;
         }
-        tokio::time::sleep(EXPIRE_EVERY).await;
     }
 }
 

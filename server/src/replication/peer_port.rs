@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! accept ─▶ TLS ─▶ the secret ─▶ the hello ─┬─▶ a voter's link: the Raft thread
-//!                                           ├─▶ requests for lost results: a task on this thread
+//!                                           ├─▶ a request for a result file: a thread of its own
 //!                                           ├─▶ another shard: hints from this thread, or a move for the open log
 //!                                           └─▶ a replica's link: the open log, if there is one
 //! ```
@@ -15,17 +15,19 @@ use std::time::Duration;
 
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
 use idem_protocol::shard::{MoveId, ShardId, ShardMessage};
+use idem_protocol::wal::FORMAT_VERSION;
 use idem_raft::Consensus;
 use idem_transport::{AsyncStream, Handshake, PeerAuth, Secrets, Stream, Tls};
+use idem_wal::storage::DiskStorage;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
 
 use crate::clients::{PEER_HANDSHAKES_MAX, SHARD_LINKS_MAX};
 use crate::os::tcp;
-use crate::results::peers::{self, Lookup};
 use crate::shards::{Link, Publisher};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,12 +41,30 @@ const ERROR_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) enum PeerEvent {
     /// A node has proven the secret. The bytes begin with its hello.
     Link(Box<(Stream, Vec<u8>, Hello)>),
-    /// A node has lost a result.
-    Lookup(Lookup),
+    /// A node has lost a result file.
+    Repair(Box<RepairLink>),
     /// This shard offers a move on this link.
     Move(ShardId, MoveId, Box<Stream>),
     /// SIGHUP has removed a secret, so no open link is proven any more.
     SecretRemoved,
+}
+
+/// A link that asks for a result file, and the bytes after its handshake.
+#[derive(Debug)]
+pub(crate) struct RepairLink(Stream, Vec<u8>);
+
+impl RepairLink {
+    /// Answers on a new thread, or closes the link. The asking node reports any failure, and tries again.
+    pub(crate) fn serve(self, storage: DiskStorage) {
+        static THREADS: Semaphore = Semaphore::const_new(8);
+        let Ok(permit) = THREADS.try_acquire() else { return };
+        let _ = std::thread::Builder::new()
+            .name("link".to_owned())
+            .spawn(move || {
+                let _permit = permit;
+                idem_replica::repair::serve(self.0, self.1, &storage)
+            });
+    }
 }
 
 type Subscriber = Box<dyn Fn(PeerEvent) + Send>;
@@ -150,6 +170,13 @@ impl PeerPort {
         match hello.kind {
             // The proof may have used the removed secret.
             _ if *removals != removals_before => {}
+            LinkKind::Shard if hello.format < FORMAT_VERSION => {
+                let error = io::Error::new(
+                    ErrorKind::InvalidData,
+                    "it runs version 0.1.0; upgrade all shards",
+                );
+                self.log_rejection(&handshake, source.ip(), &error);
+            }
             LinkKind::Shard => {
                 let link = Link::new(stream, input[hello_bytes..].to_vec());
                 tokio::spawn(self.clone().serve_shard(link, removals_before));
@@ -157,15 +184,9 @@ impl PeerPort {
             // The other links belong to one cluster.
             _ if handshake.is_between_shards() || self.consensus.is_none() => {}
             LinkKind::Repair => {
-                let port = self.clone();
-                let look_up = move |lookup| {
-                    if *port.removals() == removals_before {
-                        port.report(PeerEvent::Lookup(lookup));
-                    }
-                };
-                tokio::spawn(
-                    async move { peers::serve(stream, &input[hello_bytes..], hello, look_up).await },
-                );
+                if let Ok(stream) = stream.into_std() {
+                    self.report(PeerEvent::Repair(Box::new(RepairLink(stream, input))));
+                }
             }
             LinkKind::Voter => {
                 if let Some((consensus, stream)) = self.consensus.as_ref().zip(stream.into_std().ok()) {

@@ -23,4 +23,4 @@ pub(crate) use search::Search;
 pub use segment::{Frame, FrameError, HeaderPage, SegmentReader, Step};
 pub use snapshot::{Snapshot, SnapshotProblem};
 pub use tail::LogTail;
-pub(crate) use window::{Window, out_of_memory};
+pub(crate) use window::out_of_memory;

@@ -25,11 +25,11 @@ pub struct HeaderPage {
 }
 
 impl HeaderPage {
-    /// Returns a valid copy. Without one, `NewerFormat` takes precedence over `Damaged`.
+    /// Returns a valid copy. Without one, another format takes precedence over `Damaged`.
     pub fn header(&self) -> Result<SegmentHeader, HeaderError> {
         match (self.first, self.second) {
             (Ok(header), _) | (_, Ok(header)) => Ok(header),
-            (Err(error @ HeaderError::NewerFormat(_)), _) | (_, Err(error)) => Err(error),
+            (Err(HeaderError::Damaged), Err(error)) | (Err(error), _) => Err(error),
         }
     }
 

@@ -34,7 +34,7 @@ pub struct Snapshot {
     pub header: SnapshotHeader,
     /// The decoded trailer.
     pub trailer: SnapshotTrailer,
-    /// The result files that the items refer to.
+    /// The result files whose Seal lies below the start.
     pub files: Vec<ListedFile>,
     /// The number of items.
     pub items: u64,
@@ -66,6 +66,9 @@ pub enum SnapshotProblem {
     /// The header is intact, but has a newer format.
     #[error("format {0} is newer than this version reads")]
     NewerFormat(u32),
+    /// The header is intact, but has a format of version 0.1.0.
+    #[error("it has {}", HeaderError::OlderFormat(*.0))]
+    OlderFormat(u32),
     /// The header is intact, but belongs to another cluster.
     #[error("it belongs to cluster {0}")]
     OtherCluster(ClusterId),
@@ -105,7 +108,7 @@ pub(crate) fn read_header<S: Storage>(storage: &S, name: &str) -> Result<Snapsho
     Ok(header)
 }
 
-/// Reads only the list of result files. A snapshot of format 1 has an empty list.
+/// Reads only the list of result files. A snapshot of format 3 has an empty list.
 pub fn read_file_list(file: &impl StorageFile) -> Result<Vec<ListedFile>, SnapshotProblem> {
     let read = |offset, bytes: &mut [u8]| read_exact_or_end(file, offset, bytes).map_err(unreadable(offset));
     let (mut header, mut offset) = ([0; SNAPSHOT_HEADER_BYTES], [0; LIST_OFFSET_BYTES]);
@@ -135,6 +138,7 @@ fn damaged_list(offset: u64) -> SnapshotProblem {
 fn decode_header(bytes: &[u8]) -> Result<SnapshotHeader, SnapshotProblem> {
     SnapshotHeader::decode(bytes).map_err(|error| match error {
         HeaderError::NewerFormat(format) => SnapshotProblem::NewerFormat(format),
+        HeaderError::OlderFormat(format) => SnapshotProblem::OlderFormat(format),
         HeaderError::Damaged => damaged("damaged header", 0),
     })
 }
@@ -202,6 +206,12 @@ pub fn read_file<F: StorageFile>(
             let trailer = read_trailer(&mut window, &header, trailer_length, &mut crc)?;
             let files = read_list(&mut window, &header)?;
             keys.check(&trailer, offset)?;
+            if files != keys.files {
+                return Err(damaged(
+                    "the list of result files does not match the items",
+                    offset,
+                ));
+            }
             if trailer.end_lsn < newest.0 || trailer.log_time < newest.1 {
                 return Err(damaged("an item is newer than the snapshot's end", offset));
             }
@@ -226,7 +236,7 @@ pub fn read_file<F: StorageFile>(
             return Err(damaged("items go back in lsn or time", offset));
         }
         newest = (raw.lsn, raw.time);
-        keys.count(raw.db, &record, &header, offset)?;
+        keys.count(raw.db, &record, offset)?;
         item(&raw, &record);
         items += 1;
         window.advance(size);
@@ -292,24 +302,18 @@ struct KeyCounts {
     counts: std::collections::BTreeMap<u8, u64>,
     /// The database and key of the previous item, if it was a hash.
     hash: Option<(u8, Vec<u8>)>,
+    files: Vec<ListedFile>,
 }
 
 impl KeyCounts {
-    fn count(
-        &mut self,
-        db: u8,
-        item: &SnapshotItem<'_>,
-        header: &SnapshotHeader,
-        offset: u64,
-    ) -> Result<(), SnapshotProblem> {
+    fn count(&mut self, db: u8, item: &SnapshotItem<'_>, offset: u64) -> Result<(), SnapshotProblem> {
         match item {
-            SnapshotItem::Spilled { .. } if !header.lists_files => {
-                return Err(damaged(
-                    "an item refers to a result file, but none is listed",
-                    offset,
-                ));
+            SnapshotItem::File(file) => {
+                self.files.push(*file);
+                return Ok(());
             }
-            SnapshotItem::Spilled { .. } | SnapshotItem::Record(Record::StringPut { .. }) => self.hash = None,
+            SnapshotItem::Tombstone(..) | SnapshotItem::Hidden { .. } => return Ok(()),
+            SnapshotItem::Record(Record::StringPut { .. }) => self.hash = None,
             SnapshotItem::Record(Record::HashPut { key, .. }) => {
                 if self
                     .hash

@@ -9,7 +9,7 @@ pub enum Row {
     New,
     /// A read failed.
     I,
-    /// Newer format, other cluster or node, unknown opcode.
+    /// Other format, other cluster or node, unknown opcode.
     H,
     /// A required file is missing, misnamed or too short.
     G,
@@ -91,7 +91,7 @@ pub enum CleanMark {
 pub struct Evidence {
     /// A read of `control`, a required segment or a directory failed.
     pub read_failed: bool,
-    /// A readable header of a newer format or another cluster or node, or an unknown opcode.
+    /// A readable header of another format, cluster or node, or an unknown opcode.
     pub foreign: bool,
     /// A segment or the control file is missing, damaged, misnamed or too short, or the log begins above its start.
     pub incomplete: bool,

@@ -26,7 +26,7 @@ fn list<S: Storage>(storage: &S) -> io::Result<Vec<(Dir, String)>> {
         Dir::Root => name == CONTROL_TEMPORARY,
         Dir::Wal => name == NEW_SEGMENT_TEMPORARY || name.starts_with(SPARE_PREFIX),
         Dir::Snap => name.ends_with(SNAPSHOT_TEMPORARY_SUFFIX),
-        Dir::Diverged | Dir::Results => false,
+        Dir::Diverged | Dir::Results | Dir::Index => false,
     });
     Ok(found)
 }

@@ -36,6 +36,7 @@
 
 pub mod cases;
 mod cut;
+mod dead_files;
 mod epoch;
 mod error;
 mod evidence;
@@ -53,6 +54,7 @@ mod tail;
 mod verify;
 
 pub use cases::Row;
+pub use dead_files::remove_dead_files;
 pub use epoch::{Opened, epoch_start_bytes};
 pub use error::OpenError;
 pub use open::{begin_copy, create_cluster_log, open};

@@ -18,6 +18,7 @@ use idem_protocol::wal::{EpochReason, SegmentHeader, padded, parse_segment_name}
 use idem_protocol::{ClusterId, Epoch, Lsn, NodeId};
 
 use super::cases::Row;
+use super::dead_files::remove_dead_files;
 use super::epoch::{Opened, Resume, merged_history, next_epoch, reserve_epoch_start, resume_log, salt};
 use super::error::OpenError;
 use super::params::OpenParams;
@@ -55,7 +56,13 @@ pub fn open<S: Storage>(
     let (control, resume) = if report.row == Row::New {
         create_log(storage, &mut params, &mut notes, |_| ())?
     } else {
-        recover_log(storage, &report, &params, &mut notes)?
+        match recover_log(storage, &report, &params, &mut notes) {
+            Err(error) if error.is_disk_full() && remove_dead_files(storage, &report)? > 0 => {
+                notes.push("removed dead result files, because the disk is full".to_owned());
+                recover_log(storage, &report, &params, &mut notes)?
+            }
+            recovered => recovered?,
+        }
     };
     resume_log(storage, control, resume, EpochReason::Start, params, notes)
 }
@@ -229,7 +236,7 @@ fn recover_log<S: Storage>(
     let control = ControlFile::adopt(storage.clone(), control);
     // Row A proves that the last sync of the previous process succeeded.
     if report.row != Row::A {
-        prepare::rewrite_tail(storage, end, tail)?;
+        prepare::rewrite_tail(storage, end, tail, tail.file_bytes())?;
     }
     prepare::complete_padding(storage, end)?;
     prepare::sync_accepted(storage, report)?;

@@ -10,11 +10,16 @@ use super::tail::TailImage;
 use crate::storage::durable::{sync_directory, sync_file, write_all_at, zero_fill};
 use crate::storage::{Dir, Storage};
 
-/// Rewrites the frames that are not known to be durable from memory, zeroes the segment from L on, and syncs.
+/// Rewrites the frames that are not known to be durable from memory, zeroes the segment from L to `zero_to`, and syncs.
 ///
 /// After a failed sync in the previous process, the kernel may hold clean pages that never reached the disk. New synced
 /// marks will cover these pages. A sync alone would skip them, so they must be made dirty first.
-pub(crate) fn rewrite_tail<S: Storage>(storage: &S, end: &LogEnd, tail: &TailImage) -> Result<(), OpenError> {
+pub(crate) fn rewrite_tail<S: Storage>(
+    storage: &S,
+    end: &LogEnd,
+    tail: &TailImage,
+    zero_to: u64,
+) -> Result<(), OpenError> {
     let what = || format!("writing {}", storage.describe(Dir::Wal, &end.segment));
     let bytes = end.segment_bytes.saturating_sub(tail.rewrite_from(end.offset));
     let failed = |error: io::Error| OpenError::space(what(), bytes, error);
@@ -26,7 +31,7 @@ pub(crate) fn rewrite_tail<S: Storage>(storage: &S, end: &LogEnd, tail: &TailIma
         at = offset + bytes.len() as u64;
     }
     assert_eq!(at, end.offset, "retained frames end at L");
-    zero_fill(&file, end.offset, tail.file_bytes()).map_err(failed)?;
+    zero_fill(&file, end.offset, zero_to).map_err(failed)?;
     sync_file(storage, &file, Dir::Wal, &end.segment)?;
     Ok(())
 }

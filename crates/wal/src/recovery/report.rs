@@ -1,6 +1,9 @@
 //! The result of [`verify_log`](super::verify_log): the verdict, the findings and the end of the log.
 
+use std::collections::BTreeMap;
+
 use idem_protocol::control::Control;
+use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::Salt;
 use idem_protocol::{Epoch, HistoryEntry, Lsn, UnixMs};
 
@@ -24,7 +27,7 @@ pub enum Verdict {
     Rot,
     /// A file is missing.
     Hole,
-    /// A file belongs to another node or cluster, or has a newer format.
+    /// A file belongs to another node or cluster, or has another format.
     Foreign,
     /// Checksums are valid, but the contents contradict each other: a software bug, or files from different copies.
     Bug,
@@ -235,9 +238,27 @@ pub struct LogReport {
     pub end: Option<LogEnd>,
     /// The name of an uninitialized newest segment. The verdict ignores it, and a start moves it aside.
     pub(crate) uninitialized: Option<String>,
+    /// Version 0.1.0 has written the directory. The verdict is FOREIGN.
+    pub needs_conversion: bool,
+    /// The end of each DropFile record.
+    pub(super) dropped: BTreeMap<FileId, Lsn>,
+    /// The lsn below which no failover can truncate the log, and the time of the last scanned record below it.
+    pub(super) committed: (Lsn, UnixMs),
 }
 
 impl LogReport {
+    /// The files of the base snapshot that have neither expired nor been dropped at the log's end.
+    pub fn live_files(&self) -> Vec<ListedFile> {
+        self.files_live_at(self.end_lsn, self.log_time).copied().collect()
+    }
+
+    pub(super) fn files_live_at(&self, lsn: Lsn, time: UnixMs) -> impl Iterator<Item = &ListedFile> {
+        let listed = self.snapshot.iter().flat_map(|base| &base.files);
+        listed.filter(move |file| {
+            !file.last_deadline.has_expired(time) && self.dropped.get(&file.id).is_none_or(|end| *end > lsn)
+        })
+    }
+
     /// Whether the newest segment file was truncated. The true end of the log is then unknown.
     pub fn is_truncated(&self) -> bool {
         self.findings.iter().any(|finding| finding.is_truncation)

@@ -1,5 +1,7 @@
 //! The entry point that reads a data directory and returns its verdict.
 
+use std::cmp::Reverse;
+
 use idem_protocol::Lsn;
 
 use super::cases::Row;
@@ -16,7 +18,8 @@ use crate::storage::{Dir, Storage};
 const LIVE_ATTEMPTS: usize = 5;
 
 const CONTRADICTED: &str = "the log contradicts this snapshot; it is not used";
-const LACKS_FILES: &str = "a result file of this snapshot is missing or short; an older snapshot is used";
+const LACKS_FILES: &str =
+    "a result file of this snapshot is missing or short; the replay of older log writes it again";
 
 /// Reads the directory and returns its verdict. Never writes.
 ///
@@ -65,30 +68,34 @@ fn limit_to_synced(report: &mut LogReport) {
         .retain(|finding| finding.kind == FindingKind::Warning);
 }
 
-/// Prefers a snapshot whose result files are all present, if it leads to the same end of the log.
+/// Prefers an earlier start if its replay writes a missing live file again, and leads to the same end of the log.
 fn scan_with_files<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut dyn Sink) -> LogReport {
     let newest = scan_directory(storage, options, Lsn::MAX, sink);
-    let lacks_files = |report: &LogReport| {
-        let base = report.snapshot.as_ref();
-        base.is_some_and(|base| !results::are_present(storage, &base.files))
-    };
+    let mut missing = newest.live_files();
+    missing.retain(|file| !results::are_present(storage, &[*file]));
     // The first scan decides the verdict, because the newest snapshot is evidence of a durable log.
-    if newest.row.refuses() || !lacks_files(&newest) {
+    if newest.row.refuses() || missing.is_empty() {
         return newest;
     }
-    let starts = list_lsns(storage, Dir::Snap).unwrap_or_default();
-    let (complete, excluded): (Vec<Lsn>, Vec<Lsn>) = starts.into_iter().partition(|start| {
-        results::listed_by(storage, *start).is_ok_and(|files| results::are_present(storage, &files))
-    });
-    if complete.is_empty() {
+    let [starts, segments] = [Dir::Snap, Dir::Wal].map(|dir| list_lsns(storage, dir).unwrap_or_default());
+    let rewritten = |start: Lsn| missing.iter().filter(|file| file.first >= start.get()).count();
+    let mut candidates = [&starts[..], &[Lsn::ZERO]].concat();
+    candidates.retain(|start| rewritten(*start) > 0 && segments.first() <= Some(start));
+    if candidates.is_empty() {
         return newest;
     }
-    sink.reset();
-    let excluded = excluded.into_iter().map(|start| (start, LACKS_FILES));
-    let older = scan_without(storage, options, excluded.collect(), Lsn::MAX, sink);
-    // The log of a live directory grows between the scans.
-    if !older.row.refuses() && older.snapshot.is_some() && older.end_lsn >= newest.end_lsn {
-        return older;
+    candidates.sort_by_key(|start| Reverse((rewritten(*start), *start)));
+    for candidate in candidates {
+        sink.reset();
+        let excluded = starts
+            .iter()
+            .filter(|start| **start > candidate)
+            .map(|start| (*start, LACKS_FILES));
+        let older = scan_without(storage, options, excluded.collect(), Lsn::MAX, sink);
+        // The log of a live directory grows between the scans.
+        if !older.row.refuses() && older.end_lsn >= newest.end_lsn {
+            return older;
+        }
     }
     sink.reset();
     scan_directory(storage, options, Lsn::MAX, sink)

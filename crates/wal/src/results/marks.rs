@@ -23,6 +23,11 @@ pub fn clear<S: Storage>(storage: &S, id: FileId) {
     let _ = storage.remove(Dir::Results, &format!("{id}{SUFFIX}"));
 }
 
+/// Whether a file is marked.
+pub fn is_set<S: Storage>(storage: &S, id: FileId) -> bool {
+    storage.open(Dir::Results, &format!("{id}{SUFFIX}")).is_ok()
+}
+
 /// The marked files.
 pub fn list<S: Storage>(storage: &S) -> Vec<FileId> {
     let names = storage.list(Dir::Results).unwrap_or_default();

@@ -1,132 +1,56 @@
-//! Result files: writing, reading and removing them. The engine decides what they contain.
+//! The names, checks and removal of result files. The crate `idem-results` writes and reads their contents.
 //!
 //! # Invariants
 //!
-//! * A file is only appended to, and never changes after it is closed. Closing syncs the file and its directory.
+//! * A file gets its name only after its sync, and then never changes.
 //! * An unlisted file is never needed after a crash, because the log holds its records too.
-//! * A file is removed only if the lists of all snapshots are readable and none contains it. The one exception is
-//!   [`Task::DiscardResults`](crate::housekeeping::Task::DiscardResults) on a full disk.
-//! * A failed read is an error. It never looks like a missing key.
+//! * A file is removed only if the lists of all snapshots are readable and none contains it. The one exception is a dead
+//!   file on a full disk.
 
 pub mod marks;
-mod writer;
 
 use std::collections::BTreeSet;
 use std::io;
 
 use idem_protocol::Lsn;
-use idem_protocol::results::{FileId, Item, ItemError, ListedFile, Reference};
-use idem_protocol::wal::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RawRecord, snapshot_name};
+use idem_protocol::results::{Checksum, FileId, ListedFile};
+use idem_protocol::wal::snapshot_name;
 use rustix::io::Errno;
 
-pub use self::writer::ResultWriter;
 use crate::error::WriteError;
-use crate::reader::{SnapshotProblem, Window, out_of_memory, snapshot};
+use crate::reader::{SnapshotProblem, snapshot};
 use crate::storage::durable::{list_lsns, read_exact_or_end, sync_directory};
 use crate::storage::{Dir, Storage, StorageFile};
 
-/// An item that cannot be read or is damaged.
-#[derive(Debug, thiserror::Error)]
-#[error("results/{} offset {}: {problem}", reference.file, reference.offset)]
-pub struct ReadError {
-    /// The location of the item.
-    pub reference: Reference,
-    /// The cause.
-    pub problem: ReadProblem,
+const CHECK_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 128 << 10;
+
+/// The name of a file from another node, until it is checked and synced. A start removes all `.tmp` files.
+pub fn incoming_name(id: FileId) -> String {
+    format!("{id}.incoming.tmp")
 }
 
-impl ReadError {
-    /// Whether the item is destroyed. Other errors, such as a lack of descriptors, can pass.
-    pub fn is_damage(&self) -> bool {
-        match &self.problem {
-            ReadProblem::Io(error) => is_lost(error),
-            ReadProblem::Damaged(_) => true,
-        }
+/// Reads a whole file, and calls `progress` after each mebibyte. A wrong length or checksum gives `InvalidData`.
+pub fn check(file: impl StorageFile, listed: &ListedFile, progress: &mut dyn FnMut()) -> io::Result<()> {
+    let damage = |reason| Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+    let bytes = file.len()?;
+    if bytes != listed.bytes {
+        return damage(format!("it has {bytes} bytes instead of {}", listed.bytes));
     }
-}
-
-/// The cause of a [`ReadError`].
-#[derive(Debug, thiserror::Error)]
-pub enum ReadProblem {
-    /// Opening or reading the file has failed.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    /// The file is short, or the bytes are wrong.
-    #[error(transparent)]
-    Damaged(#[from] ItemError),
-}
-
-/// Reads items. It keeps the last file open, so sorted references are cheap.
-pub struct ResultReader<S: Storage> {
-    storage: S,
-    last: Option<(FileId, S::File)>,
-}
-
-impl<S: Storage> ResultReader<S> {
-    /// A reader without an open file.
-    pub fn new(storage: S) -> Self {
-        ResultReader { storage, last: None }
-    }
-
-    /// Returns the packed record of `key`, after checking the item's CRC, location and key.
-    pub fn read(&mut self, db: u8, key: &[u8], reference: Reference) -> Result<Vec<u8>, ReadError> {
-        self.try_read(db, key, reference)
-            .map_err(|problem| ReadError { reference, problem })
-    }
-
-    fn try_read(&mut self, db: u8, key: &[u8], reference: Reference) -> Result<Vec<u8>, ReadProblem> {
-        self.last.take_if(|(id, _)| *id != reference.file);
-        let (_, file) = match &mut self.last {
-            Some(open) => open,
-            none => none.insert((
-                reference.file,
-                self.storage.open(Dir::Results, &reference.file.name())?,
-            )),
-        };
-        let length = usize::try_from(reference.item_bytes(key)).map_err(|_| out_of_memory())?;
-        let mut bytes = Vec::new();
-        bytes.try_reserve_exact(length).map_err(|_| out_of_memory())?;
-        bytes.resize(length, 0);
-        let count = read_exact_or_end(file, reference.offset.into(), &mut bytes)?;
-        let value_bytes = Item::decode(&bytes[..count], db, key, reference)?.value.len();
-        // The value is the end of the item.
-        bytes.drain(..length - value_bytes);
-        Ok(bytes)
-    }
-}
-
-/// Reads a whole file, and returns the offset of its first invalid item. Calls `progress` after each valid one.
-pub fn first_damage(
-    file: impl StorageFile,
-    id: FileId,
-    progress: &mut dyn FnMut(),
-) -> io::Result<Option<u64>> {
-    let mut window = Window::new(file, 0)?;
-    while window.left() > 0 {
-        let (offset, left) = (window.offset(), window.left().min(RECORD_BYTES_MAX));
-        let length =
-            RawRecord::declared_len(window.peek(RECORD_HEADER_BYTES)?).filter(|length| *length <= left);
-        let (Some(Ok(length)), Ok(at)) = (length.map(usize::try_from), u32::try_from(offset)) else {
-            return Ok(Some(offset));
-        };
-        if Item::parse(window.peek(length)?, id, at).is_err() {
-            return Ok(Some(offset));
-        }
-        window.advance(length);
+    let mut buffer = vec![0; usize::try_from(bytes).unwrap_or(usize::MAX).min(CHECK_BYTES)];
+    let mut checksum = Checksum::new();
+    for offset in (0..bytes).step_by(CHECK_BYTES) {
+        let count = read_exact_or_end(&file, offset, &mut buffer)?;
+        checksum.update(&buffer[..count]);
         progress();
     }
-    Ok(None)
-}
-
-/// Reads a listed file, and returns the offset from which it is damaged, missing or unreadable.
-pub fn first_fault<S: Storage>(storage: &S, listed: ListedFile) -> Option<u64> {
-    let check = |file: S::File| {
-        // A snapshot lists a lost file with the length 0.
-        let end = Some(file.len()?).filter(|bytes| *bytes < listed.bytes.max(1));
-        Ok(first_damage(file, listed.id, &mut || {})?.or(end))
-    };
-    let opened = storage.open(Dir::Results, &listed.id.name());
-    opened.and_then(check).unwrap_or(Some(0))
+    match checksum.digest() {
+        found if found == listed.checksum => Ok(()),
+        found => damage(format!(
+            "it has checksum {found:016x} instead of {:016x}",
+            listed.checksum
+        )),
+    }
 }
 
 /// Fills `buf` from `offset` of a file that is being copied. Unreadable pages become zeros, so only their items are lost.
@@ -139,6 +63,29 @@ pub fn read_for_copy(file: &impl StorageFile, offset: u64, buf: &mut [u8]) {
         let count = read_exact_or_end(file, offset, page).unwrap_or(0);
         page[count..].fill(0);
     }
+}
+
+/// The first `bytes` of a file in pieces, as [`read_for_copy`] gives them.
+pub fn chunks(file: &impl StorageFile, bytes: u64) -> impl Iterator<Item = Vec<u8>> {
+    (0..bytes).step_by(CHUNK_BYTES).map(move |offset| {
+        let mut chunk = vec![
+            0;
+            usize::try_from(bytes - offset)
+                .unwrap_or(usize::MAX)
+                .min(CHUNK_BYTES)
+        ];
+        read_for_copy(file, offset, &mut chunk);
+        chunk
+    })
+}
+
+/// Removes a file and its mark. A missing file counts as removed.
+pub fn remove<S: Storage>(storage: &S, id: FileId) -> io::Result<()> {
+    match storage.remove(Dir::Results, &id.name()) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => marks::clear(storage, id),
+    }
+    Ok(())
 }
 
 /// The files in `results/`. Other names are ignored.
@@ -158,11 +105,11 @@ pub fn is_lost(error: &io::Error) -> bool {
         || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::UCLEAN))
 }
 
-/// Whether each file exists with at least its listed length. A file that is listed as lost need not exist.
+/// Whether each file exists with its listed length.
 pub fn are_present<S: Storage>(storage: &S, files: &[ListedFile]) -> bool {
     files
         .iter()
-        .all(|file| file_bytes(storage, file.id).unwrap_or(0) >= file.bytes)
+        .all(|file| file_bytes(storage, file.id).is_ok_and(|bytes| bytes == file.bytes))
 }
 
 /// The files that the snapshot with this start lsn lists.
@@ -197,9 +144,7 @@ pub fn remove_unlisted<S: Storage>(
     }
     // The removals need no sync. A start removes a file that returns.
     for id in &files {
-        storage
-            .remove(Dir::Results, &id.name())
-            .map_err(WriteError::Retry)?;
+        remove(storage, *id).map_err(WriteError::Retry)?;
     }
     Ok(files)
 }

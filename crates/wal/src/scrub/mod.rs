@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! pass ── Finding ─┬─▶ a segment or a snapshot: Repair ─▶ a new segment, two snapshots ─▶ retention moves the file aside
-//!                  └─▶ a result file: the engine moves its records into other files
+//!                  └─▶ a result file: a peer sends it again, or a compaction replaces it
 //! ```
 //!
 //! # Invariants
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use idem_protocol::Lsn;
-use idem_protocol::results::FileId;
+use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::{segment_name, snapshot_name};
 
 pub use self::repair::Repair;
@@ -65,8 +65,8 @@ pub struct Plan {
     pub synced: Lsn,
     /// The start of the newest snapshot.
     pub snapshot: Option<Lsn>,
-    /// The result files to check, with their lengths in bytes.
-    pub results: Vec<(FileId, u64)>,
+    /// The result files to check.
+    pub results: Vec<ListedFile>,
 }
 
 /// A file that has failed its check.
@@ -91,7 +91,7 @@ pub fn run<S: Storage>(
     let firsts = list_lsns(storage, Dir::Wal)?.into_iter();
     let (mut files, mut end) = (Vec::new(), plan.synced);
     for first in firsts.filter(|first| *first < plan.synced).rev() {
-        files.push((DataFile::Segment(first), std::mem::replace(&mut end, first).get()));
+        files.push((DataFile::Segment(first), std::mem::replace(&mut end, first)));
     }
     let starts = list_lsns(storage, Dir::Snap)?;
     // A newer snapshot allows retention to remove both files. It is published first, and listed last here.
@@ -115,16 +115,19 @@ pub fn run<S: Storage>(
         starts
             .into_iter()
             .rev()
-            .map(|start| (DataFile::Snapshot(start), 0)),
+            .map(|start| (DataFile::Snapshot(start), Lsn::ZERO)),
     );
-    files.extend(
-        plan.results
-            .iter()
-            .map(|(id, bytes)| (DataFile::Results(*id), *bytes)),
-    );
+    let results = plan
+        .results
+        .iter()
+        .map(|listed| (DataFile::Results(listed.id), Lsn::ZERO, *listed));
+    let log = files
+        .into_iter()
+        .map(|(file, end)| (file, end, ListedFile::default()));
 
-    for (file, end) in files {
-        let outcome = check(storage, file, end, pace).or_else(|_| check(storage, file, end, pace));
+    for (file, end, listed) in log.chain(results) {
+        let check = || check(storage, file, end, &listed, pace);
+        let outcome = check().or_else(|_| check());
         if !pace() {
             return Err(io::ErrorKind::Interrupted.into());
         }
@@ -142,8 +145,20 @@ pub fn run<S: Storage>(
     Ok(())
 }
 
-/// `end` is the lsn that a segment must reach, or the length of a result file. Wrong bytes give `InvalidData`.
-fn check<S: Storage>(storage: &S, file: DataFile, end: u64, pace: &Pace) -> io::Result<()> {
+/// Checks one result file at full speed. The page cache could hide damage that a pass has found.
+pub fn check_result_file<S: Storage>(storage: &S, file: &ListedFile) -> io::Result<()> {
+    let pace: Pace = Arc::new(|| true);
+    check(storage, DataFile::Results(file.id), Lsn::ZERO, file, &pace)
+}
+
+/// A segment must reach `end`, and a result file must match `listed`. Wrong bytes give `InvalidData`.
+fn check<S: Storage>(
+    storage: &S,
+    file: DataFile,
+    end: Lsn,
+    listed: &ListedFile,
+    pace: &Pace,
+) -> io::Result<()> {
     let (dir, name) = file.location();
     let opened = Uncached::new(storage.open_uncached(dir, &name)?, Arc::clone(pace));
     match file {
@@ -155,7 +170,7 @@ fn check<S: Storage>(storage: &S, file: DataFile, end: u64, pace: &Pace) -> io::
                 .filter(|header| header.first_lsn == first && !page.has_bad_copy());
             let mut reader =
                 SegmentReader::new(opened, header.ok_or_else(|| damage("its header is invalid"))?)?;
-            while reader.lsn().get() < end {
+            while reader.lsn() < end {
                 if let Step::Invalid(_) = reader.next_frame()? {
                     let (offset, lsn) = (reader.offset(), reader.lsn());
                     return Err(damage(format!(
@@ -170,10 +185,7 @@ fn check<S: Storage>(storage: &S, file: DataFile, end: u64, pace: &Pace) -> io::
             Err(SnapshotProblem::Unreadable { error, .. }) => Err(error),
             Err(problem) => Err(damage(problem)),
         },
-        DataFile::Results(id) => match results::first_damage(opened.with_length(end), id, &mut || {})? {
-            Some(offset) => Err(damage(format!("it has no valid item at offset {offset}"))),
-            None => Ok(()),
-        },
+        DataFile::Results(_) => results::check(opened, listed, &mut || {}),
     }
 }
 

@@ -14,7 +14,6 @@ pub type Pace = Arc<dyn Fn() -> bool + Send + Sync>;
 /// A read-only view of a file from [`Storage::open_uncached`](crate::storage::Storage::open_uncached).
 pub(super) struct Uncached<F> {
     file: F,
-    length: Option<u64>,
     buffer: Mutex<Vec<u8>>,
     pace: Pace,
 }
@@ -23,24 +22,15 @@ impl<F> Uncached<F> {
     pub(super) fn new(file: F, pace: Pace) -> Self {
         Uncached {
             file,
-            length: None,
             buffer: Mutex::default(),
             pace,
-        }
-    }
-
-    /// Hides the bytes that were appended since the plan. A file that is shorter than `bytes` gives short reads.
-    pub(super) fn with_length(self, bytes: u64) -> Self {
-        Uncached {
-            length: Some(bytes),
-            ..self
         }
     }
 }
 
 impl<F: StorageFile> StorageFile for Uncached<F> {
     fn len(&self) -> io::Result<u64> {
-        self.length.map_or_else(|| self.file.len(), Ok)
+        self.file.len()
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {

@@ -74,7 +74,7 @@ impl<S: Storage> SnapshotWriter<S> {
 
     /// Completes and syncs the file, which keeps its temporary name. An error removes the file.
     ///
-    /// `files` must include every result file that an item refers to. They must be synced before the publication.
+    /// `files` must equal the File items, in their order. They must be synced before the publication.
     pub fn finish(
         mut self,
         trailer: &SnapshotTrailer,

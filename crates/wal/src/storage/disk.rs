@@ -109,15 +109,6 @@ impl DiskStorage {
             .unwrap_or_else(|_| self.handles.path.clone())
     }
 
-    /// The free space for `dir`, which may be a separate mount. A missing directory would be created in the root.
-    pub fn available_bytes_in(&self, dir: Dir) -> io::Result<u64> {
-        let stat = match self.handles.with(dir, |opened| Ok(rustix::fs::fstatvfs(opened)?)) {
-            Ok(stat) => stat,
-            Err(_) => rustix::fs::fstatvfs(&self.handles.root)?,
-        };
-        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
-    }
-
     /// Turns `sync_dir` into a no-op. Sabotage builds use this to prove that the crash tests detect a missing sync.
     #[cfg(feature = "sabotage")]
     pub fn set_sabotage_no_directory_sync(&mut self) {
@@ -322,6 +313,14 @@ impl Storage for DiskStorage {
 
     fn available_bytes(&self) -> io::Result<u64> {
         self.available_bytes_in(Dir::Wal)
+    }
+
+    fn available_bytes_in(&self, dir: Dir) -> io::Result<u64> {
+        let stat = match self.handles.with(dir, |opened| Ok(rustix::fs::fstatvfs(opened)?)) {
+            Ok(stat) => stat,
+            Err(_) => rustix::fs::fstatvfs(&self.handles.root)?,
+        };
+        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
     fn describe(&self, dir: Dir, name: &str) -> String {

@@ -29,13 +29,22 @@ pub enum Dir {
     Snap,
     /// Log that was abandoned after a failover, and damaged files.
     Diverged,
-    /// Result files. The first spill creates it.
+    /// Result files. The first one creates it.
     Results,
+    /// The index of the result files: a local cache, which its first use creates. No copy or archive includes it.
+    Index,
 }
 
 impl Dir {
     /// All directories, parents first.
-    pub const ALL: [Dir; 5] = [Dir::Root, Dir::Wal, Dir::Snap, Dir::Diverged, Dir::Results];
+    pub const ALL: [Dir; 6] = [
+        Dir::Root,
+        Dir::Wal,
+        Dir::Snap,
+        Dir::Diverged,
+        Dir::Results,
+        Dir::Index,
+    ];
 
     /// The path below the data directory; empty for [`Dir::Root`].
     pub const fn path(self) -> &'static str {
@@ -45,6 +54,7 @@ impl Dir {
             Dir::Snap => "snap",
             Dir::Diverged => "diverged",
             Dir::Results => "results",
+            Dir::Index => "index",
         }
     }
 
@@ -98,6 +108,10 @@ pub trait Storage: Clone + Send + Sync + 'static {
     }
     /// The free space for an unprivileged process on the file system of the log.
     fn available_bytes(&self) -> io::Result<u64>;
+    /// The free space for `dir`, which may be a separate mount. A missing directory would be created in the root.
+    fn available_bytes_in(&self, _dir: Dir) -> io::Result<u64> {
+        self.available_bytes()
+    }
     /// The path of a file, for messages only.
     fn describe(&self, dir: Dir, name: &str) -> String;
 }

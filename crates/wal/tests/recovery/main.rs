@@ -11,6 +11,7 @@ mod histories;
 mod logs;
 mod node;
 mod refused;
+mod result_files;
 mod rewind;
 mod scrub;
 mod space;

@@ -1,6 +1,7 @@
 //! Owned counterparts of the borrowed types, for generating and comparing values.
 
 use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::results::{FileId, Place};
 use idem_protocol::shard::Ownership;
 use idem_protocol::wal::{DeleteReason, EpochReason, Pairs, Record, Strings, SubRecords};
 use idem_protocol::{Deadline, Epoch, Lsn, NodeId, UnixMs};
@@ -81,6 +82,9 @@ pub(crate) enum Owned {
         reason: EpochReason,
     },
     Ownership(Vec<u8>),
+    Tombstone(Vec<u8>, Place),
+    Seal(u64),
+    DropFile(FileId),
     Clock,
     IdempotencyPut {
         key: Vec<u8>,
@@ -163,6 +167,9 @@ impl Owned {
             },
             Record::Ownership { body } => Owned::Ownership(Ownership::decode(body).unwrap().encode()),
             Record::Clock => Owned::Clock,
+            Record::Tombstone { key, item } => Owned::Tombstone(key.to_vec(), item),
+            Record::Seal { nonce } => Owned::Seal(nonce),
+            Record::DropFile { file } => Owned::DropFile(file),
             Record::IdempotencyPut {
                 key,
                 deadline,
@@ -236,6 +243,9 @@ impl Owned {
             },
             Owned::Ownership(body) => Record::Ownership { body },
             Owned::Clock => Record::Clock,
+            Owned::Tombstone(key, item) => Record::Tombstone { key, item: *item },
+            Owned::Seal(nonce) => Record::Seal { nonce: *nonce },
+            Owned::DropFile(file) => Record::DropFile { file: *file },
             Owned::IdempotencyPut {
                 key,
                 deadline,

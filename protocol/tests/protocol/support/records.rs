@@ -1,9 +1,10 @@
 //! The log records that the golden vectors hold.
 
 use super::owned::{Owned, OwnedIdem};
-use super::values::{BEFORE, DEADLINE, EPOCH, HELD, NO_EPOCH, idem, node_a, node_b};
+use super::values::{BEFORE, DEADLINE, EPOCH, FILE, HELD, NO_EPOCH, idem, node_a, node_b};
 use idem_protocol::Epoch;
 use idem_protocol::idem::IdemState;
+use idem_protocol::results::Place;
 use idem_protocol::wal::{DeleteReason, EpochReason};
 
 pub(crate) fn string_put(key: &[u8], deadline: u64, value: &[u8]) -> Owned {
@@ -157,5 +158,18 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
             0,
             Owned::Ownership(super::shards::restored().encode()),
         ),
+        (
+            "tombstone",
+            3,
+            Owned::Tombstone(
+                b"order:1".to_vec(),
+                Place {
+                    position: 4000,
+                    class: 26,
+                },
+            ),
+        ),
+        ("seal", 0, Owned::Seal(FILE.nonce)),
+        ("drop-file", 0, Owned::DropFile(FILE)),
     ]
 }

@@ -22,6 +22,11 @@ pub(crate) const BEFORE: Epoch = Epoch {
     nonce: 0x99aa_bbcc_ddee_ff00,
 };
 pub(crate) const NO_EPOCH: Epoch = Epoch { number: 0, nonce: 0 };
+pub(crate) const FILE: FileId = FileId {
+    class: 26,
+    seal: Lsn::new(4968),
+    nonce: 0x1122_3344_5566_7788,
+};
 pub(crate) const TIME: u64 = 1_700_000_000_123;
 pub(crate) const DEADLINE: u64 = TIME + 86_400_000;
 pub(crate) const FIRST_RECORD_LSN: u64 = (1 << 32) - 300;
@@ -246,7 +251,7 @@ pub(crate) fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
             cluster: cluster(),
             address: "10.0.0.2:6379".to_owned(),
             kind,
-            format: 1,
+            format: 3,
             history,
             durable: Lsn::new(7000),
             durable_crc: 0xcafe_f00d,
@@ -281,7 +286,7 @@ pub(crate) fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
         durable: at,
         applied: Lsn::new(6999),
     };
-    let id = FileId(0x1122_3344_5566_7788);
+    let id = FILE;
     vec![
         ("hello", hello(LinkKind::Replica, epochs)),
         ("continue", Message::Continue { lsn: at }),

@@ -19,10 +19,7 @@ impl<S: Storage> Scan<'_, S> {
             ControlStatus::Valid(_) => return,
             ControlStatus::Missing => (Row::G, "is missing".to_owned()),
             ControlStatus::Damaged => (Row::G, "is damaged in both copies".to_owned()),
-            ControlStatus::NewerFormat(format) => (
-                Row::H,
-                format!("has format {format}, newer than this version reads"),
-            ),
+            ControlStatus::OtherFormat(format) => (Row::H, format!("has {format}")),
             ControlStatus::Unreadable(error) => (Row::I, format!("cannot be read: {error}")),
         };
         self.note(Finding::reason(row, format!("the control file {problem}")).at(Dir::Root, CONTROL_NAME, 0));
@@ -36,12 +33,12 @@ impl<S: Storage> Scan<'_, S> {
         for segment in segments {
             let Ok((_, page)) = &segment.read else { continue };
             match page.header() {
-                Err(idem_protocol::wal::HeaderError::NewerFormat(format)) => {
-                    let message = format!("the segment has format {format}, newer than this version reads");
+                Err(idem_protocol::wal::HeaderError::Damaged) => {}
+                Err(format) => {
+                    let message = format!("the segment has {format}");
                     let finding = Finding::reason(Row::H, message);
                     self.note(finding.at(Dir::Wal, &segment.name, 0));
                 }
-                Err(idem_protocol::wal::HeaderError::Damaged) => {}
                 Ok(header) => {
                     if let Some((node, cluster)) = identity
                         && (header.node, header.cluster) != (node, cluster)

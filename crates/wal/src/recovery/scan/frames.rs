@@ -181,6 +181,9 @@ impl<S: Storage> Scan<'_, S> {
             self.note(reason(Row::J, message));
         }
         self.read_time = self.read_time.max(raw.time);
+        if raw.end() <= self.committed.0 {
+            self.committed.1 = self.read_time;
+        }
         self.records += 1;
         self.last_record_crc = raw.crc;
         for end in self.ends.iter_mut().filter(|end| end.end == raw.end()) {
@@ -195,6 +198,9 @@ impl<S: Storage> Scan<'_, S> {
                         node,
                         first_lsn: raw.lsn,
                     });
+                }
+                if let Record::DropFile { file } = record {
+                    self.dropped.insert(file, raw.end());
                 }
                 if raw.lsn >= start {
                     sink.record(at, raw, &record);

@@ -8,6 +8,7 @@ mod checks;
 mod frames;
 mod state;
 
+use idem_protocol::control::Role;
 use idem_protocol::{ClusterId, Lsn};
 
 pub(super) use self::state::Scan;
@@ -55,6 +56,12 @@ impl<S: Storage> Scan<'_, S> {
             Err(error) => self.read_failed("the only segment", Dir::Wal, &segments[0].name, &error),
         }
         self.check_control(&control);
+        self.needs_conversion = inventory::needs_conversion(&control, &segments);
+        if let ControlStatus::Valid(control) = &control
+            && control.role == Role::ClusterNode
+        {
+            self.committed.0 = control.committed;
+        }
         for name in misnamed_segments {
             let message = "the name ends in .wal but is not a valid segment name";
             self.note(Finding::reason(Row::G, message).at(Dir::Wal, &name, 0));
@@ -184,6 +191,9 @@ impl<S: Storage> Scan<'_, S> {
             epochs: self.epochs,
             end,
             uninitialized: None,
+            needs_conversion: self.needs_conversion && row == Row::H,
+            dropped: self.dropped,
+            committed: self.committed,
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The state that the steps of a scan share.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use idem_protocol::results::FileId;
 use idem_protocol::{Epoch, HistoryEntry, Lsn, UnixMs};
 
 use crate::reader::{FrameError, SegmentReader};
@@ -41,6 +42,10 @@ pub(in crate::recovery) struct Scan<'a, S: Storage> {
     pub(super) last_record_crc: u32,
     /// The snapshot trailers to compare with the log.
     pub(super) ends: Vec<SnapshotEnd>,
+    /// These three fields go into the report.
+    pub(super) needs_conversion: bool,
+    pub(super) dropped: BTreeMap<FileId, Lsn>,
+    pub(super) committed: (Lsn, UnixMs),
 }
 
 pub(super) struct SnapshotEnd {
@@ -100,6 +105,9 @@ impl<'a, S: Storage> Scan<'a, S> {
             mark: Lsn::ZERO,
             last_record_crc: 0,
             ends: Vec::new(),
+            needs_conversion: false,
+            dropped: BTreeMap::new(),
+            committed: (Lsn::MAX, UnixMs::ZERO),
         }
     }
 

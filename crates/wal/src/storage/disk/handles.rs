@@ -21,7 +21,7 @@ pub(super) struct Handles {
     /// Used only in messages.
     pub(super) path: PathBuf,
     pub(super) root: File,
-    subdirs: Mutex<[Option<Arc<File>>; 4]>,
+    subdirs: Mutex<[Option<Arc<File>>; 5]>,
 }
 
 impl Handles {
@@ -86,6 +86,7 @@ const fn index_of(dir: Dir) -> Option<usize> {
         Dir::Snap => Some(1),
         Dir::Diverged => Some(2),
         Dir::Results => Some(3),
+        Dir::Index => Some(4),
     }
 }
 
