@@ -1,0 +1,74 @@
+//! The read-only half of a start.
+
+use crate::fault::Fault;
+use crate::file::ResultFile;
+use crate::index::{Index, Names, Params};
+use crate::pages::index_number;
+use crate::reader::{Reader, Serving};
+use idem_protocol::results::ListedFile;
+use idem_wal::storage::{Dir, Storage};
+use std::collections::BTreeSet;
+
+/// What [`inspect`] has found and loaded.
+pub struct Inspection<S: Storage> {
+    /// The files with neither a valid index nor readable keys, and the reasons. The node must not serve.
+    pub unknown: Vec<(ListedFile, String)>,
+    /// The faults of files and indexes, including those of the unknown files.
+    pub faults: Vec<Fault>,
+    pub(crate) reader: Reader<S>,
+    pub(crate) unindexed: BTreeSet<ListedFile>,
+}
+
+/// Loads the filters, and checks the lengths of the files. `live` has the snapshot's files that are live at the log's end.
+pub fn inspect<S: Storage>(storage: &S, live: &[ListedFile], mut params: Params) -> Inspection<S> {
+    let (mut unknown, mut faults, mut indexes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut unindexed: BTreeSet<ListedFile> = live.iter().copied().collect();
+    let names = storage.list(Dir::Index).unwrap_or_else(|error| {
+        faults.push(Fault::Transient(format!("cannot list index/: {error}")));
+        Vec::new()
+    });
+    // A merge has a higher number than its inputs, so inputs that a crash has left are not loaded.
+    for number in names.iter().rev().filter_map(|name| index_number(name)) {
+        let is_wanted = |stored: &Params, names: &Names| {
+            stored.hash_bits == params.hash_bits
+                && (indexes.is_empty() || stored.hash_key == params.hash_key)
+                && names.files.iter().any(|file| unindexed.contains(file))
+        };
+        let mut stored = params;
+        match Index::load(storage, number, &mut stored, is_wanted) {
+            Ok(Some(index)) => {
+                indexes.push(Serving::new(index, |file| unindexed.remove(file)));
+                params = stored;
+            }
+            Ok(None) => {}
+            Err(fault) => faults.push(fault),
+        }
+    }
+    for listed in live {
+        let needs_keys = unindexed.contains(listed);
+        let checked = ResultFile::open(storage, listed).and_then(|mut file| {
+            if needs_keys {
+                file.each_key(|_| ())?;
+            }
+            faults.extend(file.check_length().err().or(file.damage));
+            Ok(())
+        });
+        if let Err(fault) = checked {
+            unknown.extend(needs_keys.then(|| (*listed, fault.to_string())));
+            faults.push(fault);
+        }
+    }
+    let indexed = live.iter().map(|file| file.id.seal).max().unwrap_or_default();
+    let reader = Reader {
+        storage: storage.clone(),
+        params,
+        indexed,
+        indexes,
+    };
+    Inspection {
+        unknown,
+        faults,
+        reader,
+        unindexed,
+    }
+}

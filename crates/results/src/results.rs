@@ -1,0 +1,140 @@
+//! The owner of the unsealed files and of the indexes.
+
+use crate::fault::Fault;
+use crate::file::ResultFile;
+use crate::inspect::Inspection;
+use crate::output::{is_temporary, retry};
+use crate::pages::index_number;
+use crate::policy::INDEXES_MAX;
+use crate::reader::Reader;
+use crate::upkeep::{Batch, Upkeep};
+use crate::writer::Writer;
+use idem_protocol::results::FileOp;
+use idem_wal::WriteError;
+use idem_wal::storage::{Dir, Storage};
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::Arc;
+
+/// Writes and indexes result files. After a truncation or a copy, the owner must drop it and then open another one.
+pub struct Results<S: Storage> {
+    writer: Writer<S>,
+    pub(crate) upkeep: Upkeep<S>,
+}
+
+impl<S: Storage> Results<S> {
+    /// Removes temporary files and unused indexes, and indexes the other live files. An unknown file is a fatal error.
+    pub fn open(inspection: Inspection<S>) -> Result<Results<S>, WriteError> {
+        if let Some((file, _)) = inspection.unknown.first() {
+            return Err(Fault::File(file.id, "the keys are unreadable".into()).into());
+        }
+        let (storage, mut last_number) = (inspection.reader.storage.clone(), 0);
+        for dir in [Dir::Results, Dir::Index] {
+            for name in storage.list(dir).map_err(|error| retry(dir, "", &error))? {
+                let number = index_number(&name).filter(|_| dir == Dir::Index);
+                last_number = last_number.max(number.unwrap_or(0));
+                if is_temporary(&name)
+                    || number.is_some_and(|number| inspection.reader.find(number).is_none())
+                {
+                    // A leftover only wastes space, so it must not prevent the start.
+                    let _ = storage.remove(dir, &name);
+                }
+            }
+        }
+        let mut upkeep = Upkeep {
+            view: Arc::new(inspection.reader),
+            last_number,
+            merges: Vec::new(),
+            damaged: BTreeMap::new(),
+            unchecked: BTreeMap::new(),
+            faults: Vec::new(),
+        };
+        let (mut files, mut batch) = (Vec::from_iter(inspection.unindexed), Batch::default());
+        files.sort_by_key(|file| file.first);
+        for file in &files {
+            if upkeep.collect(&mut batch, ResultFile::open(&storage, file)?)? {
+                upkeep.add(take(&mut batch))?;
+            }
+        }
+        upkeep.add(batch)?;
+        upkeep.merge_down_to(INDEXES_MAX)?;
+        let writer = Writer::new(storage);
+        Ok(Results { writer, upkeep })
+    }
+
+    /// Queues `ops` and performs the queue. After `Retry`, the next call continues.
+    ///
+    /// [`FileOp::Forget`] overtakes the queue and cancels its file's operations, so that a full disk frees itself.
+    pub fn apply(&mut self, ops: Vec<FileOp>) -> Result<(), WriteError> {
+        let upkeep = &mut self.upkeep;
+        for op in ops {
+            if matches!(op, FileOp::Forget(first) if upkeep.release(first)) {
+                upkeep.remove_unused();
+            }
+            self.writer.push(op);
+        }
+        let performed = self.writer.perform(|seal, files| {
+            let mut batch = Batch::default();
+            for file in files {
+                upkeep.collect(&mut batch, file)?;
+            }
+            upkeep.add(batch)?;
+            Arc::make_mut(&mut upkeep.view).indexed = seal.max(upkeep.view.indexed);
+            Ok(())
+        });
+        // The queue needs the space of partial merges.
+        performed.inspect_err(|_| upkeep.merges.clear())
+    }
+
+    /// The bytes that wait for a retry. A waiting Seal has no bytes.
+    pub fn queued_bytes(&self) -> u64 {
+        self.writer.queued_bytes()
+    }
+
+    /// The disk space that the running merges and the next one still need.
+    pub fn merge_bytes(&self) -> u64 {
+        self.upkeep.merge_bytes()
+    }
+
+    /// Scrubs one part, and rebuilds or merges one. Returns false if it has found no work. Writes nothing while the queue is stuck.
+    pub fn maintain(&mut self) -> Result<bool, WriteError> {
+        let upkeep = &mut self.upkeep;
+        let has_scrubbed = upkeep.scrub_step();
+        if self.writer.is_stuck() {
+            return Ok(has_scrubbed);
+        }
+        // A rebuild adds indexes, and must leave room for those of Seals.
+        let is_crowded = upkeep.view.index_files() > INDEXES_MAX * 3 / 4;
+        Ok((is_crowded && upkeep.merge_step(false)?)
+            || upkeep.rebuild_step()?
+            || upkeep.merge_step(false)?
+            || has_scrubbed)
+    }
+
+    /// Makes [`Results::maintain`] rebuild an index. The old index keeps serving the files whose keys are unreadable.
+    /// The next call or scrub tries those files again.
+    pub fn note_fault(&mut self, index: u64) {
+        self.upkeep.note_fault(index);
+    }
+
+    /// Makes [`Results::maintain`] check all indexes on disk and in memory, and rebuild the damaged ones. A running scrub continues.
+    pub fn scrub(&mut self) {
+        if self.upkeep.unchecked.values().all(|parts| parts.is_empty()) {
+            let indexes = self.upkeep.view.indexes.iter();
+            self.upkeep.unchecked = indexes
+                .map(|serving| (serving.number(), 0..serving.index.parts.len()))
+                .collect();
+        }
+    }
+
+    /// The faults since the last call. The rebuilds of their indexes are already scheduled.
+    pub fn take_faults(&mut self) -> Vec<Fault> {
+        take(&mut self.upkeep.faults)
+    }
+
+    /// The present view. [`Results::apply`] and [`Results::maintain`] can replace it, even if they fail.
+    /// An old view holds the memory and the disk space of removed indexes.
+    pub fn reader(&self) -> Arc<Reader<S>> {
+        self.upkeep.view.clone()
+    }
+}
