@@ -1,1 +1,37 @@
-//! Placeholder.
+//! The decisions about the data on disk: Seals, snapshots, the removal, compaction and repair of result files, and space.
+//!
+//! [`Store`] is a state machine without I/O. The server and the simulator both drive it, and neither decides anything.
+//!
+//! ```text
+//! Event ─▶ Store::handle ─▶ Store::advance ─▶ records in the log, items released from the table
+//!   ▲                             │
+//!   └──── the caller's I/O ◀── Effect
+//! ```
+//!
+//! Only [`disk`] does I/O, through the `Storage` trait. It holds the blocking steps that both callers share.
+//!
+//! # Invariants
+//!
+//! * An item leaves the table only after its file is synced and indexed.
+//! * A snapshot begins only after the files below its start are synced. It is published only after the log is synced to its end.
+//! * A listed file is removed only while space is short, and only if no failover or crash can revive it.
+//! * A write waits only for work that is under way. If that work fails, the write gets `MISCONF` instead.
+
+#![forbid(unsafe_code)]
+
+mod compaction;
+pub mod disk;
+mod log;
+mod messages;
+mod removal;
+mod repair;
+mod snapshots;
+mod space;
+mod store;
+mod turn;
+mod writing;
+
+pub use log::StoreLog;
+pub use messages::{Effect, Event, Inputs, Job, Report, Settings};
+pub use space::{FreeSpace, Space};
+pub use store::{Found, Store};

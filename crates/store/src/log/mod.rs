@@ -1,4 +1,4 @@
-//! The server's implementation of the engine's [`Log`] trait.
+//! Implements the engine's [`Log`] trait, and decides which records a full log still takes.
 //!
 //! The log keeps one spare for COMPLETE and ABORT, so that a full disk refuses BEGIN first.
 //!
@@ -10,14 +10,15 @@
 //!
 //! EXTEND counts as a completion while more than half of the completion spare is free.
 
+mod spares;
+
 use idem_engine::{Log, Reservation};
 use idem_protocol::lsn::Lsn;
 use idem_protocol::time::UnixMs;
 use idem_protocol::wal::{RECORD_HEADER_BYTES, RawRecord, Record};
 use idem_wal::batch::{Batch, COMPLETION_BYTES, Group, Headroom, NotReserved};
-use idem_wal::storage::{DiskStorage, Storage};
 
-use super::space::Space;
+use self::spares::Spares;
 
 /// Maximum closed groups that wait for the wal thread. This bounds the records that exist only in memory.
 const CLOSED_GROUPS_MAX: usize = 64;
@@ -28,73 +29,84 @@ const CLOSED_BYTES_MAX: usize = 8 << 20;
 const ESSENTIAL_BYTES: u64 = 16 << 10;
 
 /// The appending side of the log.
-pub(crate) struct ServerLog {
+pub struct StoreLog {
     /// The open commit group.
-    pub(super) batch: Batch,
+    pub batch: Batch,
     /// The state of spare segment allocation.
-    pub(super) space: Space,
+    pub(crate) spares: Spares,
     /// Groups that were closed early and are not submitted yet.
-    pub(super) closed: Vec<Group>,
+    pub closed: Vec<Group>,
     /// Since this lsn, the primary depends on a member whose disk is full. That member's space is kept for completions.
     members_lack_space: Option<Lsn>,
 }
 
-impl ServerLog {
-    fn new(batch: Batch, space: Space) -> ServerLog {
-        ServerLog {
+impl StoreLog {
+    fn new(batch: Batch, spares: Spares) -> StoreLog {
+        StoreLog {
             batch,
-            space,
+            spares,
             closed: Vec::new(),
             members_lack_space: None,
         }
     }
 
-    /// Continues the log at the end of `batch`.
-    pub(super) fn open(batch: Batch, storage: &DiskStorage) -> ServerLog {
+    /// Continues the log at the end of `batch`. Its disk has `free_bytes` left.
+    pub fn open(batch: Batch, free_bytes: u64) -> StoreLog {
         // The newest segment may be a former completion spare. A BEGIN must not enter it before the first allocation has
         // failed.
-        let is_low = |bytes| storage.available_bytes().is_ok_and(|left| left < bytes);
-        let space = Space::new(batch.wants_completion_spare().is_some_and(is_low));
-        ServerLog::new(batch, space)
+        let is_low = |bytes| free_bytes < bytes;
+        let spares = Spares::new(batch.wants_completion_spare().is_some_and(is_low));
+        StoreLog::new(batch, spares)
     }
 
     /// The log of a loading server. It rejects every record.
-    pub(super) fn unopened() -> ServerLog {
-        let mut log = ServerLog::new(Batch::default(), Space::default());
-        log.space.set_stalled(true);
+    pub fn unopened() -> StoreLog {
+        let mut log = StoreLog::new(Batch::default(), Spares::default());
+        log.spares.set_stalled(true);
         log
     }
 
     /// Rejects or allows the writes other than completions.
-    pub(super) fn limit_to_completions(&mut self, is_limited: bool) {
+    pub fn limit_to_completions(&mut self, is_limited: bool) {
         self.members_lack_space = is_limited.then(|| self.members_lack_space.unwrap_or(self.appended()));
     }
 
     /// Whether the wal thread is stalled or an allocation has failed.
-    pub(super) fn is_failing(&self) -> bool {
-        self.space.is_stalled() || self.space.has_failed()
+    pub fn is_failing(&self) -> bool {
+        self.spares.is_stalled() || self.spares.has_failed()
+    }
+
+    /// Whether a command waits for a spare that the disk may still supply.
+    pub fn waits_for_spare(&self) -> bool {
+        self.spares.is_waited_for()
+    }
+
+    /// Changes `wal-segment-bytes`.
+    pub fn set_segment_bytes(&mut self, bytes: u64) {
+        self.batch.set_segment_bytes(bytes);
+        self.spares.forget_failures();
     }
 
     /// Whether there is a group to submit.
-    pub(super) fn has_group(&self) -> bool {
+    pub fn has_group(&self) -> bool {
         !self.batch.is_empty() || !self.closed.is_empty()
     }
 
     /// The file length of the next spare to preallocate.
-    pub(super) fn wants_spare(&self) -> Option<u64> {
+    pub(crate) fn wants_spare(&self) -> Option<u64> {
         self.batch.wants_completion_spare().or(self.batch.wants_spare())
     }
 
     /// Whether the last allocation of a regular spare has failed.
-    pub(super) fn is_disk_full(&self) -> bool {
-        self.space
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.spares
             .has_failed_up_to(self.batch.segment_bytes_for(0).max(COMPLETION_BYTES))
     }
 
     /// Whether a used spare cannot be replaced. The log may still have room for many records.
-    pub(super) fn lacks_space(&self) -> bool {
+    pub(crate) fn lacks_space(&self) -> bool {
         self.wants_spare()
-            .is_some_and(|bytes| self.space.has_failed_up_to(bytes))
+            .is_some_and(|bytes| self.spares.has_failed_up_to(bytes))
     }
 
     /// Whether the last reservation leaves enough space for completions.
@@ -102,7 +114,7 @@ impl ServerLog {
         match self.batch.headroom() {
             Headroom::Spare => true,
             // On a healthy disk, a write does not wait for a spare that is being allocated, for example after a start.
-            Headroom::Segment => !self.is_disk_full() && !self.space.is_low(),
+            Headroom::Segment => !self.is_disk_full() && !self.spares.is_low(),
             Headroom::Insufficient => false,
         }
     }
@@ -113,14 +125,14 @@ impl ServerLog {
             // The record may fit a smaller spare when it starts the next group.
             return Reservation::Wait;
         }
-        self.space.need(self.batch.segment_bytes_for(record_bytes))
+        self.spares.need(self.batch.segment_bytes_for(record_bytes))
     }
 
     /// Reserves space for a record that must leave room for completions.
     fn reserve_with_headroom(&mut self, record_bytes: u64) -> Reservation {
         match self.reserve_anywhere(record_bytes) {
             Reservation::Granted if !self.has_headroom() => match self.batch.wants_completion_spare() {
-                Some(bytes) => self.space.need(bytes),
+                Some(bytes) => self.spares.need(bytes),
                 None => self.need_other_spare(record_bytes),
             },
             reservation => reservation,
@@ -128,19 +140,25 @@ impl ServerLog {
     }
 
     fn reserve_anywhere(&mut self, record_bytes: u64) -> Reservation {
-        if self.space.is_stalled() {
+        if self.spares.is_stalled() {
             // Free space in the segment is useless while writes fail.
             return Reservation::NoSpace;
         }
         match self.batch.reserve(record_bytes) {
             Ok(()) => Reservation::Granted,
             Err(NotReserved::GroupFull) => Reservation::Wait,
-            Err(NotReserved::NeedsSpare { bytes }) => self.space.need(bytes),
+            Err(NotReserved::NeedsSpare { bytes }) => self.spares.need(bytes),
         }
     }
 }
 
-impl Log for ServerLog {
+impl AsMut<StoreLog> for StoreLog {
+    fn as_mut(&mut self) -> &mut StoreLog {
+        self
+    }
+}
+
+impl Log for StoreLog {
     fn reserve(&mut self, record_bytes: u64) -> Reservation {
         if self.members_lack_space.is_some() {
             return Reservation::NoSpace;
@@ -188,7 +206,7 @@ impl Log for ServerLog {
             }
             // A disk without room for a regular spare may still hold a small one. A start leaves such a disk when it
             // gives up the completion spare for a cut file.
-            Reservation::NoSpace if !has_spare && self.can_write() => self.space.need(COMPLETION_BYTES),
+            Reservation::NoSpace if !has_spare && self.can_write() => self.spares.need(COMPLETION_BYTES),
             reservation => reservation,
         }
     }
@@ -215,7 +233,7 @@ impl Log for ServerLog {
     }
 
     fn can_write(&self) -> bool {
-        !self.space.is_stalled()
+        !self.spares.is_stalled()
     }
 }
 

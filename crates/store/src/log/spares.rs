@@ -4,9 +4,9 @@
 //! allocates a spare. If that fails, the command gets `MISCONF`, because the disk may stay full for hours. Failures are
 //! tracked by size, so one huge value does not block small writes.
 //!
-//! This module does no I/O. [`Space::next_spare`] requests work; [`Space::ready`] and [`Space::failed`] report results.
+//! This module does no I/O. [`Spares::next_spare`] requests work; [`Spares::ready`] and [`Spares::failed`] report results.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use idem_engine::Reservation;
 
@@ -16,12 +16,12 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 struct Failure {
     bytes: u64,
-    retry_at: Instant,
+    retry_at: Duration,
 }
 
 /// The allocation state. All sizes are file sizes in bytes.
 #[derive(Debug, Default)]
-pub(super) struct Space {
+pub(crate) struct Spares {
     /// The size that housekeeping is allocating.
     allocating: Option<u64>,
     /// A command waits for that allocation.
@@ -36,42 +36,42 @@ pub(super) struct Space {
     is_low: bool,
 }
 
-impl Space {
+impl Spares {
     /// With `is_low`, the start found too little free space for a completion spare.
-    pub(super) fn new(is_low: bool) -> Space {
-        Space {
+    pub(crate) fn new(is_low: bool) -> Spares {
+        Spares {
             is_low,
-            ..Space::default()
+            ..Spares::default()
         }
     }
 
     /// Whether space was low at the start, and no allocation has succeeded since.
-    pub(super) fn is_low(&self) -> bool {
+    pub(crate) fn is_low(&self) -> bool {
         self.is_low
     }
 
     /// Whether the wal thread cannot write.
-    pub(super) fn is_stalled(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         self.stalled
     }
 
     /// Records whether the wal thread is stalled.
-    pub(super) fn set_stalled(&mut self, stalled: bool) {
+    pub(crate) fn set_stalled(&mut self, stalled: bool) {
         self.stalled = stalled;
     }
 
     /// Whether an allocation failed and none of at least that size has succeeded since.
-    pub(super) fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.reported.is_some()
     }
 
-    /// Like [`Space::has_failed`], but ignores allocations above `bytes`.
-    pub(super) fn has_failed_up_to(&self, bytes: u64) -> bool {
+    /// Like [`Spares::has_failed`], but ignores allocations above `bytes`.
+    pub(crate) fn has_failed_up_to(&self, bytes: u64) -> bool {
         self.reported.is_some_and(|reported| reported <= bytes)
     }
 
     /// Requests a spare of `bytes` for a command. Returns `NoSpace` if that size recently failed, otherwise `Wait`.
-    pub(super) fn need(&mut self, bytes: u64) -> Reservation {
+    pub(crate) fn need(&mut self, bytes: u64) -> Reservation {
         if self
             .failure
             .as_ref()
@@ -84,13 +84,13 @@ impl Space {
     }
 
     /// Whether a command waits for a spare.
-    pub(super) fn is_waited_for(&self) -> bool {
+    pub(crate) fn is_waited_for(&self) -> bool {
         self.wanted.is_some() || (self.allocating.is_some() && self.allocation_is_urgent)
     }
 
     /// Returns the size to allocate next, which the caller must pass to housekeeping. `ahead` is the size that the
     /// batch wants preallocated.
-    pub(super) fn next_spare(&mut self, ahead: Option<u64>, now: Instant) -> Option<u64> {
+    pub(crate) fn next_spare(&mut self, ahead: Option<u64>, now: Duration) -> Option<u64> {
         if self.allocating.is_some() {
             return None;
         }
@@ -115,7 +115,7 @@ impl Space {
     }
 
     /// A spare of `bytes` is ready.
-    pub(super) fn ready(&mut self, bytes: u64) {
+    pub(crate) fn ready(&mut self, bytes: u64) {
         self.is_low = false;
         self.allocating = None;
         if self.reported.is_some_and(|reported| bytes >= reported) {
@@ -134,7 +134,7 @@ impl Space {
     }
 
     /// Records a failed allocation. Returns true if the failure is new and should be logged.
-    pub(super) fn failed(&mut self, bytes: u64, now: Instant) -> bool {
+    pub(crate) fn failed(&mut self, bytes: u64, now: Duration) -> bool {
         self.allocating = None;
         let is_new = self.reported.is_none_or(|reported| bytes < reported);
         if is_new {
@@ -151,27 +151,22 @@ impl Space {
     }
 
     /// Clears the failures after `wal-segment-bytes` has changed.
-    pub(super) fn forget_failures(&mut self) {
+    pub(crate) fn forget_failures(&mut self) {
         self.failure = None;
         self.reported = None;
-    }
-
-    /// The time at which [`Space::next_spare`] retries a failed allocation.
-    pub(super) fn retry_at(&self) -> Option<Instant> {
-        self.failure.as_ref().map(|failure| failure.retry_at)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{RETRY_AFTER, Space};
+    use super::{RETRY_AFTER, Spares};
     use idem_engine::Reservation;
-    use std::time::Instant;
+    use std::time::Duration;
 
     const SEGMENT: u64 = 1 << 20;
     const HUGE: u64 = 100 << 20;
 
-    fn check(space: &mut Space, bytes: u64, waits: bool) {
+    fn check(space: &mut Spares, bytes: u64, waits: bool) {
         let expected = if waits {
             Reservation::Wait
         } else {
@@ -182,7 +177,7 @@ mod tests {
 
     #[test]
     fn one_spare_at_a_time_and_the_waiting_command_first() {
-        let (mut space, now) = (Space::default(), Instant::now());
+        let (mut space, now) = (Spares::default(), Duration::ZERO);
         assert_eq!(space.next_spare(None, now), None);
         assert_eq!(space.next_spare(Some(SEGMENT), now), Some(SEGMENT));
         check(&mut space, HUGE, true);
@@ -196,7 +191,7 @@ mod tests {
 
     #[test]
     fn a_failed_size_is_refused_until_the_retry() {
-        let (mut space, now) = (Space::default(), Instant::now());
+        let (mut space, now) = (Spares::default(), Duration::ZERO);
         check(&mut space, HUGE, true);
         assert_eq!(space.next_spare(None, now), Some(HUGE));
         assert!(space.failed(HUGE, now));
@@ -214,7 +209,7 @@ mod tests {
 
     #[test]
     fn a_new_segment_size_is_tried_immediately() {
-        let (mut space, now) = (Space::default(), Instant::now());
+        let (mut space, now) = (Spares::default(), Duration::ZERO);
         assert_eq!(space.next_spare(Some(HUGE), now), Some(HUGE));
         space.failed(HUGE, now);
         space.forget_failures();
@@ -222,7 +217,7 @@ mod tests {
         assert_eq!(space.next_spare(Some(SEGMENT), now), Some(SEGMENT));
         check(&mut space, HUGE, true);
         // The size changes while an allocation of the old size is still running.
-        let mut space = Space::default();
+        let mut space = Spares::default();
         assert_eq!(space.next_spare(Some(HUGE), now), Some(HUGE));
         space.forget_failures();
         assert_eq!(space.next_spare(Some(SEGMENT), now), None, "one at a time");
@@ -233,7 +228,7 @@ mod tests {
 
     #[test]
     fn preallocation_is_retried_every_second() {
-        let (mut space, mut now) = (Space::default(), Instant::now());
+        let (mut space, mut now) = (Spares::default(), Duration::ZERO);
         for round in 0..3 {
             assert_eq!(space.next_spare(Some(SEGMENT), now), Some(SEGMENT));
             assert_eq!(space.failed(SEGMENT, now), round == 0);

@@ -1,6 +1,6 @@
 //! Each case names the free space, the ready spares and one record.
 
-use std::time::Instant;
+use std::time::Duration;
 
 use idem_engine::Reservation::{Granted, NoSpace, Wait};
 use idem_wal::batch::{GROUP_BYTES_MAX, Position, Spare};
@@ -10,7 +10,7 @@ use super::*;
 const MIB: u64 = 1 << 20;
 
 /// All sizes are in MiB.
-fn log(segment: u64, free: u64, spares: &[u64]) -> ServerLog {
+fn log(segment: u64, free: u64, spares: &[u64]) -> StoreLog {
     let position = Position {
         segment_first: Lsn::ZERO,
         segment_bytes: 8192 + free * MIB,
@@ -20,9 +20,9 @@ fn log(segment: u64, free: u64, spares: &[u64]) -> ServerLog {
         last_record_crc: 0,
         log_time: UnixMs::ZERO,
     };
-    let mut log = ServerLog {
+    let mut log = StoreLog {
         batch: Batch::new(position, GROUP_BYTES_MAX),
-        space: Space::default(),
+        space: Spares::default(),
         closed: Vec::new(),
         members_lack_space: None,
     };
@@ -31,18 +31,18 @@ fn log(segment: u64, free: u64, spares: &[u64]) -> ServerLog {
     log
 }
 
-fn add_spare(log: &mut ServerLog, bytes: u64) {
+fn add_spare(log: &mut StoreLog, bytes: u64) {
     let number = log.batch.next_spare_number();
-    log.space.ready(bytes);
+    log.spares.ready(bytes);
     log.batch.spare_ready(Spare { number, bytes });
     while log.batch.take_superseded_spare().is_some() {}
 }
 
 /// Each pair holds the result for another write and for a completion.
 #[track_caller]
-fn check(mut log: ServerLog, bytes: u64, healthy: [Reservation; 2], full: [Reservation; 2]) {
+fn check(mut log: StoreLog, bytes: u64, healthy: [Reservation; 2], full: [Reservation; 2]) {
     assert_eq!([log.reserve(bytes), log.reserve_completion(bytes)], healthy);
-    log.space.failed(MIB, Instant::now());
+    log.spares.failed(MIB, Duration::ZERO);
     assert_eq!([log.reserve(bytes), log.reserve_completion(bytes)], full);
 }
 
@@ -57,7 +57,7 @@ fn only_a_completion_on_a_full_disk_takes_the_last_space() {
     check(log(64, 0, &[64]), 100, [Granted; 2], [NoSpace, Granted]);
     check(log(64, 6, &[]), 100, [Granted; 2], [NoSpace, Granted]);
     let mut restarted = log(64, 60, &[]);
-    restarted.space = Space::new(true);
+    restarted.spares = Spares::new(true);
     check(restarted, 100, [Wait, Granted], [NoSpace, Granted]);
     check(log(64, 5, &[]), 100, [Wait, Granted], [NoSpace, Granted]);
 }
@@ -68,7 +68,7 @@ fn a_write_of_any_size_needs_one_allocation() {
         for bytes in (2..10).map(|size| size * MIB) {
             let mut log = log(1, 0, spares);
             assert_eq!(log.reserve(bytes), Wait);
-            let wanted = log.space.next_spare(None, Instant::now()).unwrap();
+            let wanted = log.spares.next_spare(None, Duration::ZERO).unwrap();
             add_spare(&mut log, wanted);
             assert_eq!(log.reserve(bytes), Granted, "{spares:?} {bytes}");
         }
@@ -77,11 +77,11 @@ fn a_write_of_any_size_needs_one_allocation() {
 
 #[test]
 fn a_completion_falls_back_to_a_small_spare() {
-    let (mut log, now) = (log(64, 0, &[]), Instant::now());
-    log.space.failed(64 * MIB, now);
+    let (mut log, now) = (log(64, 0, &[]), Duration::ZERO);
+    log.spares.failed(64 * MIB, now);
     assert_eq!(log.reserve_completion(100), Wait);
     assert_eq!(
-        log.space.next_spare(log.wants_spare(), now),
+        log.spares.next_spare(log.wants_spare(), now),
         Some(COMPLETION_BYTES)
     );
     add_spare(&mut log, COMPLETION_BYTES);
@@ -101,7 +101,7 @@ fn an_extension_leaves_half_of_the_completion_spare() {
         (log(64, 33, &[]), Granted),
         (log(64, 32, &[]), NoSpace),
     ] {
-        log.space.failed(MIB, Instant::now());
+        log.spares.failed(MIB, Duration::ZERO);
         let found = [
             log.reserve(100),
             log.reserve_extension(100),

@@ -1,0 +1,182 @@
+//! A primary logs the visible, live items of one file again, and then drops the file.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use idem_engine::Log;
+use idem_protocol::Lsn;
+use idem_protocol::results::{Answer, Bucket, FileId, ListedFile, Read, Select, Stored, Value};
+
+use crate::messages::Effect;
+use crate::turn::Turn;
+
+/// A file is compacted once one in this many items is hidden.
+const HIDDEN_ONE_IN: u64 = 5;
+/// One search counts about this many buckets, which takes well under a millisecond.
+const SEARCH_BUDGET: u64 = 50_000;
+/// The blocks of one step: 256 keys or 512 KiB.
+const STEP_BLOCKS: u64 = 2;
+/// Under load, each step is followed by a pause of this multiple of its duration.
+const PAUSE_FACTOR: u32 = 3;
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// The compaction of one file.
+#[derive(Debug)]
+struct Pass {
+    file: ListedFile,
+    next_block: u64,
+    items: VecDeque<Stored>,
+    /// A visible item is unreadable, so the file must stay.
+    is_incomplete: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Compaction {
+    /// COMPACT waits for the Seal of the open span.
+    pub(crate) is_requested: bool,
+    /// The files that are due with any hidden item.
+    erased: BTreeSet<FileId>,
+    /// The files that are due anyway, because no node has an intact copy.
+    damaged: BTreeSet<FileId>,
+    /// The files whose last pass was incomplete.
+    pub(crate) failed: BTreeSet<FileId>,
+    search_from: FileId,
+    pass: Option<Pass>,
+    is_reading: bool,
+    /// The last step's start, the count of commands then, and the end of its records.
+    step: Option<(Duration, u64, Lsn)>,
+    resume_at: Duration,
+}
+
+impl Compaction {
+    pub(crate) fn is_running(&self) -> bool {
+        self.pass.is_some()
+    }
+
+    pub(crate) fn has_work(&self) -> bool {
+        self.is_requested || self.is_running() || !self.erased.is_empty()
+    }
+
+    /// Saves the readable items of a damaged file. The file ends once its other items are deleted or have expired.
+    pub(crate) fn salvage(&mut self, id: FileId) {
+        self.damaged.insert(id);
+    }
+
+    pub(crate) fn read(&mut self, answer: Answer) {
+        self.is_reading = false;
+        if let Some(pass) = &mut self.pass {
+            pass.is_incomplete |= !answer.doubts.is_empty();
+            pass.items = answer.items.into();
+        }
+    }
+
+    /// Drops the files that are hidden entirely, and chooses the next pass. Each call examines a few files.
+    pub(crate) fn search<L: Log>(&mut self, turn: &mut Turn<'_, L>) {
+        let mut budget = SEARCH_BUDGET;
+        while budget > 0 && turn.may_append() {
+            let catalog = turn.node.catalog();
+            let Some(file) = catalog
+                .files(self.search_from)
+                .find(|file| file.listed.id > self.search_from)
+            else {
+                self.search_from = FileId::default();
+                for ids in [&mut self.erased, &mut self.damaged] {
+                    ids.retain(|id| catalog.file(*id).is_some());
+                }
+                return;
+            };
+            let (listed, id) = (file.listed, file.listed.id);
+            budget = budget.saturating_sub(listed.items.clamp(64, Bucket::COUNT as u64));
+            if !catalog.may_show(id, |_| true) {
+                turn.node.append_drop(id, turn.inputs.time, turn.log);
+            } else if self.pass.is_none() && !self.is_reading && id.seal <= catalog.indexed() {
+                let hidden = catalog.hidden_items(file);
+                let is_due = hidden * HIDDEN_ONE_IN >= listed.items && !self.failed.contains(&id);
+                if is_due | (self.erased.remove(&id) && hidden > 0) | self.damaged.remove(&id) {
+                    self.pass = Some(Pass {
+                        file: listed,
+                        next_block: 0,
+                        items: VecDeque::new(),
+                        is_incomplete: false,
+                    });
+                    budget = 0;
+                }
+            }
+            self.search_from = id;
+        }
+    }
+
+    /// Continues the pass. Without room, it waits at its first visible item.
+    pub(crate) fn advance<L: Log>(&mut self, has_room: bool, turn: &mut Turn<'_, L>) {
+        let (catalog, is_replica) = (turn.node.catalog(), turn.node.is_replica());
+        if is_replica {
+            (self.is_requested, self.erased, self.damaged) = Default::default();
+        } else if self.is_requested && !turn.span_has_items() {
+            (self.is_requested, self.erased) = (false, catalog.listed().map(|file| file.id).collect());
+        }
+        self.pass
+            .take_if(|pass| is_replica || catalog.file(pass.file.id).is_none());
+        let Some(pass) = self
+            .pass
+            .as_mut()
+            .filter(|_| !self.is_reading && turn.may_append())
+        else {
+            return;
+        };
+        let (id, time) = (pass.file.id, turn.inputs.time.max(turn.node.log_time()));
+        while let Some(item) = pass.items.front() {
+            if !item.deadline.has_expired(time)
+                && turn.node.catalog().is_visible(item.db, &item.key, item.place)
+            {
+                let may_write = has_room && !turn.node.waits_for_files(true);
+                match &item.value {
+                    Value::Bytes(value)
+                        if may_write && turn.node.append_again(item, value, time, turn.log) =>
+                    {
+                        self.step = self
+                            .step
+                            .map(|(began, commands, _)| (began, commands, turn.node.appended()));
+                    }
+                    Value::Bytes(_) => return,
+                    Value::Skipped(_) | Value::Lost => pass.is_incomplete = true,
+                }
+            }
+            pass.items.pop_front();
+        }
+        if pass.next_block < pass.file.blocks {
+            self.request_blocks(turn);
+        } else if pass.is_incomplete || turn.node.append_drop(id, time, turn.log) {
+            self.failed.extend(pass.is_incomplete.then_some(id));
+            (self.pass, self.search_from) = (None, id);
+            self.search(turn);
+            self.request_blocks(turn);
+        }
+    }
+
+    /// Begins a step once the last one is committed. The slowest member thus sets the pace.
+    fn request_blocks<L>(&mut self, turn: &mut Turn<'_, L>) {
+        let (now, commands) = (turn.inputs.now, turn.node.counters().commands);
+        if let Some((began, before, _)) = self.step.take_if(|(.., end)| *end <= turn.node.barrier(turn.inputs.time))
+            // The polls of a monitor are not load.
+            && commands.abs_diff(before) > 1
+        {
+            self.resume_at = now + (now.saturating_sub(began) * PAUSE_FACTOR).min(PAUSE_MAX);
+        }
+        if let Some(pass) = self
+            .pass
+            .as_mut()
+            .filter(|_| self.step.is_none() && now >= self.resume_at)
+        {
+            let range = (
+                pass.next_block,
+                pass.file.blocks.min(pass.next_block + STEP_BLOCKS),
+            );
+            (pass.next_block, self.is_reading, self.step) = (range.1, true, Some((now, commands, Lsn::ZERO)));
+            turn.emit(Effect::Read(Read::Blocks {
+                file: Box::new(pass.file),
+                range,
+                select: Select::All,
+            }));
+        }
+    }
+}

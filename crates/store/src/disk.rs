@@ -1,0 +1,162 @@
+//! The blocking steps that the server and the simulator share: the result files of a start, and the jobs of the state machine.
+
+use idem_engine::Node;
+use idem_protocol::Lsn;
+use idem_protocol::results::ListedFile;
+use idem_results::{Fault, Inspection, Params, Results, inspect, read_counts};
+use idem_wal::recovery::LogReport;
+use idem_wal::results::{self, marks};
+use idem_wal::storage::{Dir, Storage};
+use idem_wal::{FatalError, WriteError};
+
+use crate::messages::{Job, Report};
+use crate::space::FreeSpace;
+use crate::store::Found;
+
+/// Runs a job. The caller then takes a new reader from `results`.
+pub fn perform<S: Storage>(results: &mut Results<S>, job: Job) -> Result<Report, FatalError> {
+    job.damaged_indexes
+        .into_iter()
+        .for_each(|number| results.note_fault(number));
+    if job.begins_scrub {
+        results.scrub();
+    }
+    let written = retryable(results.apply(job.ops))?;
+    let merged = if job.may_merge {
+        retryable(results.maintain())?
+    } else {
+        Ok(true)
+    };
+    Ok(Report {
+        filters: results.reader(),
+        written,
+        merged,
+        queued_bytes: results.queued_bytes(),
+        merge_bytes: results.merge_bytes(),
+        faults: results.take_faults(),
+    })
+}
+
+fn retryable<T>(result: Result<T, WriteError>) -> Result<Result<T, String>, FatalError> {
+    match result {
+        Ok(value) => Ok(Ok(value)),
+        Err(WriteError::Retry(error)) => Ok(Err(error.to_string())),
+        Err(WriteError::Fatal(error)) => Err(error),
+    }
+}
+
+/// Measures the free space. A disk that does not answer counts as empty, because a failed write reports itself.
+pub fn measure<S: Storage>(storage: &S) -> FreeSpace {
+    let free = |dir| storage.available_bytes_in(dir).unwrap_or(u64::MAX);
+    FreeSpace {
+        log: free(Dir::Wal),
+        files: free(Dir::Results).min(free(Dir::Index)).min(free(Dir::Snap)),
+    }
+}
+
+/// The result files of a start whose verdict is complete. Nothing is written yet.
+pub struct Checked<S: Storage> {
+    storage: S,
+    live: Vec<ListedFile>,
+    inspection: Inspection<S>,
+    found: Found,
+}
+
+/// Loads the filters of an accepted log. Only reads.
+///
+/// # Errors
+/// The live files whose keys the node does not know, with the reasons. The node must not serve.
+pub fn check<S: Storage>(
+    storage: &S,
+    report: &LogReport,
+    params: Params,
+) -> Result<Checked<S>, Vec<(ListedFile, String)>> {
+    let live = report.live_files();
+    let mut inspection = inspect(storage, &live, params);
+    if !inspection.unknown.is_empty() {
+        return Err(inspection.unknown);
+    }
+    let found = Found {
+        snapshot: report
+            .snapshot
+            .as_ref()
+            .map(|base| (base.header.start_lsn, base.bytes)),
+        end: report.end_lsn,
+        dead: Vec::new(),
+        faults: std::mem::take(&mut inspection.faults),
+    };
+    Ok(Checked {
+        storage: storage.clone(),
+        live,
+        inspection,
+        found,
+    })
+}
+
+impl<S: Storage> Checked<S> {
+    /// Indexes the files that lack an index. The log must be open, and `node` must have loaded the snapshot.
+    pub fn open(self, node: &mut Node) -> Result<Replay<S>, WriteError> {
+        let Checked {
+            storage,
+            live,
+            inspection,
+            mut found,
+        } = self;
+        let results = Results::open(inspection)?;
+        for file in live {
+            match read_counts(&storage, &file) {
+                Ok(counts) => node.catalog_mut().set_counts(file.id, &counts),
+                Err(fault) => found.faults.push(fault),
+            }
+        }
+        let marked = marks::list(&storage).into_iter();
+        found
+            .faults
+            .extend(marked.map(|id| Fault::File(id, "it was found damaged before this start".to_owned())));
+        Ok(Replay {
+            storage,
+            results,
+            found,
+        })
+    }
+}
+
+/// Writes the files of the log after the snapshot again.
+pub struct Replay<S: Storage> {
+    storage: S,
+    results: Results<S>,
+    found: Found,
+}
+
+impl<S: Storage> Replay<S> {
+    /// Writes what the replayed records have caused, and releases the items above `limit_bytes` (0 = no limit).
+    ///
+    /// After a failed write, the items stay in memory. The state machine retries it and reports it.
+    pub fn flush(&mut self, node: &mut Node, limit_bytes: u64) -> Result<(), FatalError> {
+        let start = self.found.snapshot.map_or(Lsn::ZERO, |(start, _)| start);
+        // A long log can hold more than the disk. Any start from this snapshot writes these files again.
+        for file in node
+            .catalog_mut()
+            .take_dead()
+            .iter()
+            .filter(|file| file.id.seal >= start)
+        {
+            let _ = self.storage.remove(Dir::Results, &file.id.name());
+        }
+        let _ = retryable(self.results.apply(node.catalog_mut().take_ops()))?;
+        node.catalog_mut().set_filters(self.results.reader());
+        while limit_bytes > 0 && node.release(limit_bytes, usize::MAX) {}
+        Ok(())
+    }
+
+    /// Ends the replay. The caller then opens the node.
+    pub fn finish(mut self, node: &mut Node, limit_bytes: u64) -> Result<(Results<S>, Found), FatalError> {
+        self.flush(node, limit_bytes)?;
+        let on_disk = results::list(&self.storage).unwrap_or_default().into_iter();
+        let dead = on_disk.filter(|id| node.catalog().file(*id).is_none());
+        self.found.dead = dead
+            .map(|id| (id, results::file_bytes(&self.storage, id).unwrap_or(0)))
+            .collect();
+        Ok((self.results, self.found))
+    }
+}

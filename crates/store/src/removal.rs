@@ -1,0 +1,127 @@
+//! Removes dead result files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use idem_protocol::results::FileId;
+use idem_protocol::snapshot::SNAPSHOTS_KEPT;
+use idem_protocol::{Lsn, UnixMs};
+use idem_wal::housekeeping::Task;
+
+use crate::messages::Effect;
+use crate::snapshots::Snapshots;
+use crate::turn::Turn;
+
+/// A snapshot for dead files waits this long per live file, if its Seal would add files. Otherwise each dead file would
+/// cause two Seals, and the files would multiply.
+const DELAY_PER_FILE: Duration = Duration::from_millis(100);
+/// A replica's clock can be this far ahead of its primary's committed time.
+const CLOCK_MARGIN_MS: u64 = 1000;
+
+#[derive(Debug)]
+struct Dead {
+    bytes: u64,
+    /// The log below this lsn proves the death.
+    proven_at: Lsn,
+    /// From this count of snapshots on, only a pin can keep a snapshot that lists the file.
+    unlisted_at: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Removal {
+    dead: BTreeMap<FileId, Dead>,
+    /// The length of the dead files.
+    pub(crate) bytes: u64,
+    /// The part of it that new snapshots would release, as of the last removal.
+    held_bytes: u64,
+    /// A removal has a new chance.
+    pub(crate) is_due: bool,
+    is_running: bool,
+    /// A replica has removed the files that had expired at this time, although its log ends earlier.
+    discarded_until: UnixMs,
+}
+
+impl Removal {
+    pub(crate) fn files(&self) -> usize {
+        self.dead.len()
+    }
+
+    pub(crate) fn add(&mut self, id: FileId, bytes: u64, proven_at: Lsn, snapshots: &Snapshots) {
+        let unlisted_at = snapshots.count + u64::from(SNAPSHOTS_KEPT) + u64::from(snapshots.is_running());
+        self.dead.entry(id).or_insert_with(|| {
+            self.bytes += bytes;
+            Dead {
+                bytes,
+                proven_at,
+                unlisted_at,
+            }
+        });
+        self.is_due = true;
+    }
+
+    /// Removes the files that no snapshot lists. Housekeeping cannot see the list of a running snapshot.
+    pub(crate) fn advance<L>(&mut self, snapshots: &Snapshots, turn: &mut Turn<'_, L>) {
+        if !self.is_running && !snapshots.is_running() && std::mem::take(&mut self.is_due) {
+            self.start(self.dead.keys().copied().collect(), Task::RemoveResults, turn);
+        }
+    }
+
+    /// Removes the files that nothing can revive, although snapshots list them.
+    ///
+    /// A replica that `is_stuck` cannot append the record that ends a file, so it follows its primary's time. The file stays
+    /// in the index until that record arrives. Its keys thus give `IOERR` meanwhile, and never a miss.
+    pub(crate) fn discard<L>(&mut self, is_stuck: bool, turn: &mut Turn<'_, L>) {
+        if self.is_running {
+            return;
+        }
+        let proven = self
+            .dead
+            .iter()
+            .filter(|(_, dead)| dead.proven_at <= turn.final_lsn());
+        let mut ids = BTreeSet::from_iter(proven.map(|(id, _)| *id));
+        if is_stuck && turn.inputs.has_primary {
+            let until = UnixMs::new(turn.inputs.time.get().saturating_sub(CLOCK_MARGIN_MS));
+            let from = std::mem::replace(&mut self.discarded_until, until);
+            let expired = turn.node.catalog().listed().filter(|file| {
+                file.last_deadline.has_expired(until) && !file.last_deadline.has_expired(from)
+            });
+            ids.extend(expired.map(|file| file.id));
+        }
+        self.start(ids, Task::DiscardResults, turn);
+    }
+
+    fn start<L>(
+        &mut self,
+        ids: BTreeSet<FileId>,
+        task: fn(BTreeSet<FileId>) -> Task,
+        turn: &mut Turn<'_, L>,
+    ) {
+        self.is_running = !ids.is_empty();
+        turn.effects
+            .extend(self.is_running.then(|| Effect::Housekeep(task(ids))));
+    }
+
+    pub(crate) fn removed(&mut self, ids: &[FileId], snapshots: &Snapshots) {
+        self.bytes -= ids
+            .iter()
+            .filter_map(|id| self.dead.remove(id))
+            .map(|dead| dead.bytes)
+            .sum::<u64>();
+        let held = self
+            .dead
+            .values()
+            .filter(|dead| dead.unlisted_at > snapshots.count);
+        (self.is_running, self.held_bytes) = (false, held.map(|dead| dead.bytes.max(1)).sum());
+    }
+
+    /// Whether dead files make a snapshot due.
+    pub(crate) fn wants_snapshot<L>(&self, snapshots: &Snapshots, turn: &Turn<'_, L>) -> bool {
+        let is_prompt = !turn.span_has_items() || self.held_bytes >= turn.node.catalog().file_bytes() / 4;
+        let delay = if is_prompt {
+            Duration::ZERO
+        } else {
+            DELAY_PER_FILE * turn.files()
+        };
+        self.held_bytes > 0 && !self.is_running && turn.inputs.now >= snapshots.rested_at + delay
+    }
+}

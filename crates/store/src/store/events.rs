@@ -1,0 +1,141 @@
+//! Passes each event to the part of the store that it concerns.
+
+use idem_protocol::results::{Counts, FileId};
+use idem_results::Fault;
+use idem_wal::housekeeping::{Task, TaskEvent};
+use idem_wal::scrub::DataFile;
+
+use super::Store;
+use crate::log::StoreLog;
+use crate::messages::{Effect, Event};
+use crate::turn::Turn;
+
+impl Store {
+    pub(super) fn apply<L: AsMut<StoreLog>>(&mut self, event: Event, turn: &mut Turn<'_, L>) {
+        match event {
+            Event::Worked(mut report) => {
+                for fault in std::mem::take(&mut report.faults) {
+                    self.note_fault(fault, turn);
+                }
+                for file in self.writing.worked(report, turn) {
+                    self.removal
+                        .add(file.id, file.bytes, turn.node.appended(), &self.snapshots);
+                }
+            }
+            Event::Housekept(event) => self.housekept(event, turn),
+            Event::SnapshotWritten(result) => self.snapshots.written(result, turn),
+            Event::Read(answer) => self.compaction.read(answer),
+            Event::Repaired(id, result) => self.repaired(id, result, turn),
+            Event::Fault(fault) => {
+                if let Fault::Index(number, _) = fault {
+                    self.writing.next.damaged_indexes.insert(number);
+                }
+                self.note_fault(fault, turn);
+            }
+            Event::Damaged(file, reason) => self.note_damage(file, &reason, turn),
+            Event::Scrub => self.writing.next.begins_scrub = true,
+            Event::LogStalled(is_stalled) => {
+                turn.log.as_mut().spares.set_stalled(is_stalled);
+                turn.emit(Effect::ResumeClients);
+            }
+            Event::Save => self.snapshots.request(),
+            Event::Compact => self.compaction.is_requested = true,
+        }
+    }
+
+    fn housekept<L: AsMut<StoreLog>>(&mut self, event: TaskEvent, turn: &mut Turn<'_, L>) {
+        let log = turn.log.as_mut();
+        match event {
+            TaskEvent::SpareReady(spare) => {
+                let had_failed = log.spares.has_failed();
+                log.spares.ready(spare.bytes);
+                log.batch.spare_ready(spare);
+                let superseded = std::iter::from_fn(|| log.batch.take_superseded_spare());
+                turn.effects
+                    .extend(superseded.map(|spare| Effect::Housekeep(Task::RemoveSpare(spare))));
+                // A small spare does not clear the failure of a larger one.
+                if had_failed && !log.spares.has_failed() {
+                    turn.emit(Effect::Info(format!(
+                        "log space is available again: a spare segment of {} bytes is ready",
+                        spare.bytes
+                    )));
+                }
+                turn.emit(Effect::ResumeClients);
+            }
+            TaskEvent::SpareFailed { bytes, reason } => {
+                if log.spares.failed(bytes, turn.inputs.now) {
+                    turn.emit(Effect::Failure(format!(
+                        "cannot allocate log space ({bytes} bytes): {reason}; writes that need it get MISCONF until disk space is freed"
+                    )));
+                }
+                turn.emit(Effect::ResumeClients);
+            }
+            TaskEvent::SnapshotPublished { start, .. } => {
+                self.snapshots.end(Ok(start), turn);
+                self.log_repair.published(start);
+                self.removal.is_due = true;
+            }
+            TaskEvent::SnapshotFailed { reason, .. } => self.snapshots.end(Err(reason), turn),
+            TaskEvent::SegmentsRemoved => {}
+            TaskEvent::MovedAside(file) => {
+                turn.emit(Effect::Info(format!(
+                    "the damaged file {file} is no longer part of the log"
+                )));
+                self.log_repair.moved_aside(file);
+            }
+            TaskEvent::ResultsRemoved(ids) => {
+                self.removal.removed(&ids, &self.snapshots);
+                self.snapshots.retry_at.take_if(|_| !ids.is_empty());
+            }
+            TaskEvent::Failed { what } => turn.emit(Effect::Failure(what)),
+        }
+    }
+
+    fn note_fault<L>(&mut self, fault: Fault, turn: &mut Turn<'_, L>) {
+        match fault {
+            Fault::File(id, reason) => self.note_damage(DataFile::Results(id), &reason, turn),
+            Fault::Index(number, _) if self.last_damaged_index.replace(number) == Some(number) => {}
+            Fault::Index(..) => turn.emit(Effect::Damage(format!(
+                "{fault}. The server rebuilds this index from the result files"
+            ))),
+            Fault::Transient(error) => turn.emit(Effect::Failure(format!(
+                "cannot read {error}; its keys get IOERR meanwhile"
+            ))),
+        }
+    }
+
+    fn note_damage<L>(&mut self, file: DataFile, reason: &str, turn: &mut Turn<'_, L>) {
+        let action = match file {
+            DataFile::Results(id) if self.repairs.found(id, turn) => "looks for an intact copy",
+            DataFile::Segment(_) | DataFile::Snapshot(_) if self.log_repair.found(file) => {
+                turn.emit(Effect::Housekeep(Task::NoteDamage(file)));
+                self.snapshots.retry_at = None;
+                "replaces it with two new snapshots. Do not restart it meanwhile"
+            }
+            _ => return,
+        };
+        turn.emit(Effect::Damage(format!(
+            "{file} is damaged: {reason}. The server {action}; see \"A file is damaged\" in runbook.md"
+        )));
+    }
+
+    fn repaired<L>(&mut self, id: FileId, result: Result<Counts, String>, turn: &mut Turn<'_, L>) {
+        self.repairs.ended(id, result.is_ok(), turn.inputs.now);
+        match result {
+            // The copy may have arrived after the file's removal.
+            _ if turn.node.catalog().file(id).is_none() => {
+                self.removal.add(id, 0, turn.node.appended(), &self.snapshots)
+            }
+            Ok(counts) => {
+                turn.node.catalog_mut().set_counts(id, &counts);
+                turn.emit(Effect::Info(format!("results/{id} is intact again")));
+            }
+            Err(reason) => {
+                self.compaction.salvage(id);
+                turn.emit(Effect::Failure(format!(
+                    "cannot repair results/{id}: {reason}; retrying"
+                )));
+            }
+        }
+    }
+}

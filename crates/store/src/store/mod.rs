@@ -1,0 +1,326 @@
+//! The state machine, which connects its parts.
+
+mod events;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::mem::{replace, take};
+use std::time::Duration;
+
+use idem_engine::{Admission, Log, Node};
+use idem_protocol::Lsn;
+use idem_protocol::results::FileId;
+use idem_results::Fault;
+use idem_wal::housekeeping::Task;
+use idem_wal::scrub::Repair;
+
+use crate::compaction::Compaction;
+use crate::log::StoreLog;
+use crate::messages::{Effect, Event, Inputs};
+use crate::removal::Removal;
+use crate::repair::Repairs;
+use crate::snapshots::Snapshots;
+use crate::space::{FreeSpace, Needs, Space};
+use crate::turn::Turn;
+use crate::writing::Writing;
+
+/// The interval of the work that visits files.
+const TICK_EVERY: Duration = Duration::from_millis(100);
+/// The interval between two attempts of the work that a pin or an error has stopped.
+const RETRY_EVERY: Duration = Duration::from_secs(10);
+/// An idle primary appends a Clock record at this interval. A replica's reads and snapshots depend on the log.
+const IDLE_CLOCK_MS: u64 = 60_000;
+/// A full log gets a Clock record for expired files at most this often.
+const EXPIRY_CLOCK_MS: u64 = 1000;
+/// The interval between two Seals for a repair or for another node, and its growth per live file.
+const ASKED_SEAL_EVERY: Duration = Duration::from_millis(500);
+const ASKED_SEAL_DELAY_PER_FILE: Duration = Duration::from_millis(2);
+
+/// What a start has found on the disk.
+#[derive(Debug, Default)]
+pub struct Found {
+    /// The start and the length of the loaded snapshot.
+    pub snapshot: Option<(Lsn, u64)>,
+    pub(crate) end: Lsn,
+    /// The dead files, with their lengths.
+    pub(crate) dead: Vec<(FileId, u64)>,
+    pub(crate) faults: Vec<Fault>,
+}
+
+/// The decisions about one open log and its files.
+///
+/// The caller passes each event to [`Store::handle`]. It calls [`Store::advance`] after that, after new records, after the
+/// log's progress, and at least every 100 ms. It then performs the effects.
+#[derive(Debug, Default)]
+pub struct Store {
+    writing: Writing,
+    snapshots: Snapshots,
+    removal: Removal,
+    compaction: Compaction,
+    repairs: Repairs,
+    log_repair: Repair,
+    last_damaged_index: Option<u64>,
+    free: FreeSpace,
+    space: Space,
+    room_bytes: u64,
+    /// The last value of [`Task::SetKeepBytes`].
+    keep_bytes: Option<u64>,
+    stops_reading: bool,
+    tick_at: Duration,
+    retry_at: Duration,
+    events: Vec<Event>,
+    effects: VecDeque<Effect>,
+}
+
+impl Store {
+    /// The store after a start. Housekeeping has begun with `wal-keep-bytes`.
+    pub fn new(found: Found) -> Store {
+        let mut store = Store {
+            events: found.faults.into_iter().map(Event::Fault).collect(),
+            ..Store::default()
+        };
+        store.snapshots.newest = found.snapshot;
+        for (id, bytes) in found.dead {
+            store.removal.add(id, bytes, found.end, &store.snapshots);
+        }
+        store
+    }
+
+    /// Queues an event for the next [`Store::advance`].
+    pub fn handle(&mut self, event: Event) {
+        self.events.push(event);
+    }
+
+    /// The next piece of work.
+    pub fn next_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    /// Handles the events, and starts the work that is due. Calls `measure` only after an event, or every 100 ms.
+    pub fn advance<L: Log + AsMut<StoreLog>>(
+        &mut self,
+        node: &mut Node,
+        log: &mut L,
+        inputs: &Inputs,
+        measure: impl FnOnce() -> FreeSpace,
+    ) {
+        let (mut effects, was_waiting) = (take(&mut self.effects), node.waits_for_files(true));
+        let turn = &mut Turn {
+            node,
+            log,
+            inputs,
+            effects: &mut effects,
+        };
+        let (is_tick, has_news) = (inputs.now >= self.tick_at, !self.events.is_empty());
+        take(&mut self.events)
+            .into_iter()
+            .for_each(|event| self.apply(event, turn));
+        if is_tick || has_news {
+            self.free = measure();
+            self.judge_space(turn);
+            self.repairs.advance(turn);
+        }
+        if is_tick {
+            self.tick(turn);
+        }
+        self.writing.release(turn);
+        if self.is_seal_due(turn) {
+            self.snapshots.seal(turn);
+        }
+        self.compaction.advance(self.space == Space::Ample, turn);
+        self.removal.advance(&self.snapshots, turn);
+        let is_wanted = self.log_repair.advance(&mut turn.log.as_mut().batch)
+            || self.removal.wants_snapshot(&self.snapshots, turn);
+        self.snapshots
+            .advance(is_wanted, self.writing.failure.as_deref(), turn);
+        self.writing.advance(self.free.files, turn);
+        self.request_spare(turn);
+        turn.node.set_admission(match self.space {
+            Space::Short => Admission::Refuse,
+            _ => self
+                .writing
+                .admission(turn.node, inputs.settings.result_memory_bytes),
+        });
+        if was_waiting && !turn.node.waits_for_files(true) {
+            turn.emit(Effect::ResumeClients);
+        }
+        self.stops_reading = self.space == Space::Short && turn.node.is_replica() && !inputs.is_member;
+        self.effects = effects;
+    }
+
+    fn is_seal_due<L>(&self, turn: &Turn<'_, L>) -> bool {
+        let idle = turn.inputs.now.saturating_sub(self.snapshots.sealed_at);
+        let is_asked = (self.needs_seal() || turn.inputs.peer_needs_seal) && self.space < Space::NoSpare;
+        self.snapshots.span_bytes(turn) >= turn.inputs.settings.snapshot_wal_bytes
+            || self.writing.needs_seal(idle, turn)
+            || (self.compaction.is_requested && turn.span_has_items())
+            || (is_asked && idle >= ASKED_SEAL_EVERY + ASKED_SEAL_DELAY_PER_FILE * turn.files())
+    }
+
+    fn tick<L: Log + AsMut<StoreLog>>(&mut self, turn: &mut Turn<'_, L>) {
+        let Inputs { now, time, .. } = *turn.inputs;
+        // The caller's timer has the same interval, and must not miss every second tick.
+        self.tick_at = now + TICK_EVERY * 9 / 10;
+        let (catalog, log_time) = (turn.node.catalog(), turn.node.log_time());
+        let (idle_ms, deadline) = (time.get().saturating_sub(log_time.get()), catalog.next_deadline());
+        let is_idle = idle_ms >= IDLE_CLOCK_MS
+            && (turn.inputs.has_replicas || !catalog.is_empty())
+            && !turn.log.as_mut().is_disk_full();
+        // A full log refuses the Clock records of the engine. Without this one, the file would stay, and so would the shortage.
+        let ends_file =
+            idle_ms >= EXPIRY_CLOCK_MS && deadline.has_expired(time) && !deadline.has_expired(log_time);
+        if (is_idle || ends_file) && turn.may_append() {
+            turn.node.append_clock(time, turn.log);
+        }
+        if self.space >= Space::NoSpare {
+            let is_stuck = self.stops_reading || turn.log.as_mut().is_disk_full();
+            self.removal.discard(is_stuck, turn);
+            turn.emit(Effect::BreakPins);
+        }
+        self.compaction.search(turn);
+        if now >= self.retry_at {
+            (self.retry_at, self.removal.is_due) = (now + RETRY_EVERY, true);
+            let damaged = BTreeSet::from_iter(self.repairs.files().map(|(id, _)| id));
+            self.compaction.failed.retain(|id| damaged.contains(id));
+            // A spare that was being allocated may have made the snapshot fail. Neither a shortage nor a repair should wait a minute.
+            let is_urgent = self.space >= Space::NoSpare || self.log_repair.is_running();
+            let fits = Needs::of(turn.node, turn.log.as_mut(), 0).snapshot <= self.free.files;
+            self.snapshots.retry_at.take_if(|_| is_urgent && fits);
+        }
+    }
+
+    fn judge_space<L: AsMut<StoreLog>>(&mut self, turn: &mut Turn<'_, L>) {
+        let (log, catalog) = (turn.log.as_mut(), turn.node.catalog());
+        let (needs, was_short) = (
+            Needs::of(turn.node, log, self.writing.backlog_bytes()),
+            self.space == Space::Short,
+        );
+        let file_bytes = self.file_bytes(turn.node)
+            + catalog
+                .drafts()
+                .map(|draft| draft.file().bytes + draft.buffered_bytes())
+                .sum::<u64>();
+        // New spares compete for the space, but a few results must not stop a node whose spares are large for its disk.
+        // Without the extra segment, the next write would bring a shortage back.
+        let spares =
+            (needs.spares + u64::from(was_short) * log.batch.segment_bytes_for(0)).min(4 * file_bytes);
+        let needed = spares + needs.files + needs.snapshot * if self.snapshots.is_running() { 1 } else { 2 };
+        let is_short = file_bytes > 0 && self.free.files < needed;
+        self.room_bytes = needs.room_bytes(self.free);
+        self.space = if is_short || self.writing.failure.is_some() {
+            Space::Short
+        } else if log.lacks_space() {
+            Space::NoSpare
+        } else if self.room_bytes == 0 {
+            Space::Tight
+        } else {
+            Space::Ample
+        };
+        if is_short && !was_short {
+            turn.emit(Effect::Failure(format!(
+                "disk space is short: the log, the result files and the snapshots need {needed} free bytes; this node takes no new \
+                 operations until records expire or space is freed"
+            )));
+        } else if was_short && self.space < Space::Short {
+            turn.emit(Effect::Info("disk space is available again".to_owned()));
+        }
+        // The kept log repeats the results. It yields to clients, and to a compaction, which frees space.
+        let trims_from = if self.compaction.is_running() {
+            Space::Tight
+        } else {
+            Space::NoSpare
+        };
+        let trims = self.space >= trims_from
+            && file_bytes > 0
+            && self.writing.failure.as_ref().is_none_or(|_| is_short);
+        self.snapshots
+            .set_shortage(Some(needs.snapshot).filter(|bytes| trims && *bytes <= self.free.files));
+        let configured = turn.inputs.settings.wal_keep_bytes;
+        let bytes = if trims { 0 } else { configured };
+        if replace(self.keep_bytes.get_or_insert(configured), bytes) != bytes {
+            let tasks = [
+                Task::SetKeepBytes { bytes },
+                Task::Retain {
+                    end: turn.node.synced(),
+                },
+            ];
+            turn.effects.extend(tasks.map(Effect::Housekeep));
+        }
+    }
+
+    fn request_spare<L: AsMut<StoreLog>>(&self, turn: &mut Turn<'_, L>) {
+        let (log, now) = (turn.log.as_mut(), turn.inputs.now);
+        let ahead = log.wants_spare().filter(|_| !turn.inputs.is_log_unused);
+        let Some(bytes) = log.spares.next_spare(ahead, now) else {
+            return;
+        };
+        // Each failed attempt would fill the disk with zeros again.
+        if log.spares.has_failed() && self.free.log < bytes {
+            log.spares.failed(bytes, now);
+            turn.emit(Effect::ResumeClients);
+        } else {
+            turn.emit(Effect::Housekeep(Task::MakeSpare { bytes }));
+        }
+    }
+
+    /// Whether [`Store::advance`] has more work at once.
+    pub fn is_busy(&self) -> bool {
+        self.writing.is_releasing || !self.events.is_empty()
+    }
+
+    /// How full the disk is.
+    pub fn space(&self) -> Space {
+        self.space
+    }
+
+    /// The bytes that an import may still take.
+    pub fn room_bytes(&self) -> u64 {
+        self.room_bytes
+    }
+
+    /// Whether a replica must leave the received records unread. A member still reads, because completions wait for it.
+    pub fn stops_reading(&self) -> bool {
+        self.stops_reading
+    }
+
+    /// Whether the node waits for a Seal: for a new segment, or for a snapshot with a new start.
+    pub fn needs_seal(&self) -> bool {
+        let is_repairing =
+            self.log_repair.is_running() && !self.snapshots.is_running() && self.snapshots.retry_at.is_none();
+        (is_repairing || self.snapshots.lacks_start) && !self.stops_reading
+    }
+
+    /// The start of the newest snapshot.
+    pub fn newest_snapshot(&self) -> Option<Lsn> {
+        self.snapshots.newest.map(|(start, _)| start)
+    }
+
+    /// The number of sealed files, including the dead ones that are not removed yet.
+    pub fn files(&self, node: &Node) -> usize {
+        node.catalog().listed().len() + self.removal.files()
+    }
+
+    /// The length of those files.
+    pub fn file_bytes(&self, node: &Node) -> u64 {
+        node.catalog().file_bytes() + self.removal.bytes
+    }
+
+    /// Whether a file is being compacted, or COMPACT has files left.
+    pub fn is_compacting(&self) -> bool {
+        self.compaction.has_work()
+    }
+
+    /// The damaged segments, snapshots and result files that are not replaced yet.
+    pub fn damaged_files(&self) -> usize {
+        self.log_repair.damaged_files() + self.repairs.files().len()
+    }
+
+    /// Whether a start or a replica could still need a damaged segment or snapshot.
+    pub fn is_log_damaged(&self) -> bool {
+        self.log_repair.is_log_damaged()
+    }
+
+    /// The damaged result files, each with whether a repair has failed.
+    pub fn damaged_results(&self) -> impl Iterator<Item = (FileId, bool)> {
+        self.repairs.files()
+    }
+}

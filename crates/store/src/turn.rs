@@ -1,0 +1,39 @@
+//! What the parts of the state machine share during one call.
+
+use std::collections::VecDeque;
+
+use idem_engine::Node;
+use idem_protocol::Lsn;
+
+use crate::messages::{Effect, Inputs};
+
+pub(crate) struct Turn<'a, L> {
+    pub(crate) node: &'a mut Node,
+    pub(crate) log: &'a mut L,
+    pub(crate) inputs: &'a Inputs,
+    pub(crate) effects: &'a mut VecDeque<Effect>,
+}
+
+impl<L> Turn<'_, L> {
+    pub(crate) fn emit(&mut self, effect: Effect) {
+        self.effects.push_back(effect);
+    }
+
+    pub(crate) fn may_append(&self) -> bool {
+        !(self.node.is_replica() || self.inputs.is_paused || self.inputs.is_stopping)
+    }
+
+    /// Neither a crash nor a failover undoes the log below this lsn.
+    pub(crate) fn final_lsn(&self) -> Lsn {
+        self.inputs.committed.min(self.node.synced())
+    }
+
+    pub(crate) fn span_has_items(&self) -> bool {
+        self.node.catalog().drafts().next().is_some()
+    }
+
+    /// The number of live files. Each optional Seal adds files, so its delay grows with this number.
+    pub(crate) fn files(&self) -> u32 {
+        u32::try_from(self.node.catalog().listed().len()).unwrap_or(u32::MAX)
+    }
+}

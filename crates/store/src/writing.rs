@@ -1,0 +1,122 @@
+//! Feeds the writer of the result files, and keeps the items in the table below their limit.
+
+use std::mem::take;
+use std::time::Duration;
+
+use idem_engine::{Admission, Node};
+use idem_protocol::Lsn;
+use idem_protocol::results::{FileOp, ListedFile};
+
+use crate::messages::{Effect, Job, Report};
+use crate::turn::Turn;
+
+/// The delay after a failed write or merge.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Writes wait only after the files are behind by this much, however small the limit is.
+const LAG_BYTES_MIN: u64 = 1 << 20;
+/// Writes also wait while this much is unwritten. Items that were deleted or have expired count only here.
+const UNWRITTEN_BYTES_MAX: u64 = 32 << 20;
+/// A span ends with this many items or bytes of items, whatever the options say. A replica and a start hold a whole span in memory.
+const SPAN_ITEMS_MAX: u64 = 1 << 18;
+const SPAN_BYTES_MAX: u64 = 256 << 20;
+/// A tiny limit causes at most one Seal in this time, unless writes would wait.
+const SMALL_SEAL_EVERY: Duration = Duration::from_millis(100);
+/// The items that leave the table in one call. Each takes about 150 ns.
+const RELEASE_BUDGET: usize = 2048;
+
+#[derive(Debug, Default)]
+pub(crate) struct Writing {
+    pub(crate) next: Job,
+    next_bytes: u64,
+    /// The files that the running job forgets. It could still give one its name, so their removal waits.
+    running: Option<Vec<ListedFile>>,
+    /// The bytes that the writer holds.
+    sent_bytes: u64,
+    merge_bytes: u64,
+    /// The last write has failed, for this reason.
+    pub(crate) failure: Option<String>,
+    retry_at: Duration,
+    is_index_idle: bool,
+    merge_at: Duration,
+    /// More items can leave the table at once.
+    pub(crate) is_releasing: bool,
+}
+
+impl Writing {
+    /// The disk space that the work under way needs.
+    pub(crate) fn backlog_bytes(&self) -> u64 {
+        self.next_bytes + self.sent_bytes + self.merge_bytes
+    }
+
+    pub(crate) fn release<L>(&mut self, turn: &mut Turn<'_, L>) {
+        let limit = turn.inputs.settings.result_memory_bytes;
+        self.is_releasing = limit > 0 && turn.node.release(limit, RELEASE_BUDGET);
+    }
+
+    /// Starts the next job if one is due.
+    pub(crate) fn advance<L>(&mut self, free_bytes: u64, turn: &mut Turn<'_, L>) {
+        let now = turn.inputs.now;
+        for op in turn.node.catalog_mut().take_ops() {
+            if let FileOp::Write { bytes, .. } = &op {
+                self.next_bytes += bytes.len() as u64;
+            }
+            self.next.ops.push(op);
+        }
+        let job = &mut self.next;
+        job.may_merge = now >= self.merge_at && self.merge_bytes <= free_bytes && !turn.inputs.is_stopping;
+        let has_upkeep = !self.is_index_idle || job.begins_scrub || !job.damaged_indexes.is_empty();
+        let has_work = !job.ops.is_empty() || self.failure.is_some() || (has_upkeep && job.may_merge);
+        if has_work && self.running.is_none() && now >= self.retry_at {
+            self.running = Some(turn.node.catalog_mut().take_dead());
+            self.sent_bytes += take(&mut self.next_bytes);
+            turn.emit(Effect::Work(take(job)));
+        }
+    }
+
+    /// Ends the running job, and returns the dead files that it has forgotten.
+    pub(crate) fn worked<L>(&mut self, report: Report, turn: &mut Turn<'_, L>) -> Vec<ListedFile> {
+        turn.node.catalog_mut().set_filters(report.filters);
+        (self.sent_bytes, self.merge_bytes) = (report.queued_bytes, report.merge_bytes);
+        (self.failure, self.is_index_idle) = (report.written.err(), report.merged == Ok(false));
+        if let Some(error) = &self.failure {
+            self.retry_at = turn.inputs.now + RETRY_AFTER;
+            turn.emit(Effect::Failure(format!("cannot write a result file: {error}; this node takes no new operations until a retry succeeds")));
+        } else if let Err(error) = report.merged {
+            self.merge_at = turn.inputs.now + RETRY_AFTER;
+            turn.emit(Effect::Failure(format!(
+                "cannot merge the index: {error}; retrying"
+            )));
+        }
+        self.running.take().unwrap_or_default()
+    }
+
+    /// Whether the open span uses too much memory. `idle` is the time since the last Seal.
+    pub(crate) fn needs_seal<L>(&self, idle: Duration, turn: &Turn<'_, L>) -> bool {
+        let (catalog, limit) = (turn.node.catalog(), turn.inputs.settings.result_memory_bytes);
+        let (items, bytes) = catalog.drafts().fold((0, 0), |(items, bytes), draft| {
+            (items + draft.file().items, bytes + draft.file().bytes)
+        });
+        let resident = turn.node.keyspace().resident_bytes();
+        let is_pressed = limit > 0 && resident > limit && items > 0 && !self.will_release(turn.node);
+        items >= SPAN_ITEMS_MAX
+            || bytes >= SPAN_BYTES_MAX
+            || (is_pressed && (idle >= SMALL_SEAL_EVERY || resident >= LAG_BYTES_MIN / 2))
+    }
+
+    /// Whether items will leave the table without a further Seal.
+    fn will_release(&self, node: &Node) -> bool {
+        self.is_releasing || !node.can_release() || !node.catalog().is_indexed_below(Lsn::MAX)
+    }
+
+    /// The limit on writes while the disk has space.
+    pub(crate) fn admission(&self, node: &Node, limit: u64) -> Admission {
+        if self.next_bytes + self.sent_bytes > UNWRITTEN_BYTES_MAX {
+            Admission::WaitFrom(0)
+        } else if limit > 0 && self.will_release(node) {
+            Admission::WaitFrom(limit + limit.max(LAG_BYTES_MIN))
+        } else {
+            // Only a Seal frees the open span. A replica would wait for it forever, because it arrives by the same link.
+            Admission::Open
+        }
+    }
+}
