@@ -20,7 +20,10 @@ fn main() -> ExitCode {
         "epoch-reused" => sabotage.cluster = Some(Fault::ReuseEpoch),
         "no-directory-sync" => sabotage.no_directory_sync = true,
         "no-result-sync" => sabotage.no_result_sync = true,
-        "listed-result-removed" => sabotage.removes_listed_results = true,
+        "file-removed-early" => sabotage.node = idem_engine::Sabotage::FileRemovedEarly,
+        "release-before-index" => sabotage.node = idem_engine::Sabotage::ReleaseBeforeIndex,
+        "lost-tombstone" => sabotage.node = idem_engine::Sabotage::LostTombstone,
+        "short-hash" => sabotage.has_short_hash = true,
         "deadline-in-second-record" => sabotage.node = idem_engine::Sabotage::DeadlineInSecondRecord,
         _ => {
             eprintln!("IDEM_SABOTAGE: unknown value `{word}`");

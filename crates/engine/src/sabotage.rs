@@ -17,6 +17,8 @@ pub enum Sabotage {
     ReleaseBeforeIndex,
     /// The edit of an item logs no tombstone.
     LostTombstone,
+    /// A file counts as dead before its last deadline.
+    FileRemovedEarly,
 }
 
 /// Deadlines that were not written with their values.

@@ -115,6 +115,8 @@ pub enum Effect {
     Read(Read),
     /// Mark a file as damaged, and get it from another node unless it is intact again.
     Repair(ListedFile),
+    /// Run [`Task::Retain`] if a pin of a copy may have ended.
+    CheckPins,
     /// Stop keeping files for copies.
     BreakPins,
     /// Run the commands again that got `Retry::Later`.

@@ -167,6 +167,7 @@ fn dispatch<'a>(
         CommandId::Acl => acl::execute(request, context),
         CommandId::Auth => connection::auth(request, context, session),
         CommandId::Bgsave => save::bgsave(request, context),
+        CommandId::Compact => save::compact(context, node.is_replica()),
         CommandId::Client => client::execute(request, context, session),
         CommandId::Command => introspect::command(request),
         CommandId::Config => config::execute(request, context),

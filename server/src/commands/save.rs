@@ -1,4 +1,4 @@
-//! `SAVE` and `BGSAVE`.
+//! `SAVE`, `BGSAVE` and `COMPACT`.
 
 use idem_engine::Request;
 use idem_protocol::command::args::is;
@@ -34,4 +34,13 @@ pub(super) fn bgsave<'a>(request: Request<'a>, context: &mut Context<'_>) -> Com
     };
     context.defer(ServerAction::BackgroundSave);
     Ok(Reply::Simple(status))
+}
+
+/// Replies at once. INFO's `compaction_running` shows the end of the work.
+pub(super) fn compact<'a>(context: &mut Context<'_>, is_replica: bool) -> CommandResult<'a> {
+    if is_replica {
+        return Err("READONLY Only a primary compacts; its replicas follow its log.".into());
+    }
+    context.defer(ServerAction::Compact);
+    Ok(Reply::Ok)
 }

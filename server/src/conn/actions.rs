@@ -42,6 +42,10 @@ impl Connection {
                     sharding.shard.request(self.client.id, request);
                 }
                 ServerAction::BackgroundSave => core.state.snapshots.request(None),
+                ServerAction::Compact => {
+                    core.state.store.handle(idem_store::Event::Compact);
+                    core.serving().advance_store();
+                }
                 ServerAction::Shutdown { now } => {
                     tracing::info!(id = self.client.id, address = %self.client.address, "a client sent SHUTDOWN");
                     self.has_sent_shutdown = true;

@@ -24,6 +24,8 @@ pub enum ServerAction {
     Save,
     /// Start a snapshot, or schedule one after the running one.
     BackgroundSave,
+    /// Compact every result file that has a hidden item.
+    Compact,
     /// Stop the server.
     Shutdown {
         /// `SHUTDOWN NOW`.

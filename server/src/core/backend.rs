@@ -1,11 +1,14 @@
 //! The threads and files of an open log.
 
+use idem_engine::snapshot::SnapshotCursor;
+use idem_protocol::Lsn;
+use idem_results::Results;
 use std::io;
 use std::path::PathBuf;
+use std::thread::JoinHandle;
 
 use idem_wal::housekeeping::{Housekeeping, HousekeepingParams};
 use idem_wal::recovery::Opened;
-use idem_wal::results::ResultWriter;
 use idem_wal::retention::Pins;
 use idem_wal::storage::DiskStorage;
 use idem_wal::thread::WalThread;
@@ -13,13 +16,12 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use super::commit::Commit;
 use super::events::Event;
-use super::log::ServerLog;
-use super::result_store::ResultStore;
 use crate::config::Options;
 use crate::config::sync_policy;
 use crate::os::exit::end_at_once;
 use crate::replication::{Links, PeerPort};
-use crate::results::SpillThread;
+use crate::results::ResultThread;
+use idem_store::StoreLog;
 
 /// The parts of a run that exist only while its log is open.
 pub(crate) struct Backend {
@@ -28,7 +30,11 @@ pub(crate) struct Backend {
     /// The thread for spare segments, snapshot files and retention.
     pub(super) housekeeping: Housekeeping,
     pub(super) storage: DiskStorage,
-    pub(super) results: ResultStore,
+    pub(super) results: ResultThread,
+    /// The thread of the last repair of a result file.
+    pub(super) repair: Option<JoinHandle<()>>,
+    /// The core loop must spawn the task of this snapshot.
+    pub(super) next_snapshot: Option<(Lsn, SnapshotCursor)>,
     pub(super) links: Links,
     /// The files that full copies still need.
     pub(super) pins: Pins,
@@ -40,9 +46,6 @@ pub(crate) struct Backend {
     /// DELIBERATE BUG: the follower ignores epochs.
     #[cfg(feature = "sabotage")]
     pub(crate) ignores_epochs: bool,
-    /// DELIBERATE BUG: unused result files are removed although a snapshot lists them.
-    #[cfg(feature = "sabotage")]
-    pub(crate) removes_listed_results: bool,
 }
 
 impl Backend {
@@ -50,17 +53,19 @@ impl Backend {
     pub(crate) fn start(
         storage: DiskStorage,
         opened: Opened<DiskStorage>,
-        results: ResultWriter<DiskStorage>,
+        results: Results<DiskStorage>,
         peers: Option<PeerPort>,
         options: &Options,
         events: &UnboundedSender<Event>,
-    ) -> io::Result<(Backend, ServerLog)> {
+    ) -> io::Result<(Backend, StoreLog)> {
         // A send fails only after the run has ended.
         let sender = events.clone();
         let send = move |event| drop(sender.send(event));
         let (for_tasks, for_wal, for_raft) = (send.clone(), send.clone(), send.clone());
-        let (for_spills, pins) = (send.clone(), Pins::default());
-        let spills = SpillThread::spawn(results, move |report| for_spills(Event::Spilled(report)))?;
+        let (for_results, pins) = (send.clone(), Pins::default());
+        let results = ResultThread::spawn(results, move |report, index| {
+            for_results(Event::Worked(report, index))
+        })?;
         let params = HousekeepingParams {
             pins: pins.clone(),
             keep_bytes: options.wal_keep_bytes,
@@ -81,11 +86,13 @@ impl Backend {
                 consensus.subscribe(Box::new(move |event| for_raft(Event::Raft(event))));
             }
         }
-        let log = ServerLog::open(opened.batch, &storage);
+        let log = StoreLog::open(opened.batch, idem_store::disk::measure(&storage).log);
         let backend = Backend {
             commit: Commit::new(wal),
             housekeeping,
-            results: ResultStore::new(spills),
+            results,
+            repair: None,
+            next_snapshot: None,
             storage,
             pins,
             links: Links::new(move |link, report| send(Event::Link(link, report))),
@@ -94,8 +101,6 @@ impl Backend {
             is_size_outdated: true,
             #[cfg(feature = "sabotage")]
             ignores_epochs: false,
-            #[cfg(feature = "sabotage")]
-            removes_listed_results: false,
         };
         Ok((backend, log))
     }
@@ -109,7 +114,9 @@ impl Backend {
     /// file. The log must be closed.
     pub(crate) fn join(self) {
         self.housekeeping.join();
-        self.results.writer.join();
+        self.results.join();
+        // The panic hook has already ended the process after any panic.
+        let _ = self.repair.map(JoinHandle::join);
         self.links.join();
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use idem_protocol::lsn::Lsn;
 use idem_wal::thread::{Job, Policy, WalThread};
 
-use super::log::ServerLog;
+use idem_store::StoreLog;
 
 /// Idle time after the last record before a seal is written.
 const SEAL_AFTER: Duration = Duration::from_millis(100);
@@ -65,7 +65,7 @@ impl Commit {
 
     /// Submits the closed groups and then the open one. Under `always`, one sync covers them all. Returns false if
     /// there is no group or the thread is busy.
-    pub(super) fn submit(&mut self, log: &mut ServerLog, now: Instant) -> bool {
+    pub(super) fn submit(&mut self, log: &mut StoreLog, now: Instant) -> bool {
         if !self.is_free() || !log.has_group() {
             return false;
         }
@@ -105,7 +105,7 @@ impl Commit {
     }
 
     /// Seals the log 100 ms after the last record, once that record is synced.
-    pub(super) fn seal_if_due(&mut self, log: &mut ServerLog, synced: Lsn, now: Instant) {
+    pub(super) fn seal_if_due(&mut self, log: &mut StoreLog, synced: Lsn, now: Instant) {
         if self.seal_at.is_none_or(|at| now < at) || !self.is_free() || log.has_group() {
             return;
         }

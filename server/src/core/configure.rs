@@ -11,7 +11,7 @@
 //! | `primaryuser`, `primaryauth` | for new links; a replica without a link retries immediately |
 //! | `timeout` | with the next sweep, within a second |
 //! | `wal-segment-bytes` | for new spare segments; existing spares are still used |
-//! | `wal-keep-bytes` | immediately; old segments are deleted |
+//! | `wal-keep-bytes` | within 100 ms; old segments are deleted |
 //! | `snapshot-wal-bytes`, `result-memory-bytes` | with the next core event |
 //! | `log-level`, `slowlog-*` | immediately |
 //!
@@ -23,10 +23,9 @@ use std::time::Instant;
 use idem_cluster::role::Event as RoleEvent;
 use idem_engine::{EvictionPolicy, Node};
 use idem_protocol::command::{self, CommandId, Route};
-use idem_wal::housekeeping::Task;
 
 use super::serving::Serving;
-use crate::clients::{ClientLine, Wait, client_bounds, clients_allowed};
+use crate::clients::{ClientLine, client_bounds, clients_allowed};
 use crate::config::{Options, warnings};
 
 impl Serving<'_> {
@@ -46,9 +45,6 @@ impl Serving<'_> {
             limit_memory(self.node, &new);
         }
         configure_node(self.node, &new);
-        if new.result_limit_bytes() != old.result_limit_bytes() {
-            self.state.clients.waits.wake(Wait::LogSpace);
-        }
         if new.appendfsync != old.appendfsync {
             self.node.set_policy(new.appendfsync);
             self.update_sync_policy();
@@ -65,16 +61,7 @@ impl Serving<'_> {
             self.state.clients.set_buffers_limit(new.client_buffers_total);
         }
         if new.wal_segment_bytes != old.wal_segment_bytes {
-            self.log.batch.set_segment_bytes(new.wal_segment_bytes);
-            self.log.space.forget_failures();
-        }
-        if new.wal_keep_bytes != old.wal_keep_bytes {
-            self.backend.housekeeping.send(Task::SetKeepBytes {
-                bytes: new.wal_keep_bytes,
-            });
-            self.backend.housekeeping.send(Task::Retain {
-                end: self.node.synced(),
-            });
+            self.log.set_segment_bytes(new.wal_segment_bytes);
         }
         if new.link_login() != old.link_login() {
             self.drive(RoleEvent::LoginChanged);
@@ -106,8 +93,6 @@ pub(crate) fn configure_node(node: &mut Node, options: &Options) {
     node.set_bulk_bytes_max(options.proto_max_bulk_len);
     node.limit_transactions(options.client_query_buffer_limit);
     node.set_ttl_ms_max(options.idem_max_ttl_ms);
-    let (spiller, keyspace) = node.spilling();
-    spiller.configure(keyspace, options.result_limit_bytes(), options.wal_segment_bytes);
 }
 
 /// The options that connections cache.

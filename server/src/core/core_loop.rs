@@ -10,7 +10,7 @@ use tokio::time::Sleep;
 
 use super::events::Event;
 use super::shared::Shared;
-use super::{loads, snapshot_task};
+use super::snapshot_task;
 use crate::os::liveness::Liveness;
 use crate::os::signals::Signals;
 use crate::stats::log_size;
@@ -120,20 +120,19 @@ impl CoreLoop {
             {
                 self.measure_log(backend.storage.clone());
             }
-            if is_timer && let Some(backend) = &mut core.backend {
-                let stragglers = backend.results.next_stragglers(&mut core.node);
-                if !stragglers.is_empty() {
-                    self.shared
-                        .tasks
-                        .spawn(loads::relocate(Rc::clone(&self.shared), stragglers));
-                }
-            }
-            if core.state.snapshots.take_request() {
+            if let Some((start, cursor)) = core
+                .backend
+                .as_mut()
+                .and_then(|backend| backend.next_snapshot.take())
+            {
                 self.shared
                     .tasks
-                    .spawn(snapshot_task::run(Rc::clone(&self.shared)));
+                    .spawn(snapshot_task::run(Rc::clone(&self.shared), start, cursor));
             }
-            (core.can_submit(), core.timers.is_tick_due(Instant::now()))
+            (
+                core.can_submit(),
+                core.timers.is_tick_due(Instant::now()) || core.state.store.is_busy(),
+            )
         };
         if is_tick_due {
             tokio::task::yield_now().await;

@@ -1,24 +1,20 @@
-//! Drives scrubbing, begins the replacement of damaged files, and exchanges lost results with the other nodes.
+//! Drives scrubbing, and gets intact result files from the other nodes.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use idem_cluster::register::Voter;
-use idem_engine::results::Load;
-use idem_protocol::repl::{Hello, LinkKind};
-use idem_protocol::results::FileId;
-use idem_replica::history;
+use idem_protocol::results::{FileId, ListedFile};
 use idem_replica::sender::SourceRole;
-use idem_replica::{LinkError, LinkEvent};
-use idem_wal::housekeeping::Task;
+use idem_replica::{LinkError, LinkEvent, repair};
+use idem_store::{Event as StoreEvent, Space};
+use idem_transport::{Address, Dialer};
 use idem_wal::results::marks;
-use idem_wal::scrub::{DataFile, Finding, Plan};
-use tokio::task::spawn_blocking;
+use idem_wal::scrub::{Finding, Plan};
 
 use super::events::Event;
 use super::serving::Serving;
 use crate::clients::ClientLine;
-use crate::results::peers::{self, Fetched, Lookup};
+use crate::os::exit::end_at_once;
 use crate::scrub::{Kind, Pass, ScrubReport};
 
 impl Serving<'_> {
@@ -30,11 +26,16 @@ impl Serving<'_> {
         };
         let mut plan = Plan {
             synced: self.node.synced(),
-            snapshot: self.state.snapshots.last_start(),
+            snapshot: self.state.store.newest_snapshot(),
             results: Vec::new(),
         };
         if kind == Kind::Regular {
-            plan.results = self.node.spiller().files().used();
+            let catalog = self.node.catalog();
+            plan.results = catalog
+                .listed()
+                .filter(|file| file.id.seal <= catalog.indexed())
+                .collect();
+            self.state.store.handle(StoreEvent::Scrub);
         }
         let events = self.backend.events.clone();
         // A send fails only after the run has ended.
@@ -48,7 +49,7 @@ impl Serving<'_> {
     pub(super) fn scrubbed(&mut self, report: ScrubReport, now: Instant) {
         let problem = match report {
             ScrubReport::Found(Finding::Damaged(file, reason)) => {
-                self.note_damage(file, &reason);
+                self.state.store.handle(StoreEvent::Damaged(file, reason));
                 None
             }
             ScrubReport::Found(Finding::Skipped(file, error)) => Some(format!("{file}: {error}")),
@@ -63,125 +64,73 @@ impl Serving<'_> {
         }
     }
 
-    /// Whether the replacement of a damaged file waits for a longer log: for a new segment, or for a snapshot with a new start.
-    pub(super) fn needs_record(&self) -> bool {
-        let is_replacing =
-            self.state.scrubber.repair.is_running() || self.node.spiller().files().is_list_outdated();
-        is_replacing && !self.state.snapshots.is_running() && !self.state.snapshots.last_failed()
-    }
-
-    /// The value of [`Source::unrepaired`](idem_replica::sender::Source::unrepaired) for a link with this role.
-    pub(super) fn unrepaired_files(&self, role: &SourceRole) -> BTreeSet<FileId> {
+    /// The value of [`Source::tried_repairs`](idem_replica::sender::Source::tried_repairs) for a link with this role.
+    pub(super) fn tried_repairs(&self, role: &SourceRole) -> Option<BTreeSet<FileId>> {
+        let store = &self.state.store;
+        let tried = store
+            .damaged_results()
+            .filter_map(|(id, has_failed)| has_failed.then_some(id));
         // A full disk can stop the repair. The cluster may need the waiting node as its second member.
-        if *role != SourceRole::ClusterPrimary || self.node.spiller().is_paused() {
-            return BTreeSet::new();
-        }
-        let (spiller, is_reading) = (self.node.spiller(), self.backend.results.is_relocating);
-        let used = spiller.files().used().into_iter().map(|(id, _)| id);
-        used.filter(|id| is_reading || !spiller.has_tried_repair(*id))
-            .collect()
+        (*role == SourceRole::ClusterPrimary && store.space() < Space::Short).then(|| tried.collect())
     }
 
-    /// Looks for damage that a link of a replica may have met.
+    /// Looks for damage that a link of a replica may have met. A replica that rejects a copy does not say why.
     pub(super) fn check_sent_files(&mut self, event: &LinkEvent) {
-        match event {
-            // A replica that rejects a copy does not say why.
-            LinkEvent::Joined { is_copying: true, .. } | LinkEvent::Ended(LinkError::Disk(_)) => {
-                self.state.scrubber.suspect_log()
-            }
-            LinkEvent::Ended(LinkError::DamagedResults(id, offset)) => {
-                self.note_sent_damage(*id, *offset);
-                self.node.spilling().0.files_mut().hurry_repair(*id);
-            }
-            _ => {}
+        if let LinkEvent::Joined { is_copying: true, .. } | LinkEvent::Ended(LinkError::Disk(_)) = event {
+            self.state.scrubber.suspect_log();
         }
     }
 
-    pub(super) fn note_sent_damage(&mut self, id: FileId, offset: u64) {
-        let reason = format!("it has no valid item at offset {offset}");
-        self.note_damage(DataFile::Results(id), &reason);
-    }
-
-    /// Continues the repairs that an earlier run or the sender of this copy has not finished.
-    pub(super) fn resume_repairs(&mut self) {
-        for id in marks::list(&self.backend.storage) {
-            if !self.note_damage(DataFile::Results(id), "it was found damaged before this start") {
-                marks::clear(&self.backend.storage, id);
-            }
-        }
-        self.count_damaged_results(&[]);
-    }
-
-    /// Updates the node's health after the files have changed. The role reads it at every event.
-    pub(super) fn count_damaged_results(&mut self, removed: &[FileId]) {
-        let has_damage = self.node.spiller().files().damaged() > 0;
-        if std::mem::replace(&mut self.state.scrubber.has_damaged_results, has_damage) && !removed.is_empty()
-        {
-            let (storage, removed) = (self.backend.storage.clone(), removed.to_vec());
-            spawn_blocking(move || removed.into_iter().for_each(|id| marks::clear(&storage, id)));
-        }
-    }
-
-    /// Answers a node that has lost a result.
-    pub(super) fn look_up(&self, lookup: Lookup) {
-        // A log that has diverged can hold another result with the same deadline.
-        if history::is_either_a_prefix(&self.hello(), &lookup.hello)
-            && let Some(location) =
-                self.node
-                    .locate(lookup.db, &lookup.key, lookup.deadline, lookup.value_bytes)
-        {
-            let _ = lookup.answer.send((location, self.backend.storage.clone()));
-        }
-    }
-
-    /// Asks the other data nodes for `lost` records. Returns `None` if there is nothing to ask.
-    pub(super) fn fetch(&self, lost: Vec<Load>) -> Option<impl Future<Output = Fetched> + use<>> {
-        let cluster = self.state.role.cluster().filter(|_| !lost.is_empty())?;
-        let (dialer, auth) = (self.state.config.dialer(), &self.backend.peers.as_ref()?.auth);
-        let others = cluster
-            .topology()
-            .voters
-            .iter()
-            .filter(|voter| !voter.is_witness && voter.id != cluster.own_id());
-        let mut others = Vec::from_iter(others);
-        // A node that is down would cost a timeout.
-        others.sort_by_key(|voter| !cluster.topology().register.members.contains(&voter.id));
-        let dial = |voter: &Voter| (voter.address.clone(), dialer.to_peer_port(voter.peer_port, auth));
-        let with_deadline = |load: Load| {
-            let deadline = self.node.keyspace().get(load.db, &load.key)?.deadline();
-            Some((load, deadline))
+    /// Replaces a damaged result file, on a thread of its own.
+    pub(super) fn repair(&mut self, file: ListedFile) {
+        let (storage, events) = (self.backend.storage.clone(), self.backend.events.clone());
+        let (peers, hello) = (self.other_nodes(), self.hello());
+        let body = move || {
+            // Without the mark, a restart delays the repair until the next scrub pass.
+            let _ = marks::set(&storage, file.id);
+            let result = match repair::fetch(&storage, &file, &peers, &hello) {
+                Ok(()) => idem_results::read_counts(&storage, &file).map_err(|fault| fault.to_string()),
+                Err(error @ LinkError::Fatal(_)) => end_at_once(&error.to_string()),
+                Err(error) => Err(error.to_string()),
+            };
+            // A send fails only after the run has ended.
+            let _ = events.send(Event::Store(StoreEvent::Repaired(file.id, result)));
         };
-        Some(peers::fetch(
-            others.into_iter().map(dial).collect(),
-            Hello {
-                kind: LinkKind::Repair,
-                ..self.hello()
-            },
-            lost.into_iter().filter_map(with_deadline).collect(),
-        ))
+        match std::thread::Builder::new()
+            .name("idem-repair".to_owned())
+            .spawn(body)
+        {
+            Ok(thread) => self.backend.repair = Some(thread),
+            Err(error) => self
+                .state
+                .store
+                .handle(StoreEvent::Repaired(file.id, Err(error.to_string()))),
+        }
     }
 
-    /// Begins to replace `file`, and returns true. Does nothing if that has begun, or if nothing needs the file.
-    pub(super) fn note_damage(&mut self, file: DataFile, reason: &str) -> bool {
-        let action = match file {
-            DataFile::Results(id) if self.node.spilling().0.files_mut().note_damage(id) => {
-                let storage = self.backend.storage.clone();
-                // Without the mark, a restart delays the repair until the next scrub pass.
-                spawn_blocking(move || drop(marks::set(&storage, id)));
-                self.count_damaged_results(&[]);
-                "moves its records into other files"
-            }
-            DataFile::Segment(_) | DataFile::Snapshot(_) if self.state.scrubber.repair.found(file) => {
-                self.backend.housekeeping.send(Task::NoteDamage(file));
-                self.state.snapshots.retry_now();
-                "replaces it with two new snapshots. Do not restart it meanwhile"
-            }
-            _ => return false,
+    /// The other data nodes of the cluster, or the primary of a replica.
+    fn other_nodes(&self) -> Vec<(Address, Dialer)> {
+        let (role, dialer) = (&self.state.role, self.state.config.dialer());
+        let Some(cluster) = role.cluster() else {
+            return Vec::from_iter(
+                role.upstream()
+                    .map(|primary| (primary.address().clone(), dialer.clone())),
+            );
         };
-        self.state.scrubber.count_damaged_file();
-        tracing::error!(
-            "{file} is damaged: {reason}. The server {action}; see \"A file is damaged\" in runbook.md"
+        let topology = cluster.topology();
+        let mut others = Vec::from_iter(
+            topology
+                .voters
+                .iter()
+                .filter(|voter| !voter.is_witness && voter.id != cluster.own_id()),
         );
-        true
+        // A node that is down would cost a timeout.
+        others.sort_by_key(|voter| !topology.register.members.contains(&voter.id));
+        Vec::from_iter(others.iter().map(|voter| {
+            (
+                voter.address.clone(),
+                dialer.to_peer_port(voter.peer_port, &self.peers().auth),
+            )
+        }))
     }
 }

@@ -1,10 +1,12 @@
 //! Drives the role state machine: passes it events, and performs its effects.
 
+use idem_store::{Event as StoreEvent, Space};
+use idem_wal::scrub::DataFile;
 use std::time::Instant;
 
 use idem_cluster::failover::{LogState, Timeouts};
 use idem_cluster::register::VoterChange;
-use idem_cluster::role::{Effect, Event as RoleEvent, Inputs, Level, LinkId, Overview, Terms};
+use idem_cluster::role::{Effect, Event as RoleEvent, Inputs, Level, LinkId, Terms};
 use idem_engine::{Log, NotReplicated, Reservation};
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, Epoch};
@@ -37,7 +39,7 @@ impl Serving<'_> {
 
     /// Appends the received records that fit, and lets the state machine start its due work.
     pub(crate) fn tick_role(&mut self) {
-        if !self.must_stop_reading()
+        if !self.state.store.stops_reading()
             && let Some((link, inbox)) = self.backend.links.inbox_mut()
             && let Err(error) = inbox.drain(|raw| NotReplicated::check(self.node.replicate(raw, self.log)))
         {
@@ -56,7 +58,7 @@ impl Serving<'_> {
     }
 
     fn inputs(&mut self) -> Inputs {
-        let is_full = self.must_stop_reading() || self.is_disk_full();
+        let is_full = self.state.store.stops_reading() || self.is_disk_full();
         let (node, clock, options) = (&*self.node, &self.state.clock, self.state.config.options());
         let now = boot_time();
         let time = clock.at(now);
@@ -70,15 +72,15 @@ impl Serving<'_> {
                 written: node.written(),
                 synced: node.synced(),
                 is_full,
-                lacks_space: self.log.lacks_space() || node.spiller().is_paused(),
+                lacks_space: self.state.store.space() >= Space::NoSpare,
                 import_limit: self
                     .state
                     .sharding
                     .as_ref()
                     .and_then(|sharding| sharding.import_limit),
-                is_damaged: self.state.scrubber.repair.is_log_damaged(),
-                is_repairing: self.state.scrubber.is_repairing(),
-                needs_record: self.needs_record(),
+                is_damaged: self.state.store.is_log_damaged(),
+                is_repairing: self.state.store.damaged_files() > 0,
+                needs_record: self.state.store.needs_seal(),
             },
             epoch: node.epoch(),
             log_time: node.log_time(),
@@ -86,13 +88,6 @@ impl Serving<'_> {
             inbox_bytes: self.backend.links.inbox().map_or(0, Inbox::bytes),
             timeouts: Timeouts::from_millis(options.member_timeout_ms, options.failover_timeout_ms),
         }
-    }
-
-    /// A replica that cannot spill would fill its memory. A member still reads, because completions wait for it.
-    fn must_stop_reading(&self) -> bool {
-        self.node.spiller().is_paused()
-            && self.node.is_replica()
-            && !self.state.role.cluster().is_some_and(Overview::is_member)
     }
 
     /// Whether the disk has no room for the next received record or for an EpochStart.
@@ -244,12 +239,15 @@ impl Serving<'_> {
         let source = Source {
             storage: self.backend.storage.clone(),
             hello,
-            snapshot: self.state.snapshots.last_start(),
+            snapshot: self.state.store.newest_snapshot(),
             pins: self.backend.pins.clone(),
-            unrepaired: self.unrepaired_files(&role),
+            tried_repairs: self.tried_repairs(&role),
             role,
             // A send fails only after the run has ended.
-            on_damage: Box::new(move |id, offset| drop(events.send(Event::SentDamage(id, offset)))),
+            on_damage: Box::new(move |id| {
+                let reason = "a copy has found that it differs from its listed checksum".to_owned();
+                drop(events.send(Event::Store(StoreEvent::Damaged(DataFile::Results(id), reason))));
+            }),
             clock: Box::new(move || clock.now()),
         };
         let started = self.backend.links.serve(link, source);
@@ -306,7 +304,7 @@ impl Serving<'_> {
                 self.backend.links.hold(link, stream, input, None);
                 self.drive(RoleEvent::Incoming { link, peer });
             }
-            PeerEvent::Lookup(lookup) => self.look_up(lookup),
+            PeerEvent::Repair(link) => link.serve(self.backend.storage.clone()),
             PeerEvent::Move(source, id, stream) => {
                 if let Some(sharding) = &self.state.sharding {
                     sharding.accept_move(source, id, stream);

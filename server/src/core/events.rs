@@ -1,7 +1,6 @@
 //! The events that wake the core.
 
 use idem_cluster::role::LinkId;
-use idem_protocol::results::FileId;
 use idem_protocol::shard::Hint;
 use idem_raft::Event as RaftEvent;
 use idem_shard::Peer;
@@ -10,7 +9,7 @@ use idem_wal::thread::WalEvent;
 
 use crate::clients::BackgroundResult;
 use crate::replication::{PeerEvent, Report};
-use crate::results::SpillReport;
+use crate::results::Index;
 use crate::scrub::ScrubReport;
 
 /// Every event that can wake the core.
@@ -20,12 +19,12 @@ pub(crate) enum Event {
     Wal(WalEvent),
     /// The housekeeping thread made a spare, published a snapshot, or failed to.
     Task(TaskEvent),
-    /// The spill thread has finished a step.
-    Spilled(SpillReport),
+    /// The thread of the result files has finished a job, which leaves this index.
+    Worked(idem_store::Report, Index),
+    /// Other work for the store has ended, or has met damage.
+    Store(idem_store::Event),
     /// A scrub pass has found something, or has ended.
     Scrubbed(ScrubReport),
-    /// A copy has found damage in a result file, at this offset.
-    SentDamage(FileId, u64),
     /// The thread of a replication link has a report.
     Link(LinkId, Report),
     /// The peer port has a new link, or has lost a secret.

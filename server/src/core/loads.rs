@@ -1,28 +1,27 @@
-//! The tasks that read spilled records: for a waiting command, and for stragglers.
+//! Reads result files for a waiting command or for a move.
 
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use idem_engine::results::Load;
-use idem_wal::scrub::DataFile;
+use idem_protocol::results::{Answer, Budget, Read};
+use idem_results::Fault;
+use idem_store::Event as StoreEvent;
 
 use super::shared::Shared;
-use crate::clients::{Client, ClientLine, Wait};
-use crate::results::peers::Fetched;
-use crate::results::{self, READS_PER_TURN};
+use crate::clients::{Client, Wait};
+use crate::results::{READS_PER_TURN, spawn_read};
 
-/// Reads the records that the client's next command needs, and then ends its [`Wait::Load`].
+/// A read that meets damage waits this long for the first repair. The client libraries give up after 2.5 s.
+const REPAIR_WAIT_MAX: Duration = Duration::from_secs(2);
+const REPAIR_POLL_EVERY: Duration = Duration::from_millis(10);
+
+/// Performs the reads that the client's next command needs, and then ends its [`Wait::Load`].
 pub(crate) async fn for_client(shared: Rc<Shared>, client: Rc<Client>) {
-    let mut wanted = client.session.borrow_mut().loads.take_wanted().into_iter();
+    let wanted = || client.session.borrow_mut().loads.take_wanted(READS_PER_TURN);
     // A client that is gone waits for nothing.
-    while wanted.len() > 0 && client.waits_for(Wait::Load) {
-        for (load, value) in read(&shared, wanted.by_ref().take(READS_PER_TURN).collect()).await {
-            let core = &mut *shared.core.borrow_mut();
-            if value.is_none() && core.node.is_current(&load) {
-                core.state.stats.result_reads.count_error();
-            }
-            client.session.borrow_mut().loads.deliver(load.reference, value);
-        }
+    while let Some((reads, budget)) = wanted().filter(|_| client.waits_for(Wait::Load)) {
+        let (answers, budget) = read(&shared, reads, budget).await;
+        client.session.borrow_mut().loads.deliver(answers, budget);
     }
     shared
         .core
@@ -32,66 +31,93 @@ pub(crate) async fn for_client(shared: Rc<Shared>, client: Rc<Client>) {
         .end_wait(Wait::Load, &client);
 }
 
-/// Brings stragglers back into memory. An unreadable one keeps its file.
-pub(super) async fn relocate(shared: Rc<Shared>, stragglers: Vec<Load>) {
-    for loads in stragglers.chunks(READS_PER_TURN) {
-        for (load, value) in read(&shared, loads.to_vec()).await {
-            value.inspect(|value| shared.core.borrow_mut().node.unspill(&load, value));
-        }
+/// Performs the reads that the next step of a move needs.
+pub(super) async fn for_move(shared: &Shared) {
+    let wanted = || {
+        shared
+            .core
+            .borrow_mut()
+            .node
+            .move_loads()
+            .take_wanted(READS_PER_TURN)
+    };
+    while let Some((reads, budget)) = wanted() {
+        let (answers, budget) = read(shared, reads, budget).await;
+        shared
+            .core
+            .borrow_mut()
+            .node
+            .move_loads()
+            .deliver(answers, budget);
     }
-    shared.core.borrow_mut().serving().backend.results.is_relocating = false;
 }
 
-/// Returns each load with its record, or with `None` if neither the disk nor another node has it.
-pub(super) async fn read(shared: &Shared, loads: Vec<Load>) -> Vec<(Load, Option<Vec<u8>>)> {
-    let (began, storage) = (
-        Instant::now(),
-        shared.core.borrow_mut().serving().backend.storage.clone(),
-    );
-    let mut values = results::read(storage, loads).await;
-    let fetch = {
-        let core = &mut *shared.core.borrow_mut();
-        core.state.stats.result_reads.count(values.len(), began.elapsed());
-        let mut lost = Vec::new();
-        for (load, value) in &values {
-            // No read keeps its file. If the entry has changed meanwhile, the file may be gone, and the read does not count.
-            if let Err(error) = value
-                && error.is_damage()
-                && core.node.is_current(load)
-            {
-                let reason = format!("offset {}: {}", load.reference.offset, error.problem);
-                core.serving()
-                    .note_damage(DataFile::Results(load.reference.file), &reason);
-                lost.push(load.clone());
-            }
-        }
-        core.serving().fetch(lost)
-    };
-    let fetched = match fetch {
-        Some(fetch) => fetch.await,
-        None => Fetched::default(),
-    };
-    let core = &mut *shared.core.borrow_mut();
-    for (repaired, record) in fetched.records {
-        // Several commands can fetch one record at the same time.
-        if core.node.is_current(&repaired) {
-            core.node.unspill(&repaired, &record);
-            core.state.stats.result_reads.count_repair();
-        }
-        if let Some((_, value)) = values.iter_mut().find(|(load, _)| *load == repaired) {
-            *value = Ok(record);
-        }
+/// Returns the answers and the rest of the budget.
+async fn read(shared: &Shared, reads: Vec<Read>, budget: Budget) -> (Vec<(Read, Answer)>, Budget) {
+    let began = Instant::now();
+    let (mut answers, mut rest, faults) = attempt(shared, reads, budget).await;
+    if !faults.is_empty() && await_repair(shared, faults, began + REPAIR_WAIT_MAX).await {
+        (answers, rest, _) = attempt(
+            shared,
+            answers.into_iter().map(|(read, _)| read).collect(),
+            budget,
+        )
+        .await;
     }
-    let checked = values.into_iter().map(|(load, value)| {
-        if let Err(error) = &value
-            && core.node.is_current(&load)
-        {
-            core.state.client_log.write(ClientLine::ResultFailed, Instant::now(), || {
-                let peers = String::from_iter(fetched.failures.iter().map(|failure| format!("; {failure}")));
-                tracing::error!("cannot read a stored result: {error}{peers}; its key gets IOERR. Act now: see \"A key gets IOERR\" in runbook.md");
-            });
-        }
-        (load, value.ok())
+    let core = &mut *shared.core.borrow_mut();
+    core.state
+        .stats
+        .result_reads
+        .count(&answers, core.node.catalog(), began.elapsed());
+    (answers, rest)
+}
+
+async fn attempt(
+    shared: &Shared,
+    reads: Vec<Read>,
+    mut budget: Budget,
+) -> (Vec<(Read, Answer)>, Budget, Vec<Fault>) {
+    let index = shared.core.borrow().state.index.clone().expect("the log is open");
+    let job = spawn_read(move || {
+        let mut faults = Vec::new();
+        let answers = Vec::from_iter(
+            reads
+                .iter()
+                .map(|read| index.read(read, &mut budget, &mut faults)),
+        );
+        (reads.into_iter().zip(answers).collect(), budget, faults)
     });
-    checked.collect()
+    job.await
+        .expect("the pool never shuts down, and a panic ends the process")
+}
+
+/// Reports the faults, and waits while one of their files is in its first repair. Returns whether it has waited.
+async fn await_repair(shared: &Shared, faults: Vec<Fault>, deadline: Instant) -> bool {
+    {
+        let mut core = shared.core.borrow_mut();
+        faults
+            .iter()
+            .for_each(|fault| core.state.store.handle(StoreEvent::Fault(fault.clone())));
+        core.serving().advance_store();
+    }
+    shared.wake_core();
+    let is_met = |id| {
+        faults
+            .iter()
+            .any(|fault| matches!(fault, Fault::File(file, _) if *file == id))
+    };
+    let is_repairing = || {
+        shared
+            .core
+            .borrow()
+            .state
+            .store
+            .damaged_results()
+            .any(|(id, has_failed)| !has_failed && is_met(id))
+    };
+    let has_to_wait = is_repairing();
+    while is_repairing() && Instant::now() < deadline {
+        tokio::time::sleep(REPAIR_POLL_EVERY).await;
+    }
+    has_to_wait
 }

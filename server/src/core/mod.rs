@@ -26,18 +26,17 @@ mod effects;
 mod events;
 pub(crate) mod figures;
 pub(crate) mod loads;
-mod log;
+
 mod moves;
 mod pending;
-mod result_store;
-mod results;
+
 mod serving;
 pub(crate) mod shards;
 mod shared;
 mod shutdown;
 mod snapshot_task;
-mod space;
 mod state;
+mod store;
 mod timers;
 
 use std::time::Instant;
@@ -50,7 +49,6 @@ pub(crate) use self::backend::Backend;
 pub(crate) use self::configure::configure_node;
 pub(crate) use self::core_loop::CoreLoop;
 use self::events::Event;
-use self::log::ServerLog;
 pub(crate) use self::moves::Moves;
 pub(crate) use self::serving::Ending;
 use self::serving::Serving;
@@ -59,13 +57,14 @@ pub use self::shutdown::ShutdownState;
 pub use self::state::{Phase, State};
 use self::timers::Timers;
 use crate::clients::Wait;
+use idem_store::StoreLog;
 
 /// The mutable state of a run.
 pub(crate) struct Core {
     /// The keyspace and the barrier.
     pub(crate) node: Node,
     /// The appending side of the log.
-    pub(crate) log: ServerLog,
+    pub(crate) log: StoreLog,
     pub(crate) state: State,
     /// `None` until the log is open.
     backend: Option<Backend>,
@@ -79,7 +78,7 @@ impl Core {
         configure_node(&mut node, state.config.options());
         Core {
             node,
-            log: ServerLog::unopened(),
+            log: StoreLog::unopened(),
             state,
             backend: None,
             timers: Timers::new(),
@@ -88,14 +87,13 @@ impl Core {
     }
 
     /// Begins to serve. The state already has the role and the clock of this log.
-    pub(crate) fn open(&mut self, node: Node, log: ServerLog, backend: Backend) {
+    pub(crate) fn open(&mut self, node: Node, log: StoreLog, backend: Backend) {
         (self.node, self.log, self.backend) = (node, log, Some(backend));
         let options = self.state.config.options();
         configure::limit_memory(&mut self.node, options);
         self.state.phase = Phase::Serving;
         self.timers.start_ticks(self.state.role.is_cluster_node());
-        self.serving().check_space(Instant::now());
-        self.serving().resume_repairs();
+        self.serving().advance_store();
         self.serving().perform_effects();
         self.handle(Event::Work);
     }
@@ -146,7 +144,11 @@ impl Core {
             .backend
             .as_ref()
             .and_then(|backend| backend.commit.deadline());
-        self.timers.next([seal_at, self.log.space.retry_at()], now)
+        if self.state.store.is_busy() {
+            now
+        } else {
+            self.timers.next(seal_at, now)
+        }
     }
 
     /// Whether a group is waiting and the wal thread can accept it.
@@ -174,7 +176,5 @@ impl Core {
         // Paused commands have arrived, so they are answered too.
         self.end_pause();
         self.state.clients.wake_all();
-        // Wake a snapshot that waits for the disk, so that it can stop.
-        self.state.snapshots.note_progress();
     }
 }

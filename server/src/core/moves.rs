@@ -18,13 +18,12 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 use super::events::Event;
-use super::log::ServerLog;
 use super::shards::{Job, Ports, Sharding, may_append};
 use super::shared::Shared;
 use super::{Core, loads};
 use crate::os::clock::boot_time;
-use crate::results::{READS_PER_TURN, Room};
 use crate::shards::{Connector, Link, Subscriptions};
+use idem_store::StoreLog;
 
 /// A link that is silent for this long is broken. Paused commands have their own, shorter limit.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -37,7 +36,7 @@ const SHARE: u32 = 8;
 struct Parts<'a> {
     shard: &'a mut Shard,
     node: &'a mut Node,
-    log: &'a mut ServerLog,
+    log: &'a mut StoreLog,
     time: UnixMs,
     may_append: bool,
 }
@@ -154,54 +153,20 @@ impl Moves {
                 NextMessage::End => return call(&mut link, &ShardMessage::End).await,
                 NextMessage::Stop => return Ok(()),
             };
-            let worked = began.elapsed();
+            let (worked, records) = (began.elapsed(), records_of(batch)?);
             // A long pass over other slots' keys must not look like a broken link.
-            if !batch.is_empty() || last_sent.elapsed() >= SILENCE_MAX / 4 {
-                let records = self.load(batch).await?;
+            if !records.is_empty() || last_sent.elapsed() >= SILENCE_MAX / 4 {
                 let time = self.with_core(|core| core.time.max(core.node.log_time()));
                 call(&mut link, &ShardMessage::Keys { time, records }).await?;
                 last_sent = Instant::now();
             }
+            loads::for_move(&self.shared).await;
             if self.with_core(|core| core.shard.is_export_urgent(core.node)) {
                 yield_now().await;
             } else {
                 pace.rest(&self.shared, worked).await;
             }
         }
-    }
-
-    /// Reads the batch's spilled records, and returns all its records.
-    async fn load(&self, mut batch: KeyBatch) -> io::Result<Vec<u8>> {
-        let mut wanted = std::mem::take(&mut batch.loads);
-        wanted.sort_unstable_by_key(|(load, _)| load.reference);
-        for wanted in wanted.chunks(READS_PER_TURN) {
-            let values = loads::read(
-                &self.shared,
-                wanted.iter().map(|(load, _)| load.clone()).collect(),
-            )
-            .await;
-            let node = &mut self.shared.core.borrow_mut().node;
-            for ((load, value), (_, deadline)) in values.into_iter().zip(wanted) {
-                match value {
-                    Some(value) => batch.put_string(&load.key, *deadline, &value),
-                    None if !node.is_current(&load) => node.export_again(&load.key),
-                    None => {
-                        let key = escape(&load.key[..load.key.len().min(256)]);
-                        // The reason reaches monitoring users, who must not see keys.
-                        tracing::error!("a move cannot read the result of the key {key}");
-                        return Err(io::Error::other(
-                            "the source cannot read a result; its log names the key",
-                        ));
-                    }
-                }
-            }
-        }
-        if batch.records.len() as u64 > ShardMessage::RECORDS_BYTES_MAX {
-            return Err(io::Error::other(
-                "a key with its value exceeds 512 MiB; a hash counts its key twice",
-            ));
-        }
-        Ok(batch.records)
     }
 
     async fn serve_import(&self, source: ShardId, id: MoveId, mut link: Link) {
@@ -263,6 +228,7 @@ impl Moves {
             match imported {
                 Ok(()) => return Ok(()),
                 Err(NotImported::Refused(reason)) => return Err(io::Error::other(reason)),
+                Err(NotImported::LoadFirst) => loads::for_move(&self.shared).await,
                 Err(NotImported::Later) => sleep(Duration::from_millis(1)).await,
             }
         }
@@ -290,6 +256,25 @@ impl Moves {
     }
 }
 
+fn records_of(batch: KeyBatch) -> io::Result<Vec<u8>> {
+    if let Some(name) = batch.unreadable {
+        // The reason reaches monitoring users, who must not see keys.
+        tracing::error!(
+            "a move cannot read the key or the result file {}",
+            escape(&name[..name.len().min(256)])
+        );
+        return Err(io::Error::other(
+            "the source cannot read a result; its log names the key",
+        ));
+    }
+    if batch.records.len() as u64 > ShardMessage::RECORDS_BYTES_MAX {
+        return Err(io::Error::other(
+            "a key with its value exceeds 512 MiB; a hash counts its key twice",
+        ));
+    }
+    Ok(batch.records)
+}
+
 async fn call(link: &mut Link, message: &ShardMessage) -> io::Result<()> {
     link.send(message, SILENCE_MAX).await?;
     match link.receive(SILENCE_MAX).await? {
@@ -300,8 +285,12 @@ async fn call(link: &mut Link, message: &ShardMessage) -> io::Result<()> {
 
 /// Fails if this node or a member lacks room for `bytes` more.
 fn check_room(core: &Core, bytes: u64) -> Result<(), String> {
-    if let Some(reason) = Room::of(&core.node, core.state.config.options()).refuses_import(bytes) {
-        return Err(reason.to_owned());
+    if core.node.import_room_bytes().is_some_and(|room| room < bytes) {
+        return Err("the target would exceed 90 % of maxmemory; raise that limit, or add a shard".to_owned());
+    } else if core.state.store.room_bytes() < bytes {
+        return Err(
+            "the target's disk would be too full for its own clients; free space, or add a shard".to_owned(),
+        );
     }
     let (cluster, end) = (core.state.role.cluster(), core.node.appended().plus(bytes));
     match cluster.and_then(|cluster| cluster.member_without_room(end)) {

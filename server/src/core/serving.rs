@@ -3,32 +3,25 @@
 //! Connections borrow the core and run their commands directly. All other changes go through [`Serving::handle`], which
 //! never waits.
 
+use idem_store::Event as StoreEvent;
 use std::time::Instant;
 
-use idem_cluster::role::{Event as RoleEvent, LinkId, Overview};
+use idem_cluster::role::{Event as RoleEvent, LinkId};
 use idem_engine::Node;
-use idem_engine::snapshot::{Conditions, Due};
 use idem_protocol::lsn::Lsn;
 use idem_raft::Event as RaftEvent;
 use idem_replica::LinkEvent;
 use idem_wal::housekeeping::{Task, TaskEvent};
-use idem_wal::storage::Storage;
 use idem_wal::thread::WalEvent;
 
 use super::backend::Backend;
 use super::events::Event;
-use super::log::ServerLog;
 use super::shards;
 use super::state::State;
 use super::timers::Timers;
 use crate::clients::{ClientLine, Wait};
 use crate::replication::Report;
-
-/// A replica takes a snapshot only after its log has grown. An idle primary appends a Clock record at this interval, so
-/// that the replica can free its disk.
-const IDLE_CLOCK_MS: u64 = 60_000;
-/// The same while a node needs a new segment and new snapshots to replace a damaged file.
-const REPAIR_CLOCK_MS: u64 = 500;
+use idem_store::StoreLog;
 
 /// The reason why a run ends without a signal or SHUTDOWN.
 #[derive(Clone, Debug)]
@@ -42,7 +35,7 @@ pub(crate) enum Ending {
 /// A core whose log is open, borrowed for one event.
 pub(crate) struct Serving<'a> {
     pub(super) node: &'a mut Node,
-    pub(super) log: &'a mut ServerLog,
+    pub(super) log: &'a mut StoreLog,
     pub(super) state: &'a mut State,
     pub(super) backend: &'a mut Backend,
     pub(super) timers: &'a mut Timers,
@@ -54,9 +47,17 @@ impl Serving<'_> {
         match event {
             Event::Wal(event) => self.wal_event(event, now),
             Event::Task(event) => self.task_event(event, now),
-            Event::Spilled(report) => self.spilled(report, now),
+            Event::Worked(report, index) => {
+                self.state.index = Some(index);
+                self.state.store.handle(StoreEvent::Worked(report));
+            }
             Event::Scrubbed(report) => self.scrubbed(report, now),
-            Event::SentDamage(id, offset) => self.note_sent_damage(id, offset),
+            Event::Store(event) => {
+                if let StoreEvent::Repaired(_, Ok(_)) = event {
+                    self.state.stats.result_reads.count_repair();
+                }
+                self.state.store.handle(event);
+            }
             Event::Link(link, report) => self.link_event(link, report),
             Event::Peer(event) => self.peer_event(event),
             Event::Hint(report) => {
@@ -113,13 +114,11 @@ impl Serving<'_> {
                 tracing::error!(
                     "the log cannot be written: {reason}; retrying, and writes get MISCONF meanwhile"
                 );
-                self.log.space.set_stalled(true);
-                state.clients.waits.wake(Wait::LogSpace);
+                state.store.handle(StoreEvent::LogStalled(true));
             }
             WalEvent::Resumed => {
                 tracing::info!("the log can be written again");
-                self.log.space.set_stalled(false);
-                state.clients.waits.wake(Wait::LogSpace);
+                state.store.handle(StoreEvent::LogStalled(false));
             }
             WalEvent::Closed(result) => commit.closed(result),
         }
@@ -131,61 +130,20 @@ impl Serving<'_> {
         self.state.clients.barrier_moved(self.node.barrier(now));
         // WAITAOF also waits for the local sync.
         self.state.clients.waits.wake(Wait::Replicas);
-        self.state.snapshots.note_progress();
     }
 
     fn task_event(&mut self, event: TaskEvent, now: Instant) {
-        let (state, backend, log) = (&mut *self.state, &mut *self.backend, &mut *self.log);
-        match event {
-            TaskEvent::SpareReady(spare) => {
-                let had_failed = log.space.has_failed();
-                log.space.ready(spare.bytes);
-                // A small spare does not clear the failure of a larger one.
-                if had_failed && !log.space.has_failed() {
-                    tracing::info!(
-                        "log space is available again: a spare segment of {} bytes is ready",
-                        spare.bytes
-                    );
-                }
-                log.batch.spare_ready(spare);
-                while let Some(superseded) = log.batch.take_superseded_spare() {
-                    backend.housekeeping.send(Task::RemoveSpare(superseded));
-                }
-                backend.is_size_outdated = true;
-                state.clients.waits.wake(Wait::LogSpace);
-                self.check_space(now);
-            }
-            TaskEvent::SpareFailed { bytes, reason } => {
-                if log.space.failed(bytes, now) {
-                    tracing::error!(
-                        "cannot allocate log space ({bytes} bytes): {reason}; writes that need it get MISCONF until \
-                         disk space is freed"
-                    );
-                }
-                state.clients.waits.wake(Wait::LogSpace);
-            }
-            TaskEvent::SnapshotPublished {
-                start,
-                removed_segments,
-            } => {
-                state.client_log.write(ClientLine::Snapshot, now, || {
-                    tracing::info!(start = start.get(), removed_segments, "snapshot published");
-                });
-                state.snapshots.published(start, Ok(()));
-                state.scrubber.repair.published(start);
-                backend.is_size_outdated = true;
-            }
-            TaskEvent::SnapshotFailed { start, reason } => state.snapshots.published(start, Err(reason)),
-            TaskEvent::SegmentsRemoved => backend.is_size_outdated = true,
-            TaskEvent::MovedAside(file) => {
-                tracing::info!("the damaged file {file} is no longer part of the log");
-                state.scrubber.repair.moved_aside(file);
-            }
-            TaskEvent::ResultsRemoved(ids) => self.results_removed(&ids, now),
-            TaskEvent::Failed { what } => state
-                .client_log
-                .write(ClientLine::SnapshotFailed, now, || tracing::error!("{what}")),
+        if let TaskEvent::SnapshotPublished {
+            start,
+            removed_segments,
+        } = event
+        {
+            self.state.client_log.write(ClientLine::Snapshot, now, || {
+                tracing::info!(start = start.get(), removed_segments, "snapshot published");
+            });
         }
+        self.backend.is_size_outdated |= !matches!(event, TaskEvent::ResultsRemoved(_));
+        self.state.store.handle(StoreEvent::Housekept(event));
     }
 
     fn link_event(&mut self, link: LinkId, report: Report) {
@@ -211,33 +169,28 @@ impl Serving<'_> {
         let (role, time) = (&self.state.role, self.state.clock.now());
         if self.timers.is_tick_due(now) {
             let mut has_more = false;
-            let is_waiting =
-                self.log.space.is_waited_for() || self.node.spiller().is_behind(self.node.keyspace());
+            let is_waiting = self.log.waits_for_spare() || self.node.waits_for_files(true);
             self.state.stats.note_space_wait(is_waiting, now);
             // The tick can append a Clock record.
             if !role.is_paused() {
                 // A cluster detects a frozen disk by a late sync, but a command that waits for a spare causes no sync.
-                // Neither does a command that waits for a spill.
+                // Neither does a command that waits for the result files.
                 // The wait alone proves nothing: a large spare takes long on a healthy disk too.
-                if role.is_cluster_node() && is_waiting && !self.log.is_disk_full() {
+                if role.is_cluster_node()
+                    && is_waiting
+                    && self.state.store.space() < idem_store::Space::NoSpare
+                {
                     self.node.probe_disk(time, self.log);
                 }
                 self.node.set_has_replicas(role.has_incoming_links());
                 has_more = self.node.tick(time, self.log);
-                let idle_ms = time.get().saturating_sub(self.node.log_time().get());
-                let is_due = (idle_ms >= IDLE_CLOCK_MS && role.has_incoming_links())
-                    || (idle_ms >= REPAIR_CLOCK_MS
-                        && (self.needs_record() || role.cluster().is_some_and(Overview::peer_needs_record)));
-                if is_due && !self.log.is_disk_full() {
-                    self.node.append_clock(time, self.log);
-                }
             }
             self.state.log_expired_pending(self.node, now);
             self.state.stats.set_write_wait(self.backend.commit.busy_for());
-            self.tick_results(now);
+
             self.tick_scrubber(now);
             if let Some(sharding) = &mut self.state.sharding {
-                sharding.measure_room(self.node, self.state.config.options());
+                sharding.measure_room(self.node.appended(), self.state.store.room_bytes());
             }
             self.timers.ticked(now, has_more);
             self.state.stats.sample(now, self.node.counters().commands);
@@ -247,46 +200,19 @@ impl Serving<'_> {
         self.state.clients.barrier_moved(self.node.barrier(time));
     }
 
-    /// Starts the work that any event can make due: replication, moves, spills, spare segments, seals and snapshots.
+    /// Starts the work that any event can make due: replication, moves, the store and seals.
     fn start_due_work(&mut self, now: Instant) {
         if self.state.role.needs_ticks() {
             self.tick_role();
         }
         self.advance_shard();
-        self.start_result_work();
-        let (state, backend, log) = (&mut *self.state, &mut *self.backend, &mut *self.log);
-        // A witness never writes a record, and a first copy replaces an empty log.
-        let is_unused = state.role.is_cluster_node() && log.batch.history().is_empty();
-        let ahead = log.wants_spare().filter(|_| !is_unused);
-        if let Some(bytes) = log.space.next_spare(ahead, now) {
-            // After a failure, check the free space first. Each failed attempt would fill the disk with zeros again.
-            if log.space.has_failed() && backend.storage.available_bytes().is_ok_and(|left| left < bytes) {
-                log.space.failed(bytes, now);
-                state.clients.waits.wake(Wait::LogSpace);
-            } else {
-                backend.housekeeping.send(Task::MakeSpare { bytes });
-            }
-        }
+        self.advance_store();
+        let (backend, log) = (&mut *self.backend, &mut *self.log);
         backend
             .housekeeping
-            .set_urgent(log.space.is_waited_for() || log.batch.needs_spare_soon());
-        state.stats.set_log_stalled(log.is_failing());
+            .set_urgent(log.waits_for_spare() || log.batch.needs_spare_soon());
+        self.state.stats.set_log_stalled(log.is_failing());
         backend.commit.seal_if_due(log, self.node.synced(), now);
-        let conditions = Conditions {
-            appended: self.node.appended(),
-            every_bytes: state.config.options().snapshot_wal_bytes,
-            held_bytes: backend.results.held_bytes(),
-            spilled_since_snapshot: self.node.spiller().files().spilled_since_snapshot(),
-            is_list_outdated: self.node.spiller().files().is_list_outdated(),
-            is_repairing: state.scrubber.repair.advance(&mut log.batch),
-            shortage: backend.results.shortage,
-        };
-        if self.timers.is_ticking()
-            && state.snapshots.start_if_due(conditions, now) == Due::AfterAppend
-            && !state.role.is_paused()
-        {
-            self.node.append_clock(state.clock.now(), log);
-        }
     }
 
     pub(super) fn advance_shard(&mut self) {

@@ -11,13 +11,11 @@ use idem_transport::{NodeAddress, Stream};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::log::ServerLog;
 use super::timers::Timers;
 use crate::clients::{Clients, Wait};
-use crate::config::Options;
 use crate::os::clock::{Clock, boot_time};
-use crate::results::Room;
 use crate::shards::Subscriptions;
+use idem_store::StoreLog;
 
 /// The error of a server without `cluster-enabled` whose log has an Ownership record.
 pub(crate) const NEEDS_OPTION: &str = "the data belongs to a shard; start every node of the shard with --cluster-enabled yes, and without replicaof";
@@ -42,7 +40,7 @@ pub(super) enum Job {
 /// The parts of the core that [`Sharding::advance`] needs.
 pub(super) struct Context<'a> {
     pub(super) node: &'a mut Node,
-    pub(super) log: &'a mut ServerLog,
+    pub(super) log: &'a mut StoreLog,
     pub(super) clients: &'a mut Clients,
     pub(super) role: &'a RoleMachine,
     pub(super) clock: &'a Clock,
@@ -59,7 +57,7 @@ pub(crate) struct Sharding {
     jobs: UnboundedSender<Job>,
     /// Wakes the tasks that wait for a cleanup, after each event.
     pub(super) progress: Rc<Notify>,
-    /// [`Room::import_limit`] at the last tick. The primary gets it with this node's status.
+    /// The end of the log up to which an import fitted at the last tick. The primary gets it with this node's status.
     pub(super) import_limit: Option<Lsn>,
 }
 
@@ -100,8 +98,9 @@ impl Sharding {
         self.shard.set_nodes(nodes);
     }
 
-    pub(super) fn measure_room(&mut self, node: &Node, options: &Options) {
-        self.import_limit = Some(Room::of(node, options).import_limit(node.appended()));
+    /// A result takes space in the log, which ends at `end`, and in its file.
+    pub(super) fn measure_room(&mut self, end: Lsn, room_bytes: u64) {
+        self.import_limit = Some(end.checked_plus(room_bytes / 2).unwrap_or(Lsn::MAX));
     }
 
     /// Takes the link of a source that has sent `Start`.

@@ -1,5 +1,7 @@
 //! The state that server commands work on. It needs no socket or disk, so a loading server has one, and so can a test.
 
+use crate::results::Index;
+use idem_store::Store;
 use std::rc::Rc;
 
 use idem_cluster::role::{Overview, RoleMachine};
@@ -72,11 +74,15 @@ pub struct State {
     pub slowlog: SlowLog,
     /// Statistics for INFO and `/metrics`.
     pub stats: Stats,
-    /// The snapshot schedule.
+    /// The decisions about Seals, snapshots, result files and space.
+    pub store: Store,
+    /// The newest index of the result files, once the log is open.
+    pub(crate) index: Option<Index>,
+    /// The statistics of snapshots, and the clients that wait for one.
     pub snapshots: Snapshots,
     /// The time of the newest state that `walctl fetch` has confirmed to this run. A new primary starts without one.
     pub(crate) backed_up_at: Option<std::time::Instant>,
-    /// The scrub schedule and the damaged files.
+    /// The scrub schedule.
     pub(crate) scrubber: Scrubber,
     /// The server's clock.
     pub clock: Clock,
@@ -102,7 +108,9 @@ impl State {
             shutdown: ShutdownState::default(),
             slowlog: SlowLog::default(),
             stats: Stats::new(identity),
-            snapshots: Snapshots::new(None),
+            store: Store::default(),
+            index: None,
+            snapshots: Snapshots::new(),
             backed_up_at: None,
             scrubber: Scrubber::new(std::time::Instant::now()),
             clock: Clock::start(wall_time(), UnixMs::ZERO, boot_time()),
@@ -118,7 +126,7 @@ impl State {
             clients: self.clients.successor(),
             permits: Rc::clone(&self.permits),
             levels: self.levels.clone(),
-            scrubber: self.scrubber.successor(),
+            scrubber: self.scrubber.successor(self.store.damaged_files() > 0),
             ..State::new(Phase::Restarting, self.config.clone(), self.acl.clone(), identity)
         }
     }

@@ -1,5 +1,6 @@
 //! The start steps that concern a replica's copy in `next/` and its old records in `diverged/`.
 
+use idem_store::{Space, Store};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -29,8 +30,8 @@ const EXPIRE_EVERY: Duration = Duration::from_secs(2);
 
 /// Removes the result files in `diverged/` as they expire. Only a start adds to them, so the task ends with the last one.
 ///
-/// `is_space_short` removes them all. It must hold before a lack of space can cost service.
-pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf, is_space_short: fn(&Shared) -> bool) {
+/// It removes them all before a lack of space can cost service.
+pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf) {
     let now = || shared.core.borrow().state.clock.now();
     let expire = async |all| {
         let (dir, now) = (dir.clone(), now());
@@ -41,7 +42,7 @@ pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf, is_space_s
         && let Some(deadline) = expire(false).await
     {
         while !deadline.has_expired(now()) {
-            if is_space_short(&shared) {
+            if is_space_short(&shared.core.borrow().state.store) {
                 tracing::warn!(
                     "disk space is getting short; removing the result files in diverged/. Its logs stay"
                 );
@@ -51,6 +52,16 @@ pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf, is_space_s
             tokio::time::sleep(EXPIRE_EVERY).await;
         }
     }
+}
+
+/// During a repair, the files in `diverged/` may be the last intact copies. They then stay until clients are refused.
+fn is_space_short(store: &Store) -> bool {
+    store.space()
+        >= if store.damaged_files() > 0 {
+            Space::NoSpare
+        } else {
+            Space::Tight
+        }
 }
 
 /// Moves a committed copy into place.

@@ -1,6 +1,9 @@
 //! The blocking steps that turn a locked directory into an open log. They run on their own thread, once per run.
 
-use std::collections::BTreeSet;
+use idem_results::{Params, Results};
+use idem_store::Found;
+use idem_store::disk::Checked;
+use std::fmt::Display;
 use std::ops::Range;
 use std::thread::JoinHandle;
 
@@ -8,16 +11,14 @@ use idem_cluster::role::ClusterSettings;
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::Lsn;
 use idem_protocol::control::{Control, Role};
-use idem_protocol::results::FileId;
 use idem_replica::Address;
 use idem_transport::{Dialer, NodeAddress, Tls};
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::DirLock;
 use idem_wal::recovery::{self, LogReport, Opened, Verdict};
-use idem_wal::results::ResultWriter;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 
-use super::catch_up::{CatchUp, adopt_files};
+use super::catch_up;
 use super::error::StartError;
 use super::peer::{self, Links};
 use super::recopy::{self, DamagedLog};
@@ -78,48 +79,26 @@ pub(super) struct Recovered {
     storage: DiskStorage,
     rebuild: Rebuild,
     report: LogReport,
+    files: Checked<DiskStorage>,
 }
 
 /// An open log and its data.
-pub(super) struct Loaded {
+pub(super) struct Loaded<Files = (Results<DiskStorage>, Found)> {
     pub(super) storage: DiskStorage,
     pub(super) node: Node,
     pub(super) opened: Opened<DiskStorage>,
     pub(super) clock: Clock,
-    pub(super) results: ResultWriter<DiskStorage>,
-    /// The start and the length of the loaded snapshot.
-    pub(super) snapshot: Option<(Lsn, u64)>,
     pub(super) records: u64,
-    /// The records that are not applied yet.
-    rest: Range<Lsn>,
-    /// The number of the first snapshot item that is not applied yet.
-    first_skipped_item: Option<u64>,
-    /// The missing and short result files, with their problem.
-    incomplete_files: Vec<(FileId, String)>,
+    pub(super) files: Files,
 }
 
-impl Loaded {
-    /// Whether [`Loader::catch_up`] has work.
-    pub(super) fn is_behind(&self) -> bool {
-        self.first_skipped_item.is_some()
-            || !self.rest.is_empty()
-            || self.node.spiller().excess_bytes(self.node.keyspace()) > 0
-    }
+/// An open log whose result files are not open yet, with the records that are not applied yet.
+pub(super) type Behind = Loaded<(Checked<DiskStorage>, Range<Lsn>)>;
 
-    /// Logs the incomplete result files that entries still need. Call it after the whole log is applied.
-    pub(super) fn report_incomplete_files(&self) {
-        if self.incomplete_files.is_empty() {
-            return;
-        }
-        let entries = self.node.keyspace().iter().map(|(_, entry)| entry);
-        let live = entries.filter(|entry| !entry.deadline().has_expired(self.node.log_time()));
-        let mut needed = BTreeSet::new();
-        needed.extend(live.filter_map(|entry| Some(entry.reference()?.file)));
-        for (id, problem) in self.incomplete_files.iter().filter(|(id, _)| needed.contains(id)) {
-            tracing::error!(
-                "results/{id} {problem}; the affected keys get IOERR. `walctl verify` lists them"
-            );
-        }
+impl Behind {
+    /// Whether [`Loader::catch_up`] can take long.
+    pub(super) fn has_work(&self) -> bool {
+        !self.files.1.is_empty() || self.node.catalog().listed().len() > 0
     }
 }
 
@@ -222,6 +201,17 @@ impl Loader {
         Ok(storage)
     }
 
+    fn index_params(&self) -> Params {
+        #[cfg(feature = "sabotage")]
+        if self.settings.sabotage.has_short_hash {
+            return Params {
+                hash_bits: 3,
+                ..Params::new(random())
+            };
+        }
+        Params::new(random())
+    }
+
     /// Replays the log. A new cluster node first creates an empty one.
     pub(super) fn recover(&mut self) -> Result<Recovery, StartError> {
         if let Some(previous) = self.previous.take() {
@@ -245,23 +235,32 @@ impl Loader {
             .voter
             .as_ref()
             .map_or(Ok(()), |_| recover::check_floor(&report, options));
-        let is_damaged = floor_check.is_err() || matches!(report.verdict, Verdict::Rot | Verdict::Hole);
-        if let Err(refusal) = floor_check.and_then(|()| recover::check(&rebuild, &report, options)) {
-            let can_copy = is_damaged
-                && self
-                    .voter
-                    .as_ref()
-                    .is_some_and(|voter| !voter.settings.is_witness);
-            let Some(control) = report.control.filter(|_| can_copy) else {
-                return Err(refusal);
-            };
-            let end = report.end_lsn;
-            return Ok(Recovery::NeedsCopy(Source::Cluster(Box::new(DamagedLog {
-                control,
-                end,
-                refusal,
-            }))));
-        }
+        let mut is_damaged = floor_check.is_err() || matches!(report.verdict, Verdict::Rot | Verdict::Hole);
+        let checked = floor_check
+            .and_then(|()| recover::check(&rebuild, &report, options))
+            .and_then(|()| {
+                recover::check_files(&storage, &report, options, self.index_params())
+                    .inspect_err(|_| is_damaged = true)
+            });
+        let files = match checked {
+            Ok(files) => files,
+            Err(refusal) => {
+                let can_copy = is_damaged
+                    && self
+                        .voter
+                        .as_ref()
+                        .is_some_and(|voter| !voter.settings.is_witness);
+                let Some(control) = report.control.filter(|_| can_copy) else {
+                    return Err(refusal);
+                };
+                let end = report.end_lsn;
+                return Ok(Recovery::NeedsCopy(Source::Cluster(Box::new(DamagedLog {
+                    control,
+                    end,
+                    refusal,
+                }))));
+            }
+        };
         let is_replica = report
             .control
             .as_ref()
@@ -287,7 +286,7 @@ impl Loader {
                 Start::Started(voter) => self.voter = Some(voter),
                 Start::StartedEmpty(voter) => {
                     self.voter = Some(voter);
-                    drop(rebuild);
+                    drop((rebuild, files));
                     return self.recover();
                 }
             }
@@ -310,6 +309,7 @@ impl Loader {
             storage,
             rebuild,
             report,
+            files,
         })))
     }
 
@@ -332,22 +332,18 @@ impl Loader {
     }
 
     /// Truncates a torn tail, and on a primary begins a new epoch.
-    pub(super) fn open(&self, recovered: Recovered) -> Result<Loaded, StartError> {
+    pub(super) fn open(&self, recovered: Recovered) -> Result<Behind, StartError> {
         let Recovered {
             storage,
             rebuild,
             report,
+            files,
         } = recovered;
-        let (mut node, rest) = (
+        let (node, rest) = (
             rebuild.node,
             rebuild.stopped_at.unwrap_or(report.end_lsn)..report.end_lsn,
         );
-        let listed = report.snapshot.as_ref().map(|snapshot| snapshot.files.clone());
         let (records, clock) = (report.records, start_clock(&report));
-        let snapshot = report
-            .snapshot
-            .as_ref()
-            .map(|snapshot| (snapshot.header.start_lsn, snapshot.bytes));
         let params = open_params(clock.now(), self.options.wal_segment_bytes);
         let opened = recovery::open(&storage, report, params).map_err(|error| {
             StartError::failure(format!(
@@ -358,39 +354,47 @@ impl Loader {
         for note in &opened.notes {
             tracing::info!("{note}");
         }
-        let incomplete_files = adopt_files(&storage, &mut node, &listed.unwrap_or_default());
         Ok(Loaded {
-            results: ResultWriter::new(storage.clone()),
             storage,
             node,
             opened,
             clock,
-            snapshot,
             records,
-            rest,
-            first_skipped_item: rebuild.first_skipped_item,
-            incomplete_files,
+            files: (files, rest),
         })
     }
 
-    /// Applies the records that [`Loader::recover`] has left, and spills.
-    pub(super) fn catch_up(&self, mut loaded: Loaded) -> Result<Loaded, StartError> {
-        let mut catch_up = CatchUp {
-            storage: &loaded.storage,
-            node: &mut loaded.node,
-            writer: &mut loaded.results,
-            segment_bytes: self.options.wal_segment_bytes,
-        };
-        let dir = self.options.dir.display();
-        if let Some(((start, _), first)) = loaded.snapshot.zip(loaded.first_skipped_item) {
-            catch_up.load_items(start, first).map_err(|error| {
-                StartError::failure(format!("cannot load the snapshot in {dir}: {error}"))
-            })?;
-        }
-        catch_up
-            .run(loaded.rest.clone())
-            .map_err(|error| StartError::failure(format!("cannot replay the log in {dir}: {error}")))?;
-        Ok(loaded)
+    /// Opens the result files, and applies the records that [`Loader::recover`] has left.
+    pub(super) fn catch_up(&self, behind: Behind) -> Result<Loaded, StartError> {
+        let Loaded {
+            storage,
+            mut node,
+            opened,
+            clock,
+            records,
+            files: (checked, rest),
+        } = behind;
+        let (dir, limit_bytes) = (self.options.dir.display(), self.options.result_limit_bytes());
+        let failed =
+            |error: &dyn Display| StartError::failure(format!("cannot load the results in {dir}: {error}"));
+        let mut replay = checked.open(&mut node).map_err(|error| failed(&error))?;
+        catch_up::run(&storage, &mut node, &mut replay, rest, limit_bytes).map_err(|error| failed(&error))?;
+        let files = replay
+            .finish(&mut node, limit_bytes)
+            .map_err(|error| failed(&error))?;
+        // The snapshot does not show the databases of the items in its files.
+        let used = (0..=u8::MAX)
+            .rfind(|db| node.keyspace().len(*db) > 0)
+            .map_or(0, |db| u16::from(db) + 1);
+        recover::check_databases(used, Some(opened.control.read().role), &self.options)?;
+        Ok(Loaded {
+            storage,
+            node,
+            opened,
+            clock,
+            records,
+            files,
+        })
     }
 }
 

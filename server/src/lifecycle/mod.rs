@@ -16,7 +16,7 @@ mod catch_up;
 mod copy;
 mod directory;
 mod error;
-mod item_batch;
+
 mod load;
 mod peer;
 mod process;

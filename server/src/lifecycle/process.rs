@@ -123,10 +123,8 @@ impl Process {
             mut node,
             opened,
             clock,
-            results,
-            snapshot,
+            files: (results, found),
             records,
-            ..
         } = loaded;
         node.open(opened.end_lsn, opened.log_time, opened.epoch);
         let shared = core_loop.shared();
@@ -160,7 +158,8 @@ impl Process {
             state.config.restrict_to_cluster();
         }
         (state.role, state.control) = (role, ControlStore::new(opened.control.clone()));
-        (state.clock, state.snapshots) = (clock, Snapshots::new(snapshot));
+        (state.clock, state.snapshots) = (clock, Snapshots::new());
+        (state.store, state.index) = (idem_store::Store::new(found), Some(results.reader()));
         state.stats.set_cluster(control.cluster);
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
         let (mut backend, log) =
@@ -170,7 +169,6 @@ impl Process {
         #[cfg(feature = "sabotage")]
         {
             backend.ignores_epochs = self.sabotage.follower_ignores_epoch;
-            backend.removes_listed_results = self.sabotage.removes_listed_results;
         }
         let path = backend.path();
         core.open(node, log, backend);
@@ -255,14 +253,16 @@ async fn load(core_loop: &mut CoreLoop, mut loader: Loader) -> Result<Option<(Lo
         core_loop.shared().core.borrow_mut().state.phase = phase;
     };
     // Opening removes the clean mark, so a shutdown must wait for it and write the mark again.
-    let loaded = match on_thread(core_loop, loader, false, |loader| loader.open(*recovered)).await? {
-        // This can take as long as the first pass. A signal abandons it, and the next start finds no clean mark.
-        Some((loader, loaded)) if loaded.is_behind() => {
-            on_thread(core_loop, loader, true, |loader| loader.catch_up(loaded)).await?
-        }
-        opened => opened,
+    let Some((loader, behind)) =
+        on_thread(core_loop, loader, false, |loader| loader.open(*recovered)).await?
+    else {
+        return Ok(None);
     };
-    Ok(loaded.inspect(|(_, loaded)| loaded.report_incomplete_files()))
+    // This can take as long as the first pass. A signal abandons it, and the next start finds no clean mark.
+    on_thread(core_loop, loader, behind.has_work(), |loader| {
+        loader.catch_up(behind)
+    })
+    .await
 }
 
 /// Runs `step` on a new thread. Returns `None` if a shutdown begins meanwhile and the step `can_abandon`.

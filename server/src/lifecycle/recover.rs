@@ -8,6 +8,8 @@ use idem_protocol::control::Role;
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
+use idem_results::Params;
+use idem_store::disk::{self, Checked};
 use idem_wal::recovery::restore::{refusal_advice, restore_command};
 use idem_wal::recovery::{
     self, Finding, FindingKind, LogReport, RecordLocation, Sink, Verdict, VerifyOptions,
@@ -15,7 +17,6 @@ use idem_wal::recovery::{
 use idem_wal::storage::DiskStorage;
 
 use super::error::StartError;
-use super::item_batch::ItemBatch;
 use crate::config::Options;
 use crate::core::configure_node;
 use crate::os::exit::Exit;
@@ -26,16 +27,14 @@ const EXPIRY_INTERVAL: u32 = 256;
 /// Rebuilds the state while `verify_log` reads the log.
 pub(super) struct Rebuild {
     pub(super) node: Node,
-    /// The first record that was not applied, because the results had reached their limit.
+    /// The first record that was not applied, because an earlier one must write to a result file.
     pub(super) stopped_at: Option<Lsn>,
-    /// The number of the first snapshot item that was not applied, for the same reason.
-    pub(super) first_skipped_item: Option<u64>,
     /// The log belongs to a shard.
     pub(super) has_ownership: bool,
-    applied_items: u64,
+
     /// The highest database number in the log, plus one.
     databases_needed: u16,
-    items: ItemBatch,
+
     expiry: Expiry,
 }
 
@@ -69,31 +68,21 @@ fn databases_of(db: u8, record: &Record<'_>) -> u16 {
 impl Sink for Rebuild {
     fn reset(&mut self) {
         self.node.reset();
-        self.items = ItemBatch::default();
-        (self.stopped_at, self.first_skipped_item) = (None, None);
-        (self.applied_items, self.databases_needed, self.has_ownership) = (0, 0, false);
+
+        (self.stopped_at, self.databases_needed, self.has_ownership) = (None, 0, false);
     }
 
     fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &SnapshotItem<'_>) {
         self.databases_needed = self.databases_needed.max(u16::from(raw.db) + 1);
         self.has_ownership |= matches!(item, SnapshotItem::Record(Record::Ownership { .. }));
-        // The results in a snapshot can exceed the limit a little. That should not cost a second pass.
-        if self.first_skipped_item.is_some() || self.node.spiller().is_behind(self.node.keyspace()) {
-            self.first_skipped_item = Some(self.applied_items);
-            return;
-        }
-        self.applied_items += 1;
-        self.items.push(&mut self.node, raw, item);
+        // A snapshot item has the lsn at which its partition was written. It occupies no log bytes.
+        self.node.recover_item(raw.lsn, raw.time, raw.db, item);
     }
 
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
-        self.items.flush(&mut self.node);
         self.databases_needed = self.databases_needed.max(databases_of(raw.db, record));
         self.has_ownership |= matches!(record, Record::Ownership { .. });
-        if self.stopped_at.is_some()
-            || self.first_skipped_item.is_some()
-            || self.node.spiller().excess_bytes(self.node.keyspace()) > 0
-        {
+        if self.node.catalog().has_ops() {
             self.stopped_at.get_or_insert(raw.lsn);
             return;
         }
@@ -107,11 +96,11 @@ pub(super) fn recover(storage: &DiskStorage, options: &Options, config: NodeConf
     let mut rebuild = Rebuild {
         node: Node::new(config),
         stopped_at: None,
-        first_skipped_item: None,
+
         has_ownership: false,
-        applied_items: 0,
+
         databases_needed: 0,
-        items: ItemBatch::default(),
+
         expiry: Expiry::default(),
     };
     configure_node(&mut rebuild.node, options);
@@ -121,27 +110,45 @@ pub(super) fn recover(storage: &DiskStorage, options: &Options, config: NodeConf
     };
     tracing::info!("reading the log in {}", options.dir.display());
     let report = recovery::verify_log(storage, &verify_options, &mut rebuild);
-    rebuild.items.flush(&mut rebuild.node);
+
     (rebuild, report)
 }
 
 /// Fails if the log does not allow a start with these options.
 pub(super) fn check(rebuild: &Rebuild, report: &LogReport, options: &Options) -> Result<(), StartError> {
     check_verdict(report, options)?;
+    check_databases(
+        rebuild.databases_needed,
+        report.control.as_ref().map(|control| control.role),
+        options,
+    )
+}
+
+/// Fails if the data needs more databases than the option allows.
+pub(super) fn check_databases(needed: u16, role: Option<Role>, options: &Options) -> Result<(), StartError> {
     // A replica or cluster node holds all databases of its primary, even those that its own clients cannot select.
-    let is_replica = report
-        .control
-        .as_ref()
-        .is_some_and(|control| control.role != Role::Primary);
-    if rebuild.databases_needed > options.databases && !is_replica {
+    if needed > options.databases && role.is_none_or(|role| role == Role::Primary) {
         return Err(StartError::usage(format!(
             "databases: {} are configured, but the log in {} has records for {}; start with --databases {2} or more",
             options.databases,
             options.dir.display(),
-            rebuild.databases_needed,
+            needed,
         )));
     }
     Ok(())
+}
+
+/// Loads the filters. Fails if the node cannot tell which keys a live result file has.
+pub(super) fn check_files(
+    storage: &DiskStorage,
+    report: &LogReport,
+    options: &Options,
+    params: Params,
+) -> Result<Checked<DiskStorage>, StartError> {
+    disk::check(storage, report, params).map_err(|unknown| { let reasons = String::from_iter(unknown.iter().take(10).map(|(_, reason)| format!("\n  {reason}")));
+let message = format!("refused: {} result files in {} have neither readable keys nor an index, so their operations could run again{reasons}\n\
+    nothing was changed. Copy the files back from another node or a backup. Only if they are lost, accept that:\n  {}", unknown.len(), options.dir.display(), restore_command(&options.dir));
+StartError { exit: Exit::Refused, message } })
 }
 
 /// Fails if a start would cut records that the cluster node knows to be committed. The log alone cannot show that.

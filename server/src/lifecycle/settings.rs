@@ -14,8 +14,8 @@ pub struct Sabotage {
     pub no_directory_sync: bool,
     /// Syncs of result files do nothing.
     pub no_result_sync: bool,
-    /// Unused result files are removed although a snapshot lists them.
-    pub removes_listed_results: bool,
+    /// The index uses three bits of its hash. That must change no reply.
+    pub has_short_hash: bool,
     /// A replica does not check epochs.
     pub follower_ignores_epoch: bool,
     /// The rule that a cluster node violates.

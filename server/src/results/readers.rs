@@ -1,12 +1,10 @@
-//! Reads spilled records on a pool of threads.
+//! Reads result files on a pool of threads.
 
 use std::sync::LazyLock;
 
-use idem_engine::results::Load;
-use idem_wal::results::{ReadError, ResultReader};
-use idem_wal::storage::DiskStorage;
 use rustix::process::{getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Runtime};
+use tokio::task::JoinHandle;
 
 /// The number of concurrent reads. Each needs a thread and a file descriptor.
 const READERS_MAX: usize = 8;
@@ -33,19 +31,7 @@ fn yield_to_other_threads() {
     let _ = getpriority_process(thread).and_then(|nice| setpriority_process(thread, nice + NICER));
 }
 
-/// Returns each load with its record. Callers get their turns in order.
-pub(crate) async fn read(storage: DiskStorage, loads: Vec<Load>) -> Vec<(Load, Result<Vec<u8>, ReadError>)> {
-    let mut reader = ResultReader::new(storage);
-    let read_one = move |load: Load| {
-        let value = reader.read(load.db, &load.key, load.reference);
-        (load, value)
-    };
-    run(|| loads.into_iter().map(read_one).collect()).await
-}
-
-/// Runs a blocking `job` on a reader's thread.
-pub(super) async fn run<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
+/// Runs a blocking `job` on a reader's thread. Callers get their turns in order.
+pub(crate) fn spawn_read<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     POOL.spawn_blocking(job)
-        .await
-        .expect("the pool never shuts down, and a panic ends the process")
 }

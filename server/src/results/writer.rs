@@ -1,57 +1,66 @@
-//! The thread that writes result files.
+//! The thread that writes the result files and their index.
 
 use std::io;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
-use idem_protocol::results::Spill;
-use idem_wal::WriteError;
-use idem_wal::results::ResultWriter;
+use idem_results::{Reader, Results};
+use idem_store::{Job, Report, disk};
 use idem_wal::storage::DiskStorage;
 
 use crate::os::exit::end_at_once;
 
-/// A finished step, and the reason if its items were not written.
-#[derive(Debug)]
-pub(crate) struct SpillReport {
-    pub(crate) spill: Spill,
-    pub(crate) failure: Option<io::Error>,
-}
+/// The interval at which an idle thread looks for old indexes that nothing uses.
+const FREE_EVERY: Duration = Duration::from_millis(100);
 
-pub(crate) struct SpillThread {
-    spills: Sender<Spill>,
+/// The index at one moment.
+pub(crate) type Index = Arc<Reader<DiskStorage>>;
+
+pub(crate) struct ResultThread {
+    jobs: Sender<Job>,
     thread: JoinHandle<()>,
 }
 
-impl SpillThread {
-    /// Starts the thread, which calls `report` after each step. A failed sync ends the process.
+impl ResultThread {
+    /// Starts the thread, which calls `report` after each job. A failed sync ends the process.
     pub(crate) fn spawn(
-        mut writer: ResultWriter<DiskStorage>,
-        report: impl Fn(SpillReport) + Send + 'static,
-    ) -> io::Result<SpillThread> {
-        let (spills, received) = channel();
+        mut results: Results<DiskStorage>,
+        report: impl Fn(Report, Index) + Send + 'static,
+    ) -> io::Result<ResultThread> {
+        let (jobs, received) = channel();
         let body = move || {
-            for spill in received {
-                let failure = writer.perform(&spill).err().map(|error| match error {
-                    WriteError::Retry(error) => error,
-                    WriteError::Fatal(error) => end_at_once(&error.to_string()),
-                });
-                report(SpillReport { spill, failure });
+            // The last owner of a merged index frees its memory and its disk space. That must not be the command thread.
+            let mut old: Vec<Index> = Vec::new();
+            loop {
+                old.retain(|index| Arc::strong_count(index) > 1);
+                let job = match received.recv_timeout(if old.is_empty() { Duration::MAX } else { FREE_EVERY })
+                {
+                    Ok(job) => job,
+                    Err(RecvTimeoutError::Timeout) => continue,
+                    Err(RecvTimeoutError::Disconnected) => return,
+                };
+                let before = results.reader();
+                let done =
+                    disk::perform(&mut results, job).unwrap_or_else(|error| end_at_once(&error.to_string()));
+                old.extend(Some(before).filter(|before| !Arc::ptr_eq(before, &results.reader())));
+                report(done, results.reader());
             }
         };
         let thread = std::thread::Builder::new()
-            .name("idem-spill".to_owned())
+            .name("idem-results".to_owned())
             .spawn(body)?;
-        Ok(SpillThread { spills, thread })
+        Ok(ResultThread { jobs, thread })
     }
 
-    pub(crate) fn send(&self, spill: Spill) {
-        self.spills.send(spill).expect("the thread runs until `join`");
+    pub(crate) fn send(&self, job: Job) {
+        self.jobs.send(job).expect("the thread runs until `join`");
     }
 
-    /// Waits for the running step. Open files stay unsynced, because no snapshot lists them.
+    /// Waits for the running job. The next start writes the files of the open span again.
     pub(crate) fn join(self) {
-        drop(self.spills);
+        drop(self.jobs);
         // The panic hook has already ended the process after any panic.
         let _ = self.thread.join();
     }

@@ -4,8 +4,6 @@ mod pass;
 
 use std::time::{Duration, Instant};
 
-use idem_wal::scrub::Repair;
-
 pub(crate) use self::pass::{Kind, Pass, ScrubReport};
 use crate::os::clock::wall_time;
 use crate::stats::Page;
@@ -19,9 +17,6 @@ const URGENT_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The scrubbing of one run. Its counters last for the process.
 #[derive(Debug)]
 pub(crate) struct Scrubber {
-    pub(crate) repair: Repair,
-    /// The engine has a damaged result file.
-    pub(crate) has_damaged_results: bool,
     regular: Option<Pass>,
     /// The start of the last regular pass, or of the run.
     began: Instant,
@@ -36,8 +31,6 @@ pub(crate) struct Scrubber {
 impl Scrubber {
     pub(crate) fn new(now: Instant) -> Scrubber {
         Scrubber {
-            repair: Repair::default(),
-            has_damaged_results: false,
             regular: None,
             began: now,
             urgent: None,
@@ -50,19 +43,14 @@ impl Scrubber {
     }
 
     /// The scrubber after a restart inside the process. The new log may or may not have kept a damaged file.
-    pub(crate) fn successor(&self) -> Scrubber {
+    pub(crate) fn successor(&self, had_damage: bool) -> Scrubber {
         Scrubber {
-            is_urgent_wanted: self.repair.damaged_files() > 0,
+            is_urgent_wanted: had_damage,
             passes: self.passes,
             last_pass_seconds: self.last_pass_seconds,
             findings: self.findings,
             ..Scrubber::new(self.began)
         }
-    }
-
-    /// Whether a damaged file is not replaced yet.
-    pub(crate) fn is_repairing(&self) -> bool {
-        self.has_damaged_results || self.repair.damaged_files() > 0
     }
 
     /// Asks for an urgent pass, because a replica depends on this node's files.
@@ -113,16 +101,13 @@ impl Scrubber {
         self.findings += 1;
     }
 
-    pub(crate) fn write(&self, page: &mut Page, damaged_result_files: usize) {
+    pub(crate) fn write(&self, page: &mut Page, damaged_files: usize) {
         page.field("scrub_passes", self.passes)
             .counter("idem_scrub_passes_total", "Complete scrub passes.");
         page.field("scrub_last_pass_time", self.last_pass_seconds);
         page.field("damaged_files_found", self.findings)
             .counter("idem_damaged_files_found_total", "Files that were found damaged.");
-        page.field(
-            "damaged_files",
-            self.repair.damaged_files() + damaged_result_files,
-        )
-        .gauge("idem_damaged_files", "Damaged files that are not replaced yet.");
+        page.field("damaged_files", damaged_files)
+            .gauge("idem_damaged_files", "Damaged files that are not replaced yet.");
     }
 }

@@ -34,13 +34,16 @@ impl Node {
                 .keyspace
                 .release(self.catalog().span_start(), keep_bytes, budget);
         }
-        self.can_release() && self.keyspace.release(indexed, keep_bytes, budget) }
+        self.can_release() && self.keyspace.release(indexed, keep_bytes, budget)
+    }
 
-/// Whether the last indexed Seal is stable. The items of a discarded draft are in no file, and a miss on them must not
-/// reveal an expiry that a crash could undo.
-pub fn can_release(&self) -> bool { self.catalog().indexed() <= self.barrier.stable().max(self.recovered_end) }
+    /// Whether the last indexed Seal is stable. The items of a discarded draft are in no file, and a miss on them must not
+    /// reveal an expiry that a crash could undo.
+    pub fn can_release(&self) -> bool {
+        self.catalog().indexed() <= self.barrier.stable().max(self.recovered_end)
+    }
 
-/// Appends a Seal to a primary's log, and returns whether it fits. It may take the last bytes of a full log.
+    /// Appends a Seal to a primary's log, and returns whether it fits. It may take the last bytes of a full log.
     pub fn append_seal<L: Log>(&mut self, now: UnixMs, log: &mut L) -> bool {
         let record = Record::Seal {
             nonce: self.random.next(),

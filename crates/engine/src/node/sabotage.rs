@@ -66,6 +66,14 @@ impl Node {
         (self.sabotage == Sabotage::LostTombstone).then(|| self.commit(log, now, *db, edit))
     }
 
+    /// Ends a file before its last deadline.
+    pub(super) fn end_files_early(&mut self) {
+        if self.sabotage == Sabotage::FileRemovedEarly {
+            let due = self.catalog().listed().next();
+            due.inspect(|file| self.catalog_mut().drop_file(file.id));
+        }
+    }
+
     /// Logs the deadlines that `commit_without_deadline` omitted.
     pub(super) fn append_late_deadlines<L: Log>(&mut self, now: UnixMs, log: &mut L) {
         for (db, key, deadline) in std::mem::take(&mut self.late) {

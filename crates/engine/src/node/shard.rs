@@ -72,6 +72,12 @@ impl Node {
         batch
     }
 
+    /// The memory that an import may still take. It leaves a tenth of `maxmemory`. `None` without that limit.
+    pub fn import_room_bytes(&self) -> Option<u64> {
+        let limit = Some(self.memory_limit.bytes).filter(|limit| *limit > 0)?;
+        Some((limit - limit / 10).saturating_sub(self.used_bytes()))
+    }
+
     /// The reads of a move.
     pub fn move_loads(&mut self) -> &mut Loads {
         &mut self.move_loads

@@ -25,6 +25,8 @@ impl Node {
         #[cfg(feature = "sabotage")]
         self.append_late_deadlines(now, log);
 
+        #[cfg(feature = "sabotage")]
+        self.end_files_early();
         let is_counting = self.census.step(&self.keyspace, now);
         // On a replica, time passes only with the primary's records.
         let now = if self.is_replica { self.log_time() } else { now };

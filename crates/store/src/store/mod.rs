@@ -179,6 +179,7 @@ impl Store {
         self.compaction.search(turn);
         if now >= self.retry_at {
             (self.retry_at, self.removal.is_due) = (now + RETRY_EVERY, true);
+            turn.emit(Effect::CheckPins);
             let damaged = BTreeSet::from_iter(self.repairs.files().map(|(id, _)| id));
             self.compaction.failed.retain(|id| damaged.contains(id));
             // A spare that was being allocated may have made the snapshot fail. Neither a shortage nor a repair should wait a minute.

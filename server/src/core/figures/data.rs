@@ -42,7 +42,7 @@ pub(super) fn memory(page: &mut Page, state: &State, node: &Node) {
     page.field("idem_evictable", u8::from(limit.idem_evictable));
 }
 
-pub(super) fn persistence(page: &mut Page, state: &State, node: &Node) {
+pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
     let (stats, snapshots) = (&state.stats, &state.snapshots);
     let status = |failed| if failed { "err" } else { "ok" };
     let seconds = |time: Option<Duration>| time.map_or(-1, |time| i128::from(time.as_secs()));
@@ -82,7 +82,7 @@ pub(super) fn persistence(page: &mut Page, state: &State, node: &Node) {
     page.field("aof_rewrite_in_progress", 0);
     page.field_as("aof_last_write_status", stats.is_log_stalled(), status)
         .gauge("idem_wal_disk_full", "1 while a log write or allocation fails.");
-    state.scrubber.write(page, node.spiller().files().damaged());
+    state.scrubber.write(page, state.store.damaged_files());
 }
 
 pub(super) fn keyspace(page: &mut Page, state: &State, node: &Node) {
@@ -131,7 +131,7 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
     page.field("idem_refused_extend", counters.idem(IdemMetric::RefusedExtend))
         .series(extends, "refused");
     page.field("idem_records", keyspace.idem_records())
-        .gauge("idem_records", "IDEM records in memory.");
+        .gauge("idem_records", "IDEM records, in memory or in result files.");
     page.field("idem_pending_records", keyspace.idem_pending_records())
         .gauge(
             "idem_pending_records",
@@ -162,7 +162,7 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
 }
 
 pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
-    let (end, snapshot) = (node.appended(), state.snapshots.last_start().unwrap_or_default());
+    let (end, snapshot) = (node.appended(), state.store.newest_snapshot().unwrap_or_default());
     page.field("wal_lsn", end.get())
         .gauge("idem_wal_lsn", "The end of the log.");
     page.field("wal_written_lsn", node.written());
@@ -185,19 +185,48 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
 }
 
 pub(super) fn results(page: &mut Page, state: &State, node: &Node) {
-    let (keyspace, files) = (node.keyspace(), node.spiller().files());
+    let (keyspace, store) = (node.keyspace(), &state.store);
     page.field("results_in_memory_bytes", keyspace.resident_bytes())
         .gauge("idem_results_in_memory_bytes", "Completed records in memory.");
-    page.field("results_on_disk", keyspace.spilled())
-        .gauge("idem_results_on_disk", "Completed records in result files.");
-    page.field("results_on_disk_bytes", files.bytes())
+    page.field(
+        "results_on_disk",
+        keyspace.items().saturating_sub(keyspace.residents()),
+    )
+    .gauge(
+        "idem_results_on_disk",
+        "Completed records that only result files have.",
+    );
+    page.field("results_on_disk_bytes", store.file_bytes(node))
         .gauge("idem_results_on_disk_bytes", "Size of the result files.");
-    page.field("result_files", files.count())
+    page.field("result_files", store.files(node))
         .gauge("idem_result_files", "Result files.");
     state.stats.result_reads.write(page);
-    page.field_as("result_disk_full", node.spiller().is_paused(), u8::from)
+    let (indexes, index_bytes) = state
+        .index
+        .as_ref()
+        .map_or((0, 0), |index| (index.index_files(), index.memory_bytes()));
+    page.field("index_memory_bytes", index_bytes).gauge(
+        "idem_index_memory_bytes",
+        "Filters of the keys in result files. They do not count against maxmemory.",
+    );
+    page.field("index_files", indexes)
+        .gauge("idem_index_files", "Indexes. A miss asks one filter of each.");
+    page.field("tombstones", node.catalog().tombstones()).gauge(
+        "idem_tombstones",
+        "Deleted or edited records that result files still hold.",
+    );
+    page.field_as("compaction_running", store.is_compacting(), u8::from)
         .gauge(
-            "idem_result_disk_full",
-            "1 while results cannot move to the disk.",
+            "idem_compaction_running",
+            "1 while the primary compacts result files.",
         );
+    page.field_as(
+        "result_disk_full",
+        store.space() == idem_store::Space::Short,
+        u8::from,
+    )
+    .gauge(
+        "idem_result_disk_full",
+        "1 while results cannot move to the disk.",
+    );
 }

@@ -3,7 +3,6 @@
 use idem_engine::Node;
 
 use crate::core::State;
-use crate::results::Room;
 use crate::stats::Page;
 
 pub(super) fn cluster(page: &mut Page, state: &State, node: &Node) {
@@ -34,9 +33,8 @@ pub(super) fn cluster(page: &mut Page, state: &State, node: &Node) {
     page.value(open.is_some())
         .gauge("idem_shard_moving", "1 while this shard takes part in a move.");
     if page.is_info() {
-        let room = Room::of(node, state.config.options());
-        page.field("shard_disk_room_bytes", room.disk_bytes);
-        if let Some(bytes) = room.memory_bytes {
+        page.field("shard_disk_room_bytes", state.store.room_bytes());
+        if let Some(bytes) = node.import_room_bytes() {
             page.field("shard_memory_room_bytes", bytes);
         }
     }

@@ -387,6 +387,7 @@ impl ClusterNode {
             coordinator: &self.coordinator,
             topology: &self.topology,
             service: self.service(),
+            floor: self.floor.lsn(),
             is_following: self.upstream().is_some_and(is_following),
             has_conflict: matches!(self.role, ClusterRole::Conflict)
                 || self.upstream().is_some_and(Upstream::has_conflict),

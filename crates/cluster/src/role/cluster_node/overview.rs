@@ -123,6 +123,7 @@ pub struct Overview<'a> {
     pub(super) is_following: bool,
     pub(super) has_conflict: bool,
     pub(super) was_voter: bool,
+    pub(super) floor: Lsn,
     pub(super) may_be_outdated: bool,
     /// A node counts as down after this much silence.
     pub(super) down_after: Duration,
@@ -158,6 +159,11 @@ impl<'a> Overview<'a> {
     /// Whether the register names this node as a member.
     pub fn is_member(self) -> bool {
         self.topology().register.members.contains(&self.own_id())
+    }
+
+    /// The local log is committed up to this lsn.
+    pub fn floor(self) -> Lsn {
+        self.floor
     }
 
     /// The lsn that every member is known to have synced.
