@@ -85,7 +85,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has no disk space for more results, so it takes no new operations."
-          description: Add disk space or lower wal-keep-bytes, but never delete files in results/.
+          description: Add disk space or wait for records to expire, but never delete files in results/.
 
       - alert: IdemUnreadableResults
         expr: increase(idem_result_read_errors_total[10m]) > 0
@@ -116,7 +116,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has less than 15% free disk space."
-          description: Add disk space or lower wal-keep-bytes, and check that snapshots succeed.
+          description: Add disk space or wait for records to expire, and check that snapshots succeed.
 
       - alert: IdemDiskFrozen
         expr: idem_wal_write_wait_seconds > 5
@@ -147,7 +147,23 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses more than 85% of maxmemory."
-          description: Raise maxmemory, or use shorter keys or a shorter retention.
+          description: Raise maxmemory. It holds pending operations, tombstones, recent results and all other values.
+
+      - alert: IdemFiltersFillMemory
+        expr: idem_index_memory_bytes / (idem_system_memory_bytes > 0) > 0.6
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The key filters of {{ $labels.instance }} use more than 60% of its machine's memory."
+          description: Add memory or a shard, or use a shorter retention. maxmemory does not limit the filters.
+
+      - alert: IdemIndexBehind
+        expr: idem_index_files > 32
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} merges its index too slowly, so BEGIN will soon wait."
+          description: Check the free space and the speed of the disk.
 
       - alert: IdemOutOfMemory
         expr: increase(idem_error_replies_total{code="OOM"}[5m]) > 0

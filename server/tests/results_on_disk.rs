@@ -1,54 +1,52 @@
-//! A crash at any step of spilling, publishing and removing loses no acknowledged result.
+//! A crash at any step of sealing, indexing, publishing, compacting and removing changes no acknowledged result.
 //!
-//! Method: the real engine, log, result writer and housekeeper run a script on the simulated disk. The test stops the
+//! Method: the real engine, store, log, index and housekeeper run a script on the simulated disk. The test stops the
 //! machine before each disk operation in turn. It then cuts the power, or first starts again after a kill.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::time::Duration;
 
 use idem_engine::snapshot::SnapshotCursor;
-use idem_engine::{NoHost, Node, Request, Session};
-use idem_protocol::UnixMs;
-use idem_protocol::idem::IdemRecord;
+use idem_engine::{NoHost, Node, Request, Retry, Session};
 use idem_protocol::resp::Args;
+use idem_protocol::results::Budget;
 use idem_protocol::snapshot::SnapshotTrailer;
-use idem_wal::control::ControlFile;
-use idem_wal::housekeeping::{Housekeeper, HousekeepingParams, Task, TaskEvent};
+use idem_protocol::{ClusterId, Lsn, UnixMs};
+use idem_results::{Params, Results};
+use idem_store::{Effect, Event, Inputs, Settings, Store, disk};
+use idem_wal::housekeeping::{Housekeeper, HousekeepingParams, Task};
 use idem_wal::recovery::{VerifyOptions, open, verify_log};
-use idem_wal::results::{self, ResultReader, ResultWriter};
-use idem_wal::snapshot::SnapshotWriter;
+use idem_wal::results;
+use idem_wal::snapshot::{FinishedSnapshot, SnapshotWriter};
+use idem_wal::storage::Dir;
 use idem_wal::storage::sim::{SimDisk, SimStorage};
-use idem_wal::storage::{Dir, Storage};
 use idem_wal::writer::LogWriter;
 
 use crate::simulated::{DiskLog, Replay, node, open_params};
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
-/// The result of each key whose completion was acknowledged.
+/// The end of the reply to GET, for each key whose last write was acknowledged.
 type Acknowledged = BTreeMap<String, String>;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bug {
-    None,
-    PublishesBeforeSync,
-    RemovesListedFiles,
-}
 
 struct Server {
     node: Node,
+    store: Store,
     log: DiskLog,
     writer: LogWriter<SimStorage>,
-    control: ControlFile<SimStorage>,
-    results: ResultWriter<SimStorage>,
+    results: Results<SimStorage>,
     housekeeper: Housekeeper<SimStorage>,
+    cluster: ClusterId,
     now: UnixMs,
-    bug: Bug,
+    acknowledged: Acknowledged,
+    /// DELIBERATE BUG: a dead file is removed before its death is synced, although snapshots list it.
+    removes_early: bool,
 }
 
 impl Server {
-    fn start(disk: &SimDisk, bug: Bug) -> Outcome<Server> {
+    fn start(disk: &SimDisk, removes_early: bool) -> Outcome<Server> {
         let (storage, mut replay) = (disk.storage(), Replay(node()));
         let options = VerifyOptions {
             retain_tail: true,
@@ -56,210 +54,205 @@ impl Server {
         };
         let report = verify_log(&storage, &options, &mut replay);
         assert!(report.verdict.starts(), "{report:?}");
-        let listed = report.snapshot.as_ref().map(|base| base.files.clone());
+        let checked =
+            disk::check(&storage, &report, Params::new([7; 16])).map_err(|unknown| format!("{unknown:?}"))?;
         let (opened, mut node) = (open(&storage, report, open_params())?, replay.0);
-        let ids = results::list(&storage)?.into_iter();
-        let found = ids
-            .map(|id| Ok((id, results::file_bytes(&storage, id)?)))
-            .collect::<Outcome<_>>()?;
+        let (results, found) = checked.open(&mut node)?.finish(&mut node, 1)?;
         node.open(opened.end_lsn, opened.log_time, opened.epoch);
-        let (spiller, keyspace) = node.spilling();
-        spiller.configure(keyspace, 1, 1200);
-        spiller.adopt(keyspace, &listed.unwrap_or_default(), &found);
         Ok(Server {
             now: opened.log_time,
             node,
-            results: ResultWriter::new(storage.clone()),
-            housekeeper: Housekeeper::new(
-                storage.clone(),
-                opened.control.clone(),
-                HousekeepingParams::default(),
-            ),
+            store: Store::new(found),
+            results,
+            cluster: opened.control.read().cluster,
+            housekeeper: Housekeeper::new(storage.clone(), opened.control, HousekeepingParams::default()),
             log: DiskLog::new(storage, opened.batch),
             writer: opened.writer,
-            control: opened.control,
-            bug,
+            acknowledged: Acknowledged::new(),
+            removes_early,
         })
     }
 
-    /// Runs a command and syncs its record.
-    fn run(&mut self, line: &str) -> Outcome {
+    /// Runs a command, and syncs the log.
+    fn run(&mut self, line: &str) -> Outcome<String> {
         let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
         let request = Request::resolve(Args::from(&words[..]), self.now).unwrap();
-        let executed = self.node.execute(
-            &mut Session::default(),
-            request,
-            &mut self.log,
-            &mut NoHost,
-            &mut Vec::new(),
-        );
-        executed.map_err(|_| "the machine has stopped")?;
-        if let Some(mut group) = self.log.batch.take(Vec::new()) {
+        let (mut session, mut reply) = (Session::default(), Vec::new());
+        while let Err(retry) =
+            self.node
+                .execute(&mut session, request, &mut self.log, &mut NoHost, &mut reply)
+        {
+            (retry == Retry::LoadFirst)
+                .then_some(())
+                .ok_or("the machine has stopped")?;
+            session
+                .loads
+                .read_all(|read, budget| self.results.reader().read(read, budget, &mut Vec::new()));
+        }
+        if let Some(mut group) = self.log.inner.batch.take(Vec::new()) {
             self.writer.write(&mut group)?;
+            let synced = self.writer.sync()?;
+            self.node.progress(synced, synced);
         }
-        let synced = self.writer.sync()?;
-        self.node.progress(synced, synced);
-        Ok(())
+        Ok(String::from_utf8_lossy(&reply).into_owned())
     }
 
-    fn complete(&mut self, key: &str, ttl_ms: u64, acknowledged: &mut Acknowledged) -> Outcome {
-        let result = key.repeat(150);
+    fn complete(&mut self, key: &str, ttl_ms: u64) -> Outcome {
         self.run(&format!("IDEM {key} BEGIN f o {ttl_ms}"))?;
-        self.run(&format!("IDEM {key} COMPLETE f o {result}"))?;
-        if !self.log.storage.is_crashed() && ttl_ms > 10_000 {
-            acknowledged.insert(key.to_owned(), result);
-        }
-        self.spill()
-    }
-
-    fn spill(&mut self) -> Outcome {
-        while let Some(mut spill) = self.node.next_spill() {
-            let closes = spill.closes.clone();
-            spill.closes.retain(|_| self.bug != Bug::PublishesBeforeSync);
-            self.results.perform(&spill)?;
-            spill.closes = closes;
-            self.node.finish_spill(&spill, true);
+        self.run(&format!("IDEM {key} COMPLETE f o {}", key.repeat(150)))?;
+        if ttl_ms > 10_000 {
+            self.acknowledged.insert(key.to_owned(), key.repeat(150));
         }
         Ok(())
     }
 
-    /// Takes a fuzzy snapshot, during which the operation `key` completes and spills.
-    fn snapshot(&mut self, key: &str, acknowledged: &mut Acknowledged) -> Outcome {
-        let (spiller, keyspace) = self.node.spilling();
-        spiller.begin_snapshot(keyspace);
-        let (cluster, start) = (self.control.read().cluster, self.node.appended());
-        let mut writer = SnapshotWriter::begin(self.log.storage.clone(), cluster, start)?;
-        self.complete(key, 600_000, acknowledged)?;
-        let (mut cursor, mut items) = (SnapshotCursor::new(), Vec::new());
-        let (end, log_time) = (self.node.appended(), self.node.log_time());
-        while !cursor.step(self.node.keyspace(), end, log_time, 1 << 20, &mut items) {}
-        writer.items(&items)?;
-        let files = loop {
-            match self.node.spilling().0.snapshot_list() {
-                Some(files) => break files,
-                None => self.spill()?,
+    /// Lets `seconds` pass. Each second, the store does all that it can before the log is synced.
+    fn work(&mut self, seconds: u64) -> Outcome {
+        for _ in 0..seconds {
+            self.now = UnixMs::new(self.now.get() + 1000);
+            self.node.tick(self.now, &mut self.log);
+            let inputs = Inputs {
+                now: Duration::from_millis(self.now.get()),
+                time: self.now,
+                settings: Settings {
+                    snapshot_wal_bytes: 1 << 20,
+                    result_memory_bytes: 1,
+                    wal_keep_bytes: 0,
+                },
+                committed: Lsn::MAX,
+                // This log makes its own spares.
+                is_log_unused: true,
+                ..Inputs::default()
+            };
+            loop {
+                let free = disk::measure(&self.log.storage);
+                self.store
+                    .advance(&mut self.node, &mut self.log, &inputs, || free);
+                let Some(effect) = self.store.next_effect() else {
+                    break;
+                };
+                self.perform(effect)?;
             }
+            self.run("PING")?;
+        }
+        Ok(())
+    }
+
+    fn perform(&mut self, effect: Effect) -> Outcome {
+        let event = match effect {
+            Effect::Work(job) => Event::Worked(disk::perform(&mut self.results, job)?),
+            Effect::WriteSnapshot(start, cursor) => {
+                Event::SnapshotWritten(Ok(self.write_snapshot(start, cursor)?))
+            }
+            Effect::Read(read) => {
+                let mut budget = Budget {
+                    value_bytes: usize::MAX,
+                    key_bytes: 0,
+                };
+                Event::Read(self.results.reader().read(&read, &mut budget, &mut Vec::new()))
+            }
+            Effect::Housekeep(Task::RemoveResults(ids)) if self.removes_early => {
+                return self.perform(Effect::Housekeep(Task::DiscardResults(ids)));
+            }
+            Effect::Housekeep(task) => {
+                let store = RefCell::new(&mut self.store);
+                return Ok(self
+                    .housekeeper
+                    .handle(task, &|event| store.borrow_mut().handle(Event::Housekept(event)))?);
+            }
+            Effect::Failure(text) | Effect::Damage(text) => return Err(text.into()),
+            _ => return Ok(()),
         };
+        self.store.handle(event);
+        Ok(())
+    }
+
+    /// An operation completes after the start, so the snapshot is fuzzy.
+    fn write_snapshot(&mut self, start: Lsn, mut cursor: SnapshotCursor) -> Outcome<FinishedSnapshot> {
+        let mut writer = SnapshotWriter::begin(self.log.storage.clone(), self.cluster, start)?;
+        self.complete(&format!("s{start}"), 600_000)?;
+        let (end_lsn, log_time, mut items) = (self.node.appended(), self.node.log_time(), Vec::new());
+        while !cursor.step(self.node.keyspace(), end_lsn, log_time, 1 << 20, &mut items) {}
+        writer.items(&items)?;
+        let batch = &self.log.inner.batch;
         let trailer = SnapshotTrailer {
-            end_lsn: end,
-            epoch: self.log.batch.epoch(),
-            end_crc: self.log.batch.last_record_crc(),
+            end_lsn,
+            epoch: batch.epoch(),
+            end_crc: batch.last_record_crc(),
             log_time,
-            history: self.log.batch.history().to_vec(),
+            history: batch.history().to_vec(),
             databases: cursor.counts().to_vec(),
         };
-        let temporary = writer.finish(&trailer, &files)?.temporary;
-        self.housekeeper.handle(
-            Task::PublishSnapshot {
-                temporary,
-                start,
-                end,
-            },
-            &drop,
-        )?;
-        self.node.spilling().0.end_snapshot(true);
-        self.tidy()
+        Ok(writer.finish(&trailer, cursor.files())?)
     }
 
-    /// Expires records, moves stragglers and removes files.
-    fn tidy(&mut self) -> Outcome {
-        for _ in 0..3 {
-            self.node.tick(self.now, &mut self.log);
-            self.run("EXISTS any")?;
-            let (spiller, keyspace) = self.node.spilling();
-            spiller.sweep(keyspace, self.now);
-            for load in spiller.next_stragglers(keyspace) {
-                let value =
-                    ResultReader::new(self.log.storage.clone()).read(load.db, &load.key, load.reference)?;
-                self.node.unspill(&load, &value);
-            }
-            self.spill()?;
+    fn script(&mut self) -> Outcome {
+        for (key, ttl_ms) in [
+            ("a1", 600_000),
+            ("b1", 8000),
+            ("b2", 8000),
+            ("c1", 9000),
+            ("a2", 600_000),
+            ("a3", 600_000),
+        ] {
+            self.complete(key, ttl_ms)?;
         }
-        let Some(unused) = self.node.spilling().0.files_mut().take_unused() else {
-            return Ok(());
-        };
-        for id in unused.iter().filter(|_| self.bug == Bug::RemovesListedFiles) {
-            self.log.storage.remove(Dir::Results, &id.name())?;
+        for _ in 0..2 {
+            self.store.handle(Event::Save);
+            self.work(2)?;
         }
-        let node = RefCell::new(&mut self.node);
-        Ok(self.housekeeper.handle(Task::RemoveResults(unused), &|event| {
-            if let TaskEvent::ResultsRemoved(ids) = event {
-                node.borrow_mut().spilling().0.files_mut().removed(&ids);
-            }
-        })?)
-    }
-
-    fn script(&mut self, acknowledged: &mut Acknowledged) -> Outcome {
-        for (key, ttl_ms) in [("a1", 600_000), ("b1", 3000), ("b2", 3000), ("a2", 600_000)] {
-            self.complete(key, ttl_ms, acknowledged)?;
-        }
+        // Both snapshots list the three files. Two of them are compacted now, and the third one expires.
         self.run("PEXPIRE b1 600000")?;
-        acknowledged.insert("b1".to_owned(), "b1".repeat(150));
-        for key in ["s1", "s2"] {
-            self.snapshot(key, acknowledged)?;
-        }
-        // Both snapshots need the file of b1 and b2, but no entry does.
-        self.now = UnixMs::new(self.now.get() + 5000);
-        self.tidy()?;
-        for key in ["a3", "a4", "a5", "a6", "a7"] {
-            self.complete(key, 600_000, acknowledged)?;
-        }
-        ["s3", "s4"]
-            .into_iter()
-            .try_for_each(|key| self.snapshot(key, acknowledged))
-    }
-
-    /// The acknowledged keys that do not have their result.
-    fn lost(&self, acknowledged: &Acknowledged) -> Vec<String> {
-        let stored = |key: &str| {
-            let entry = self.node.keyspace().get(0, key.as_bytes())?;
-            let read = || {
-                ResultReader::new(self.log.storage.clone())
-                    .read(0, entry.key(), entry.reference()?)
-                    .ok()
-            };
-            let value = entry.resident().map(<[u8]>::to_vec).or_else(read)?;
-            Some(IdemRecord::decode_stored(&value).ok()?.result.to_vec())
-        };
-        let lost = acknowledged
-            .iter()
-            .filter(|(key, result)| stored(key).as_deref() != Some(result.as_bytes()));
-        lost.map(|(key, _)| key.clone()).collect()
+        self.acknowledged.insert("b1".to_owned(), "b1".repeat(150));
+        self.acknowledged.remove("a2");
+        self.run("DEL a2")?;
+        self.acknowledged.insert("a2".to_owned(), "$-1".to_owned());
+        self.work(20)
     }
 }
 
+/// Starts a server, and fails unless it has the acknowledged state.
+fn check(disk: &SimDisk, acknowledged: &Acknowledged) -> Outcome {
+    let mut server = Server::start(disk, false)?;
+    for (key, end) in acknowledged {
+        let reply = server.run(&format!("GET {key}"))?;
+        if !reply.trim_end().ends_with(end) {
+            return Err(format!("{key}: {reply}").into());
+        }
+    }
+    Ok(())
+}
+
 /// Returns the first loss that any crash causes.
-fn first_loss(bug: Bug) -> Option<String> {
+fn first_loss(removes_early: bool) -> Option<String> {
     for operations in 0.. {
-        let (disk, mut acknowledged) = (SimDisk::with_page_bytes(512), Acknowledged::new());
-        let mut server = Server::start(&disk, bug).unwrap();
+        let disk = SimDisk::with_page_bytes(512);
+        let mut server = Server::start(&disk, removes_early).unwrap();
         disk.crash_after(operations);
-        let outcome = server.script(&mut acknowledged);
+        let outcome = server.script();
         let is_complete = !disk.is_crashed();
         for seed in 0..4 {
             let disk = SimDisk::from_image(&disk.image());
             if seed == 3 {
                 disk.crash_after(operations % 40);
-                let _ = Server::start(&disk, bug).and_then(|mut server| server.tidy());
+                let _ = Server::start(&disk, false).and_then(|mut server| server.work(1));
             }
             match seed {
                 0 => disk.power_loss(&mut |_| 0),
                 _ => disk.power_loss_seeded(operations * 4 + seed),
             }
-            let lost = Server::start(&disk, bug).unwrap().lost(&acknowledged);
-            if !lost.is_empty() {
-                return Some(format!(
-                    "after {operations} operations, with seed {seed}: {lost:?}"
-                ));
+            if let Err(loss) = check(&disk, &server.acknowledged) {
+                return Some(format!("after {operations} operations, with seed {seed}: {loss}"));
             }
         }
         if is_complete {
             outcome.unwrap();
-            let files = results::list(&disk.storage()).unwrap();
+            let (files, catalog) = (results::list(&disk.storage()).unwrap(), server.node.catalog());
             assert!(
-                files.iter().eq(server.node.keyspace().referenced_files().keys()),
-                "unused files are removed"
+                files.into_iter().eq(catalog.listed().map(|file| file.id)),
+                "dead files are removed"
             );
+            assert_eq!(catalog.tombstones(), 0);
             assert!(
                 !disk.names(Dir::Wal)[0].starts_with("00000000000000000000"),
                 "the log no longer has the results"
@@ -271,43 +264,11 @@ fn first_loss(bug: Bug) -> Option<String> {
 }
 
 #[test]
-fn no_crash_loses_an_acknowledged_result() {
-    assert_eq!(first_loss(Bug::None), None);
+fn no_crash_changes_an_acknowledged_result() {
+    assert_eq!(first_loss(false), None);
 }
 
 #[test]
-fn the_check_catches_an_early_publication_and_an_early_removal() {
-    for bug in [Bug::PublishesBeforeSync, Bug::RemovesListedFiles] {
-        assert!(first_loss(bug).is_some(), "{bug:?}");
-    }
-}
-
-#[test]
-fn a_failed_write_keeps_its_results_in_memory_and_the_earlier_ones_on_disk() {
-    for space in (0..900).step_by(60) {
-        let (disk, mut acknowledged) = (SimDisk::with_page_bytes(512), Acknowledged::new());
-        let mut server = Server::start(&disk, Bug::None).unwrap();
-        server.complete("a1", 600_000, &mut acknowledged).unwrap();
-        for (key, ttl_ms) in [("a2", 600_000), ("b1", 60_000)] {
-            server.run(&format!("IDEM {key} BEGIN f o {ttl_ms}")).unwrap();
-            server
-                .run(&format!("IDEM {key} COMPLETE f o {}", key.repeat(300)))
-                .unwrap();
-            acknowledged.insert(key.to_owned(), key.repeat(300));
-        }
-        disk.set_space(Some(space));
-        let spill = server.node.next_spill().unwrap();
-        assert!(server.results.perform(&spill).is_err());
-        server.node.finish_spill(&spill, false);
-        assert_eq!(server.node.keyspace().spilled(), 1);
-        disk.set_space(None);
-        for key in ["s1", "s2"] {
-            server.snapshot(key, &mut acknowledged).unwrap();
-        }
-        disk.power_loss(&mut |_| 0);
-        assert_eq!(
-            Server::start(&disk, Bug::None).unwrap().lost(&acknowledged),
-            [""; 0]
-        );
-    }
+fn the_check_catches_an_early_removal() {
+    assert!(first_loss(true).is_some());
 }

@@ -4,6 +4,7 @@ use idem_engine::{Durability, Log, Node, NodeConfig, Reservation};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
+use idem_store::StoreLog;
 use idem_wal::batch::{Batch, NotReserved, Spare};
 use idem_wal::recovery::{OpenParams, RecordLocation, Sink};
 use idem_wal::segment::make_spare;
@@ -14,7 +15,7 @@ pub(crate) const SEGMENT_BYTES: u64 = 4096 + 3072;
 /// A log that allocates spare segments on demand.
 pub(crate) struct DiskLog {
     pub(crate) storage: SimStorage,
-    pub(crate) batch: Batch,
+    pub(crate) inner: StoreLog,
     spares: u32,
 }
 
@@ -23,16 +24,22 @@ impl DiskLog {
         let spares = batch.next_spare_number();
         DiskLog {
             storage,
-            batch,
+            inner: StoreLog::open(batch, u64::MAX),
             spares,
         }
+    }
+}
+
+impl AsMut<StoreLog> for DiskLog {
+    fn as_mut(&mut self) -> &mut StoreLog {
+        &mut self.inner
     }
 }
 
 impl Log for DiskLog {
     fn reserve(&mut self, record_bytes: u64) -> Reservation {
         loop {
-            match self.batch.reserve(record_bytes) {
+            match self.inner.batch.reserve(record_bytes) {
                 Ok(()) => return Reservation::Granted,
                 Err(NotReserved::GroupFull) => return Reservation::Wait,
                 Err(NotReserved::NeedsSpare { bytes }) => {
@@ -44,18 +51,18 @@ impl Log for DiskLog {
                     if make_spare(&self.storage, spare, &mut || {}).is_err() {
                         return Reservation::Wait;
                     }
-                    self.batch.spare_ready(spare);
+                    self.inner.batch.spare_ready(spare);
                 }
             }
         }
     }
 
     fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
-        self.batch.append(time, db, record)
+        self.inner.batch.append(time, db, record)
     }
 
     fn appended(&self) -> Lsn {
-        self.batch.appended()
+        self.inner.batch.appended()
     }
 }
 

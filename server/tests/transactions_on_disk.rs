@@ -32,7 +32,6 @@ fn start(storage: &SimStorage) -> Opened<SimStorage> {
 impl Replay {
     fn string(&self, db: u8, key: &[u8]) -> Option<&[u8]> {
         match self.0.keyspace().get(db, key)?.value() {
-            ValueRef::Spilled(_) => unreachable!("this test does not spill"),
             ValueRef::String(bytes) => Some(bytes),
             ValueRef::Hash(_) => panic!("{key:?} is a string"),
         }
@@ -97,7 +96,7 @@ fn written(rounds: u32, synced: u32) -> SimDisk {
                 .expect(&line);
             assert_ne!(out[0], b'-', "{line}: {}", out.escape_ascii());
         }
-        let mut group = log.batch.take(Vec::new()).expect("there are records");
+        let mut group = log.inner.batch.take(Vec::new()).expect("there are records");
         writer.write(&mut group).unwrap();
         if round < synced {
             writer.sync().unwrap();

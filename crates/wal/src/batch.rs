@@ -29,6 +29,7 @@ mod pool;
 
 pub use plan::{Group, Headroom, NotReserved, Placement, Position, Spare};
 use pool::Pool;
+pub(crate) use pool::completion_bytes;
 pub use pool::{COMPLETION_BYTES, SPARES_READY};
 
 /// The server closes a group before it exceeds this many record bytes.
@@ -397,7 +398,9 @@ impl Batch {
 
     /// The file length of a new completion spare.
     pub fn completion_spare_bytes(&self) -> u64 {
-        self.spares.regular_bytes.max(COMPLETION_BYTES)
+        self.spares
+            .regular_bytes
+            .max(completion_bytes(self.spares.regular_bytes))
     }
 
     /// The free bytes of the open group's segment, if the last reservation is used in full.
@@ -419,11 +422,11 @@ impl Batch {
         };
         if self
             .spares
-            .at_least(COMPLETION_BYTES)
+            .at_least(completion_bytes(self.spares.regular_bytes))
             .any(|spare| Some(spare) != taken)
         {
             Headroom::Spare
-        } else if free >= needed_bytes(record_bytes) + COMPLETION_BYTES {
+        } else if free >= needed_bytes(record_bytes) + completion_bytes(self.spares.regular_bytes) {
             Headroom::Segment
         } else {
             Headroom::Insufficient

@@ -123,7 +123,7 @@ fn a_stalled_spill_is_critical() {
     }
     let node = Node::primary(options().option("result-memory-bytes", "1"));
     let (log, stall) = (node.dir.path().join("strace"), "pwrite64:delay_enter=60000000");
-    let _stall = Strace::attach_thread(node.server().pid(), "idem-spill", &log, &[stall]);
+    let _stall = Strace::attach_thread(node.server().pid(), "idem-results", &log, &[stall]);
     let mut client = node.client();
     complete_large_results(&mut client);
     wait_for_problem(&node, "critical: stalled");
@@ -136,7 +136,7 @@ fn results_that_cannot_be_written_are_critical() {
     }
     let node = Node::primary(options().option("result-memory-bytes", "1"));
     let (log, fault) = (node.dir.path().join("strace"), "pwrite64:error=ENOSPC");
-    let _fault = Strace::attach_thread(node.server().pid(), "idem-spill", &log, &[fault]);
+    let _fault = Strace::attach_thread(node.server().pid(), "idem-results", &log, &[fault]);
     let mut client = node.client();
     complete_large_results(&mut client);
     wait_for_problem(&node, "critical: full");

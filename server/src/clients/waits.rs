@@ -7,7 +7,7 @@ use std::cell::Cell;
 pub enum Wait {
     /// The oldest reply waits until the barrier reaches its lsn.
     Barrier,
-    /// The next command waits for log space, for a spill, or for the open group to be submitted.
+    /// The next command waits for log space, for the result files, or for the open group to be submitted.
     LogSpace,
     /// The next command waits for results from the disk.
     Load,

@@ -191,7 +191,7 @@ options! {
     "maxmemory-samples" "COUNT", default "5", MUTABLE
         => maxmemory_samples: usize as Number(1, 64);
 
-    /// Allow eviction of IDEM records; an operation whose record was evicted can run again
+    /// Allow eviction of pending IDEM records; an operation whose record was evicted can run again
     "idem-evictable" "YES|NO", default "no", MUTABLE
         => idem_evictable: bool as Switch;
 
@@ -216,7 +216,7 @@ options! {
     "client-buffers-total" "SIZE", default "1gb", MUTABLE
         => client_buffers_total: usize as Size(MB, BUFFER_BYTES_MAX);
 
-    /// Memory for completed records, at most a quarter of maxmemory; older ones move to disk. 0 keeps all in memory
+    /// Memory for completed records, at most a quarter of maxmemory; older ones move to disk. 0 means no limit
     "result-memory-bytes" "SIZE", default "256mb", MUTABLE
         => result_memory_bytes: u64 as Size(0, 1 << 50);
 
@@ -236,7 +236,7 @@ options! {
     "snapshot-wal-bytes" "SIZE", default "256mb", MUTABLE
         => snapshot_wal_bytes: u64 as Size(4 * KB, 1 << 50);
 
-    /// Read and check all segments, snapshots and result files once in this time; 0 turns it off
+    /// Read and check all segments, snapshots, result files and indexes once in this time; 0 turns it off
     "scrub-interval-seconds" "SECONDS", default "86400", MUTABLE
         => scrub_interval_seconds: u64 as Number(0, 366 * 86_400);
 

@@ -147,7 +147,7 @@ pub(super) fn check_files(
 ) -> Result<Checked<DiskStorage>, StartError> {
     disk::check(storage, report, params).map_err(|unknown| { let reasons = String::from_iter(unknown.iter().take(10).map(|(_, reason)| format!("\n  {reason}")));
 let message = format!("refused: {} result files in {} have neither readable keys nor an index, so their operations could run again{reasons}\n\
-    nothing was changed. Copy the files back from another node or a backup. Only if they are lost, accept that:\n  {}", unknown.len(), options.dir.display(), restore_command(&options.dir));
+    nothing was changed. Copy the files back from another node or a backup. Only if they are lost, accept that:\n  {} --yes", unknown.len(), options.dir.display(), restore_command(&options.dir));
 StartError { exit: Exit::Refused, message } })
 }
 

@@ -118,37 +118,16 @@ impl Snapshots {
 #[cfg(test)]
 mod tests {
     use super::Snapshots;
-    use idem_protocol::lsn::Lsn;
 
     #[test]
     fn only_a_successful_snapshot_increases_the_save_time() {
-        let mut snapshots = Snapshots::new(None);
-        for start in [Some(Lsn::ZERO), None, Some(Lsn::ZERO), Some(Lsn::ZERO)] {
+        let mut snapshots = Snapshots::new();
+        for is_published in [true, false, true, true] {
             let before = snapshots.last_saved_seconds();
             snapshots.request(None);
             assert_eq!(snapshots.last_saved_seconds(), before);
-            snapshots.finish(start.map(|start| (start, 0)), 0);
-            assert_eq!(snapshots.last_saved_seconds() > before, start.is_some());
-        }
-    }
-
-    #[test]
-    fn publication_ignores_results_of_other_snapshots() {
-        for result in [Ok(()), Err("no space".to_owned())] {
-            let mut snapshots = Snapshots::new(None);
-            let mut published = snapshots.await_publication(Lsn::new(70));
-            for other in [0, 69, 71] {
-                snapshots.published(Lsn::new(other), Err("another".to_owned()));
-                snapshots.published(Lsn::new(other), Ok(()));
-                assert!(
-                    published.try_recv().is_err(),
-                    "lsn {other} ended the snapshot of lsn 70"
-                );
-            }
-            snapshots.published(Lsn::new(70), result.clone());
-            assert_eq!(published.try_recv(), Ok(result));
-            // A second result is ignored.
-            snapshots.published(Lsn::new(70), Err("late".to_owned()));
+            snapshots.finish(is_published);
+            assert_eq!(snapshots.last_saved_seconds() > before, is_published);
         }
     }
 }

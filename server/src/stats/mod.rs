@@ -77,7 +77,7 @@ pub struct Stats {
     log_bytes: u64,
     log_stalled: bool,
     write_wait: Duration,
-    /// Since this time, every tick has seen writes wait for a spare segment or a spill.
+    /// Since this time, every tick has seen writes wait for a spare segment or the result files.
     space_wait_since: Option<Instant>,
 }
 
@@ -210,7 +210,7 @@ impl Stats {
         self.write_wait
     }
 
-    /// Notes whether writes wait for a spare segment or a spill. Such a wait has no unfinished log write.
+    /// Notes whether writes wait for a spare segment or the result files. Such a wait has no unfinished log write.
     pub(crate) fn note_space_wait(&mut self, is_waiting: bool, now: Instant) {
         self.space_wait_since = is_waiting.then(|| self.space_wait_since.unwrap_or(now));
     }

@@ -10,6 +10,11 @@ pub const SPARES_READY: usize = 2;
 /// The minimum file length of the completion spare. It holds a COMPLETE with the largest result, 4 MiB.
 pub const COMPLETION_BYTES: u64 = 5 << 20;
 
+/// [`COMPLETION_BYTES`] for every segment size that the server accepts. It shrinks with the tiny segments of the simulator.
+pub(crate) fn completion_bytes(segment_bytes: u64) -> u64 {
+    COMPLETION_BYTES.min(5 * segment_bytes)
+}
+
 #[derive(Debug)]
 pub(super) struct Pool {
     /// The file length of future spares.
@@ -48,7 +53,7 @@ impl Pool {
     }
 
     pub(super) fn completion_spare(&self) -> Option<Spare> {
-        self.at_least(COMPLETION_BYTES).next()
+        self.at_least(completion_bytes(self.regular_bytes)).next()
     }
 
     pub(super) fn len(&self) -> usize {

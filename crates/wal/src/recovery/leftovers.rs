@@ -6,7 +6,7 @@
 use std::io;
 
 use super::error::OpenError;
-use crate::batch::{COMPLETION_BYTES, SPARES_READY, Spare};
+use crate::batch::{SPARES_READY, Spare, completion_bytes};
 use crate::control::CONTROL_TEMPORARY;
 use crate::error::FatalError;
 use crate::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX, spare_name};
@@ -100,8 +100,10 @@ fn reuse_spares<S: Storage>(
     let mut kept: Vec<Spare> = Vec::new();
     for spare in candidates {
         let is_regular = spare.bytes == regular_bytes && kept.len() < SPARES_READY;
-        let is_for_completions = spare.bytes >= regular_bytes.max(COMPLETION_BYTES)
-            && kept.iter().all(|other| other.bytes < COMPLETION_BYTES);
+        let is_for_completions = spare.bytes >= regular_bytes.max(completion_bytes(regular_bytes))
+            && kept
+                .iter()
+                .all(|other| other.bytes < completion_bytes(regular_bytes));
         let name = spare_name(spare.number);
         if (is_regular || is_for_completions)
             && let Ok(file) = storage.open_write(Dir::Wal, &name)

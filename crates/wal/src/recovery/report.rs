@@ -129,11 +129,13 @@ impl Finding {
     }
 
     /// A finding that makes `row` apply.
-    pub(crate) fn reason(row: Row, message: impl Into<String>) -> Self {
+    pub fn reason(row: Row, message: impl Into<String>) -> Self {
         Finding::new(FindingKind::Row(row), message)
     }
 
-    pub(crate) fn at(mut self, dir: Dir, name: &str, offset: u64) -> Self {
+    /// Adds the location.
+    #[must_use]
+    pub fn at(mut self, dir: Dir, name: &str, offset: u64) -> Self {
         self.location = Some(Location {
             dir,
             name: name.to_owned(),

@@ -84,7 +84,7 @@ impl<S: Storage> SnapshotWriter<S> {
             trailer.end_lsn >= self.start,
             "a snapshot ends at or after its start"
         );
-        // The header comes last, because the first spill can happen during the snapshot and changes its format.
+        // The header comes last, because its format depends on the list.
         let header = SnapshotHeader {
             cluster: self.cluster,
             start_lsn: self.start,

@@ -21,8 +21,11 @@ pub(super) fn memory(page: &mut Page, state: &State, node: &Node) {
         page.bytes("used_memory_rss_peak", process.peak);
         page.bytes("used_memory_peak", node.peak_bytes());
         page.field("used_memory_dataset", keyspace.memory_bytes());
-        page.bytes("total_system_memory", procfs::total_memory());
     }
+    page.bytes("total_system_memory", procfs::total_memory()).gauge(
+        "idem_system_memory_bytes",
+        "Memory of the machine. A container can have less.",
+    );
     page.bytes("maxmemory", limit.bytes).gauge(
         "idem_memory_limit_bytes",
         "The option maxmemory; 0 means no limit.",

@@ -33,6 +33,10 @@ pub struct Stop {
     pub memory_bytes: u64,
     /// The longest latency of a command since the previous stop.
     pub pause: Duration,
+    /// The slowest sync of the log since the previous stop.
+    pub slowest_sync: Duration,
+    /// The memory of the filters.
+    pub index_bytes: u64,
 }
 
 /// One round of idemd.
@@ -44,6 +48,8 @@ pub struct IdemdRound {
     pub start: Duration,
     /// The resident memory after that start.
     pub resident_bytes: u64,
+    /// The highest resident memory during the fill.
+    pub peak_bytes: u64,
     /// Replays per second of results that are in no cache.
     pub replay_rate: f64,
     /// The p99 latency of one other client's BEGINs: alone, beside replays from memory, and beside replays from disk.

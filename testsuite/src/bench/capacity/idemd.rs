@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) fn measure(testbed: &Testbed, options: &Options) -> Result<IdemdRound, Failure> {
     let dir = testbed.root.join("idemd-capacity");
-    // A small run must spill too.
+    // A small run must read from files too.
     let default_bytes = idem_server::config::Options::default().result_memory_bytes;
     let limit_bytes = default_bytes.min(options.operations * options.result_bytes as u64 / 10 + 1);
     let flags = IdemdOptions::for_binary(&testbed.idemd)
@@ -33,6 +33,7 @@ pub(super) fn measure(testbed: &Testbed, options: &Options) -> Result<IdemdRound
     let device = Device::watch(&testbed.root);
     let server = start()?;
     let stops = fill(&server, &dir, &device, options, limit_bytes)?;
+    let peak_bytes = number(&server, "used_memory_rss_peak")?;
     server.kill();
     let server = start()?;
     let resident_bytes = server.resident_bytes()?;
@@ -50,6 +51,7 @@ pub(super) fn measure(testbed: &Testbed, options: &Options) -> Result<IdemdRound
         stops,
         start: server.startup_time,
         resident_bytes,
+        peak_bytes,
         replay_rate,
         bystander_p99,
         copy: replica.startup_time,
@@ -57,6 +59,12 @@ pub(super) fn measure(testbed: &Testbed, options: &Options) -> Result<IdemdRound
     replica.kill_and_remove()?;
     server.kill_and_remove()?;
     Ok(round)
+}
+
+fn number(server: &Server, field: &str) -> Result<u64, Failure> {
+    info_text(&mut server.client()?, field)?
+        .parse()
+        .map_err(|_| Failure::new(format!("INFO field {field} is not a number")))
 }
 
 fn connect(server: &Server, options: &Options) -> Result<Connections, Failure> {
@@ -108,7 +116,11 @@ fn fill(
     let (mut connections, empty_bytes) = (connect(server, options)?, server.resident_bytes()?);
     connections.complete_each_begin();
     let (mut stops, mut done) = (Vec::new(), 0);
-    for operations in [1, 3, 10].map(|tenths| options.operations * tenths / 10) {
+    for operations in [1, 10, 30, 100].map(|percent| (options.operations * percent).div_ceil(100)) {
+        server
+            .client()?
+            .call(&[b"CONFIG", b"RESETSTAT"])
+            .map_err(|error| Failure::new(error.to_string()))?;
         // The time includes the rest of the running snapshot.
         let began = Instant::now();
         let measured = run(
@@ -118,7 +130,7 @@ fn fill(
             operations - done,
         )?;
         finish_snapshots(server)?;
-        let log_bytes = info_text(&mut server.client()?, "wal_lsn")?.parse();
+
         let stop = Stop {
             fill: Fill {
                 operations,
@@ -127,7 +139,9 @@ fn fill(
                 device_bytes: device.written_bytes(),
                 disk_bytes: disk_bytes(dir)?,
             },
-            log_bytes: log_bytes.map_err(|_| Failure::new("INFO field wal_lsn is not a number"))?,
+            log_bytes: number(server, "wal_lsn")?,
+            index_bytes: number(server, "index_memory_bytes")?,
+            slowest_sync: Duration::from_micros(number(server, "wal_sync_usec_max")?),
             memory_bytes: server.resident_bytes()?.saturating_sub(empty_bytes + limit_bytes),
             pause: Duration::from_nanos(measured.latency.max()),
         };

@@ -4,7 +4,7 @@
 //! fill: BEGIN and COMPLETE ─▶ SIGKILL and start ─▶ empty the caches ─▶ replay a sample ─▶ copy to a new replica
 //! ```
 //!
-//! The fill stops three times, to show how each cost grows. idemd runs with its default options.
+//! The fill stops four times, to show how each cost grows. idemd runs with its default options.
 
 mod disk;
 mod figures;

@@ -8,8 +8,8 @@ use super::target::{Target, line};
 use crate::bench::capacity::{Capacity, Fill, Stop};
 use crate::bench::convert::to_f64;
 
-/// The workload's keys have 20 bytes.
-const MEMORY_BYTES_MAX: f64 = 20.0 + 70.0;
+/// The targets for memory, the start and the decline of the rate apply from this many operations on.
+const LARGE: u64 = 100_000_000;
 
 /// The median over the rounds. It is NaN if no round has a value.
 fn over(rounds: &[Capacity], of: impl Fn(&Capacity) -> Option<f64>) -> f64 {
@@ -29,9 +29,9 @@ fn per_log(round: &Capacity, bytes: u64, fill: &Fill) -> f64 {
     per_operation(bytes, fill) / per_operation(last(round).log_bytes, &last(round).fill)
 }
 
-/// The highest ratio of any stop.
+/// The highest ratio from a tenth of the fill on. Before that, the first spares are most of the bytes.
 fn worst_per_log(round: &Capacity, bytes: fn(&Fill) -> Option<u64>) -> Option<f64> {
-    let fills = round.idemd.stops.iter().map(|stop| &stop.fill);
+    let fills = round.idemd.stops.iter().skip(1).map(|stop| &stop.fill);
     fills
         .filter_map(|fill| Some(per_log(round, bytes(fill)?, fill)))
         .max_by(f64::total_cmp)
@@ -57,7 +57,11 @@ pub(super) fn render(rounds: &[Capacity]) -> String {
                 cell(0, &|round| Some(to_f64(fill(round)?.operations))),
                 cell(0, &|round| Some(fill(round)?.rate)),
                 cell(0, &|round| Some(ms(stop(round)?.pause))),
-                cell(0, &|round| {
+                cell(0, &|round| Some(ms(stop(round)?.slowest_sync))),
+                cell(2, &|round| {
+                    Some(per_operation(stop(round)?.index_bytes, &fill(round)?))
+                }),
+                cell(1, &|round| {
                     Some(per_operation(stop(round)?.memory_bytes, &fill(round)?))
                 }),
                 cell(2, &|round| {
@@ -85,6 +89,8 @@ pub(super) fn render(rounds: &[Capacity]) -> String {
         "operations",
         "per second",
         "longest pause, ms",
+        "slowest sync, ms",
+        "filter each, B",
         "memory each, B",
         "written / log",
         "device / log",
@@ -110,6 +116,9 @@ fn after_the_fill(rounds: &[Capacity]) -> String {
     };
     let p99 = |index: usize| move |round: &Capacity| Some(ms(round.idemd.bystander_p99[index]));
     let rows = [
+        row("peak resident memory during the fill, MB", 0, &|round| {
+            Some(to_f64(round.idemd.peak_bytes) / 1e6)
+        }),
         row("start after SIGKILL, seconds", 1, &|round| {
             Some(round.idemd.start.as_secs_f64())
         }),
@@ -132,10 +141,10 @@ fn after_the_fill(rounds: &[Capacity]) -> String {
     table(["after the fill", ""], &rows)
 }
 
-/// The targets are for results of 1 KiB. The one for the disk is for 10 million operations.
+/// Most targets are for results of 1 KiB. The one for the disk is for 10 million operations.
 pub(super) fn targets(rounds: &[Capacity]) -> Vec<Target> {
-    let target = |row: &str, is_minimum: bool, bound: f64, of: &dyn Fn(&Capacity) -> Option<f64>| {
-        let value = over(rounds, |round| of(round).filter(|_| round.result_bytes == 1024));
+    let judge = |row: &str, is_minimum: bool, bound: f64, of: &dyn Fn(&Capacity) -> Option<f64>| {
+        let value = over(rounds, of);
         let (word, is_met) = if is_minimum {
             ("at least", value >= bound)
         } else {
@@ -147,20 +156,62 @@ pub(super) fn targets(rounds: &[Capacity]) -> Vec<Target> {
             value.is_finite().then(|| (digits(value, 2), is_met)),
         )
     };
+    let target = |row, is_minimum, bound, of: &dyn Fn(&Capacity) -> Option<f64>| {
+        judge(row, is_minimum, bound, &|round| {
+            of(round).filter(|_| round.result_bytes == 1024)
+        })
+    };
+    let large = |row, is_minimum, bound, of: &dyn Fn(&Capacity) -> f64| {
+        judge(row, is_minimum, bound, &|round| {
+            (last(round).fill.operations >= LARGE).then(|| of(round))
+        })
+    };
     vec![
-        target(
-            "memory per operation beyond the limit, bytes",
+        large(
+            "memory per operation beyond the limit at 100 million, bytes",
             false,
-            MEMORY_BYTES_MAX,
-            &|round| Some(per_operation(last(round).memory_bytes, &last(round).fill)),
+            4.0,
+            &|round| per_operation(last(round).memory_bytes, &last(round).fill),
+        ),
+        large(
+            "its growth per operation from 10 million on, bytes",
+            false,
+            4.0,
+            &|round| {
+                let (from, to) = (&round.idemd.stops[1], last(round));
+                (to_f64(to.memory_bytes) - to_f64(from.memory_bytes))
+                    / to_f64(to.fill.operations - from.fill.operations)
+            },
+        ),
+        large(
+            "start after SIGKILL at 100 million, seconds",
+            false,
+            5.0,
+            &|round| round.idemd.start.as_secs_f64(),
+        ),
+        large("rate at 100 million ÷ at one million", true, 0.8, &|round| {
+            last(round).fill.rate / round.idemd.stops[0].fill.rate
+        }),
+        judge(
+            "longest pause beyond the slowest sync, ms",
+            false,
+            10.0,
+            &|round| {
+                round
+                    .idemd
+                    .stops
+                    .iter()
+                    .map(|stop| ms(stop.pause) - ms(stop.slowest_sync))
+                    .max_by(f64::total_cmp)
+            },
         ),
         target(
             "bytes written per byte of log, at the worst size",
             false,
-            4.0,
+            3.3,
             &|round| worst_per_log(round, |fill| Some(fill.written_bytes)),
         ),
-        target("the same, as the device counts them", false, 4.0, &|round| {
+        target("the same, as the device counts them", false, 3.3, &|round| {
             worst_per_log(round, |fill| fill.device_bytes)
         }),
         target(
@@ -170,7 +221,7 @@ pub(super) fn targets(rounds: &[Capacity]) -> Vec<Target> {
             &|round| (last(round).fill.operations >= 10_000_000).then(|| disk(round, &last(round).fill)),
         ),
         target(
-            "operations per second while spilling, × PostgreSQL",
+            "operations per second while files are written, × PostgreSQL",
             true,
             6.0,
             &|round| Some(last(round).fill.rate / round.postgres.as_ref()?.fill.rate),
@@ -191,11 +242,5 @@ pub(super) fn targets(rounds: &[Capacity]) -> Vec<Target> {
             let [_, beside_memory, beside_disk] = round.idemd.bystander_p99;
             Some(beside_disk.div_duration_f64(beside_memory))
         }),
-        target(
-            "start after SIGKILL, seconds per million operations",
-            false,
-            1.0,
-            &|round| Some(round.idemd.start.as_secs_f64() * 1e6 / to_f64(last(round).fill.operations)),
-        ),
     ]
 }
