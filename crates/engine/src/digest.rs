@@ -94,7 +94,7 @@ fn length(n: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use idem_protocol::Deadline;
+    use idem_protocol::Lsn;
     use idem_protocol::wal::Record;
 
     use super::*;
@@ -103,7 +103,7 @@ mod tests {
         let mut keyspace = Keyspace::new(16, [seed; 4]);
         records
             .iter()
-            .for_each(|(db, record)| keyspace.apply(UnixMs::new(5), *db, record));
+            .for_each(|(db, record)| keyspace.apply(Lsn::ZERO, UnixMs::new(5), *db, record));
         keyspace
     }
 

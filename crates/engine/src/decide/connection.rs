@@ -17,7 +17,7 @@ pub(super) fn ping<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, '
         }
         1 => Reply::Pong,
         2 => Reply::Bulk(call.arg(1)),
-        _ => return Err(errors::wrong_arguments(call.name()).into()),
+        _ => return Err(errors::wrong_arguments(call.name())),
     }))
 }
 

@@ -31,8 +31,8 @@ pub(super) fn add<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, increment: i6
         Some((Content::String(bytes), deadline)) => {
             (parse_i64(bytes).ok_or_else(errors::not_an_integer)?, deadline)
         }
-        Some((Content::Skipped(_) | Content::Lost, _)) => return Err(errors::not_an_integer().into()),
-        Some((Content::Hash(_), _)) => return Err(errors::wrong_type().into()),
+        Some((Content::Skipped(_) | Content::Lost, _)) => return Err(errors::not_an_integer()),
+        Some((Content::Hash(_), _)) => return Err(errors::wrong_type()),
         None => (0, Deadline::NONE),
     };
     let after = before

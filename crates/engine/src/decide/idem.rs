@@ -26,7 +26,7 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
         Some(SubcommandId::IdemExtend) => extend(call, view),
         Some(SubcommandId::IdemInspect) => inspect(call, view),
         // The server answers HELP.
-        _ => Err(errors::syntax().into()),
+        _ => Err(errors::syntax()),
     }
 }
 
@@ -203,7 +203,9 @@ fn extend<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     } else if call.arg(5).eq_ignore_ascii_case(b"ttl") {
         Extension::Deadline(from_ms + duration_ms(call, 6, "ttl_ms", view)?)
     } else {
-        return Err(Text::from("ERR syntax error: HOLD hold_ms or TTL ttl_ms must follow the owner").into());
+        return Err(Text::from(
+            "ERR syntax error: HOLD hold_ms or TTL ttl_ms must follow the owner",
+        ));
     };
     let found = view.pending(call.db, key)?;
     let live = found.map(|(record, deadline)| (record, deadline.get()));

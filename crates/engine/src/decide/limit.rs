@@ -36,7 +36,7 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
             Ok(Decision::record(call.db, record, args.reply(Some(left), 0)))
         }
         Verdict::Refused { retry_ms } => Ok(Decision::reply(args.reply(None, retry_ms))),
-        Verdict::OtherMode => Err(other_mode(live).into()),
+        Verdict::OtherMode => Err(other_mode(live)),
     }
 }
 

@@ -100,7 +100,7 @@ pub(crate) fn decide<'c: 'k, 'k>(
         CommandId::Unwatch => transaction::unwatch(),
         CommandId::Ping => connection::ping(call, view),
         CommandId::Echo => connection::echo(call),
-        _ => Err(errors::unknown_command(call.args).into()),
+        _ => Err(errors::unknown_command(call.args)),
     };
     if view.has_seen_item
         && let Ok(decision) = &mut decided

@@ -28,6 +28,6 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
             Reply::Int(1),
         )),
         Some(Content::String(ONCE_MARKER)) => Ok(Decision::reply(Reply::Int(0))),
-        Some(_) => Err(errors::wrong_type().into()),
+        Some(_) => Err(errors::wrong_type()),
     }
 }

@@ -165,6 +165,8 @@ impl Node {
         self.recovered_time = UnixMs::ZERO;
         self.last_clock_record = (Lsn::ZERO, UnixMs::ZERO);
         self.watches = WatchTable::default();
+        // An answer of the old history could cause a miss in the new one.
+        self.end_export();
     }
 
     /// Applies a log record during recovery. `end` is its end lsn.

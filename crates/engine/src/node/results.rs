@@ -1,9 +1,9 @@
 //! The node's part in the result store. It plans the reads of commands, and appends the records that the store asks for.
 
-use idem_protocol::UnixMs;
 use idem_protocol::command::{self, CommandId};
 use idem_protocol::results::{Budget, FileId, Read, Stored};
 use idem_protocol::wal::{Record, SubRecords};
+use idem_protocol::{Lsn, UnixMs};
 
 use super::Node;
 use crate::decide::call::Call;
@@ -40,7 +40,9 @@ impl Node {
     /// Whether the last indexed Seal is stable. The items of a discarded draft are in no file, and a miss on them must not
     /// reveal an expiry that a crash could undo.
     pub fn can_release(&self) -> bool {
-        self.catalog().indexed() <= self.barrier.stable().max(self.recovered_end)
+        // `indexed` is the start of the Seal record, whose own time can have discarded a draft.
+        let indexed = self.catalog().indexed();
+        indexed == Lsn::ZERO || indexed < self.barrier.stable().max(self.recovered_end)
     }
 
     /// Appends a Seal to a primary's log, and returns whether it fits. It may take the last bytes of a full log.

@@ -16,7 +16,7 @@ fn load(items: &[u8]) -> Keyspace {
     while !rest.is_empty() {
         let raw = RawRecord::parse(rest).unwrap();
         assert!(raw.bytes.len() < HASH_ITEM_BYTES_MAX + 4096);
-        keyspace.apply(raw.time, raw.db, &raw.decode().unwrap());
+        keyspace.apply(Lsn::ZERO, raw.time, raw.db, &raw.decode().unwrap());
         rest = &rest[raw.bytes.len()..];
     }
     keyspace
@@ -75,7 +75,7 @@ proptest! {
         for mut keyspace in keyspaces() {
             let start = start.min(log.len());
             log[..start].iter().for_each(|logged| logged.apply(&mut keyspace));
-            let (mut cursor, mut items, mut done) = (SnapshotCursor::new(), Vec::new(), false);
+            let (mut cursor, mut items, mut done) = (SnapshotCursor::default(), Vec::new(), false);
             for (at, (count, max_bytes)) in (start..log.len()).zip(&steps) {
                 for _ in 0..*count {
                     done = done || step(&mut cursor, &keyspace, time_of(&log[..at]), *max_bytes, &mut items);
@@ -100,7 +100,7 @@ proptest! {
         for mut keyspace in keyspaces() {
             log.iter().for_each(|logged| logged.apply(&mut keyspace));
             let now = time_of(&log);
-            let (mut cursor, mut items) = (SnapshotCursor::new(), Vec::new());
+            let (mut cursor, mut items) = (SnapshotCursor::default(), Vec::new());
             while !step(&mut cursor, &keyspace, now, max_bytes, &mut items) {}
             let loaded = load(&items);
             prop_assert_eq!(digest(&loaded, now), digest(&keyspace, now));
@@ -190,7 +190,7 @@ fn large_hashes_change_while_they_are_written() {
         for after_steps in [0, 1, 3, 20] {
             let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
             put_fields(0, deadline, 0..3000, 20).apply(&mut keyspace);
-            let (mut cursor, mut items) = (SnapshotCursor::new(), Vec::new());
+            let (mut cursor, mut items) = (SnapshotCursor::default(), Vec::new());
             let mut done =
                 (0..after_steps).any(|_| step(&mut cursor, &keyspace, UnixMs::new(100), 4000, &mut items));
             change.iter().for_each(|logged| logged.apply(&mut keyspace));
@@ -228,7 +228,7 @@ fn counts_match_the_items_when_a_large_hash_changes() {
         put_fields(3, 0, 0..300, 1000).apply(&mut keyspace);
         let small = Operation::StringPut(b"small".to_vec(), 0, vec![b'v'; 1000]);
         change(&small).apply(&mut keyspace);
-        let (mut cursor, mut items) = (SnapshotCursor::new(), Vec::new());
+        let (mut cursor, mut items) = (SnapshotCursor::default(), Vec::new());
         let mut taken = 0;
         while !step(&mut cursor, &keyspace, UnixMs::new(100), 1, &mut items) {
             taken += usize::from(!cursor.large.is_empty());
@@ -248,7 +248,7 @@ fn a_hash_over_8_mib_is_several_items() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
     put_fields(3, 0, 0..300, 100_000).apply(&mut keyspace);
     let mut items = Vec::new();
-    let mut cursor = SnapshotCursor::new();
+    let mut cursor = SnapshotCursor::default();
     while !cursor.step(&keyspace, Lsn::ZERO, UnixMs::new(100), usize::MAX, &mut items) {}
     assert!(items.len() > 30_000_000);
     assert_eq!(
@@ -262,7 +262,7 @@ fn a_hash_over_8_mib_is_several_items() {
 #[test]
 fn idem_records_keep_their_deadline() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
-    let begin = Operation::Idem(b"k".to_vec(), 5000, IdemState::Completed, b"result".to_vec());
+    let begin = Operation::Idem(b"k".to_vec(), 5000, IdemState::Pending, Vec::new());
     Logged {
         time: 100,
         parts: vec![(0, begin)],
@@ -274,7 +274,7 @@ fn idem_records_keep_their_deadline() {
     }
     .apply(&mut keyspace);
     let mut items = Vec::new();
-    let mut cursor = SnapshotCursor::new();
+    let mut cursor = SnapshotCursor::default();
     while !cursor.step(&keyspace, Lsn::new(640), UnixMs::new(100), 4096, &mut items) {}
     let raw = RawRecord::parse(&items).unwrap();
     assert_eq!(
@@ -288,6 +288,7 @@ fn idem_records_keep_their_deadline() {
     assert_eq!(load(&items).idem_records(), 1);
 
     keyspace.apply(
+        Lsn::ZERO,
         UnixMs::new(100),
         0,
         &Record::Delete {

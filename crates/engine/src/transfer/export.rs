@@ -201,7 +201,12 @@ impl Export {
             if batch.is_part_full() {
                 break;
             } else if let Some((key, from)) = self.found_hashes.pop() {
-                let next = put_fields(&mut batch, &key, live(&key), from);
+                let Some(entry) = live(&key) else {
+                    // A file may have the key now, and a Delete would remove the target's copy of that item.
+                    self.queue(&key, key.len() as u64);
+                    continue;
+                };
+                let next = put_fields(&mut batch, &key, Some(entry), from);
                 self.found_hashes.extend(next.map(|next| (key, next)));
             } else if let Some(position) = self.position {
                 self.position = keyspace.walk(0, position, &mut |entry| {

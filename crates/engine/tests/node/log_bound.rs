@@ -13,9 +13,11 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use crate::memory::limit;
+use crate::results::packed;
 use crate::support::{World, seeded};
 
 /// At least one example per write command. `$k` and `$j` are keys, `$v` is a value and `$t` is an IDEM token.
+/// `$c` is a packed completed record.
 const WRITES: &[&str] = &[
     "DECR $k",
     "DECRBY $k 9000000000000000000",
@@ -54,6 +56,8 @@ const WRITES: &[&str] = &[
 /// The states that a key can be in before a transaction.
 const SETUPS: &[&str] = &[
     "DEL $k",
+    "SET $k $c",
+    "SET $k $c PX 20",
     "SET $k $v PX 20",
     "SET $k -9000000000000000000",
     "HSET $k f $v n -9000000000000000000",
@@ -70,6 +74,7 @@ fn expand(template: &str, long_key: bool, value_bytes: usize) -> String {
         .replace("$k", &keys[usize::from(long_key)])
         .replace("$j", &keys[usize::from(!long_key)])
         .replace("$v", &format!("\"{}\"", "v".repeat(value_bytes)))
+        .replace("$c", &packed(&"v".repeat(value_bytes)))
         .replace("$t", &"t".repeat(128))
 }
 
@@ -80,7 +85,7 @@ fn exec(world: &mut World, lines: &[String]) -> bool {
         world.line(line);
     }
     loop {
-        let result = world.line("EXEC");
+        let result = world.serve("EXEC");
         if result.outcome.is_ok() {
             return result
                 .written
@@ -121,6 +126,7 @@ fn the_bound_covers_each_command() {
             for (stored_bytes, value_bytes) in [(2000, 1), (1, 2000)] {
                 let mut world = World::new(Durability::Always);
                 world.line(&expand(setup, false, stored_bytes));
+                world.store();
                 wrote |= exec(&mut world, &[expand(example, false, value_bytes)]);
             }
         }

@@ -4,10 +4,9 @@
 use std::collections::BTreeMap;
 
 use idem_engine::Durability;
-use idem_engine::digest::digest;
 use proptest::prelude::*;
 
-use crate::support::{Mode, World, seeded};
+use crate::support::{Mode, ResultFiles, World, seeded};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -212,9 +211,9 @@ proptest! {
     #![proptest_config(seeded(400))]
 
     #[test]
-    fn idem_agrees_with_the_model(steps in steps(), reports_stall in any::<bool>(), result_limit in 0..2_u64) {
+    fn idem_agrees_with_the_model(steps in steps(), reports_stall in any::<bool>(), seals in any::<bool>(), collides in any::<bool>()) {
         let mut world = World::new(Durability::Always);
-        world.limit_results(result_limit);
+        world.results = ResultFiles::new(if collides { 3 } else { 64 });
         world.log.reports_stall = true;
         world.now = 1000;
         let mut model = Model::default();
@@ -230,14 +229,13 @@ proptest! {
                 Step::Tick => _ = world.tick(),
                 Step::Space(mode) => world.log.mode = *mode,
                 Step::Restart { behind } => {
-                    let before = world.digest();
-                    let (mode, time) = (world.log.mode, world.node.log_time());
+                    let mode = world.log.mode;
                     let log = world.log.prefix(world.node.appended());
                     let wall = world.now.saturating_sub(*behind);
                     let opened = World::open(Durability::Always, log, wall);
-                    prop_assert_eq!(digest(opened.node.keyspace(), time), before, "state equals replay");
+                    prop_assert_eq!(opened.contents(opened.now()), world.contents(opened.now()), "state equals replay");
                     world = opened;
-                    world.limit_results(result_limit);
+                    world.results = ResultFiles::new(if collides { 3 } else { 64 });
                     world.log.mode = mode;
                     prop_assert!(world.now >= model.revealed_expiry, "the clock restarts after every revealed expiry");
                 }
@@ -248,6 +246,9 @@ proptest! {
                     let expected = model.reply(command, now, full);
                     let line = line(command).expect("a command");
                     let result = world.serve(&line);
+                    if seals {
+                        world.store();
+                    }
                     let actual = result.text();
                     let same = if expected == "-MISCONF" { actual.starts_with(&expected) } else { actual == expected };
                     prop_assert!(same, "{} at {}: {} instead of {}", line, now, actual, expected);

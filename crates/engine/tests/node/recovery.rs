@@ -87,7 +87,7 @@ proptest! {
     fn state_equals_snapshot_and_replay(steps in steps()) {
         let mut world = World::new(Durability::Always);
         world.now = 1000;
-        let mut cursor = SnapshotCursor::new();
+        let mut cursor = SnapshotCursor::default();
         let mut items = Vec::new();
         let mut start = None;
         let mut done = false;

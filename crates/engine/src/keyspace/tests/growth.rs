@@ -1,7 +1,7 @@
 //! Tables grow in bounded steps, even with colliding hashes, and the keyspace releases its memory.
 
 use idem_protocol::wal::{DeleteReason, Record};
-use idem_protocol::{Deadline, UnixMs};
+use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::keyspaces;
 use crate::keyspace::Keyspace;
@@ -15,11 +15,12 @@ fn put(keyspace: &mut Keyspace, key: u32, deadline: u64) {
         deadline: Deadline::at(deadline),
         value: b"0123456789",
     };
-    keyspace.apply(NOW, 0, &record);
+    keyspace.apply(Lsn::ZERO, NOW, 0, &record);
 }
 
 fn delete(keyspace: &mut Keyspace, key: u32) {
     keyspace.apply(
+        Lsn::ZERO,
         NOW,
         0,
         &Record::Delete {
@@ -36,7 +37,7 @@ fn put_field(keyspace: &mut Keyspace, field: u32) {
         deadline: Deadline::NONE,
         fields: fields[..].into(),
     };
-    keyspace.apply(NOW, 0, &record);
+    keyspace.apply(Lsn::ZERO, NOW, 0, &record);
 }
 
 /// No insertion moves more than two partitions' worth of entries, however large the keyspace has become.
@@ -104,14 +105,14 @@ fn delete_expiry_flush_and_clear_release_memory() {
     let expired =
         |keyspace: &mut Keyspace| while keyspace.remove_expired(UnixMs::new(NOW.get() + 9999), 1000).more {};
     let flushed = |keyspace: &mut Keyspace| {
-        keyspace.apply(NOW, 0, &Record::FlushDb);
+        keyspace.apply(Lsn::ZERO, NOW, 0, &Record::FlushDb);
         assert_eq!(keyspace.len(0), 0);
         while keyspace.maintain(NOW, 1000) {}
     };
     // Without maintenance, later records do the freeing.
     let flushed_and_filled = |keyspace: &mut Keyspace| {
-        keyspace.apply(NOW, 0, &Record::FlushAll);
-        (0..9_000).for_each(|_| keyspace.apply(NOW, 0, &Record::Clock));
+        keyspace.apply(Lsn::ZERO, NOW, 0, &Record::FlushAll);
+        (0..9_000).for_each(|_| keyspace.apply(Lsn::ZERO, NOW, 0, &Record::Clock));
     };
     let ways: [&dyn Fn(&mut Keyspace); 5] = [
         &deleted,
@@ -127,6 +128,7 @@ fn delete_expiry_flush_and_clear_release_memory() {
             let full = keyspace.memory_bytes();
             assert!(full > 50_000 * 100);
             keyspace.apply(
+                Lsn::ZERO,
                 NOW,
                 0,
                 &Record::Delete {
@@ -154,7 +156,7 @@ fn a_flush_frees_lazily() {
     (0..100_000).for_each(|key| put(&mut keyspace, key, NOW.get() + 1000));
     (0..20_000).for_each(|field| put_field(&mut keyspace, field));
     let full = keyspace.memory_bytes();
-    keyspace.apply(NOW, 0, &Record::FlushDb);
+    keyspace.apply(Lsn::ZERO, NOW, 0, &Record::FlushDb);
     assert!(keyspace.memory_bytes() >= full);
     (0..20_000).for_each(|key| put(&mut keyspace, key, 0));
     assert!(!keyspace.maintain(NOW, 0) || keyspace.expires(0) == 0);
@@ -174,7 +176,7 @@ fn defragmentation_releases_sparse_pages() {
             deadline: Deadline::at(deadline),
             value: &value,
         };
-        keyspace.apply(NOW, 0, &record);
+        keyspace.apply(Lsn::ZERO, NOW, 0, &record);
         value
     };
     let mut key = 0;

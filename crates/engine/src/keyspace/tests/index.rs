@@ -1,7 +1,7 @@
 //! The expiry wheel removes entries in deadline order, never early, and within its budget.
 
 use idem_protocol::wal::Record;
-use idem_protocol::{Deadline, UnixMs};
+use idem_protocol::{Deadline, Lsn, UnixMs};
 use proptest::prelude::*;
 
 use super::keyspaces;
@@ -16,7 +16,7 @@ fn put(keyspace: &mut Keyspace, time: u64, key: u64, deadline: u64) {
         deadline: Deadline::at(deadline),
         value: b"",
     };
-    keyspace.apply(UnixMs::new(time), 0, &record);
+    keyspace.apply(Lsn::ZERO, UnixMs::new(time), 0, &record);
 }
 
 fn deadlines(keyspace: &Keyspace) -> Vec<u64> {

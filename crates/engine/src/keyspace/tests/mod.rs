@@ -2,11 +2,11 @@
 
 mod growth;
 mod index;
+mod items;
 mod model;
 pub(crate) mod operations;
 mod same_as_model;
 mod scanning;
-mod spilling;
 
 use super::Keyspace;
 use super::hasher::KeyHasher;

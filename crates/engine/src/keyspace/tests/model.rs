@@ -107,7 +107,6 @@ impl Model {
 pub(super) fn content(keyspace: &Keyspace) -> Content {
     let read = keyspace.iter().map(|(db, entry)| {
         let value = match entry.value() {
-            ValueRef::Spilled(_) => unreachable!("this test does not spill"),
             ValueRef::String(value) => {
                 assert_eq!(entry.is_idem(), IdemRecord::decode_stored(value).is_ok());
                 Value::String(value.to_vec())

@@ -1,8 +1,8 @@
-//! Generates random logs of owned records.
+//! Generates random logs of owned records. They have no items, whose edits need the tombstones of a node.
 
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::{DeleteReason, Record, SubRecords};
-use idem_protocol::{Deadline, UnixMs};
+use idem_protocol::{Deadline, Lsn, UnixMs};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 
@@ -35,7 +35,7 @@ impl Logged {
     pub(crate) fn apply(&self, keyspace: &mut Keyspace) {
         let time = UnixMs::new(self.time);
         if let [(db, operation)] = self.parts.as_slice() {
-            operation.with_record(|record| keyspace.apply(time, *db, record));
+            operation.with_record(|record| keyspace.apply(Lsn::ZERO, time, *db, record));
             return;
         }
         // Each level borrows from the previous one: field lists, then sub-records, then the transaction.
@@ -51,6 +51,7 @@ impl Logged {
             .map(|((db, op), (pairs, strings))| (*db, op.record(pairs, strings)))
             .collect();
         keyspace.apply(
+            Lsn::ZERO,
             time,
             0,
             &Record::Transaction {
@@ -188,7 +189,6 @@ fn bytes() -> impl Strategy<Value = Bytes> {
         4 => prop::collection::vec(any::<u8>(), 0..24),
         1 => idem_bytes(IdemState::Pending),
         1 => idem_bytes(IdemState::Held { until_ms: 7 }),
-        1 => idem_bytes(IdemState::Completed),
         1 => idem_bytes(IdemState::Aborted),
     ]
 }
@@ -209,7 +209,6 @@ fn operation() -> impl Strategy<Value = (Operation, When)> {
     let state = prop_oneof![
         Just(IdemState::Pending),
         Just(IdemState::Held { until_ms: 7 }),
-        Just(IdemState::Completed),
         Just(IdemState::Aborted)
     ];
     let operation = prop_oneof![

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use idem_protocol::wal::{DeleteReason, Record};
-use idem_protocol::{Deadline, UnixMs};
+use idem_protocol::{Deadline, Lsn, UnixMs};
 use proptest::prelude::*;
 
 use super::keyspaces;
@@ -16,7 +16,7 @@ fn put(keyspace: &mut Keyspace, key: u32) {
         deadline: Deadline::NONE,
         value: b"v",
     };
-    keyspace.apply(UnixMs::new(1), 0, &record);
+    keyspace.apply(Lsn::ZERO, UnixMs::new(1), 0, &record);
 }
 
 fn delete(keyspace: &mut Keyspace, key: u32) {
@@ -24,7 +24,7 @@ fn delete(keyspace: &mut Keyspace, key: u32) {
         reason: DeleteReason::Command,
         key: &key.to_be_bytes(),
     };
-    keyspace.apply(UnixMs::new(1), 0, &record);
+    keyspace.apply(Lsn::ZERO, UnixMs::new(1), 0, &record);
 }
 
 fn number(key: &[u8]) -> u32 {

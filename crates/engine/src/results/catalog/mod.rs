@@ -30,7 +30,7 @@ pub struct File {
 
 impl File {
     /// The hidden items from `position` on.
-    pub(crate) fn tombstones(&self, position: u64) -> impl Iterator<Item = (Place, Bucket)> {
+    pub fn tombstones(&self, position: u64) -> impl Iterator<Item = (Place, Bucket)> {
         let (class, found) = (self.listed.id.class, self.tombstones.range(position..));
         found.map(move |(&position, bucket)| (Place { position, class }, *bucket))
     }
@@ -194,7 +194,8 @@ impl Catalog {
         self.buckets.hides_key(db, key, item.position)
     }
 
-    pub(crate) fn hidden_ranges(&self) -> impl Iterator<Item = SnapshotItem<'static>> {
+    /// The hidden buckets, as a snapshot stores them.
+    pub fn hidden_ranges(&self) -> impl Iterator<Item = SnapshotItem<'static>> {
         self.buckets.ranges()
     }
 
@@ -238,16 +239,17 @@ impl Catalog {
         let Some(answer) = loads.get(&read) else {
             return Lookup::Wanted(read);
         };
+        // A newer item may have come and left the table during the read.
+        // Even a visible item needs this check, because a transaction can hide it and cannot wait for a read then.
+        if self.may_contain(db, key, answer.indexed) {
+            return Lookup::Wanted(read);
+        }
         let item = answer
             .items
             .first()
             .filter(|item| self.is_visible(db, key, item.place));
         if let Some(item) = item.filter(|item| !item.deadline.has_expired(now)) {
             return Lookup::Found(item);
-        }
-        // A newer item may have come and left the table during the read.
-        if self.may_contain(db, key, answer.indexed) {
-            return Lookup::Wanted(read);
         }
         let doubts = answer
             .doubts

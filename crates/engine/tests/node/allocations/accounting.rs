@@ -3,7 +3,7 @@
 use idem_engine::Keyspace;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::{DeleteReason, Record};
-use idem_protocol::{Deadline, UnixMs};
+use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::HELD;
 
@@ -17,6 +17,7 @@ fn idem(keyspace: &mut Keyspace, key: u32, state: IdemState, result: &[u8]) {
         result,
     };
     keyspace.apply(
+        Lsn::ZERO,
         NOW,
         0,
         &Record::IdempotencyPut {
@@ -29,6 +30,7 @@ fn idem(keyspace: &mut Keyspace, key: u32, state: IdemState, result: &[u8]) {
 
 fn string(keyspace: &mut Keyspace, key: u32, bytes: usize) {
     keyspace.apply(
+        Lsn::ZERO,
         NOW,
         0,
         &Record::StringPut {
@@ -43,6 +45,7 @@ fn field(keyspace: &mut Keyspace, key: u32, field: u32, bytes: usize) {
     let value = vec![b'v'; bytes];
     let fields = [(&field.to_be_bytes()[..], &value[..])];
     keyspace.apply(
+        Lsn::ZERO,
         NOW,
         0,
         &Record::HashPut {
@@ -70,6 +73,9 @@ const FILLS: &[Fill] = &[
                 &vec![b'r'; key as usize % 700],
             );
         });
+        // The store bounds the buffers of the open span, and `maxmemory` does not.
+        keyspace.apply(Lsn::new(1), NOW, 0, &Record::Seal { nonce: 0 });
+        keyspace.catalog_mut().take_ops();
     }),
     ("small strings without a deadline", |keyspace| {
         (0..150_000).for_each(|key| string(keyspace, key, key as usize % 20));
@@ -119,7 +125,7 @@ fn all_memory_is_counted() {
         let keys: Vec<Vec<u8>> = keyspace_keys(&keyspace);
         for key in keys.iter().step_by(2) {
             let reason = DeleteReason::Command;
-            keyspace.apply(NOW, 0, &Record::Delete { reason, key });
+            keyspace.apply(Lsn::ZERO, NOW, 0, &Record::Delete { reason, key });
         }
         while keyspace.maintain(NOW, 1000) {}
         drop(keys);

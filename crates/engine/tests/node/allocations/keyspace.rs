@@ -6,7 +6,7 @@ use idem_engine::Keyspace;
 use idem_engine::keyspace::ValueRef;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::Record;
-use idem_protocol::{Deadline, UnixMs};
+use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::ALLOCATIONS;
 
@@ -30,6 +30,7 @@ fn lookups_allocate_nothing() {
         };
         let deadline = Deadline::at(now.get() + 1000);
         keyspace.apply(
+            Lsn::ZERO,
             now,
             0,
             &Record::IdempotencyPut {
@@ -47,6 +48,7 @@ fn lookups_allocate_nothing() {
     };
     let deadline = Deadline::at(now.get() + 1000);
     keyspace.apply(
+        Lsn::ZERO,
         now,
         0,
         &Record::IdempotencyPut {
@@ -64,7 +66,7 @@ fn lookups_allocate_nothing() {
                 deadline,
                 fields: fields_put[..].into(),
             };
-            keyspace.apply(now, 0, &record);
+            keyspace.apply(Lsn::ZERO, now, 0, &record);
         }
     }
     // Check that the counter works.
@@ -108,6 +110,7 @@ fn records_share_their_allocations() {
         };
         let deadline = Deadline::at(now.get() + 1000);
         keyspace.apply(
+            Lsn::ZERO,
             now,
             0,
             &Record::IdempotencyPut {
@@ -122,8 +125,9 @@ fn records_share_their_allocations() {
     let completed = allocations(|| {
         (0..20_000).for_each(|key| put(&mut keyspace, key, IdemState::Completed, &[b'r'; 256]))
     });
+    // Most belong to the draft: its key blocks, and its counts per slot.
     assert!(
-        completed < 1_000,
+        completed < 4_500,
         "{completed} allocations for 20 000 completions"
     );
     // A completion uses a cell of an existing page.

@@ -6,6 +6,7 @@
 mod accounting;
 mod keyspace;
 mod probes;
+mod results;
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;

@@ -8,7 +8,7 @@ use idem_protocol::{Epoch, Lsn, UnixMs};
 use super::ALLOCATIONS;
 
 /// A log with unlimited space that discards its records.
-struct NullLog(u64);
+pub(super) struct NullLog(pub(super) u64);
 
 impl Log for NullLog {
     fn reserve(&mut self, _record_bytes: u64) -> Reservation {

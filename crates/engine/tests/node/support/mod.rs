@@ -6,8 +6,9 @@ mod script;
 mod world;
 
 pub(crate) use log::Mode;
+pub(crate) use results::ResultFiles;
 pub(crate) use script::{check, check_in};
-pub(crate) use world::{World, parse};
+pub(crate) use world::{Executed, World, parse};
 
 use proptest::test_runner::{Config, RngSeed};
 

@@ -1,81 +1,174 @@
-//! Result files in memory.
+//! Real result files and their index on a simulated disk.
 
 use std::collections::BTreeMap;
 
-use idem_engine::digest::{Digest, digest_with};
-use idem_engine::results::Load;
-use idem_protocol::results::{FileId, Item, Reference, Spill};
+use idem_engine::Retry;
+use idem_engine::digest::Digest;
+use idem_engine::keyspace::ValueRef;
+use idem_engine::results::Loads;
+use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::results::{ListedFile, Place, Value};
+use idem_protocol::wal::Record;
+use idem_protocol::{Deadline, UnixMs};
+use idem_results::{Params, Results, inspect};
+use idem_wal::storage::sim::{SimDisk, SimStorage};
 
-use super::world::World;
+use super::world::{Executed, World};
 
-#[derive(Default)]
 pub(crate) struct ResultFiles {
-    pub(crate) files: BTreeMap<FileId, Vec<u8>>,
-    pub(crate) reads: usize,
+    pub(crate) disk: SimDisk,
+    pub(crate) owner: Results<SimStorage>,
+    pub(crate) values_read: usize,
 }
 
 impl ResultFiles {
-    pub(crate) fn write(&mut self, spill: &Spill) {
-        for append in &spill.appends {
-            let file = self.files.entry(append.file).or_default();
-            assert_eq!(file.len(), append.offset as usize, "a file is only appended to");
-            file.extend_from_slice(&append.bytes);
+    pub(crate) fn new(hash_bits: u32) -> Self {
+        Self::open(SimDisk::new(), &[], hash_bits)
+    }
+
+    pub(crate) fn open(disk: SimDisk, live: &[ListedFile], hash_bits: u32) -> Self {
+        let params = Params {
+            hash_key: [7; 16],
+            hash_bits,
+            part_keys: 4,
+        };
+        let inspection = inspect(&disk.storage(), live, params);
+        assert_eq!(inspection.faults, []);
+        ResultFiles {
+            disk,
+            owner: Results::open(inspection).expect("the disk works"),
+            values_read: 0,
         }
     }
 
-    pub(crate) fn read(&self, db: u8, key: &[u8], reference: Reference) -> Option<Vec<u8>> {
-        let bytes = self
-            .files
-            .get(&reference.file)?
-            .get(reference.offset as usize..)?;
-        Some(Item::decode(bytes, db, key, reference).ok()?.value.to_vec())
+    /// Performs the wanted reads.
+    pub(crate) fn load(&mut self, loads: &mut Loads) {
+        loads.read_all(|read, budget| {
+            let answer = self.owner.reader().read(read, budget, &mut Vec::new());
+            self.values_read += answer
+                .items
+                .iter()
+                .filter(|item| matches!(item.value, Value::Bytes(_)))
+                .count();
+            answer
+        });
+    }
+}
+
+/// A key that the counts include. It may have expired.
+pub(crate) struct Counted {
+    pub(crate) db: u8,
+    pub(crate) key: String,
+    pub(crate) deadline: Deadline,
+    pub(crate) is_idem: bool,
+    digest: Digest,
+}
+
+impl Counted {
+    fn new(db: u8, key: &[u8], deadline: Deadline, value: ValueRef<'_>) -> Self {
+        let mut digest = Digest::default();
+        digest.add(db, key, deadline, Some(value));
+        let is_idem = matches!(value, ValueRef::String(bytes) if IdemRecord::decode_stored(bytes).is_ok());
+        Counted {
+            db,
+            key: key.escape_ascii().to_string(),
+            deadline,
+            is_idem,
+            digest,
+        }
     }
 }
 
 impl World {
-    /// Sets `result-memory-bytes`, and a file length of 1 MiB.
-    pub(crate) fn limit_results(&mut self, bytes: u64) {
-        let (spiller, keyspace) = self.node.spilling();
-        spiller.configure(keyspace, bytes, 1 << 20);
+    pub(crate) fn seal(&mut self) {
+        self.node.append_seal(self.now(), &mut self.log);
     }
 
-    /// Performs all due spills.
-    pub(crate) fn spill(&mut self) {
-        while let Some(spill) = self.node.next_spill() {
-            self.results.write(&spill);
-            self.node.finish_spill(&spill, true);
-        }
+    /// Writes and indexes the files, but does not tell the node.
+    pub(crate) fn write_files(&mut self) {
+        self.results
+            .owner
+            .apply(self.node.catalog_mut().take_ops())
+            .expect("the disk works");
     }
 
-    /// Reads the records that the last command has asked for.
-    pub(crate) fn load(&mut self) {
-        let wanted = self.session.loads.take_wanted();
-        assert!(!wanted.is_empty(), "the command would wait for ever");
-        for Load { db, key, reference } in wanted {
-            self.results.reads += 1;
-            self.session
-                .loads
-                .deliver(reference, self.results.read(db, &key, reference));
-        }
+    pub(crate) fn index(&mut self) {
+        self.write_files();
+        self.node.catalog_mut().set_filters(self.results.owner.reader());
     }
 
-    /// Runs an inline command like a server: loads what it needs, and spills afterwards.
-    pub(crate) fn serve(&mut self, line: &str) -> super::world::Executed {
+    /// Moves all items from the table to files.
+    pub(crate) fn store(&mut self) {
+        self.seal();
+        self.sync();
+        self.index();
+        self.node.release(0, usize::MAX);
+    }
+
+    /// Runs an inline command with its reads. One round of reads must suffice.
+    pub(crate) fn serve(&mut self, line: &str) -> Executed {
         let mut executed = self.line(line);
-        if executed.outcome == Err(idem_engine::Retry::LoadFirst) {
+        if executed.outcome == Err(Retry::LoadFirst) {
             assert!(executed.reply.is_none() && executed.written.is_empty());
-            self.load();
+            self.results.load(&mut self.session.loads);
             executed = self.line(line);
+            assert_ne!(executed.outcome, Err(Retry::LoadFirst), "{line}");
         }
-        self.spill();
         executed
     }
 
-    pub(crate) fn digest(&self) -> Digest {
-        digest_with(
-            self.node.keyspace(),
-            self.node.log_time(),
-            |db, key, reference| self.results.read(db, key, reference),
-        )
+    /// The table's other entries, and the log's items that the catalog calls visible.
+    pub(crate) fn counted(&self) -> Vec<Counted> {
+        let others = self
+            .node
+            .keyspace()
+            .iter()
+            .filter(|(_, entry)| entry.item().is_none());
+        let mut all: Vec<_> = others
+            .map(|(db, entry)| Counted::new(db, entry.key(), entry.deadline(), entry.value()))
+            .collect();
+        for raw in self.log.records(0) {
+            let parts = match raw.decode().expect("whole records") {
+                Record::Transaction { records } => records.iter().collect(),
+                record => vec![(raw.db, record)],
+            };
+            for (position, (db, mut part)) in (raw.lsn.get()..).zip(parts) {
+                if let Record::StringPut { key, deadline, value } = part {
+                    part = Record::put(key, deadline, value);
+                }
+                if let Record::IdempotencyPut {
+                    key,
+                    deadline,
+                    record,
+                } = part
+                    && record.state == IdemState::Completed
+                    && self
+                        .node
+                        .catalog()
+                        .is_visible(db, key, Place::new(position, raw.time, deadline))
+                {
+                    let mut value = Vec::new();
+                    record.encode(&mut value);
+                    all.push(Counted::new(db, key, deadline, ValueRef::String(&value)));
+                }
+            }
+        }
+        all
+    }
+
+    /// The digest of each key that is live at `time`.
+    pub(crate) fn contents(&self, time: UnixMs) -> BTreeMap<(u8, String), Digest> {
+        let mut contents = BTreeMap::new();
+        for live in self
+            .counted()
+            .into_iter()
+            .filter(|key| !key.deadline.has_expired(time))
+        {
+            assert!(
+                contents.insert((live.db, live.key), live.digest).is_none(),
+                "wrong contents: a key has two live values"
+            );
+        }
+        contents
     }
 }

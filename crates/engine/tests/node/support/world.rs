@@ -71,7 +71,7 @@ impl World {
         World {
             node,
             log,
-            results: ResultFiles::default(),
+            results: ResultFiles::new(64),
             session: Session::default(),
             now,
             policy,
