@@ -164,7 +164,7 @@ fn bit_flip_at_every_byte() {
 fn power_losses() {
     let mut numbers = std::collections::BTreeSet::new();
     for seed in 0..400 {
-        let disk = written(9, 5);
+        let disk = written(7 + u32::from(seed % 2 == 0) * 2, 5);
         disk.power_loss_seeded(seed);
         let number =
             found(&disk, &format!("power loss {seed}")).expect("the server starts after a power loss");

@@ -27,11 +27,12 @@ const FIELDS: [&str; 10] = [
 ];
 
 /// Commands that Redis does not have outside Sentinel mode.
-const IDEMD_ONLY: [&str; 10] = [
+const IDEMD_ONLY: [&str; 11] = [
     "deployment",
     "idem",
     "idemrepl",
     "idemscan",
+    "compact",
     "limit",
     "nodes",
     "once",

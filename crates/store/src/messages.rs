@@ -32,7 +32,7 @@ pub struct Inputs {
     pub time: UnixMs,
     /// The options.
     pub settings: Settings,
-    /// A switchover forbids new records.
+    /// A switchover or CLIENT PAUSE forbids new records, so that a replica can reach the end of the log.
     pub is_paused: bool,
     /// The run is ending, so no record is appended and no snapshot begins.
     pub is_stopping: bool,

@@ -167,7 +167,7 @@ impl Snapshots {
             turn.inputs.settings.snapshot_wal_bytes.max(bytes),
         );
         let is_urgent = is_wanted || self.is_requested;
-        if is_urgent && !turn.node.is_replica() && !self.seal(turn) && !turn.log.as_mut().is_failing() {
+        if is_urgent && turn.may_append() && !self.seal(turn) && !turn.log.as_mut().is_failing() {
             return None;
         }
         // A replica cannot append a Seal. A span without items has no file, so a snapshot can start anywhere in it.

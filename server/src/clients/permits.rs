@@ -24,6 +24,10 @@ use rustix::process::{Resource, getrlimit};
 /// time. The rest covers inherited descriptors.
 const RESERVED: usize = 64;
 
+/// Further descriptors for 40 indexes and 24 open result files. A limit up to `SMALL_LIMIT` cannot spare them.
+const FOR_RESULTS: usize = 64;
+const SMALL_LIMIT: usize = 256;
+
 /// Maximum lingering sockets, and maximum refused sockets. Each stays open for at most half a second, plus a TLS handshake.
 const CLOSING_MAX: usize = 32;
 
@@ -41,7 +45,8 @@ pub struct Bounds {
 impl Bounds {
     /// The bounds for `maxclients`, or for as many clients as fit when the process may open only `descriptors` files.
     pub fn within(descriptors: usize, maxclients: usize) -> Bounds {
-        let room = descriptors.saturating_sub(RESERVED);
+        let room =
+            descriptors.saturating_sub(RESERVED + descriptors.saturating_sub(SMALL_LIMIT).min(FOR_RESULTS));
         // With few descriptors, served clients get at least half.
         let closing = (room / 4).min(CLOSING_MAX);
         Bounds {
@@ -53,7 +58,7 @@ impl Bounds {
 
     /// The total descriptors that the process needs for `maxclients`.
     pub fn descriptors_for(maxclients: usize) -> usize {
-        maxclients.saturating_add(2 * CLOSING_MAX + RESERVED)
+        maxclients.saturating_add(2 * CLOSING_MAX + RESERVED + FOR_RESULTS)
     }
 }
 
@@ -207,15 +212,11 @@ mod tests {
             let bounds = Bounds::within(enough, maxclients);
             assert_eq!(
                 (bounds.served, bounds.lingering, bounds.refused),
-                (
-                    maxclients,
-                    CLOSING_MAX.min((maxclients + 2 * CLOSING_MAX) / 4),
-                    bounds.lingering
-                )
+                (maxclients, CLOSING_MAX, bounds.lingering)
             );
             assert_eq!(Bounds::within(usize::MAX, maxclients).served, maxclients);
         }
-        assert_eq!(Bounds::within(1024, 10_000).served, 896);
+        assert_eq!(Bounds::within(1024, 10_000).served, 832);
     }
 
     #[test]

@@ -13,7 +13,7 @@ const ALREADY_RUNNING: &str = "ERR Background save already in progress";
 
 /// Encodes no reply. The connection replies when the snapshot is done.
 pub(super) fn save<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
-    if context.state.snapshots.is_running() {
+    if context.state.snapshots.is_requested() {
         return Err(ALREADY_RUNNING.into());
     }
     context.defer(ServerAction::Save);
@@ -27,7 +27,7 @@ pub(super) fn bgsave<'a>(request: Request<'a>, context: &mut Context<'_>) -> Com
         2 if is(request.arg(1), "SCHEDULE") => true,
         _ => return Err(errors::syntax()),
     };
-    let status = match (context.state.snapshots.is_running(), schedule) {
+    let status = match (context.state.snapshots.is_requested(), schedule) {
         (false, _) => "Background saving started",
         (true, true) => "Background saving scheduled",
         (true, false) => return Err(ALREADY_RUNNING.into()),

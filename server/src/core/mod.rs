@@ -93,8 +93,9 @@ impl Core {
         configure::limit_memory(&mut self.node, options);
         self.state.phase = Phase::Serving;
         self.timers.start_ticks(self.state.role.is_cluster_node());
-        self.serving().advance_store();
+        // The first effects make the engine a replica. Before them, the store would append records to a replica's log.
         self.serving().perform_effects();
+        self.serving().advance_store();
         self.handle(Event::Work);
     }
 

@@ -31,16 +31,16 @@ impl Serving<'_> {
 
     fn store_inputs(&self) -> Inputs {
         let (role, options, now) = (&self.state.role, self.state.config.options(), boot_time());
-        let cluster = role.cluster();
+        let (cluster, time) = (role.cluster(), self.state.clock.at(now));
         Inputs {
             now,
-            time: self.state.clock.at(now),
+            time,
             settings: Settings {
                 snapshot_wal_bytes: options.snapshot_wal_bytes,
                 result_memory_bytes: options.result_limit_bytes(),
                 wal_keep_bytes: options.wal_keep_bytes,
             },
-            is_paused: role.is_paused(),
+            is_paused: role.is_paused() || self.state.pause.left_ms(time) > 0,
             is_stopping: !self.timers.is_ticking(),
             committed: cluster.map_or(Lsn::MAX, Overview::floor),
             is_member: cluster.is_some_and(Overview::is_member),

@@ -239,8 +239,14 @@ impl Loader {
         let checked = floor_check
             .and_then(|()| recover::check(&rebuild, &report, options))
             .and_then(|()| {
-                recover::check_files(&storage, &report, options, self.index_params())
-                    .inspect_err(|_| is_damaged = true)
+                recover::check_files(
+                    &storage,
+                    &report,
+                    options,
+                    self.index_params(),
+                    self.voter.is_some(),
+                )
+                .inspect_err(|_| is_damaged = true)
             });
         let files = match checked {
             Ok(files) => files,

@@ -144,11 +144,28 @@ pub(super) fn check_files(
     report: &LogReport,
     options: &Options,
     params: Params,
+    can_copy: bool,
 ) -> Result<Checked<DiskStorage>, StartError> {
-    disk::check(storage, report, params).map_err(|unknown| { let reasons = String::from_iter(unknown.iter().take(10).map(|(_, reason)| format!("\n  {reason}")));
-let message = format!("refused: {} result files in {} have neither readable keys nor an index, so their operations could run again{reasons}\n\
-    nothing was changed. Copy the files back from another node or a backup. Only if they are lost, accept that:\n  {} --yes", unknown.len(), options.dir.display(), restore_command(&options.dir));
-StartError { exit: Exit::Refused, message } })
+    disk::check(storage, report, params).map_err(|unknown| {
+        // Without the mark, each copy would keep the node's own file, and the next start would refuse it again.
+        for (file, _) in unknown.iter().filter(|_| can_copy) {
+            let _ = idem_wal::results::marks::set(storage, file.id);
+        }
+        let reasons = String::from_iter(unknown.iter().take(10).map(|(_, reason)| format!("\n  {reason}")));
+        let message = format!(
+            "refused: {} result files in {} have neither readable keys nor an index, \
+             so their operations could run again{reasons}\n\
+             nothing was changed. Copy the files back from another node or a backup. \
+             Only if they are lost, accept that:\n  {} --yes",
+            unknown.len(),
+            options.dir.display(),
+            restore_command(&options.dir)
+        );
+        StartError {
+            exit: Exit::Refused,
+            message,
+        }
+    })
 }
 
 /// Fails if a start would cut records that the cluster node knows to be committed. The log alone cannot show that.

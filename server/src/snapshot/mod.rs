@@ -14,6 +14,8 @@ pub struct Snapshots {
     requested: bool,
     /// Another snapshot follows the running one (`BGSAVE SCHEDULE`).
     scheduled: bool,
+    /// A client has asked for the running snapshot.
+    is_manual: bool,
     /// The ids of the clients that wait for the running snapshot.
     savers: Vec<u64>,
     /// The ids of the clients that wait for the scheduled snapshot.
@@ -37,6 +39,11 @@ impl Snapshots {
     /// Whether a snapshot is running or about to start.
     pub fn is_running(&self) -> bool {
         self.running_since.is_some()
+    }
+
+    /// Whether a snapshot that a client has asked for is not done yet. An automatic one must not make a request fail.
+    pub fn is_requested(&self) -> bool {
+        self.is_manual || self.scheduled
     }
 
     /// The age of the running snapshot.
@@ -83,7 +90,7 @@ impl Snapshots {
     fn start(&mut self) {
         if !self.is_running() {
             self.running_since = Some(Instant::now());
-            self.requested = true;
+            (self.requested, self.is_manual) = (true, true);
         }
     }
 
@@ -101,7 +108,7 @@ impl Snapshots {
     /// Ends the running snapshot, and returns the clients that wait for it.
     pub(crate) fn finish(&mut self, is_published: bool) -> Vec<u64> {
         self.last_took = self.running_since.take().map(|since| since.elapsed());
-        self.last_failed = !is_published;
+        (self.last_failed, self.is_manual) = (!is_published, false);
         if is_published {
             self.count += 1;
             self.records_at_last = self.records_at_start;

@@ -2,11 +2,11 @@
 //!
 //! SIGKILL cannot reveal an early reply, because the kernel keeps written data. The check therefore uses the system
 //! calls of a run with one sequential client. At each send, every frame written so far must be synced successfully.
-//! Seals are exempt, because they contain no records.
+//! Empty frames are exempt, and so is a frame with only a Seal record. No reply reveals them.
 
 use std::path::Path;
 
-use idem_protocol::wal::FRAME_HEADER_BYTES;
+use idem_protocol::wal::{FRAME_HEADER_BYTES, Record};
 
 use crate::trace::Call;
 
@@ -50,11 +50,8 @@ fn is_frame(call: &Call) -> bool {
             .is_some_and(|extension| extension == "wal")
     };
     let of_segment = call.file().is_some_and(segment);
-    // A seal is a frame header without a payload.
-    of_segment
-        && call
-            .span()
-            .is_some_and(|(length, _)| usize::try_from(length).is_ok_and(|n| n > FRAME_HEADER_BYTES))
+    let exempt_bytes = FRAME_HEADER_BYTES as u64 + Record::Seal { nonce: 0 }.encoded_len();
+    of_segment && call.span().is_some_and(|(length, _)| length > exempt_bytes)
 }
 
 #[cfg(test)]

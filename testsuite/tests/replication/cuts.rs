@@ -9,6 +9,8 @@ use crate::replication::fixture::{Chunk, Node, options, proxied_pair, quick_or_l
 /// Cuts one COMPLETE after each number of bytes, from none to all. `prefix` makes the bytes that the replica receives.
 fn cut_at_every_byte(header_bytes: usize, prefix: fn(Chunk, usize) -> Vec<u8>) {
     let (primary, proxy, mut replica) = proxied_pair();
+    // No Seal may follow the completion.
+    assert_eq!(primary.ask("CONFIG SET result-memory-bytes 0"), "OK");
     for kept in 0.. {
         let idem = |action: &str| format!("IDEM {kept:03} {action}");
         assert_eq!(primary.ask(&idem("BEGIN f o 3600000")), "[acquired]");

@@ -133,9 +133,11 @@ fn a_flapping_link_leaks_no_descriptors() {
         replica.catch_up(&primary);
     }
     load.stop();
-    for (probe, before) in probes.iter().zip(before) {
-        // The margin covers segments and spares that were opened meanwhile.
-        wait_until("the old links are closed", || probe.descriptors() <= before + 4);
+    for ((probe, before), node) in probes.iter().zip(before).zip([&primary, &replica]) {
+        // The margin covers segments, spares and directories that were opened meanwhile.
+        wait_until("the old links are closed", || {
+            probe.descriptors() as u64 <= before as u64 + node.number("index_files") + 6
+        });
     }
     assert_continues(&primary, &replica);
 }

@@ -62,6 +62,8 @@ fn swapping_roles_needs_no_full_copy() {
     let mut ledger = Ledger::default();
     for swap in 0..10 {
         ledger.steps(&mut primary.client(), 100, 3).unwrap();
+        // The pause also stops Seals.
+        assert_eq!(primary.ask("CLIENT PAUSE 600000 WRITE"), "OK");
         replica.catch_up(&primary);
         if swap == 0 {
             // Heartbeats must not advance the log. An idle replica acknowledges at their interval.
@@ -70,6 +72,7 @@ fn swapping_roles_needs_no_full_copy() {
         let offset = primary.number("master_repl_offset");
         replica.promote();
         primary.follow(replica.address);
+        assert_eq!(primary.ask("CLIENT UNPAUSE"), "OK");
         std::mem::swap(&mut primary, &mut replica);
         assert_eq!(primary.number("wal_epoch"), swap + 2);
         assert!(primary.number("master_repl_offset") > offset);

@@ -181,7 +181,10 @@ fn an_unreadable_result_cancels_the_move() {
         source.number("results_on_disk") == 1
     });
     for file in std::fs::read_dir(source.data.join("results")).unwrap() {
-        std::fs::write(file.unwrap().path(), [0; 256]).unwrap();
+        let path = file.unwrap().path();
+        let mut bytes = std::fs::read(&path).unwrap();
+        bytes[30] ^= 1;
+        std::fs::write(path, bytes).unwrap();
     }
     shards.begin_move(0, 1, "0");
     shards.assert_one_owner();
@@ -190,7 +193,7 @@ fn an_unreadable_result_cancels_the_move() {
         source
             .server()
             .stderr()
-            .contains(&format!("the result of the key {key}"))
+            .contains(&format!("the key or the result file {key}"))
     });
     assert!(
         source
