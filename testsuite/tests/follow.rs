@@ -57,14 +57,14 @@ impl Follow {
         }
     }
 
-    /// The next record that is not a Clock record.
+    /// The next record that is not a Clock or Seal record.
     fn next(&mut self) -> Json {
         loop {
             let line = self.lines.recv_timeout(TIMEOUT).expect("a line within the time");
             let line: Json = serde_json::from_str(&line).expect("each line is JSON");
             self.lsns
                 .push(line["lsn"].as_u64().expect("each line has an lsn"));
-            if line["name"] != "Clock" {
+            if line["name"] != "Clock" && line["name"] != "Seal" {
                 return line;
             }
         }

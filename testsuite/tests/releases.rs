@@ -1,4 +1,4 @@
-//! Goal: this build reads the data directories of every release.
+//! Goal: this build reads or converts the data directories of every release.
 //!
 //! Method: `releases/VERSION.tar.gz` has directories that the release has written, and the replies that it gave for them.
 //! `IDEM_BLESS=1` adds the archive of a new version. **Nobody changes an existing archive.**
@@ -9,6 +9,7 @@ use std::process::Command;
 
 use idem_testsuite::cluster::{Cluster, Lan};
 use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::process::Idemd;
 use idem_testsuite::process::program;
 use idem_testsuite::shards::{Shard, Shards};
 use idem_testsuite::testdir::TestDir;
@@ -145,10 +146,88 @@ fn check_replies(file: PathBuf, primary: &Node) {
     assert_eq!(primary.ask(replies), ":1; [acquired]; OK");
 }
 
+/// Replaces a directory of version 0.1.0, with the command that the server prints.
+fn convert(data: &Path) -> walctl::Output {
+    let (before, new) = (files::tree(data), data.with_added_extension("converted"));
+    let command = format!("walctl convert {} --into {}", data.display(), new.display());
+    let Err(refusal) = Idemd::try_start(data, &options()) else {
+        panic!("a server has started on old data")
+    };
+    assert!(refusal.stderr.contains(&command), "{refusal:?}");
+    assert_eq!(walctl::verify(data).last()["next_command"], command);
+    let into = ["--into", new.to_str().unwrap()];
+    for (name, flags) in [
+        ("dump", &[][..]),
+        ("replay", &[]),
+        ("restore", &into),
+        ("archive", &into),
+    ] {
+        let output = walctl::run(name, data, flags);
+        assert!(output.code == 6 && output.stderr.contains(&command), "{output:?}");
+    }
+    let report = walctl::run("convert", data, &into);
+    assert!(report.code == 0 && files::tree(data) == before, "{report:?}");
+    assert_eq!(
+        walctl::run("replay", &new, &[]).last()["digest"],
+        report.last()["digest"]
+    );
+    fs::remove_dir_all(data).unwrap();
+    fs::rename(new, data).unwrap();
+    report
+}
+
+#[test]
+fn a_conversion_loses_no_key_to_damage() {
+    if let Some(reason) = program::missing("tar") {
+        return require::skip("a_conversion_loses_no_key_to_damage", &reason);
+    }
+    let mut node = Node::new("server", options());
+    tar(
+        "-xzf",
+        &Path::new(RELEASES).join("0.1.0.tar.gz"),
+        node.dir.path(),
+        &["server"],
+    );
+    node.data = node.dir.path().join("server");
+    files::result_files(&node.data)
+        .iter()
+        .for_each(|file| files::flip(file, 30));
+
+    // The log replaces a damaged snapshot, and with it the results. A backup stays one.
+    let [backup, new, refused] = ["backup", "new", "refused"].map(|name| node.dir.path().join(name));
+    files::copy(&node.data, &backup);
+    fs::write(backup.join("backup.txt"), "").unwrap();
+    files::flip(&files::snapshots(&backup)[0], 100);
+    let whole = walctl::run("convert", &backup, &["--into", new.to_str().unwrap()]);
+    assert!(whole.last()["lost_results"].is_null() && new.join("backup.txt").exists());
+    files::flip(&files::segments(&backup)[0], 4150);
+    assert_eq!(
+        walctl::run("convert", &backup, &["--into", refused.to_str().unwrap()]).code,
+        4
+    );
+
+    let report = convert(&node.data);
+    assert_eq!(
+        (&report.last()["lost_results"], &report.last()["keys"]),
+        (&1.into(), &whole.last()["keys"])
+    );
+    node.start();
+    assert!(node.ask("IDEM {snapshot}done BEGIN f x 1").starts_with("-IOERR"));
+}
+
 fn check_archive(archive: &Path) {
     let dir = TestDir::new("release", 0);
     tar("-xzf", archive, dir.path(), &[]);
-    for name in NODES {
+    let mut kept = &NODES[..];
+    if archive.ends_with("0.1.0.tar.gz") {
+        // The steps of docs/guides/upgrade.md. The three nodes have stopped with equal logs.
+        kept = &["server", "node-1"];
+        kept.iter().for_each(|name| _ = convert(&dir.path().join(name)));
+        ["node-0", "node-2"]
+            .iter()
+            .for_each(|name| fs::remove_dir_all(dir.path().join(name)).unwrap());
+    }
+    for name in kept {
         let verdict = walctl::run("verify", dir.path().join(name), &["--deep"]);
         assert_eq!(verdict.code, 0, "{} {name}: {verdict:?}", archive.display());
     }

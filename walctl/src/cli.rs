@@ -59,4 +59,6 @@ pub(crate) enum Command {
     Archive(cmd::archive::Args),
     /// Keep a continuous backup of a server, a cluster or a shard.
     Fetch(cmd::fetch::Args),
+    /// Convert a data directory or backup of version 0.1.0.
+    Convert(cmd::convert::Args),
 }

@@ -24,7 +24,7 @@ pub(crate) struct Line<'a> {
     pub(crate) key: Option<&'a [u8]>,
     /// File and offset.
     pub(crate) location: Option<(&'a str, u64)>,
-    /// For a keyspace entry: `idem`, `spilled`, `string` or `hash`.
+    /// For a keyspace entry: `idem`, `string`, `hash`, or `spilled` for a lost result.
     value_type: Option<&'static str>,
     part: Part<'a>,
     values: bool,
@@ -40,24 +40,19 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// Calls `print` with the line for a keyspace entry. A spilled record has its location instead of its contents.
+    /// Calls `print` with the line for a keyspace entry. `value` is `None` for a lost result.
     pub(crate) fn with_value<R>(
         db: u8,
         key: &[u8],
         deadline: Deadline,
-        value: ValueRef<'_>,
+        value: Option<ValueRef<'_>>,
         values: bool,
         print: impl FnOnce(Line<'_>) -> R,
     ) -> R {
-        let (pairs, file): (Vec<_>, String);
-        let mut location = None;
+        let pairs: Vec<_>;
         let (value_type, record) = match value {
-            ValueRef::Spilled(reference) => {
-                file = Dir::Results.join(&reference.file.name());
-                location = Some((file.as_str(), reference.offset.into()));
-                ("spilled", Record::DeadlinePut { key, deadline })
-            }
-            ValueRef::String(value) => match IdemRecord::decode_stored(value) {
+            None => ("spilled", Record::DeadlinePut { key, deadline }),
+            Some(ValueRef::String(value)) => match IdemRecord::decode_stored(value) {
                 Ok(record) => (
                     "idem",
                     Record::IdempotencyPut {
@@ -68,7 +63,7 @@ impl<'a> Line<'a> {
                 ),
                 Err(_) => ("string", Record::StringPut { key, deadline, value }),
             },
-            ValueRef::Hash(hash) => {
+            Some(ValueRef::Hash(hash)) => {
                 pairs = hash.iter().collect();
                 let fields = Pairs::from(&pairs[..]);
                 (
@@ -83,7 +78,6 @@ impl<'a> Line<'a> {
         };
         print(Line {
             value_type: Some(value_type),
-            location,
             ..Line::bare(Part::new(db, record), values)
         })
     }
@@ -195,6 +189,14 @@ impl<'a> Line<'a> {
             self.reason().filter(|_| self.event.is_none()).map(str::to_owned),
             epoch.map(|(_, node)| format!("node {node}")),
             self.ownership().as_ref().map(ownership::text),
+            match self.part.record {
+                Record::Seal { nonce } => Some(format!("id {nonce:016x}")),
+                Record::Tombstone { item, .. } => {
+                    Some(format!("item {}  class {}", item.position, item.class))
+                }
+                Record::DropFile { file } => Some(Dir::Results.join(&file.name())),
+                _ => None,
+            },
             self.part
                 .tx
                 .map(|(index, count)| format!("part {} of {count}", index + 1)),
@@ -292,6 +294,12 @@ impl Serialize for Line<'_> {
                 map.serialize_entry("previous_nonce", &format!("{:016x}", previous.nonce))?;
                 map.serialize_entry("node", &node.to_string())?;
             }
+            Record::Seal { nonce } => map.serialize_entry("nonce", &format!("{nonce:016x}"))?,
+            Record::Tombstone { item, .. } => {
+                map.serialize_entry("position", &item.position)?;
+                map.serialize_entry("class", &item.class)?;
+            }
+            Record::DropFile { file } => map.serialize_entry("result_file", &file.name())?,
             Record::StringPut { value, .. } if self.values => {
                 map.serialize_entry("value", &Escaped(value))?
             }

@@ -14,7 +14,7 @@
 //!
 //! * No command writes into its source. [`source::Source`] cannot write, and [`output_guard`] checks every output path.
 //! * Data goes to stdout, everything else to stderr. A closed pipe is not an error.
-//! * Reading the log needs memory only for its largest frame. Building a [`state`] needs as much as the server does.
+//! * Reading the log needs memory only for its largest frame. A [`state`] keeps no older completed record in memory.
 //!
 //! # Deliberately absent
 //!
@@ -87,6 +87,7 @@ fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
         Some(Command::Diff(args)) => cmd::diff::run(args, out),
         Some(Command::Archive(args)) => cmd::archive::run(args, out),
         Some(Command::Fetch(args)) => cmd::fetch::run(args, out),
+        Some(Command::Convert(args)) => cmd::convert::run(args, out),
         None => Err(Error::usage("no command given; see walctl --help")),
     }
 }

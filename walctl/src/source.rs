@@ -4,17 +4,20 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use idem_protocol::control::Control;
+use idem_protocol::results::ListedFile;
 use idem_protocol::wal::{HeaderError, SegmentHeader, segment_name, snapshot_name};
 use idem_protocol::{ClusterId, Lsn, NodeId};
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::is_locked;
 use idem_wal::reader::HeaderPage;
+use idem_wal::recovery::restore::convert_command;
 use idem_wal::recovery::rewind::Rewind;
+use idem_wal::recovery::{NullSink, VerifyOptions, verify_log};
 use idem_wal::results;
 use idem_wal::storage::durable::{list_lsns, read_exact_or_end, write_all_at};
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
 
-use crate::exit::{Context, Error, Result};
+use crate::exit::{Context, Error, Exit, Result};
 use crate::output::note;
 use crate::progress;
 
@@ -87,7 +90,25 @@ impl Source {
         Ok(Source::new(path, disk, Some((name, header.first_lsn))))
     }
 
+    /// Opens a directory, unless it needs `walctl convert`.
     pub(crate) fn directory(path: &Path) -> Result<Source> {
+        let source = Source::of_any_version(path)?;
+        if source.needs_conversion() {
+            let message = format!(
+                "version 0.1.0 has written this data; convert it:\n  {}",
+                convert_command(path)
+            );
+            return Err(Error::Failed(Exit::Foreign, message));
+        }
+        Ok(source)
+    }
+
+    pub(crate) fn needs_conversion(&self) -> bool {
+        self.identity().is_none()
+            && verify_log(self, &VerifyOptions::default(), &mut NullSink).needs_conversion
+    }
+
+    pub(crate) fn of_any_version(path: &Path) -> Result<Source> {
         Ok(Source::new(
             path,
             DiskStorage::open(path).context(path.display())?,
@@ -152,6 +173,11 @@ impl Source {
     /// Whether a running server has removed this snapshot. Its result files may then be gone too.
     pub(crate) fn has_removed_snapshot(&self, start: Lsn) -> bool {
         self.is_live() && self.snapshots().is_ok_and(|starts| !starts.contains(&start))
+    }
+
+    /// Compares a result file with its listed length and checksum.
+    pub(crate) fn check_result_file(&self, listed: &ListedFile) -> io::Result<()> {
+        results::check(self.open(Dir::Results, &listed.id.name())?, listed, &mut || {})
     }
 
     fn lsns(&self, dir: Dir) -> Result<Vec<Lsn>> {

@@ -10,7 +10,7 @@ use crate::support::*;
 use idem_harness::rng::Rng;
 use idem_protocol::idem::IdemState;
 use idem_protocol::snapshot::SnapshotTrailer;
-use idem_protocol::wal::{DeleteReason, Record, SubRecords};
+use idem_protocol::wal::{Record, SubRecords};
 use idem_protocol::{Deadline, Lsn};
 use idem_wal::lock::DirLock;
 use serde_json::Value;
@@ -150,12 +150,8 @@ impl Generator {
             None => (IdemState::Pending, ms + 1 + rng.below(400)),
             Some((deadline, IdemState::Pending)) if rng.below(3) == 0 => (IdemState::Aborted, deadline),
             Some((deadline, IdemState::Pending)) => (IdemState::Completed, deadline),
-            // Only DEL removes a completed record early.
-            Some(_) => {
-                self.0.remove(key);
-                let reason = DeleteReason::Command;
-                return Record::Delete { reason, key };
-            }
+            // A completed record stays until its deadline.
+            Some(_) => return string(b"other", b""),
         };
         if state == IdemState::Aborted {
             self.0.remove(key);
@@ -202,7 +198,7 @@ fn valid_random_logs_pass_and_a_missing_begin_is_found() {
         let completed = |record: &Record<'_>| matches!(record, Record::IdempotencyPut { record, .. } if record.state == IdemState::Completed);
         let at = all.iter().position(|(_, _, record)| completed(record)).unwrap();
         let key = |record: &Record<'_>| match record {
-            Record::IdempotencyPut { key, .. } | Record::Delete { key, .. } => key.to_vec(),
+            Record::IdempotencyPut { key, .. } => key.to_vec(),
             _ => Vec::new(),
         };
         let begin = (0..at)
@@ -256,7 +252,7 @@ fn snapshot(log: &TestLog, start: Lsn, items: &[(u64, u8, Record<'_>)]) {
         log_time: last.time,
         ..SnapshotTrailer::default()
     };
-    write_snapshot(log.path(), cluster_of(log.path()), start, &items, trailer);
+    write_snapshot(log.path(), cluster_of(log.path()), start, &items, trailer, &[]);
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod pending;
 mod repair;
 mod replay;
 mod restore;
+mod results;
 mod runbook;
 mod snapshot;
 mod special_files;

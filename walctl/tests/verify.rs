@@ -153,7 +153,7 @@ fn snapshot_of_the_end(log: &TestLog, keys: &[&[u8]]) -> PathBuf {
         .iter()
         .map(|key| (last.end, 3, 0, string(key, b"value")))
         .collect();
-    write_snapshot(log.path(), cluster_of(log.path()), last.end, &items, trailer)
+    write_snapshot(log.path(), cluster_of(log.path()), last.end, &items, trailer, &[])
 }
 
 #[test]

@@ -195,7 +195,7 @@ impl<S: Storage> ResultFile<S> {
     }
 
     /// Visits all keys, or fails.
-    pub(crate) fn each_key(&mut self, mut visit: impl FnMut(&KeyEntry<'_>)) -> Result<(), Fault> {
+    pub fn each_key(&mut self, mut visit: impl FnMut(&KeyEntry<'_>)) -> Result<(), Fault> {
         for block in 0..self.listed.blocks {
             self.with_keys(block, &mut |_, keys| {
                 keys.iter().for_each(&mut visit);

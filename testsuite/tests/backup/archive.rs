@@ -52,10 +52,11 @@ fn an_archive_continues_after_its_node_has_truncated_uncommitted_records() {
     assert_eq!(check(&store, "5m"), 0);
     assert_no_server_starts(&store);
 
-    // A replaced node has a new id, which ends its archive.
+    // A replaced node has a new id and other segments, but the same records.
     cluster[old].stop();
     cluster[old].wipe();
     cluster[old].start();
     cluster.wait_until_whole();
-    assert_eq!((archive().code, check(&store, "5m")), (6, 10));
+    wait_until("the archive continues", || archive().code == 0);
+    assert_eq!(check(&store, "5m"), 0);
 }

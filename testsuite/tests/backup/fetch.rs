@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::files;
-use idem_testsuite::nodes::{Node, assert_same_directories, options, outrun_the_log, write_kib};
+use idem_testsuite::nodes::{Node, assert_same_directories, digest, options, outrun_the_log, write_kib};
 use idem_testsuite::process::binaries;
 use idem_testsuite::process::kill::Process;
 use idem_testsuite::site::Site;
@@ -16,6 +16,7 @@ use idem_testsuite::walctl;
 use rustix::process::Signal;
 
 use super::{assert_no_server_starts, check};
+use crate::results::support::{fill_file, inodes};
 
 struct Fetch {
     process: Process,
@@ -253,8 +254,75 @@ fn a_renewal_does_not_replace_an_intact_result_file_with_a_damaged_one() {
     wait_until("the renewal ends", || {
         fetch.log().contains("renewed") || fetch.log().contains("cannot renew")
     });
-    assert!(fetch.log().contains("damaged result file") && !fetch.log().contains("renewed"));
+    assert!(fetch.log().contains("renewed"));
+    drop(fetch);
+
+    // The backup has the results of the second file only in its log.
+    let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 1d");
+    fetch.assert_follows(&primary);
+    let second = fill_file(&primary, 0..10);
+    assert_eq!(primary.ask("SAVE"), "OK");
+    fetch.assert_follows(&primary);
+    drop(fetch);
+    files::flip(&primary.data.join(second), 2048);
+    let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 500ms");
+    wait_until("the renewal fails", || {
+        fetch.log().contains("damaged result file")
+    });
+    assert!(!fetch.log().contains("renewed"));
     fetch.assert_follows(&primary);
     drop(fetch);
     assert_eq!(check(&dir, "5m"), 0);
+}
+
+#[test]
+fn a_backup_after_a_failover_copies_only_new_files() {
+    let old = Node::primary(options());
+    let new = Node::replica(old.address, options());
+    let [store, fetched] = ["store", "fetched"].map(|name| old.dir.path().join(name));
+    // Adds a file, and returns the number of files that the archive has copied.
+    let archive = |node: &Node, numbers| {
+        fill_file(node, numbers);
+        assert_eq!(node.ask("SAVE; SET synced 1"), "OK; OK");
+        let (lsn, mut copied) = (node.number("wal_lsn"), 0);
+        wait_until("the archive has the snapshot", || {
+            let run = walctl::run("archive", &node.data, &["--into", store.to_str().unwrap()]);
+            assert_eq!(run.code, 0, "{run:?}");
+            copied += run.last()["result_files_copied"].as_u64().unwrap_or(0);
+            run.last()["end_lsn"].as_u64() >= Some(lsn)
+        });
+        (copied, lsn)
+    };
+    let (_, early) = archive(&old, 0..1200);
+    Fetch::start(&[old.address], &fetched, "").assert_follows(&old);
+    let before = inodes(&fetched);
+    new.catch_up(&old);
+    old.kill();
+    new.promote();
+
+    assert_eq!(archive(&new, 1200..1210).0, 1);
+    let (copied, late) = archive(&new, 1210..1220);
+    assert_eq!((copied, check(&store, "5m")), (1, 0));
+    assert_eq!(
+        [digest(&store, early), digest(&store, late)],
+        [digest(&old.data, early), digest(&new.data, late)]
+    );
+
+    let fetch = Fetch::start(&[new.address], &fetched, "--renew-after 500ms");
+    wait_until("the backup is renewed", || fetch.log().contains("renewed"));
+    drop(fetch);
+    // This run finishes a replacement that the kill has interrupted.
+    Fetch::start(&[new.address], &fetched, "--renew-after 1d").assert_follows(&new);
+    let after = inodes(&fetched);
+    assert!(before.len() == 1 && after.len() == 3 && after.is_superset(&before));
+
+    // The archive also continues after a gap.
+    outrun_the_log(&new);
+    let run = walctl::run("archive", &new.data, &["--into", store.to_str().unwrap()]);
+    assert_eq!(run.code, 5, "{run:?}");
+    let (copied, lsn) = archive(&new, 1220..1230);
+    assert_eq!(
+        (copied, digest(&store, lsn), check(&store, "5m")),
+        (1, digest(&new.data, lsn), 10)
+    );
 }

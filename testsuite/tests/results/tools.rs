@@ -10,8 +10,9 @@ use crate::results::support::*;
 /// Results in closed files, in the log alone, and inside a transaction.
 fn mixed() -> Node {
     let node = Node::primary(options().option("idem-max-ttl-ms", "7776000000"));
-    fill(&node, 0..1500);
+    fill_file(&node, 0..1500);
     save_twice(&node);
+    node.ask("CONFIG SET result-memory-bytes 0");
     complete(&mut node.client(), 1500..1600, 7_776_000_000);
     let operation = |n| {
         format!(
@@ -42,7 +43,7 @@ fn every_copy_has_the_digest_of_a_run_in_memory() {
     let archive = walctl::run("archive", &node.data, &["--into", &at("archive")]);
     assert_eq!(
         archive.last()["result_files_copied"],
-        2,
+        1,
         "only listed files, each once: {archive:?}"
     );
     assert_eq!(
@@ -109,8 +110,32 @@ fn history_and_replay_show_a_result_whose_log_is_gone() {
         items
             .lines
             .iter()
-            .filter(|line| line["type"] == "spilled")
-            .count(),
+            .filter(|line| line["name"] == "File")
+            .map(|line| line["items"].as_u64().unwrap())
+            .sum::<u64>(),
         1602
     );
+}
+
+/// The restored items have other positions, so the replica's own files no longer fit the primary's tombstones.
+#[test]
+fn a_replica_copies_a_primary_that_was_restored_into_the_same_cluster() {
+    let mut primary = Node::primary(options());
+    let mut replica = Node::replica(primary.address, options());
+    fill_file(&primary, 0..10);
+    replica.catch_up(&primary);
+    replica.stop();
+    primary.stop();
+    primary.wipe();
+    let restore = walctl::run(
+        "restore",
+        &replica.data,
+        &["--same-cluster", "--into", primary.data.to_str().unwrap()],
+    );
+    assert_eq!(restore.code, 0, "{restore:?}");
+    primary.start();
+    replica.start();
+    assert_eq!(primary.ask("DEL op:0"), ":1");
+    replica.catch_up(&primary);
+    assert_eq!(replica.ask("EXISTS op:0; DBSIZE"), ":0; :9");
 }

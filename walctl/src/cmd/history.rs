@@ -1,11 +1,11 @@
 //! `walctl history`: prints the timeline of one key from the retained log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use idem_cli::text::Escaped;
 use idem_engine::Keyspace;
-use idem_protocol::idem::IdemState;
+use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{DeleteReason, RawRecord, Record, snapshot_name};
 use idem_protocol::{Lsn, UnixMs};
@@ -18,7 +18,7 @@ use crate::log::{Log, Part};
 use crate::output::{Output, note};
 use crate::parse::{self, Bytes};
 use crate::source::Source;
-use crate::state::{State, idem_record};
+use crate::state::{State, idem_record, string};
 use crate::verdict::GapPolicy;
 
 const HELP: &str = "\
@@ -31,6 +31,7 @@ Events:
   set, overwritten              a string was stored; overwritten: over an IDEM record
   fields_set, fields_removed    a hash changed
   deadline, persisted           the deadline was changed or removed
+  rewritten                     a compaction logged the result again; without the log before it, also a new deadline
   deleted, evicted, flushed     the key was removed
   stored                        the newest snapshot has this result, but the log of its COMPLETE is gone
 
@@ -69,6 +70,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         keyspace: Keyspace::new(256, [0; 4]),
         databases: BTreeSet::new(),
         completed: BTreeSet::new(),
+        after_tombstone: false,
     };
     while !out.is_closed()
         && let Some(next) = log.next_record()?
@@ -111,6 +113,8 @@ struct KeyTimeline<'a> {
     databases: BTreeSet<u8>,
     /// The databases in which the log has shown a result.
     completed: BTreeSet<u8>,
+    /// The next record edits a completed record, even if the log has not shown that one.
+    after_tombstone: bool,
 }
 
 impl KeyTimeline<'_> {
@@ -118,32 +122,30 @@ impl KeyTimeline<'_> {
     fn print_stored(&mut self, source: &Source, out: &mut Output) -> Result<()> {
         let (args, key) = (self.args, &self.args.key.0[..]);
         for start in source.snapshots()?.into_iter().rev() {
-            let (mut state, mut positions) = (State::new(source), BTreeMap::new());
+            let mut state = State::new(source);
             let read = snapshot::read(source, &snapshot_name(start), None, &mut |raw, item| {
-                let (SnapshotItem::Spilled { key: found, .. }
-                | SnapshotItem::Record(Record::StringPut { key: found, .. })) = *item
-                else {
-                    return;
-                };
-                if found == key && args.db.is_none_or(|db| db == raw.db) && !self.completed.contains(&raw.db)
-                {
+                if !matches!(item, SnapshotItem::Record(record) if record.key() != Some(key)) {
                     state.keyspace.load(raw.time, raw.db, item);
-                    positions.insert(raw.db, (raw.lsn, raw.time));
                 }
             });
             let Ok(snapshot) = read else { continue };
-            state.set_files(start, snapshot.files);
-            for (db, entry) in state
-                .live()
-                .filter(|(_, entry)| entry.reference().is_some() || entry.resident().is_some())
-            {
-                state.print(db, entry, args.values, |mut line| {
-                    (line.event, line.position) = (Some("stored"), positions.get(&db).copied());
+            (state.base, state.time) = (start, snapshot.trailer.log_time);
+            let totals = state.each_key(Some(key), |found| {
+                let record = IdemRecord::decode_stored(string(found.value));
+                let is_result =
+                    found.item.is_some() || record.is_ok_and(|record| record.state == IdemState::Completed);
+                if !is_result || args.db.is_some_and(|db| db != found.db) || !self.completed.insert(found.db)
+                {
+                    return Ok(());
+                }
+                self.databases.insert(found.db);
+                found.print(args.values, |mut line| {
+                    (line.event, line.position) =
+                        (Some("stored"), Some((snapshot.trailer.end_lsn, state.time)));
                     out.print(&line)
-                })?;
-                self.databases.insert(db);
-                self.completed.insert(db);
-            }
+                })
+            })?;
+            totals.report_lost_files();
             break;
         }
         Ok(())
@@ -161,14 +163,21 @@ impl KeyTimeline<'_> {
             let Some((db, entry)) = expired.min_by_key(|(_, entry)| entry.deadline().get()) else {
                 return Ok(());
             };
-            Line::with_value(db, key, entry.deadline(), entry.value(), false, |mut line| {
-                line.event = Some("expired");
-                line.position = Some((next.lsn, UnixMs::new(entry.deadline().get())));
-                out.print(&line)
-            })?;
+            Line::with_value(
+                db,
+                key,
+                entry.deadline(),
+                Some(entry.value()),
+                false,
+                |mut line| {
+                    line.event = Some("expired");
+                    line.position = Some((next.lsn, UnixMs::new(entry.deadline().get())));
+                    out.print(&line)
+                },
+            )?;
             let reason = DeleteReason::Command;
             self.keyspace
-                .apply(next.time, db, &Record::Delete { reason, key });
+                .apply(next.lsn, next.time, db, &Record::Delete { reason, key });
         }
     }
 
@@ -185,19 +194,33 @@ impl KeyTimeline<'_> {
                 let mut line = Line::new(raw, part, self.args.values);
                 (line.event, line.db, line.key) = (Some(event), Some(db), Some(key));
                 out.print(&line)?;
-                if let Record::IdempotencyPut { record, .. } = part.record
-                    && record.state == IdemState::Completed
-                {
-                    self.completed.insert(db);
-                }
+                self.completed.extend(part.completed().map(|_| db));
             }
         }
-        self.keyspace.apply(raw.time, part.db, &part.record);
+        self.after_tombstone = matches!(part.record, Record::Tombstone { .. });
+        let may_move = matches!(part.record, Record::Ownership { .. }) && self.keyspace.get(0, key).is_some();
+        part.apply(raw, &mut self.keyspace);
+        if may_move && self.keyspace.get(0, key).is_none() {
+            let mut line = Line::new(raw, part, false);
+            (line.event, line.db, line.key) = (Some("moved"), Some(0), Some(key));
+            out.print(&line)?;
+        }
         Ok(())
     }
 
     fn event_name(&self, db: u8, record: &Record<'_>, time: UnixMs) -> Option<&'static str> {
         let before = self.keyspace.get(db, &self.args.key.0);
+        if let Some((_, deadline, put)) = Part::new(db, *record).completed()
+            && before.map_or(self.after_tombstone, |before| {
+                idem_record(before) == Some(put) && (self.after_tombstone || before.item().is_none())
+            })
+        {
+            return Some(match before {
+                _ if deadline.is_none() => "persisted",
+                Some(before) if before.deadline() != deadline => "deadline",
+                _ => "rewritten",
+            });
+        }
         Some(match record {
             Record::IdempotencyPut { record, deadline, .. }
                 if before.is_some_and(|before| is_extension(before, *record, *deadline, time)) =>
@@ -209,7 +232,9 @@ impl KeyTimeline<'_> {
                 IdemState::Completed => "completed",
                 IdemState::Aborted => "aborted",
             },
-            Record::StringPut { .. } if before.and_then(idem_record).is_some() => "overwritten",
+            Record::StringPut { .. } if self.after_tombstone || before.and_then(idem_record).is_some() => {
+                "overwritten"
+            }
             Record::StringPut { .. } => "set",
             Record::HashPut { .. } => "fields_set",
             Record::HashDelete { .. } => "fields_removed",

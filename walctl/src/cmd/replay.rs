@@ -15,7 +15,7 @@ use crate::output::{Output, note, object};
 use crate::output_guard;
 use crate::parse::{self, Bytes};
 use crate::source::Source;
-use crate::state::{self, Checksum, Point, State, Target};
+use crate::state::{self, Point, State, Target, Totals};
 
 const HELP: &str = "\
 Replay loads a snapshot and applies the log after it, as the server does. Keys expire by the log's time. The digest \
@@ -69,25 +69,26 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         if let Some(key) = &args.key {
             return print_key(args, &source, &state, &key.0, out);
         }
-        let Checksum { digest, lost } = state.checksum()?;
-        let lost_results = lost.len();
-        if let Some(path) = &export_path {
-            export(&state, path)?;
-        }
+        let totals = export_path
+            .as_ref()
+            .map_or_else(|| state.totals(), |path| export(&state, path))?;
+        totals.report_lost_files();
+        let (lost_results, lost_files) = (totals.lost_results, totals.lost_files.len());
         if lost_results > 0 {
             note!(
-                "{lost_results} keys have lost their result, which changes the digest; walctl verify names them"
+                "{lost_results} keys have lost their result, which changes the digest; --export names them"
             );
         }
         out.print(&object! {
             lsn: state.lsn.get(),
             time_ms: out.is_json().then_some(state.time.get()),
             time: (!out.is_json()).then(|| Time::from(state.time).to_string()),
-            keys: state.live().count(),
-            digest: digest.to_string(),
+            keys: totals.keys,
+            digest: totals.digest.to_string(),
             lost_results: (lost_results > 0).then_some(lost_results),
+            lost_files: (lost_files > 0).then_some(lost_files),
         })?;
-        Ok(lost_results == 0)
+        Ok(lost_results == 0 && lost_files == 0)
     })?;
     Ok(if is_complete { Exit::Clean } else { Exit::Rot })
 }
@@ -95,18 +96,6 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 /// Prints the key's value in each database, with its last record if the retained log still holds that record.
 /// Returns false if a result is lost.
 fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut Output) -> Result<bool> {
-    let databases = args.db.map_or(0..=u8::MAX, |db| db..=db);
-    let entries: Vec<_> = databases
-        .filter_map(|db| Some((db, state.get(db, key)?)))
-        .collect();
-    if entries.is_empty() {
-        note!(
-            "the key {} does not exist at lsn {}; walctl history shows its past",
-            Escaped(key),
-            state.lsn
-        );
-        return Ok(true);
-    }
     let mut last_records = BTreeMap::new();
     let mut log = Log::open(source, Lsn::ZERO..state.lsn)?.salvage(true);
     while let Some(next) = log.next_record()? {
@@ -118,17 +107,38 @@ fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut 
             last_records.insert(part.db, ((entry.raw.lsn, entry.raw.time), part.record.opcode()));
         }
     }
-    entries.into_iter().try_fold(true, |is_complete, (db, entry)| {
-        let has_value = state.print(db, entry, args.values, |mut line| {
-            (line.position, line.opcode) = last_records.get(&db).copied().unzip();
-            out.print(&line)
-        })?;
-        Ok(is_complete && has_value)
-    })
+    // A retry must not print a line twice, so the lines wait for the end of the search.
+    let (mut lines, mut is_complete) = (BTreeMap::new(), true);
+    let totals = state.each_key(Some(key), |found| {
+        if args.db.is_some_and(|db| db != found.db) {
+            return Ok(());
+        }
+        is_complete &= found.value.is_some();
+        found.print(args.values, |mut line| {
+            (line.position, line.opcode) = last_records.get(&found.db).copied().unzip();
+            let text = if out.is_json() {
+                serde_json::to_string(&line).context("JSON")?
+            } else {
+                line.to_string()
+            };
+            lines.insert(found.db, text);
+            Ok(())
+        })
+    })?;
+    lines.values().try_for_each(|line| out.text(line))?;
+    totals.report_lost_files();
+    if lines.is_empty() && totals.lost_files.is_empty() {
+        note!(
+            "the key {} does not exist at lsn {}; walctl history shows its past",
+            Escaped(key),
+            state.lsn
+        );
+    }
+    Ok(is_complete && totals.lost_files.is_empty())
 }
 
 /// Writes the export under a temporary name, so that `path` exists only when it is complete.
-fn export(state: &State, path: &Path) -> Result<()> {
+fn export(state: &State, path: &Path) -> Result<Totals> {
     let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
     // The export contains client data, so it is no more readable than a segment.
     let file = File::options()
@@ -139,15 +149,16 @@ fn export(state: &State, path: &Path) -> Result<()> {
         .context(path.display())?;
     let write = || {
         let mut writer = BufWriter::new(&file);
-        for (db, entry) in state.live_in_file_order() {
-            state.print(db, entry, true, |line| {
+        let totals = state.each_key(None, |key| {
+            key.print(true, |line| {
                 serde_json::to_writer(&mut writer, &line).context(path.display())
             })?;
-            writer.write_all(b"\n").context(path.display())?;
-        }
+            writer.write_all(b"\n").context(path.display())
+        })?;
         let synced = writer.flush().and_then(|()| file.sync_all());
         synced
             .and_then(|()| output_guard::publish(&temporary, path))
+            .map(|()| totals)
             .context(path.display())
     };
     write().inspect_err(|_| drop(fs::remove_file(&temporary)))

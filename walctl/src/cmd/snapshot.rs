@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use idem_cli::text::Time;
-use idem_engine::keyspace::ValueRef;
 use idem_protocol::results::ListedFile;
 use idem_protocol::snapshot::{SnapshotHeader, SnapshotItem, SnapshotTrailer};
-use idem_protocol::wal::parse_snapshot_name;
+use idem_protocol::wal::{RawRecord, parse_snapshot_name};
 use idem_wal::reader::snapshot::read_file;
 use idem_wal::reader::{HeaderPage, SnapshotProblem};
 use idem_wal::storage::StorageFile;
@@ -20,10 +19,10 @@ use crate::progress;
 use crate::source::SourceFile;
 
 const HELP: &str = "\
-This command checks the file on its own. Use walctl verify to check that a snapshot matches its log. An item of the type \
-spilled names its place in a result file; walctl replay --key shows its result.
+This command checks the file on its own. Use walctl verify to check that a snapshot matches its log. Completed records with a \
+deadline are in the result files that it lists; walctl replay shows them.
 
-The exit code is 4 for a corrupt file, 6 for a newer format and 9 for a read error.
+The exit code is 4 for a corrupt file, 6 for another format and 9 for a read error.
 
 Example:
   walctl snapshot /var/lib/idemd/snap/00000000000000004096.snap --items";
@@ -68,26 +67,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let read = read_file(file, &name, &mut check_header, &mut |raw, item| {
         items += 1;
         if args.items && printed.is_ok() {
-            printed = match *item {
-                SnapshotItem::Record(record) => {
-                    out.print(&Line::new(raw, Part::new(raw.db, record), args.values))
-                }
-                SnapshotItem::Spilled {
-                    key,
-                    deadline,
-                    reference,
-                } => Line::with_value(
-                    raw.db,
-                    key,
-                    deadline,
-                    ValueRef::Spilled(reference),
-                    false,
-                    |mut line| {
-                        line.position = Some((raw.lsn, raw.time));
-                        out.print(&line)
-                    },
-                ),
-            };
+            printed = print_item(raw, *item, args.values, out);
         }
     });
     printed?;
@@ -101,6 +81,41 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let summary = object! { snapshot: name, valid: read.is_ok(), bytes: bytes, items: items };
     out.print(&summary.and(header).and(details))?;
     Ok(exit)
+}
+
+fn print_item(raw: &RawRecord<'_>, item: SnapshotItem<'_>, values: bool, out: &mut Output) -> Result<()> {
+    let (name, json, text) = match item {
+        SnapshotItem::Record(record) => return out.print(&Line::new(raw, Part::new(raw.db, record), values)),
+        SnapshotItem::File(file) => (
+            "File",
+            object! { result_file: file.id.name(), items: file.items, deadline_ms: file.last_deadline.get() },
+            format!(
+                "results/{}  items {}  until {}",
+                file.id,
+                file.items,
+                Time::from(file.last_deadline)
+            ),
+        ),
+        SnapshotItem::Tombstone(item, _) => (
+            "Tombstone",
+            object! { position: item.position, class: item.class },
+            format!("item {}  class {}", item.position, item.class),
+        ),
+        SnapshotItem::Hidden { first, last, below } => (
+            "Hidden",
+            object! { first_bucket: first.get(), last_bucket: last.get(), position: below },
+            format!("buckets {}-{}  below {below}", first.get(), last.get()),
+        ),
+    };
+    let json = object! { lsn: raw.lsn.get(), time_ms: raw.time.get(), name: name }.and(json);
+    out.json_or_text(
+        &json,
+        format_args!(
+            "{:>12}  {}  {name:19}  {text}",
+            raw.lsn.get(),
+            Time::from(raw.time)
+        ),
+    )
 }
 
 fn describe_trailer(trailer: &SnapshotTrailer) -> Object {
@@ -126,7 +141,9 @@ fn describe_problem(problem: &SnapshotProblem) -> (Exit, Object) {
     let (exit, offset, crcs) = match problem {
         SnapshotProblem::Damaged { offset, crcs, .. } => (Exit::Rot, Some(offset), *crcs),
         SnapshotProblem::Unreadable { offset, .. } => (Exit::ReadError, Some(offset), None),
-        SnapshotProblem::NewerFormat(_) | SnapshotProblem::OtherCluster(_) => (Exit::Foreign, None, None),
+        SnapshotProblem::NewerFormat(_)
+        | SnapshotProblem::OlderFormat(_)
+        | SnapshotProblem::OtherCluster(_) => (Exit::Foreign, None, None),
     };
     let (expected, found) = crcs.unzip();
     (

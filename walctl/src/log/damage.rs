@@ -27,6 +27,9 @@ pub(super) fn diagnose(
         let file = source.open(Dir::Wal, segment)?;
         let (cause, message) = match error {
             None => match HeaderPage::read(&file)?.header() {
+                Err(HeaderError::OlderFormat(_)) => {
+                    (Cause::Foreign, "the segment has a format of version 0.1.0")
+                }
                 Err(HeaderError::NewerFormat(_)) => {
                     (Cause::Foreign, "the segment has a newer format; upgrade walctl")
                 }

@@ -2,8 +2,10 @@
 
 use std::fmt;
 
+use idem_engine::Keyspace;
+use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::{FrameHeader, RawRecord, Record};
-use idem_protocol::{Epoch, Lsn};
+use idem_protocol::{Deadline, Epoch, Lsn};
 
 use crate::exit::Exit;
 
@@ -71,6 +73,39 @@ impl<'a> Part<'a> {
         self.record.key()
     }
 
+    /// The position of this part of `raw`.
+    pub(crate) fn position(&self, raw: &RawRecord<'_>) -> Lsn {
+        raw.lsn.plus(self.tx.map_or(0, |(index, _)| index as u64))
+    }
+
+    /// The key, deadline and value of a put of a completed record.
+    pub(crate) fn completed(&self) -> Option<(&'a [u8], Deadline, IdemRecord<'a>)> {
+        let put = match self.record {
+            Record::IdempotencyPut {
+                key,
+                deadline,
+                record,
+            } => (key, deadline, record),
+            Record::StringPut { key, deadline, value } => {
+                (key, deadline, IdemRecord::decode_stored(value).ok()?)
+            }
+            _ => return None,
+        };
+        (put.2.state == IdemState::Completed).then_some(put)
+    }
+
+    /// Like [`Part::completed`], if the put goes into a result file.
+    pub(crate) fn item(&self) -> Option<(&'a [u8], Deadline, IdemRecord<'a>)> {
+        self.completed().filter(|(_, deadline, _)| deadline.is_some())
+    }
+
+    /// Applies this part of `raw`, and discards the writes to result files.
+    pub(crate) fn apply(&self, raw: &RawRecord<'_>, keyspace: &mut Keyspace) {
+        keyspace.apply(self.position(raw), raw.time, self.db, &self.record);
+        keyspace.catalog_mut().take_ops();
+        keyspace.catalog_mut().take_dead();
+    }
+
     /// The database, if the record changes exactly one.
     pub(crate) fn single_db(&self) -> Option<u8> {
         (self.key().is_some() || matches!(self.record, Record::FlushDb)).then_some(self.db)
@@ -80,7 +115,7 @@ impl<'a> Part<'a> {
         self.single_db() == Some(db) || matches!(self.record, Record::FlushAll)
     }
 
-    /// False for Clock, EpochStart and Ownership.
+    /// False for Clock, EpochStart, Ownership, Seal and DropFile.
     pub(crate) fn changes_data(&self) -> bool {
         self.changes_db(self.db)
     }

@@ -5,7 +5,6 @@ use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::snapshot;
 use idem_wal::recovery::LogReport;
-use idem_wal::results;
 
 use super::data::State;
 use super::target::Target;
@@ -27,17 +26,6 @@ pub(super) fn choose(source: &Source, target: Target, report: &LogReport) -> Res
     let snapshots = source.snapshots()?;
     let (mut earliest, mut any_invalid) = (None, false);
     for &start in snapshots.iter().rev() {
-        // Like the server, walctl prefers an older snapshot to one whose result files are missing.
-        let lacks_files =
-            || results::listed_by(source, start).is_ok_and(|files| !results::are_present(source, &files));
-        if report
-            .snapshot
-            .as_ref()
-            .is_some_and(|base| base.header.start_lsn < start)
-            && lacks_files()
-        {
-            continue;
-        }
         match load_snapshot(source, start, target)? {
             Ok(state) => return Ok(state),
             Err(Unusable::AfterTarget(lsn, time)) => earliest = Some((lsn, Time::from(time))),
@@ -76,17 +64,14 @@ pub(crate) fn load_snapshot(source: &Source, start: Lsn, target: Target) -> Resu
         }
     });
     let (header, trailer) = match read {
-        Ok(snapshot) => {
-            state.set_files(start, snapshot.files);
-            (snapshot.header, snapshot.trailer)
-        }
+        Ok(snapshot) => (snapshot.header, snapshot.trailer),
         Err(problem) => return invalid(problem.to_string()),
     };
     let end = trailer.end_lsn;
     if !target.includes(end, trailer.log_time) {
         return Ok(Err(Unusable::AfterTarget(end, trailer.log_time)));
     }
-    state.lsn = start;
+    (state.lsn, state.base) = (start, start);
     // Start before the snapshot, to also check the last record of a snapshot whose start equals its end.
     let segment = source.segments()?.into_iter().rfind(|first| *first <= start);
     let mut log = Log::open(source, segment.unwrap_or(start)..end)?.salvage(true);

@@ -4,6 +4,7 @@ use idem_cli::text::{Time, now_ms};
 use idem_protocol::Lsn;
 use idem_protocol::wal::Record;
 use idem_wal::recovery::{LogReport, Verdict};
+use idem_wal::results::are_present;
 
 use super::base;
 use super::data::State;
@@ -111,16 +112,13 @@ impl Builder<'_> {
             self.state.apply(entry);
             self.stopped = self.target == Target::Lsn(self.state.lsn);
         } else {
-            // An IdempotencyPut holds its key's whole state, so it is correct without the lost records.
-            self.state.apply_if(entry, |_, part| {
-                let keep = matches!(part.record, Record::IdempotencyPut { .. });
-                if keep {
-                    self.loss.salvaged += 1;
-                } else {
-                    self.loss.add_dropped(entry, part);
+            self.state.salvage(entry);
+            for part in entry.parts() {
+                match part.record {
+                    Record::IdempotencyPut { .. } => self.loss.salvaged += 1,
+                    _ => self.loss.add_dropped(entry, &part),
                 }
-                keep
-            });
+            }
         }
         Ok(())
     }
@@ -202,7 +200,7 @@ impl Builder<'_> {
 
     fn finish(self) -> Result<Built> {
         let Builder {
-            state,
+            mut state,
             loss,
             highest_epoch,
             target,
@@ -222,6 +220,13 @@ impl Builder<'_> {
             }
             _ => return Err(Error::usage(format!("{target} is outside the log; {end}"))),
         }
+        // A full disk removes a dead file early, and a point before its death needs it.
+        let missing = Vec::from_iter(
+            state
+                .files()
+                .filter(|file| file.id.seal < state.base && !are_present(self.source, &[*file])),
+        );
+        state.take_from_log(&missing)?;
         Ok(Built {
             state,
             loss,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use idem_cli::text::{Escaped, Time};
+use idem_protocol::wal::Record;
 use idem_protocol::{Lsn, UnixMs};
 
 use crate::log::{Entry, Gap, Part};
@@ -62,7 +63,7 @@ impl Loss {
     }
 
     pub(super) fn add_dropped(&mut self, entry: &Entry<'_>, part: &Part<'_>) {
-        if !part.changes_data() {
+        if !part.changes_data() || matches!(part.record, Record::Tombstone { .. }) {
             return;
         }
         self.dropped += 1;

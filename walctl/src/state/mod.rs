@@ -8,11 +8,12 @@
 mod base;
 mod builder;
 mod data;
+mod keys;
 mod loss;
-mod spilled;
 mod target;
 
 pub(crate) use base::load_snapshot;
 pub(crate) use builder::{Built, build};
-pub(crate) use data::{Checksum, State, idem_record};
+pub(crate) use data::{State, idem_record};
+pub(crate) use keys::{Key, Totals, string};
 pub(crate) use target::{Point, Target};

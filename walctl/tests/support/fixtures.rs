@@ -85,10 +85,12 @@ pub fn write(files: &Files, into: &Path) {
     }
 }
 
-/// The control file, segments and snapshots, without spares.
+/// The control file, segments, snapshots and result files, without spares.
 fn files_of(log: &TestLog) -> Files {
     let mut files = read(log.path());
-    files.retain(|name, _| name == "control" || name.ends_with(".wal") || name.ends_with(".snap"));
+    files.retain(|name, _| {
+        name == "control" || [".wal", ".snap", ".res"].iter().any(|end| name.ends_with(end))
+    });
     files
 }
 
@@ -204,7 +206,7 @@ fn rot_in_a_snapshot() -> Files {
     let mut files = two_snapshots();
     let snapshot = files.iter_mut().rfind(|(name, _)| name.starts_with("snap/"));
     let bytes = snapshot.unwrap().1;
-    let (_, key) = find(bytes, b"order:4713");
+    let (_, key) = find(bytes, b"catalogue");
     bytes[key.start] ^= 1;
     files
 }
@@ -282,7 +284,7 @@ fn newer_format() -> Files {
     let mut files = clean();
     let segment = newest(&mut files);
     for at in [0, SECOND_COPY_OFFSET] {
-        segment[at + 8] = 2;
+        segment[at + 8] = 5;
         let crc = crc32fast::hash(&segment[at..at + 100]);
         segment[at + 100..at + 104].copy_from_slice(&crc.to_le_bytes());
     }

@@ -5,10 +5,11 @@ use std::path::Path;
 
 use idem_engine::Keyspace;
 use idem_engine::digest::digest;
+use idem_engine::keyspace::ValueRef;
 use idem_engine::snapshot::SnapshotCursor;
 use idem_harness::rng::Rng;
 use idem_protocol::idem::{IdemRecord, IdemState};
-use idem_protocol::snapshot::SnapshotTrailer;
+use idem_protocol::snapshot::{SnapshotItem, SnapshotTrailer};
 use idem_protocol::wal::{DeleteReason, Pairs, RawRecord, Record, Strings, SubRecords, snapshot_name};
 use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
 use idem_wal::reader::{LogReader, LogStep, frame_records};
@@ -103,7 +104,7 @@ impl Model {
                     }
                 }
             };
-            keyspace.apply(UnixMs::ZERO, *db, &record);
+            keyspace.load(UnixMs::ZERO, *db, &SnapshotItem::Record(record));
         }
         digest(&keyspace, self.time).to_string()
     }
@@ -175,7 +176,12 @@ impl Model {
                     self.keys.insert(at(key), (deadline, Value::String(value)));
                 }
             }
-            Record::EpochStart { .. } | Record::Ownership { .. } | Record::Clock => {}
+            Record::EpochStart { .. }
+            | Record::Ownership { .. }
+            | Record::Clock
+            | Record::Seal { .. }
+            | Record::Tombstone { .. }
+            | Record::DropFile { .. } => {}
         }
     }
 }
@@ -194,16 +200,20 @@ pub fn random_log(seed: u64, groups: u64) -> TestLog {
     let mut state = Keyspace::new(256, [seed; 4]);
     let (mut ms, mut in_progress): (u64, Option<PartialSnapshot>) = (1, None);
     let value = vec![b'v'; 9000];
+    let mut ops = Vec::new();
     for _ in 0..groups {
+        let mut at = log.end();
         let mut group: Vec<(u64, u8, Vec<u8>)> = Vec::new();
         for _ in 0..1 + rng.below(3) {
             ms += [0, 0, 1, 3, 40, 300][rng.index(6)];
             let db = u8::try_from(rng.below(3)).unwrap();
             let mut bytes = Vec::new();
             random_record(&mut rng, ms, &value, &mut |record| {
-                state.apply(UnixMs::new(START_MS + ms), db, record);
-                record.encode(Lsn::ZERO, UnixMs::new(START_MS + ms), db, &mut bytes);
+                bytes = with_tombstones(&state, UnixMs::new(START_MS + ms), db, *record);
             });
+            let raw = RawRecord::parse(&bytes).unwrap();
+            state.apply(at, raw.time, db, &raw.decode().unwrap());
+            at = at.plus(bytes.len() as u64);
             group.push((ms, db, bytes));
         }
         let raws: Vec<RawRecord<'_>> = group
@@ -224,8 +234,12 @@ pub fn random_log(seed: u64, groups: u64) -> TestLog {
             0 => log.seal(),
             1 => log.reopen(),
             2 | 3 if in_progress.is_none() => {
+                let seal = Record::Seal { nonce: seed };
+                state.apply(log.end(), UnixMs::new(START_MS + ms), 0, &seal);
+                log.group(&[(ms, 0, seal)]);
+                ops = state.catalog_mut().take_ops();
                 in_progress = Some(PartialSnapshot {
-                    cursor: SnapshotCursor::new(),
+                    cursor: SnapshotCursor::new(&state, log.end()),
                     start: log.end(),
                     items: Vec::new(),
                 });
@@ -236,6 +250,10 @@ pub fn random_log(seed: u64, groups: u64) -> TestLog {
             let time = UnixMs::new(START_MS + ms);
             let done = now.cursor.step(&state, log.end(), time, 1, &mut now.items);
             if done {
+                // A restart would have removed unlisted files.
+                idem_results::Writer::new(DiskStorage::open(log.path()).unwrap())
+                    .apply(std::mem::take(&mut ops))
+                    .unwrap();
                 publish(log.path(), &now, time);
             } else {
                 in_progress = Some(now);
@@ -243,6 +261,46 @@ pub fn random_log(seed: u64, groups: u64) -> TestLog {
         }
     }
     log
+}
+
+/// Encodes `record` as a primary logs it.
+fn with_tombstones(state: &Keyspace, time: UnixMs, db: u8, record: Record<'_>) -> Vec<u8> {
+    let (mut parts, mut bytes) = (Vec::new(), Vec::new());
+    let edits = match record {
+        Record::Transaction { records } => records.iter().collect(),
+        single => vec![(db, single)],
+    };
+    for (db, mut edit) in edits {
+        let entry = edit
+            .key()
+            .and_then(|key| state.get(db, key))
+            .filter(|entry| !entry.deadline().has_expired(time));
+        if let Some(entry) = entry.filter(|_| !matches!(edit, Record::HashDelete { .. })) {
+            parts.extend(entry.item().map(|item| {
+                (
+                    db,
+                    Record::Tombstone {
+                        key: entry.key(),
+                        item,
+                    },
+                )
+            }));
+            if let (Record::DeadlinePut { key, deadline }, ValueRef::String(value), true) =
+                (edit, entry.value(), entry.is_idem())
+            {
+                edit = Record::put(key, deadline, value);
+            }
+        }
+        parts.push((db, edit));
+    }
+    let record = match parts[..] {
+        [(_, single)] => single,
+        _ => Record::Transaction {
+            records: SubRecords::Slice(&parts),
+        },
+    };
+    record.encode(Lsn::ZERO, time, db, &mut bytes);
+    bytes
 }
 
 fn publish(dir: &Path, snapshot: &PartialSnapshot, log_time: UnixMs) {
@@ -266,7 +324,7 @@ fn publish(dir: &Path, snapshot: &PartialSnapshot, log_time: UnixMs) {
         databases: snapshot.cursor.counts().to_vec(),
         ..SnapshotTrailer::default()
     };
-    let finished = writer.finish(&trailer, &[]).unwrap();
+    let finished = writer.finish(&trailer, snapshot.cursor.files()).unwrap();
     storage
         .rename(Dir::Snap, &finished.temporary, &snapshot_name(snapshot.start))
         .unwrap();
@@ -277,7 +335,7 @@ fn random_record(rng: &mut Rng, ms: u64, long: &[u8], take: &mut dyn FnMut(&Reco
     let fields: [&[u8]; 4] = [b"f", b"g", b"", b"\xff"];
     let values: [&[u8]; 4] = [b"", b"1", b"\x00\xff\\", long];
     let key = rng.pick(&keys);
-    let ends = Deadline::at(START_MS + ms + 1 + rng.below(500));
+    let ends = Deadline::at(START_MS + ms + 1 + rng.below(500) * rng.pick(&[1, 100]));
     let deadline = if rng.below(2) == 0 { Deadline::NONE } else { ends };
     let pairs = [
         (rng.pick(&fields), rng.pick(&values)),

@@ -65,10 +65,16 @@ pub fn apply_line(keyspace: &mut Keyspace, line: &Json) {
                 result: &result,
             },
         },
-        "EpochStart" | "Clock" => return,
+        "EpochStart" | "Clock" | "Seal" | "Tombstone" => return,
         other => panic!("unexpected opcode {other}"),
     };
     let db = line["db"].as_u64().unwrap_or_default();
     let time = UnixMs::new(line["time_ms"].as_u64().unwrap());
-    keyspace.apply(time, u8::try_from(db).unwrap(), &record);
+    let position = line["lsn"].as_u64().unwrap() + line["tx_index"].as_u64().unwrap_or(0);
+    keyspace.apply(
+        idem_protocol::Lsn::new(position),
+        time,
+        u8::try_from(db).unwrap(),
+        &record,
+    );
 }

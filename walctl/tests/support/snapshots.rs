@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use idem_protocol::control::Control;
-use idem_protocol::snapshot::SnapshotTrailer;
+use idem_protocol::results::ListedFile;
+use idem_protocol::snapshot::{SnapshotItem, SnapshotTrailer};
 use idem_protocol::wal::{Record, snapshot_name};
 use idem_protocol::{ClusterId, Lsn, UnixMs};
 use idem_wal::snapshot::SnapshotWriter;
@@ -28,6 +29,7 @@ pub fn write_snapshot(
     start: Lsn,
     items: &[Item<'_>],
     trailer: SnapshotTrailer,
+    files: &[ListedFile],
 ) -> PathBuf {
     let storage = DiskStorage::open(dir).unwrap();
     storage.create_dir(Dir::Snap).unwrap();
@@ -39,11 +41,16 @@ pub fn write_snapshot(
         writer.items(&bytes).unwrap();
         *keys.entry(*db).or_default() += 1;
     }
+    for file in files {
+        let mut bytes = Vec::new();
+        SnapshotItem::File(*file).encode(trailer.end_lsn, trailer.log_time, 0, &mut bytes);
+        writer.items(&bytes).unwrap();
+    }
     let trailer = SnapshotTrailer {
         databases: keys.into_iter().collect(),
         ..trailer
     };
-    let finished = writer.finish(&trailer, &[]).unwrap();
+    let finished = writer.finish(&trailer, files).unwrap();
     let name = snapshot_name(start);
     storage.rename(Dir::Snap, &finished.temporary, &name).unwrap();
     dir.join("snap").join(name)

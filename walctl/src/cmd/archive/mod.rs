@@ -3,8 +3,10 @@
 //! A store has the layout of a data directory. The command copies segments oldest first, then each snapshot after
 //! its result files, and writes `control` last. Each file is synced and renamed before the next, so the next run can finish an interrupted one.
 
+mod reframe;
 mod store;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
@@ -15,7 +17,7 @@ use idem_protocol::results::ListedFile;
 use idem_protocol::wal::{FRAME_HEADER_BYTES, SEGMENT_HEADER_BYTES, segment_name, snapshot_name};
 use idem_wal::reader::snapshot::read_file;
 use idem_wal::recovery::Verdict;
-use idem_wal::results;
+use idem_wal::results::{self, marks};
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
 use self::store::Store;
@@ -32,12 +34,12 @@ often than the server writes wal-keep-bytes of log. It never removes files from 
 Every walctl command reads STORE like a data directory. idemd refuses to start in it; use walctl restore. After a failed run, \
 walctl verify --max-age fails until a run succeeds.
 
-Of a cluster node, archive copies only committed records. Such an archive ends when the node is replaced, and no alert watches \
-it. For a continuous backup, use walctl fetch.
+Of a cluster node, archive copies only committed records. Any node of the cluster can continue STORE. No alert watches \
+an archive. For a continuous backup, use walctl fetch.
 
 Exit codes:
   5  the server removed log before it was archived; the rest was copied
-  6  STORE belongs to another cluster or node
+  6  STORE belongs to another cluster, or DIR was restored
   7  DIR does not continue the log in STORE
 Damage in DIR stops the copy there and gives the exit code of walctl verify. A damaged or missing result file gives 4, \
 but does not stop the copy. Each run reports that file again, until DIR has an intact one or no longer lists it.
@@ -114,15 +116,32 @@ fn archive(source: &Source, store: &mut Store) -> Result<(u64, Option<Error>)> {
         Role::ClusterNode => verdict::await_commit(source, end),
         Role::Primary | Role::Replica => end,
     };
-    let gap = copy_segments(source, store, end)?;
+    let copy_log = if store.next_header.is_some() {
+        reframe::append
+    } else {
+        copy_segments
+    };
+    let gap = copy_log(source, store, end)?;
+    // A full disk removes dead files that a snapshot still lists.
+    let (live, base) = (
+        BTreeSet::from_iter(report.live_files()),
+        report.snapshot.as_ref().map(|base| base.header.start_lsn),
+    );
+    let is_expected = |file: &ListedFile| {
+        live.contains(file) || Some(file.id.seal) >= base || results::file_bytes(source, file.id).is_ok()
+    };
     let archived = store.contents.snapshots()?;
     for start in snapshots {
         if !archived.contains(&start) {
-            copy_snapshot(source, store, start)?;
+            copy_snapshot(source, store, start, &is_expected)?;
             continue;
         }
         // The source may have been repaired since the last run.
-        for listed in results::listed_by(&store.contents, start).unwrap_or_default() {
+        for listed in results::listed_by(&store.contents, start)
+            .into_iter()
+            .flatten()
+            .filter(is_expected)
+        {
             copy_result_file(source, store, start, listed)?;
         }
     }
@@ -201,7 +220,12 @@ fn copy_segments(source: &Source, store: &mut Store, end: Lsn) -> Result<Option<
     Ok(gap)
 }
 
-fn copy_snapshot(source: &Source, store: &mut Store, start: Lsn) -> Result<()> {
+fn copy_snapshot(
+    source: &Source,
+    store: &mut Store,
+    start: Lsn,
+    is_expected: &dyn Fn(&ListedFile) -> bool,
+) -> Result<()> {
     let name = snapshot_name(start);
     let file = open(source, Dir::Snap, &name)?;
     match read_file(
@@ -211,7 +235,7 @@ fn copy_snapshot(source: &Source, store: &mut Store, start: Lsn) -> Result<()> {
         &mut |_, _| {},
     ) {
         Ok(snapshot) if Some(snapshot.trailer.end_lsn) <= store.end => {
-            for listed in &snapshot.files {
+            for listed in snapshot.files.iter().filter(|file| is_expected(file)) {
                 copy_result_file(source, store, start, *listed)?;
             }
             store.copy(Dir::Snap, &name, &file, snapshot.bytes, 0)?
@@ -226,7 +250,7 @@ fn copy_snapshot(source: &Source, store: &mut Store, start: Lsn) -> Result<()> {
 fn copy_result_file(source: &Source, store: &mut Store, start: Lsn, listed: ListedFile) -> Result<()> {
     let (id, name) = (listed.id, listed.id.name());
     let archived_bytes = results::file_bytes(&store.contents, id).unwrap_or(0);
-    let is_archived = archived_bytes >= listed.bytes.max(1) && !store.is_marked_damaged(id);
+    let is_archived = archived_bytes >= listed.bytes && !marks::is_set(&store.disk, id);
     if is_archived || store.damaged_results.contains(&id) {
         return Ok(());
     }
@@ -234,7 +258,7 @@ fn copy_result_file(source: &Source, store: &mut Store, start: Lsn, listed: List
         Ok(file) => {
             let bytes = file.len().context(source.describe(Dir::Results, &name))?;
             // A damaged file never replaces a copy, which may have more results.
-            if (archived_bytes == 0 && bytes > 0) || results::first_fault(source, listed).is_none() {
+            if (archived_bytes == 0 && bytes > 0) || source.check_result_file(&listed).is_ok() {
                 // The mark comes first and goes last, so a killed run never leaves an unchecked copy without it.
                 store.mark_damaged(id)?;
                 store.copy(Dir::Results, &name, &file, bytes, 0)?;
@@ -244,13 +268,11 @@ fn copy_result_file(source: &Source, store: &mut Store, start: Lsn, listed: List
         Err(error) if results::is_lost(&error) => {}
         Err(error) => return Err(error).context(source.describe(Dir::Results, &name)),
     }
-    match results::first_fault(&store.contents, listed) {
-        None => store.unmark_damaged(id),
-        Some(offset) => {
+    match store.contents.check_result_file(&listed) {
+        Ok(()) => marks::clear(&store.disk, id),
+        Err(error) => {
             store.damaged_results.insert(id);
-            note!(
-                "results/{name} is missing or damaged from offset {offset} on; walctl verify names the affected keys"
-            );
+            note!("results/{name} is missing or damaged: {error}; walctl verify names the affected keys");
         }
     }
     Ok(())

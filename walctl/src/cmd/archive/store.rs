@@ -9,9 +9,11 @@ use std::path::Path;
 use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_protocol::results::FileId;
+use idem_protocol::wal::{EpochReason, Predecessor, Record, SegmentHeader};
 use idem_wal::control::{CONTROL_NAME, ControlFile};
 use idem_wal::lock::{DirLock, LOCK_WAIT};
-use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
+use idem_wal::results::marks;
+use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
 
 use crate::compare::{Comparison, compare};
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
@@ -28,10 +30,12 @@ const TEMPORARY: &str = "archive.tmp";
 /// A locked store, and the totals of this run.
 pub(super) struct Store {
     /// Holds the directory lock, which excludes servers and other runs.
-    disk: DiskStorage,
+    pub(super) disk: DiskStorage,
     pub(super) contents: Source,
     /// The end of the archived log. `None` if the store has no segment.
     pub(super) end: Option<Lsn>,
+    /// The ids and the predecessor of the next segment, if the source's own segments do not fit the archived ones.
+    pub(super) next_header: Option<SegmentHeader>,
     pub(super) has_new_hole: bool,
     /// The result files that this run has reported.
     pub(super) damaged_results: BTreeSet<FileId>,
@@ -68,7 +72,7 @@ impl Store {
             )));
         }
         let contents = Source::directory(path)?;
-        let end = retry_if_overtaken(|| check_continuation(source, &contents))?;
+        let (end, next_header) = retry_if_overtaken(|| check_continuation(source, &contents))?.unzip();
         marker::create(path)?;
         for dir in [Dir::Wal, Dir::Snap] {
             disk.create_dir(dir).context(disk.describe(dir, ""))?;
@@ -82,6 +86,7 @@ impl Store {
             disk,
             contents,
             end,
+            next_header: next_header.flatten(),
             has_new_hole: false,
             damaged_results: BTreeSet::new(),
             result_files_copied: 0,
@@ -100,13 +105,24 @@ impl Store {
         bytes: u64,
         padding: u64,
     ) -> Result<()> {
+        self.write(dir, name, bytes, padding, |to| from.copy_to(dir, to, bytes))
+    }
+
+    pub(super) fn write(
+        &mut self,
+        dir: Dir,
+        name: &str,
+        bytes: u64,
+        padding: u64,
+        fill: impl Fn(&DiskFile) -> io::Result<()>,
+    ) -> Result<()> {
         let copy = || -> io::Result<()> {
             if dir == Dir::Results && self.result_files_copied == 0 {
                 self.disk.create_dir(dir)?;
                 self.disk.sync_dir(Dir::Root)?;
             }
             let to = self.disk.create(dir, TEMPORARY)?;
-            from.copy_to(dir, &to, bytes)?;
+            fill(&to)?;
             to.set_len(bytes + padding)?;
             to.sync_data()?;
             self.disk.rename(dir, TEMPORARY, name)?;
@@ -122,23 +138,14 @@ impl Store {
         Ok(())
     }
 
-    /// Whether the copy of this result file is damaged, or was never checked.
-    pub(super) fn is_marked_damaged(&self, id: FileId) -> bool {
-        self.disk.open(Dir::Results, &mark_name(id)).is_ok()
-    }
-
+    /// Records that the copy of a result file is damaged, or is not checked yet.
     pub(super) fn mark_damaged(&self, id: FileId) -> Result<()> {
         let mark = || -> io::Result<()> {
             self.disk.create_dir(Dir::Results)?;
-            self.disk.create(Dir::Results, &mark_name(id))?;
+            marks::set(&self.disk, id)?;
             self.disk.sync_dir(Dir::Results)
         };
-        mark().context(self.disk.describe(Dir::Results, &mark_name(id)))
-    }
-
-    /// A mark that stays costs only another copy.
-    pub(super) fn unmark_damaged(&self, id: FileId) {
-        let _ = self.disk.remove(Dir::Results, &mark_name(id));
+        mark().context(self.disk.describe(Dir::Results, ""))
     }
 
     /// Records that the segment from `first` to `end` was archived.
@@ -157,6 +164,7 @@ impl Store {
         let mut control = Control {
             newest_segment: self.contents.segments()?.pop(),
             newest_snapshot: self.contents.snapshots()?.pop(),
+            node: self.contents.identity().map_or(source.node, |(_, node)| node),
             clean_end: None,
             committed: source.committed.min(end),
             ..source.clone()
@@ -169,18 +177,14 @@ impl Store {
     }
 }
 
-fn mark_name(id: FileId) -> String {
-    format!("{id}.damaged")
-}
-
 /// Gives `store` the mode of `source`. The store stays writable for its owner, even if the source is read-only.
 fn copy_mode(source: &Path, store: &Path) -> io::Result<()> {
     let mode = fs::metadata(source)?.permissions().mode();
     fs::set_permissions(store, Permissions::from_mode(mode | 0o700))
 }
 
-/// Returns the end of the archived log, after checking that copying `source` cannot overwrite different records.
-fn check_continuation(source: &Source, store: &Source) -> Result<Option<Lsn>> {
+/// Returns the end of the archived log and [`Store::next_header`], after checking that `source` continues that log.
+fn check_continuation(source: &Source, store: &Source) -> Result<Option<(Lsn, Option<SegmentHeader>)>> {
     let refuse = |exit, problem: &str| {
         let path = store.path().display();
         Err(Error::Failed(
@@ -188,10 +192,14 @@ fn check_continuation(source: &Source, store: &Source) -> Result<Option<Lsn>> {
             format!("cannot archive into {path}: {problem}; use a new directory"),
         ))
     };
-    if let Some((cluster, node)) = store.identity().filter(|ids| Some(*ids) != source.identity()) {
+    let (own_cluster, own_node) = source.identity().unzip();
+    if let Some((cluster, _)) = store
+        .identity()
+        .filter(|(cluster, _)| Some(*cluster) != own_cluster)
+    {
         return refuse(
             Exit::Foreign,
-            &format!("it belongs to another cluster or node (cluster {cluster}, node {node})"),
+            &format!("it belongs to another cluster ({cluster})"),
         );
     }
     if store.control().is_some_and(|control| control.clean_end.is_some()) {
@@ -201,19 +209,49 @@ fn check_continuation(source: &Source, store: &Source) -> Result<Option<Lsn>> {
         return Ok(None);
     };
     let mut log = Log::open(store, newest..Lsn::MAX)?;
+    let (mut crc, mut epoch) = (crc32fast::Hasher::new(), None);
     while let Some(next) = log.next_record()? {
-        next.map_err(|gap| verdict::gap_error(store, &gap))?;
+        let entry = next.map_err(|gap| verdict::gap_error(store, &gap))?;
+        crc.update(entry.raw.bytes);
+        epoch = Some(entry.epoch);
     }
-    let end = log.lsn();
-    if source.first_lsn()?.max(newest) >= end {
-        return Ok(Some(end));
-    }
-    // After a full resync, the source's segments would overlap the archived ones.
-    if !source.segments()?.contains(&newest) {
-        return refuse(Exit::Differs, "the source has replaced its log with a new copy");
+    let (end, first) = (log.lsn(), source.first_lsn()?);
+    let last = store.headers().next_back().ok_or_else(|| store.no_log())?;
+    let predecessor = epoch
+        .map(|_| Predecessor {
+            first_lsn: newest,
+            end_lsn: end,
+            crc: crc.finalize(),
+        })
+        .or(last.predecessor);
+    let follows = |header: SegmentHeader| {
+        header == last || first > end || (first == end && header.predecessor == predecessor)
+    };
+    let fits = own_node == Some(last.node) && source.headers().any(follows);
+    let accepted = Ok(Some((
+        end,
+        (!fits).then_some(SegmentHeader { predecessor, ..last }),
+    )));
+    if first.max(newest) >= end {
+        // Without a common record, the history must show that the last archived epoch has lasted until `end`.
+        let history = source.control().unwrap_or_default().history;
+        let shared = history
+            .iter()
+            .rfind(|entry| entry.first_lsn < end)
+            .map(|entry| entry.epoch);
+        let mut log = Log::open(source, first..Lsn::MAX)?;
+        return match log.next_record()?.and_then(Result::ok).map(|entry| entry.record) {
+            _ if fits => accepted,
+            Some(Record::EpochStart {
+                reason: EpochReason::Restore,
+                ..
+            }) => refuse(Exit::Foreign, "it belongs to another node, from before a restore"),
+            _ if shared == epoch.or(Some(last.epoch)) => accepted,
+            _ => refuse(Exit::Differs, "the source's history lacks its last records"),
+        };
     }
     match compare(source, store, newest)? {
-        Comparison::Equal { to, .. } if to == end => Ok(Some(end)),
+        Comparison::Equal { to, .. } if to == end => accepted,
         Comparison::Equal { to, .. } => refuse(
             Exit::Differs,
             &format!("it reaches lsn {end}, but the source ends at lsn {to}"),

@@ -27,7 +27,8 @@ the nodes are down. Its user needs +idemrepl. The primary does not count it as a
 
 Every walctl command reads DIR. idemd refuses to start in it; use walctl restore.
 
-With --renew-after, walctl makes a new full copy in DIR.new while DIR still follows the primary. It then renames DIR to \
+With --renew-after, walctl makes a new full copy in DIR.new while DIR still follows the primary. The copy \
+shares the intact result files of DIR as hard links. walctl then renames DIR to \
 DIR.previous, and removes the older DIR.previous. It does the same when DIR has fallen behind the primary's kept log. \
 Without that option, DIR only grows.
 

@@ -13,8 +13,8 @@ use idem_replica::BACKUP_MARKER;
 use idem_replica::history::{Relation, compare};
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::lock::{DirLock, LOCK_WAIT};
-use idem_wal::results::marks;
-use idem_wal::storage::DiskStorage;
+use idem_wal::results::{listed_by, marks};
+use idem_wal::storage::{Dir, DiskStorage, Storage};
 
 use super::backup::{Backup, copy_into, copy_params};
 use super::nodes::{Link, Nodes};
@@ -22,6 +22,7 @@ use crate::exit::{Context, Error, Result};
 use crate::marker;
 use crate::output::note;
 use crate::output_guard::{file_id, publish};
+use crate::source::Source;
 
 /// A full copy loads the primary, so a failed one is not repeated at once.
 const RETRY_AFTER_MS: u64 = 600_000;
@@ -92,11 +93,14 @@ impl Renewal {
     /// Begins a copy from the primary of `link`, unless one is running.
     pub(super) fn begin(&mut self, link: &Link) {
         self.copying.get_or_insert_with(|| {
-            let (new, params) = (self.new.clone(), copy_params(link, Lsn::MAX));
+            let (old, new, params) = (self.dir.clone(), self.new.clone(), copy_params(link, Lsn::MAX));
             note!("making a new copy in {}", new.display());
             std::thread::spawn(move || {
                 remove_backup(&new)?;
-                Backup::open(&new, || copy_into(&new, params).context(new.display()))
+                Backup::open(&new, || {
+                    link_results(&old, &new)?;
+                    copy_into(&new, params).context(new.display())
+                })
             })
         });
     }
@@ -151,6 +155,27 @@ impl Renewal {
         );
         Ok(new)
     }
+}
+
+/// Presents the intact result files of `old` as received already. The primary sends each file whose link fails.
+fn link_results(old: &Path, new: &Path) -> Result<()> {
+    let (source, next) = (Source::directory(old)?, new.join("next"));
+    DiskStorage::create(&next)
+        .and_then(|next| next.create_dir(Dir::Results))
+        .context(next.display())?;
+    let listed = source
+        .snapshots()?
+        .pop()
+        .and_then(|start| listed_by(&source, start).ok());
+    for file in listed
+        .iter()
+        .flatten()
+        .filter(|file| source.check_result_file(file).is_ok())
+    {
+        let name = Dir::Results.join(&file.id.name());
+        let _ = fs::hard_link(old.join(&name), next.join(&name));
+    }
+    Ok(())
 }
 
 /// Removes a backup, but no other directory that has its name.

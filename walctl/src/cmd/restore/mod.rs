@@ -1,27 +1,29 @@
 //! `walctl restore`: point-in-time recovery and repair, always into a new directory.
 //!
-//! The command builds the state in memory and reports any loss. It then writes the state as one snapshot, followed by
-//! a new epoch.
+//! The command builds the state and reports any loss. It then writes the state as result files and one snapshot,
+//! followed by a new epoch.
 
-mod results;
-mod staging;
-mod write;
+pub(super) mod results;
+pub(super) mod staging;
+pub(super) mod write;
 
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use idem_cli::text::Time;
 use idem_protocol::wal::Record;
-use idem_protocol::{ClusterId, NodeId};
+use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId};
+use idem_wal::recovery::epoch_start_bytes;
 use idem_wal::recovery::restore::Origin;
 
+use self::results::NewFiles;
 use self::staging::Staging;
 use self::write::random;
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::output::{Output, note, object};
 use crate::progress;
 use crate::source::Source;
-use crate::state::{self, Built, Checksum, Point, Target};
+use crate::state::{self, Built, Point, State, Target};
 
 const HELP: &str = "\
 With --to-time or --to-lsn, NEW gets the exact state at that point. A data directory reaches back to the end of its \
@@ -34,9 +36,9 @@ lsn 0, or a snapshot with its log. Without either, it exits with 5 and names the
 Restore first reports two kinds of loss. Lost ranges are missing or unreadable (lost_ranges). Records left behind \
 are readable but not applied (dropped_records). A loss needs confirmation, or --yes when there is no terminal.
 
-NEW gets its own copies of the result files. A damaged or missing result comes from the log, if DIR still has the \
-completion. Otherwise the key stays, and gets IOERR (lost_results). A lost result needs no confirmation, because the \
-operation cannot run again.
+NEW gets new result files. The results of a damaged or missing file come from the log, if DIR still has that \
+part. Otherwise the key stays, and gets IOERR (lost_results). A lost result needs no confirmation, because the \
+operation cannot run again. A file whose keys are missing too is a loss that needs confirmation (lost_files).
 
 DIR is never changed. NEW appears only when it is complete. It gets the owner and mode of DIR, a new node id, a new \
 cluster id and a higher epoch. A restored shard owns no slot until idemctl shards adopt.
@@ -78,7 +80,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 
 fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -> Result<()> {
     let built = state::build(source, args.point.target().unwrap_or(Target::Repair))?;
-    let origin = origin(source, &built, args.same_cluster)?;
+    let mut origin = origin(source, &built.state, built.highest_epoch, args.same_cluster)?;
     let Built { mut state, loss, .. } = built;
     let kept_deployment = match state.keyspace.ownership() {
         Some(shard) => Some(shard.layout.deployment),
@@ -98,12 +100,26 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
         if !old.forgotten().is_empty() {
             note!("this old copy may lack all keys of the slots {}", old.forgotten());
         }
-        state.keyspace.apply(state.time, 0, &Record::Ownership { body });
+        state
+            .keyspace
+            .apply(state.lsn, state.time, 0, &Record::Ownership { body });
     }
-    let Checksum { digest, lost } = results::check_and_repair(source, &mut state)?;
-    let lost_results = lost.len();
+    let mut totals = state.totals()?;
+    if state.take_from_log(&totals.damaged_files)? {
+        totals = state.totals()?;
+    }
+    let (lost_results, lost_files) = (totals.lost_results, totals.lost_files.len());
+    if args.same_cluster && !state.keyspace.catalog().is_empty() {
+        skip_epoch(&mut origin, 0)?;
+    }
     progress::finish();
-    loss.report();
+    if lost_files == 0 || !loss.is_empty() {
+        loss.report();
+    }
+    totals.report_lost_files();
+    if lost_files > 0 {
+        note!("the operations in lost files could run again; another node or a backup may have these files");
+    }
     if lost_results > 0 {
         note!("{lost_results} keys have lost their result; they stay and get IOERR until their deadline");
     }
@@ -115,13 +131,20 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
     if source.control().is_none() {
         note!("without a valid control file, walctl cannot detect missing segments at the end of the log");
     }
-    let bytes = write::required_bytes(&state);
+    let bytes = write::required_bytes(&state) + totals.item_bytes;
     if !args.dry_run {
-        if !loss.is_empty() && !args.yes {
+        if (!loss.is_empty() || lost_files > 0) && !args.yes {
             confirm()?;
         }
         let staging = Staging::create(destination, bytes)?;
-        write::write(source, &staging.storage()?, &mut state, &origin).map_err(|error| match error {
+        let storage = staging.storage()?;
+        let mut write = || {
+            let mut files = NewFiles::new(&storage, Lsn::ZERO, state.time);
+            let written = state.each_key(None, |key| key.item.map_or(Ok(()), |_| files.push(key)))?;
+            state.expect(written.digest == totals.digest)?;
+            write::write(&storage, &mut state, files, &origin)
+        };
+        write().map_err(|error| match error {
             Error::Failed(exit, message) => {
                 Error::Failed(exit, format!("{}: {message}", args.into.display()))
             }
@@ -140,8 +163,8 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
         time_ms: out.is_json().then_some(state.time.get()),
         time: (!out.is_json()).then(|| Time::from(state.time).to_string()),
         epoch: origin.highest_epoch.saturating_add(1),
-        keys: state.live().count(),
-        digest: digest.to_string(),
+        keys: totals.keys,
+        digest: totals.digest.to_string(),
         node: (!args.dry_run).then(|| origin.node.to_string()),
         cluster: (!args.dry_run).then(|| origin.cluster.to_string()),
         deployment: kept_deployment.or((!args.dry_run).then_some(origin.cluster)).map(|id| id.to_string()),
@@ -151,13 +174,18 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
         dropped_records: loss.dropped,
         salvaged_records: loss.salvaged,
         lost_results: (lost_results > 0).then_some(lost_results),
+        lost_files: (lost_files > 0).then_some(lost_files),
         dry_run: args.dry_run.then_some(true),
     })
 }
 
 /// Chooses the new ids, and finds the highest epoch that any file of the source mentions.
-fn origin(source: &Source, built: &Built, same_cluster: bool) -> Result<Origin> {
-    let state = &built.state;
+pub(super) fn origin(
+    source: &Source,
+    state: &State,
+    highest_epoch: u64,
+    same_cluster: bool,
+) -> Result<Origin> {
     let cluster = if same_cluster {
         let known = source.identity().map(|(cluster, _)| cluster).or(state.cluster);
         known.ok_or_else(|| Error::usage("--same-cluster: no readable file contains the cluster id"))?
@@ -169,7 +197,7 @@ fn origin(source: &Source, built: &Built, same_cluster: bool) -> Result<Origin> 
         .map(|header| header.epoch.number)
         .chain(source.control().map(|control| control.newest_epoch.number))
         .chain(state.history.last().map(|entry| entry.epoch.number))
-        .fold(built.highest_epoch, u64::max);
+        .fold(highest_epoch, u64::max);
     Ok(Origin {
         node: NodeId(random()?),
         cluster,
@@ -179,6 +207,25 @@ fn origin(source: &Source, built: &Built, same_cluster: bool) -> Result<Origin> 
         history: state.history.clone(),
         highest_epoch,
     })
+}
+
+/// Inserts an epoch whose log is not kept. It has positions for this many items and their Seals.
+///
+/// Any other node of the cluster then needs a full copy. It must not resume: its items have other positions, so a tombstone
+/// would hide the wrong one.
+pub(super) fn skip_epoch(origin: &mut Origin, items: u64) -> Result<()> {
+    origin.highest_epoch = origin.highest_epoch.saturating_add(1);
+    let epoch = Epoch {
+        number: origin.highest_epoch,
+        nonce: getrandom::u64().context("reading random bytes")?,
+    };
+    origin.history.push(HistoryEntry {
+        epoch,
+        node: origin.node,
+        first_lsn: origin.lsn,
+    });
+    origin.lsn = origin.lsn.plus(epoch_start_bytes() + 2 * items);
+    Ok(())
 }
 
 fn confirm() -> Result<()> {

@@ -18,7 +18,7 @@ use crate::output_guard::{self, file_id};
 use crate::source::Source;
 
 /// Checks that a restore of `source` can be renamed to `path`. Returns the resolved path.
-pub(super) fn check_destination(path: &Path, source: &Path) -> Result<PathBuf> {
+pub(crate) fn check_destination(path: &Path, source: &Path) -> Result<PathBuf> {
     let destination = output_guard::check(path, source)?;
     let refuse = |problem: &str| {
         Err(Error::usage(format!(
@@ -57,8 +57,8 @@ fn temporary_path(destination: &Path) -> PathBuf {
 }
 
 /// The locked temporary directory. Dropping it before [`Staging::publish`] removes it.
-pub(super) struct Staging {
-    path: PathBuf,
+pub(crate) struct Staging {
+    pub(crate) path: PathBuf,
     destination: PathBuf,
     lock: DirLock,
     published: bool,
@@ -66,7 +66,7 @@ pub(super) struct Staging {
 
 impl Staging {
     /// Creates the directory, replacing the leftover of an interrupted restore. Fails unless `bytes` are free.
-    pub(super) fn create(destination: &Path, bytes: u64) -> Result<Staging> {
+    pub(crate) fn create(destination: &Path, bytes: u64) -> Result<Staging> {
         let path = temporary_path(destination);
         let lock = || DirLock::exclusive(&path, LOCK_WAIT).context(path.display());
         if fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_dir()) {
@@ -94,12 +94,12 @@ impl Staging {
         })
     }
 
-    pub(super) fn storage(&self) -> Result<DiskStorage> {
+    pub(crate) fn storage(&self) -> Result<DiskStorage> {
         self.lock.storage().context(self.path.display())
     }
 
     /// Gives the directory the owner and mode of `source`, and renames it to the destination.
-    pub(super) fn publish(mut self, source: &Source) -> Result<()> {
+    pub(crate) fn publish(mut self, source: &Source) -> Result<()> {
         let model = fs::metadata(source.path()).context(source.path().display())?;
         let segment = source
             .segments()?

@@ -1,14 +1,16 @@
 //! Writes a state into an empty directory.
 
+use idem_engine::results::Catalog;
 use idem_engine::snapshot::SnapshotCursor;
-use idem_protocol::snapshot::SnapshotTrailer;
+use idem_protocol::Lsn;
+use idem_protocol::control::Control;
+use idem_protocol::snapshot::{SnapshotItem, SnapshotTrailer};
 use idem_wal::recovery::OpenParams;
 use idem_wal::recovery::restore::{Origin, Restoration};
 use idem_wal::storage::DiskStorage;
 
-use super::results;
+use super::results::NewFiles;
 use crate::exit::{Context, Result};
-use crate::source::Source;
 use crate::state::State;
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -17,21 +19,25 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 /// An upper bound for the control file, the directories, and the snapshot's header and trailer.
 const METADATA_BYTES: u64 = 256 << 10;
 
-/// The disk space that [`write()`] needs.
+/// The disk space that [`write()`] needs, without the result files.
 pub(super) fn required_bytes(state: &State) -> u64 {
-    let items: u64 = chunks(state, &mut SnapshotCursor::new())
-        .map(|chunk| chunk.len() as u64)
-        .sum();
-    items + results::required_bytes(state) + SEGMENT_BYTES + METADATA_BYTES
+    let items: u64 = chunks(
+        state,
+        state.lsn,
+        &mut SnapshotCursor::new(&state.keyspace, state.lsn),
+    )
+    .map(|chunk| chunk.len() as u64)
+    .sum();
+    items + SEGMENT_BYTES + METADATA_BYTES
 }
 
-/// Writes the result files, the snapshot, the first segment and the control file, then shuts the log down cleanly.
-pub(super) fn write(
-    source: &Source,
+/// Writes the snapshot, the first segment and the control file, then shuts the log down cleanly. `files` replace the state's items.
+pub(crate) fn write(
     storage: &DiskStorage,
     state: &mut State,
+    files: NewFiles,
     origin: &Origin,
-) -> Result<()> {
+) -> Result<Control> {
     let params = OpenParams {
         now: state.time,
         segment_bytes: SEGMENT_BYTES,
@@ -39,9 +45,14 @@ pub(super) fn write(
     };
     let (restoration, mut writer) =
         Restoration::begin(storage, origin.clone(), params).context("creating the log")?;
-    let files = results::write(source, storage, state)?;
-    let mut cursor = SnapshotCursor::new();
-    for chunk in chunks(state, &mut cursor) {
+    state.keyspace.release(Lsn::MAX, 0, usize::MAX);
+    *state.keyspace.catalog_mut() = Catalog::default();
+    for file in files.finish()? {
+        assert!(file.id.seal < origin.lsn, "the log has more positions than items");
+        state.keyspace.load(state.time, 0, &SnapshotItem::File(file));
+    }
+    let mut cursor = SnapshotCursor::new(&state.keyspace, origin.lsn);
+    for chunk in chunks(state, origin.lsn, &mut cursor) {
         writer.items(&chunk).context("writing the snapshot")?;
     }
     let trailer = SnapshotTrailer {
@@ -52,25 +63,27 @@ pub(super) fn write(
         history: origin.history.clone(),
         databases: cursor.counts().to_vec(),
     };
-    let snapshot = writer.finish(&trailer, &files).context("writing the snapshot")?;
+    let snapshot = writer
+        .finish(&trailer, cursor.files())
+        .context("writing the snapshot")?;
     let mut opened = restoration.finish(&snapshot).context("starting the new epoch")?;
     opened.writer.shut_down().context("closing the log")?;
-    Ok(())
+    Ok(opened.control.read())
 }
 
 /// The encoded snapshot items, in chunks.
-fn chunks(state: &State, cursor: &mut SnapshotCursor) -> impl Iterator<Item = Vec<u8>> {
+fn chunks(state: &State, at: Lsn, cursor: &mut SnapshotCursor) -> impl Iterator<Item = Vec<u8>> {
     let mut done = false;
     std::iter::from_fn(move || {
         (!done).then(|| {
             let mut chunk = Vec::new();
-            done = cursor.step(&state.keyspace, state.lsn, state.time, CHUNK_BYTES, &mut chunk);
+            done = cursor.step(&state.keyspace, at, state.time, CHUNK_BYTES, &mut chunk);
             chunk
         })
     })
 }
 
-pub(super) fn random() -> Result<[u8; 16]> {
+pub(crate) fn random() -> Result<[u8; 16]> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).context("reading random bytes")?;
     Ok(bytes)

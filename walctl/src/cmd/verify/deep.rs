@@ -6,16 +6,20 @@
 use std::collections::BTreeMap;
 
 use idem_cli::text::Escaped;
-use idem_protocol::Lsn;
-use idem_protocol::wal::snapshot_name;
+use idem_engine::digest::Digest;
+use idem_protocol::results::Place;
+use idem_protocol::snapshot::SnapshotItem;
+use idem_protocol::wal::{Record, snapshot_name};
+use idem_protocol::{Deadline, Lsn};
 use idem_wal::storage::Dir;
 
+use super::items::KnownItems;
 use super::transition;
 use crate::exit::Result;
 use crate::log::{Cause, Entry, Gap, Log};
-use crate::output::{Object, note, object};
+use crate::output::{Object, object};
 use crate::source::Source;
-use crate::state::{Checksum, State, Target, load_snapshot};
+use crate::state::{State, Target, load_snapshot};
 
 /// Further findings are only counted.
 const LISTED_MAX: usize = 100;
@@ -32,6 +36,7 @@ pub(super) struct DeepReport {
     pub(super) gaps: u64,
     /// Each finding as JSON and as text.
     pub(super) findings: Vec<(Object, String)>,
+    items: KnownItems,
 }
 
 /// Checks the log up to `end`. The verdict already covers anything wrong after that.
@@ -39,9 +44,7 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
     let mut snapshots_by_end = BTreeMap::new();
     for start in source.snapshots().unwrap_or_default() {
         if let Ok(state) = load_snapshot(source, start, Target::Lsn(end))? {
-            // A server may remove the snapshot's files meanwhile.
-            let checksum = state.checksum().ok();
-            snapshots_by_end.insert(state.lsn, (start, checksum));
+            snapshots_by_end.insert(state.lsn, (start, summary(&state)));
         }
     }
     let mut report = DeepReport::default();
@@ -56,14 +59,50 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
             && let Some((start, _)) = snapshots_by_end.get(&entry.raw.lsn)
         {
             state = load_snapshot(source, *start, Target::End)?.ok();
+            if let Some(state) = &state {
+                // The check of the result files reports the unreadable ones.
+                let _ = state.each_key(None, |key| {
+                    key.item
+                        .inspect(|item| report.items.add(state, key.db, key.key, (*item, key.deadline)));
+                    Ok(())
+                });
+            }
         }
         let Some(state) = &mut state else { continue };
         report.check_record(state, &entry);
-        if let Some((start, checksum)) = snapshots_by_end.get(&state.lsn) {
-            report.check_snapshot(state, *start, checksum.as_ref());
+        if let Some((start, expected)) = snapshots_by_end.get(&state.lsn) {
+            report.check_snapshot(state, *start, *expected);
         }
     }
     Ok(report)
+}
+
+/// A digest of all that a snapshot contributes to a state. It reads no result file, because the list has their checksums.
+fn summary(state: &State) -> Digest {
+    let (mut digest, catalog) = (Digest::default(), state.keyspace.catalog());
+    for (db, entry) in state.live().filter(|(_, entry)| entry.item().is_none()) {
+        digest.add(db, entry.key(), entry.deadline(), Some(entry.value()));
+    }
+    let files = state.files().filter_map(|file| catalog.file(file.id));
+    let tombstones = files
+        .flat_map(|file| file.tombstones(0))
+        .map(|(item, bucket)| SnapshotItem::Tombstone(item, bucket));
+    // A node may forget a range that lies below all files.
+    let oldest = state.files().map(|file| file.first).min().unwrap_or(u64::MAX);
+    let ranges = catalog
+        .hidden_ranges()
+        .filter(|range| matches!(range, SnapshotItem::Hidden { below, .. } if *below > oldest));
+    for item in state
+        .files()
+        .map(SnapshotItem::File)
+        .chain(tombstones)
+        .chain(ranges)
+    {
+        let mut bytes = Vec::new();
+        item.encode(state.lsn, state.time, 0, &mut bytes);
+        digest.add(0, &bytes, Deadline::NONE, None);
+    }
+    digest
 }
 
 fn gap_json(gap: &Gap) -> Object {
@@ -90,8 +129,22 @@ impl DeepReport {
     fn check_record(&mut self, state: &mut State, entry: &Entry<'_>) {
         self.from.get_or_insert(entry.raw.lsn);
         self.records += 1;
+        let mut hidden = None;
         state.apply_if(entry, |before, part| {
-            if let Some(invalid) = transition::check(before, part) {
+            let has_item = part.key().is_some_and(|key| self.items.has(before, part.db, key));
+            let after_tombstone = hidden
+                .take()
+                .is_some_and(|(db, key): (u8, Vec<u8>)| (db, Some(&key[..])) == (part.db, part.key()));
+            if let Record::Tombstone { key, item } = part.record
+                && before.keyspace.catalog().is_visible(part.db, key, item)
+            {
+                hidden = Some((part.db, key.to_vec()));
+            }
+            if let Some((key, deadline, _)) = part.item() {
+                let place = Place::new(part.position(&entry.raw).get(), entry.raw.time, deadline);
+                self.items.add(before, part.db, key, (place, deadline));
+            }
+            if let Some(invalid) = transition::check(before, part, has_item, after_tombstone) {
                 let (lsn, db, key) = (
                     entry.raw.lsn.get(),
                     part.db,
@@ -114,19 +167,10 @@ impl DeepReport {
         });
     }
 
-    fn check_snapshot(&mut self, state: &State, start: Lsn, expected: Option<&Checksum>) {
-        // A lost result changes a digest. The check of the result files reports it.
-        let replayed = state.checksum().ok();
-        let digest = |checksum: &Checksum| checksum.lost.is_empty().then_some(checksum.digest);
-        let file = Dir::Snap.join(&snapshot_name(start));
-        let Some((replayed, expected)) = replayed.as_ref().and_then(digest).zip(expected.and_then(digest))
-        else {
-            return note!(
-                "{file} was not compared with the log, because a result is lost or was just removed"
-            );
-        };
+    fn check_snapshot(&mut self, state: &State, start: Lsn, expected: Digest) {
         self.snapshots += 1;
-        if replayed != expected {
+        if summary(state) != expected {
+            let file = Dir::Snap.join(&snapshot_name(start));
             let message = "the snapshot differs from the replayed log";
             let json =
                 object! { finding: message, kind: "snapshot_differs", lsn: state.lsn.get(), file: file };

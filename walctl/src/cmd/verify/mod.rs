@@ -1,6 +1,7 @@
 //! `walctl verify`: prints the verdict of the server's own recovery check.
 
 mod deep;
+mod items;
 mod report;
 mod results;
 mod transition;
@@ -23,20 +24,21 @@ Verdicts and exit codes:
   3  UNPROVEN_TAIL  invalid bytes end the log; the server truncates them and warns
   4  ROT            synced data is corrupt; or only a result file is damaged, see below
   5  HOLE           a required file is missing, too short or unusable
-  6  FOREIGN        a file has a newer format, or belongs to another node or cluster
+  6  FOREIGN        a file has another format, or belongs to another node or cluster
   8  BUG            checksums are valid, but the contents contradict each other
   9  IO_ERROR       a read failed
 The server refuses to start from code 4 up. The output then ends with the restore command.
 
-verify also reads every result file that a snapshot lists, and names the keys of damaged results. They give exit code 4, \
-although the server starts: only these keys get IOERR. The verdict can then be CLEAN, and deep.findings counts the files.
+verify also reads every live result file, and names the keys of damaged results. They give exit code 4, \
+although the server starts: only these keys get IOERR. The verdict can then be CLEAN, and deep.findings counts the files. \
+A live file with neither readable keys nor an index gives the verdict ROT.
 
 A live directory is checked up to its newest synced mark. Like the server, verify skips the segments before the newest \
 snapshot.
 
 --deep also reads those segments. Damage there is a finding, but does not change the exit code; scripts must \
 check that deep.findings is 0 in the last line of --json. --deep also replays \
-the log, which needs as much memory as the server. An invalid IDEM transition, or a snapshot that differs from the \
+the log. An invalid IDEM transition, or a snapshot that differs from the \
 replayed state, gives exit code 8.
 
 --max-age checks a backup, and its exit code is enough. It implies --deep. It gives exit code 10 if the backup is stale or \
@@ -66,7 +68,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             args.dir.display()
         )));
     }
-    let source = Source::directory(&args.dir)?;
+    let source = Source::of_any_version(&args.dir)?;
     // The age comes first, because the check of a large backup takes long.
     let staleness = args
         .max_age
@@ -83,12 +85,13 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         // The rows that truncate all describe the same tail.
         FindingKind::Row(row) => row == report.row || row.refuses(),
     });
+    results::check_keys(&source, &mut report);
     let is_new = report.verdict == Verdict::New;
     let deep = ((args.deep || args.max_age.is_some()) && !report.segments.is_empty())
         .then(|| deep::check(&source, report.end_lsn))
         .transpose()?;
     report::print_findings(&source, &report, deep.as_ref(), out)?;
-    let results = ResultsReport::check(&source, out)?;
+    let results = ResultsReport::check(&source, &report, out)?;
     report::print_summary(&source, &report, deep.as_ref(), &results, out)?;
     if is_new {
         note!("{}", source.no_log());

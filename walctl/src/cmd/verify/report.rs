@@ -2,7 +2,7 @@
 
 use idem_cli::text::Time;
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::recovery::restore::restore_command;
+use idem_wal::recovery::restore::{convert_command, restore_command};
 use idem_wal::recovery::{Finding, FindingKind, Location, LogReport, Row};
 use idem_wal::storage::Dir;
 
@@ -63,9 +63,17 @@ pub(super) fn print_summary(
     out: &mut Output,
 ) -> Result<()> {
     let next = if results.has_damage() && !report.row.refuses() {
-        "Next: the server can start, but these keys get IOERR. They are not acquired again before their deadline.\n\
+        "Next: the server can start, but the affected keys can get IOERR. They are not acquired again before their deadline.\n\
          To get their results back, stop the server and copy the damaged files from an intact archive."
             .to_owned()
+    } else if report
+        .reasons()
+        .any(|reason| reason.location.as_ref().is_some_and(|at| at.dir == Dir::Results))
+    {
+        format!(
+            "Next: copy these files from another node or a backup. Otherwise accept the loss of their keys:\n  {}",
+            restore_command(source.path())
+        )
     } else if only_deep_fails(report, deep) {
         "Next: keep a copy and investigate the deep findings. They do not prevent a start.\n\
          A restore to an earlier point can fail. If this is a backup, make a new one."
@@ -97,6 +105,9 @@ fn meaning(report: &LogReport) -> &'static str {
         }
         Row::F => "synced data is corrupt; the server refuses to start",
         Row::G => "a required file is missing, too short or unusable; the server refuses to start",
+        Row::H if report.needs_conversion => {
+            "version 0.1.0 has written this data; the server refuses to start"
+        }
         Row::H => "a file is from another node, cluster or newer version; the server refuses to start",
         Row::I => "a read failed; the server refuses to start",
         Row::J => "checksums are valid but the contents contradict each other; the server refuses to start",
@@ -151,8 +162,8 @@ fn summary_text(report: &LogReport, deep: Option<&DeepReport>, results: &Results
             used.name, used.header.start_lsn, used.trailer.end_lsn, used.items
         );
     }
-    if results.files() > 0 {
-        let (files, damaged, keys) = (results.files(), results.damaged_files, results.damaged_keys());
+    if results.files > 0 {
+        let (files, damaged, keys) = (results.files, results.damaged_files, results.damaged_keys);
         text += &format!("\nresults   {files} files checked, {damaged} damaged, {keys} keys affected");
     }
     if let Some(deep) = deep {
@@ -245,23 +256,28 @@ fn verdict_json(
         log_time_ms: report.log_time.get(),
         reason: reason.map(|finding| &finding.message),
     };
+    let command = if report.needs_conversion {
+        convert_command
+    } else {
+        restore_command
+    };
     let details = object! {
         snapshot: report.snapshot.as_ref().map(|used| object! {
             file: Dir::Snap.join(&used.name), start_lsn: used.header.start_lsn.get(), end_lsn: used.trailer.end_lsn.get(), items: used.items,
         }),
-        results: (results.files() > 0).then(|| object! {
-            files: results.files(), damaged_files: results.damaged_files, damaged_keys: results.damaged_keys(),
+        results: (results.files > 0).then(|| object! {
+            files: results.files, damaged_files: results.damaged_files, damaged_keys: results.damaged_keys,
         }),
         deep: deep.map(|deep| object! {
             from_lsn: deep.from.unwrap_or(report.end_lsn).get(), to_lsn: report.end_lsn.get(),
             records: deep.records, snapshots: deep.snapshots,
             // Scripts check only this count.
-            findings: deep.contradictions + deep.gaps + results.damaged_files.max(results.has_damage().into()),
+            findings: deep.contradictions + deep.gaps + results.damaged_files,
         }),
         segments: segments.collect::<Vec<_>>(),
         skipped_segments: names(&report.skipped_segments),
         unread_segments: names(&report.unread_segments),
-        next_command: report.row.refuses().then(|| restore_command(source.path())),
+        next_command: report.row.refuses().then(|| command(source.path())),
     };
     verdict
         .and(reason.map(location_json).unwrap_or_default())

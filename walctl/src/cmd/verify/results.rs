@@ -1,123 +1,121 @@
-//! Checks every item of the result files that the snapshots list, and names the keys of the damaged ones.
+//! Checks the result files that the snapshots list, and names the keys of the damaged items.
 //!
-//! A damaged item does not stop a start, so this check is not part of the verdict.
+//! A damaged item does not stop a start. Only a file whose keys are unknown changes the verdict.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use idem_cli::text::Escaped;
-use idem_protocol::Lsn;
-use idem_protocol::results::{FileId, ListedFile, Reference};
-use idem_protocol::snapshot::SnapshotItem;
-use idem_protocol::wal::snapshot_name;
-use idem_wal::reader::snapshot;
-use idem_wal::results::{self, ResultReader};
-use idem_wal::storage::{Dir, Storage, StorageFile};
+use idem_protocol::results::{Item, ItemError, KeyEntry, ListedFile};
+use idem_results::{Params, ResultFile, inspect};
+use idem_wal::recovery::{Finding, LogReport, Row};
+use idem_wal::results;
+use idem_wal::storage::{Dir, Storage};
 
 use crate::exit::Result;
 use crate::output::{Output, object};
-use crate::progress;
 use crate::source::Source;
+use crate::{marker, progress};
+
+/// Refuses the directory as a start does, if a live file has neither readable keys nor an index.
+pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
+    let Some(base) = report.snapshot.as_ref().filter(|_| !report.row.refuses()) else {
+        return;
+    };
+    let (start, mut files) = (base.header.start_lsn, report.live_files());
+    // The filters of all files would need too much memory.
+    files.retain(|file| {
+        ResultFile::open(source, file)
+            .and_then(|mut file| file.each_key(|_| ()))
+            .is_err()
+    });
+    let unknown = inspect(source, &files, Params::new([0; 16])).unknown;
+    for (file, reason) in unknown.iter().filter(|_| !source.has_removed_snapshot(start)) {
+        let finding = Finding::reason(
+            Row::F,
+            format!("neither this file nor an index has its keys ({reason})"),
+        );
+        report
+            .findings
+            .insert(0, finding.at(Dir::Results, &file.id.name(), 0));
+        (report.row, report.verdict) = (Row::F, Row::F.into());
+    }
+}
 
 /// The totals of the check. The findings are printed as they are found, because one file can hold millions of keys.
 #[derive(Default)]
 pub(super) struct ResultsReport {
-    /// The valid bytes at the front of each listed file.
-    valid_bytes: BTreeMap<FileId, u64>,
+    pub(super) files: u64,
     pub(super) damaged_files: u64,
-    named: BTreeSet<Reference>,
+    pub(super) damaged_keys: u64,
 }
 
 impl ResultsReport {
-    pub(super) fn files(&self) -> usize {
-        self.valid_bytes.len()
-    }
-
-    pub(super) fn damaged_keys(&self) -> usize {
-        self.named.len()
-    }
-
     pub(super) fn has_damage(&self) -> bool {
-        self.damaged_files > 0 || !self.named.is_empty()
+        self.damaged_files > 0
     }
 
-    /// Checks the files of all snapshots. The verdict has already reported the snapshots that are damaged themselves.
-    pub(super) fn check(source: &Source, out: &mut Output) -> Result<ResultsReport> {
-        let mut report = ResultsReport::default();
-        for start in source.snapshots().unwrap_or_default().into_iter().rev() {
-            let listed = results::listed_by(source, start).unwrap_or_default();
-            let unchecked: Vec<_> = listed
-                .iter()
-                .filter(|file| !report.valid_bytes.contains_key(&file.id))
-                .collect();
-            progress::add_total(unchecked.iter().map(|file| file.bytes).sum());
-            for file in unchecked {
-                report.check_file(source, start, *file, out)?;
-            }
-            if !listed.is_empty() {
-                report.name_keys(source, start, out)?;
+    /// Checks the live files. A backup's dead files are checked too, because a restore to an earlier point reads them.
+    pub(super) fn check(source: &Source, log: &LogReport, out: &mut Output) -> Result<ResultsReport> {
+        let (mut report, mut seen) = (ResultsReport::default(), BTreeSet::new());
+        let (live, is_backup) = (
+            BTreeSet::from_iter(log.live_files()),
+            marker::exists(source.path()),
+        );
+        let base = log.snapshot.as_ref().map(|base| base.header.start_lsn);
+        for (age, start) in source
+            .snapshots()
+            .unwrap_or_default()
+            .into_iter()
+            .rev()
+            .enumerate()
+        {
+            let mut files = results::listed_by(source, start).unwrap_or_default();
+            files.retain(|file| {
+                let is_after_base =
+                    age == 0 && Some(file.id.seal) >= base && !file.last_deadline.has_expired(log.log_time);
+                let is_kept = || is_backup && results::file_bytes(source, file.id).is_ok();
+                seen.insert(file.id) && (live.contains(file) || is_after_base || is_kept())
+            });
+            progress::add_total(files.iter().map(|file| file.bytes).sum());
+            for listed in files {
+                report.files += 1;
+                if let Err(error) = source.check_result_file(&listed)
+                    && !source.has_removed_snapshot(start)
+                {
+                    report.damaged_files += 1;
+                    let (file, offset) = (
+                        Dir::Results.join(&listed.id.name()),
+                        report.name_keys(source, &listed, out)?,
+                    );
+                    let json = object! { finding: error.to_string(), kind: "damaged_result_file", file: file, offset: offset };
+                    out.json_or_text(&json, format_args!("  {file} offset {offset}: {error}"))?;
+                }
             }
         }
         Ok(report)
     }
 
-    fn check_file(
-        &mut self,
-        source: &Source,
-        start: Lsn,
-        listed: ListedFile,
-        out: &mut Output,
-    ) -> Result<()> {
-        let read = source.open(Dir::Results, &listed.id.name()).and_then(|file| {
-            let bytes = file.len()?;
-            Ok((
-                results::first_damage(file, listed.id, &mut || {})?.unwrap_or(bytes),
-                bytes,
-            ))
-        });
-        let (valid_bytes, problem) = match read {
-            Ok((valid, bytes)) if bytes < listed.bytes => {
-                (valid, format!("the file has {bytes} of {} bytes", listed.bytes))
-            }
-            Ok((valid, _)) => (valid, "an item is damaged".to_owned()),
-            Err(error) => (0, format!("the file cannot be read: {error}")),
+    /// Prints the damaged items whose keys are readable. Returns the offset of the first one, or 0.
+    fn name_keys(&mut self, source: &Source, listed: &ListedFile, out: &mut Output) -> Result<u64> {
+        let name = listed.id.name();
+        let (Ok(mut keys), Ok(items)) = (ResultFile::open(source, listed), source.open(Dir::Results, &name))
+        else {
+            return Ok(0);
         };
-        if valid_bytes < listed.bytes && source.has_removed_snapshot(start) {
-            return Ok(());
-        }
-        self.valid_bytes.insert(listed.id, valid_bytes);
-        if valid_bytes >= listed.bytes {
-            return Ok(());
-        }
-        self.damaged_files += 1;
-        let file = Dir::Results.join(&listed.id.name());
-        let json = object! { finding: problem, kind: "damaged_result_file", file: file, offset: valid_bytes };
-        out.json_or_text(&json, format_args!("  {file} offset {valid_bytes}: {problem}"))
-    }
-
-    /// Reads each item of the snapshot that lies beyond the valid part of its file. Items after a damaged one can be intact.
-    fn name_keys(&mut self, source: &Source, start: Lsn, out: &mut Output) -> Result<()> {
-        let (mut reader, mut printed) = (ResultReader::new(source.clone()), Ok(()));
-        let _ = snapshot::read(source, &snapshot_name(start), None, &mut |raw, item| {
-            if let SnapshotItem::Spilled { key, reference, .. } = *item
-                && let end = u64::from(reference.offset) + reference.item_bytes(key)
-                && self
-                    .valid_bytes
-                    .get(&reference.file)
-                    .is_none_or(|valid| *valid < end)
-                && printed.is_ok()
-                && !self.named.contains(&reference)
-                && let Err(error) = reader.read(raw.db, key, reference)
-                && !source.has_removed_snapshot(start)
-            {
-                self.named.insert(reference);
-                let (db, key, file) = (raw.db, Escaped(key), Dir::Results.join(&reference.file.name()));
-                let json = object! {
-                    finding: error.problem.to_string(), kind: "damaged_result", db: db, key: key, file: file,
-                    offset: reference.offset,
-                };
-                printed = out.json_or_text(&json, format_args!("  db {db}, key {key}: {error}"));
+        let (file, mut first, mut printed) = (Dir::Results.join(&name), None, Ok(()));
+        let _ = keys.each_key(|entry| {
+            let (db, key, offset) = (entry.db, Escaped(entry.key), entry.offset);
+            let mut bytes = vec![0; usize::try_from(entry.item_bytes()).unwrap_or(0)];
+            results::read_for_copy(&items, offset, &mut bytes);
+            let found = Item::parse(&bytes).map(|item| KeyEntry::of(&item, offset));
+            if found != Ok(*entry) && printed.is_ok() {
+                self.damaged_keys += 1;
+                first.get_or_insert(offset);
+                let error = found.err().unwrap_or(ItemError::Misplaced).to_string();
+                let json = object! { finding: error, kind: "damaged_result", db: db, key: key, file: file, offset: offset };
+                printed = out.json_or_text(&json, format_args!("  db {db}, key {key}: {file} offset {offset}: {error}"));
             }
         });
-        printed
+        printed.map(|()| first.unwrap_or(0))
     }
 }

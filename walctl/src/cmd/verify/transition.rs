@@ -1,10 +1,11 @@
 //! Checks that the server could have written an IdempotencyPut in the state before it.
 //!
-//! Other records are not checked, because SET, DEL and EXPIRE may change any key. Neither are the records that a shard
-//! imports: they are the state of another log.
+//! Other records need only their tombstone, because SET, DEL and EXPIRE may change any key. The same holds for the
+//! records that a shard imports: they are the state of another log.
 
+use idem_engine::keyspace::EntryRef;
 use idem_protocol::idem::transition::{self, Abort, Complete};
-use idem_protocol::idem::{IdemRecord, IdemState, TTL_MS_CEILING};
+use idem_protocol::idem::{IdemState, TTL_MS_CEILING};
 use idem_protocol::shard::Step;
 use idem_protocol::slot::slot;
 use idem_protocol::wal::Record;
@@ -19,7 +20,26 @@ pub(super) struct InvalidTransition {
     pub(super) message: &'static str,
 }
 
-pub(super) fn check(state: &State, part: &Part<'_>) -> Option<InvalidTransition> {
+/// `has_item`: the key has a visible, live item. `after_tombstone`: the previous part has hidden such an item.
+pub(super) fn check(
+    state: &State,
+    part: &Part<'_>,
+    has_item: bool,
+    after_tombstone: bool,
+) -> Option<InvalidTransition> {
+    let lacks_tombstone = has_item && !matches!(part.record, Record::Tombstone { .. });
+    check_put(state, part, has_item, after_tombstone).or(lacks_tombstone.then_some(InvalidTransition {
+        kind: "tombstone_missing",
+        message: "an edit of a completed record lacks its tombstone",
+    }))
+}
+
+fn check_put(
+    state: &State,
+    part: &Part<'_>,
+    has_item: bool,
+    after_tombstone: bool,
+) -> Option<InvalidTransition> {
     let Record::IdempotencyPut {
         key,
         deadline,
@@ -40,17 +60,21 @@ pub(super) fn check(state: &State, part: &Part<'_>) -> Option<InvalidTransition>
     if entry.is_some_and(|entry| is_extension(entry, record, deadline, state.time)) {
         return None;
     }
-    let stored = entry.and_then(|entry| state.read(part.db, key, entry.reference()?).ok()?.ok());
-    let loaded = stored
-        .as_deref()
-        .and_then(|bytes| IdemRecord::decode_stored(bytes).ok());
-    let before = loaded.or_else(|| entry.and_then(idem_record));
+    let before = entry.and_then(idem_record);
+    // A compaction and a deadline edit log a completed record again.
+    let repeats =
+        |entry: EntryRef<'_>| before == Some(record) && (after_tombstone || entry.deadline().is_none());
+    if record.state == IdemState::Completed && entry.map_or(after_tombstone, repeats) {
+        return None;
+    }
     let ttl_ms = deadline.get().saturating_sub(state.time.get());
     match record.state {
-        IdemState::Pending | IdemState::Held { .. } if entry.is_some() => invalid(
-            "begun_while_live",
-            "BEGIN on a key that already exists, or an EXTEND that its record does not allow",
-        ),
+        IdemState::Pending | IdemState::Held { .. } if entry.is_some() || has_item || after_tombstone => {
+            invalid(
+                "begun_while_live",
+                "BEGIN on a key that already exists, or an EXTEND that its record does not allow",
+            )
+        }
         IdemState::Pending | IdemState::Held { .. } if !(1..=TTL_MS_CEILING).contains(&ttl_ms) => invalid(
             "deadline_out_of_bounds",
             "BEGIN with a TTL outside 1 ms to 90 days",
@@ -59,6 +83,9 @@ pub(super) fn check(state: &State, part: &Part<'_>) -> Option<InvalidTransition>
             invalid("hold_out_of_bounds", "BEGIN with a hold outside 1 ms to its TTL")
         }
         IdemState::Pending | IdemState::Held { .. } => None,
+        IdemState::Completed if has_item && entry.is_none() => {
+            invalid("completed_twice", "COMPLETE was logged twice")
+        }
         IdemState::Completed => {
             match transition::complete(before, record.fingerprint, record.owner, record.result) {
                 Complete::Store => None,
