@@ -9,6 +9,7 @@ use std::{fs, thread};
 use idem_protocol::Lsn;
 use idem_protocol::repl::Message;
 use idem_protocol::results::{FileId, ListedFile};
+use idem_results::ResultFile;
 use idem_wal::WriteError::Retry;
 use idem_wal::results::{self, marks};
 use idem_wal::storage::durable::{sync_directory, sync_file};
@@ -45,8 +46,10 @@ impl Transfer<'_> {
         if !listed.is_empty() {
             self.next.create_dir(Dir::Results).map_err(Retry)?;
         }
-        self.link(dir, &mut lacking);
-        install::diverged_logs(dir).for_each(|old| self.link(&old, &mut lacking));
+        self.link(dir, &mut lacking, is_usable);
+        // No scrub marks the files of an old log.
+        let is_readable = |old: &DiskStorage, file: &ListedFile| is_usable(old, file) && has_keys(old, file);
+        install::diverged_logs(dir).for_each(|old| self.link(&old, &mut lacking, is_readable));
         if self.receiver.is_behind(start) && !self.has_room(start, &lacking) {
             // The primary had all these files, so those that it does not list are dead.
             let old = DiskStorage::open(dir).map_err(Retry)?;
@@ -81,7 +84,7 @@ impl Transfer<'_> {
     }
 
     /// Takes the files that the log in `dir` has. After any failure, the primary sends the file instead.
-    fn link(&mut self, dir: &Path, lacking: &mut Files) {
+    fn link(&mut self, dir: &Path, lacking: &mut Files, is_usable: fn(&DiskStorage, &ListedFile) -> bool) {
         let Ok(old) = DiskStorage::open(dir) else { return };
         let next = self.next.current_path();
         lacking.retain(|id, file| {
@@ -126,7 +129,9 @@ impl Transfer<'_> {
                 self.next
                     .rename(Dir::Results, &results::incoming_name(id), &id.name())
                     .map_err(Retry)?;
-                lacking.remove(&id);
+                if !accepts_damage || has_keys(self.next, &lacking[&id]) {
+                    lacking.remove(&id);
+                }
             }
         }
         Ok(())
@@ -157,6 +162,11 @@ impl Transfer<'_> {
 
 fn is_usable(storage: &DiskStorage, file: &ListedFile) -> bool {
     results::are_present(storage, &[*file]) && !marks::is_set(storage, file.id)
+}
+
+/// A start would refuse a copy with a live file whose keys are unreadable, so such a file counts as missing.
+fn has_keys(storage: &DiskStorage, file: &ListedFile) -> bool {
+    ResultFile::open(storage, file).is_ok_and(|mut file| file.each_key(|_| ()).is_ok())
 }
 
 /// The file system serves concurrent syncs with one commit of its journal.
