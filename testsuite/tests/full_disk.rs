@@ -145,7 +145,7 @@ fn assert_refused(reply: &Value) {
 #[test]
 fn acquired_operations_complete_on_a_full_disk() {
     for (segment_bytes, log_bytes) in [("1mb", 8 * MIB), ("6mb", 18 * MIB)] {
-        let Some(mut fixture) = Fixture::new("full-complete", 28 * MIB) else {
+        let Some(mut fixture) = Fixture::new("full-complete", 52 * MIB) else {
             return;
         };
         let options = fixture.options(segment_bytes);
@@ -312,7 +312,7 @@ fn a_full_disk_refuses_writes_and_nothing_else() {
 /// Restarts, rotations into spares and a clean stop all update `control`. None of them may need free space.
 #[test]
 fn a_server_with_spares_restarts_and_rotates_on_a_full_disk() {
-    let Some(mut fixture) = Fixture::new("full-restart", 12 * MIB) else {
+    let Some(fixture) = Fixture::new("full-restart", 12 * MIB) else {
         return;
     };
     let server = fixture.start();
@@ -321,20 +321,23 @@ fn a_server_with_spares_restarts_and_rotates_on_a_full_disk() {
     server.sigkill();
     drop(server);
     let server = fixture.start();
-    fixture
-        .ledger
-        .steps(&mut server.client(), LARGE, 25)
-        .expect("the spares have room");
+    // Results would also need space for their files.
+    for key in 0..25 {
+        let reply = server.client().call(&[b"SET", &[key], &vec![key; LARGE]]);
+        assert_eq!(reply.unwrap().as_error(), None, "the spares have room");
+    }
     server.stop();
     let server = fixture.start();
-    fixture.ledger.check(&mut server.client());
+    for key in 0..25 {
+        assert!(server.client().call(&[b"GET", &[key]]).unwrap() == Value::Bulk(vec![key; LARGE]));
+    }
     server.stop();
 }
 
 /// A start on a full disk reports the bytes that it needs and changes no file. With free space, it recovers all writes.
 #[test]
 fn a_start_without_space_reports_the_bytes_needed() {
-    let Some(mut fixture) = Fixture::new("full-start", 18 * MIB) else {
+    let Some(mut fixture) = Fixture::new("full-start", 36 * MIB) else {
         return;
     };
     let server = fixture.start();

@@ -54,6 +54,9 @@ pub fn snapshots(dir: &Path) -> Vec<PathBuf> {
 
 /// The result files, smallest first.
 pub fn result_files(dir: &Path) -> Vec<PathBuf> {
+    if !dir.join("results").exists() {
+        return Vec::new();
+    }
     let mut paths = with_extension(&dir.join("results"), "res");
     paths.sort_by_cached_key(|path| path.metadata().map_or(0, |file| file.len()));
     paths

@@ -13,14 +13,18 @@ use idem_testsuite::wait::{wait_for_scrub, wait_until};
 use idem_testsuite::{files, walctl};
 
 use crate::cluster::support::{patient, quick, wait_for_floor, wait_for_log};
-use crate::results::support::{assert_replays, fill, save_twice, unreadable};
+use crate::results::support::{assert_replays, fill, fill_file, save_twice, unreadable};
 
 const KINDS: [FileKind; 3] = [FileKind::Segment, FileKind::Snapshot, FileKind::Results];
 
-/// Every node has these operations only in its result files.
+/// Every node has these operations only in one result file.
 fn fill_all(cluster: &Cluster, count: u32) {
+    fill_file(&cluster[cluster.primary()], 0..count);
+    save_all(cluster, count);
+}
+
+fn save_all(cluster: &Cluster, count: u32) {
     let primary = &cluster[cluster.primary()];
-    fill(primary, 0..count);
     for turn in 0..2 {
         assert_eq!(primary.ask(&format!("SET turn {turn}")), "OK");
         for node in &cluster.nodes {
@@ -49,16 +53,14 @@ fn an_idle_single_server_replaces_a_damaged_segment_and_snapshot() {
 #[test]
 fn a_single_server_saves_the_intact_records_of_a_damaged_result_file() {
     let node = Node::primary(options().option("scrub-interval-seconds", "1"));
-    fill(&node, 0..20);
+    fill_file(&node, 0..20);
     save_twice(&node);
     let file = files::result_files(&node.data).pop().unwrap();
     files::flip(&file, 30);
     node.wait_for("damaged_files", "1");
-    wait_until("the other records are in a new file", || {
-        node.number("result_files") == 2
-    });
+    node.wait_for("tombstones", "19");
     node.wait_for("results_in_memory_bytes", "0");
-    fs::write(&file, b"").unwrap();
+    files::overwrite(&file, 0, &[0; 20 << 10]);
     assert_eq!(unreadable(&mut node.client(), 0..20), [0].into());
     assert_eq!(node.ask("DEL op:0"), ":1");
     node.wait_for("damaged_files", "0");
@@ -90,16 +92,14 @@ fn scrubbing_finds_nothing_on_a_busy_server_and_can_be_turned_off() {
 #[test]
 fn bad_bits_in_all_files_of_all_nodes_lose_nothing() {
     let mut cluster = Cluster::three(&options());
-    fill_all(&cluster, 30);
+    let names = [0..10, 10..20, 20..30].map(|numbers| fill_file(&cluster[cluster.primary()], numbers));
+    save_all(&cluster, 30);
     let writers = Writers::start(&cluster);
     for (index, node) in cluster.nodes.iter().enumerate() {
         FileKind::Segment.damage(node);
         FileKind::Snapshot.damage(node);
-        // Each node loses another result.
-        files::flip(
-            &files::result_files(&node.data).pop().unwrap(),
-            500 + 5000 * index as u64,
-        );
+        // Each node loses another file.
+        files::flip(&node.data.join(&names[index]), 500);
     }
     for node in &cluster.nodes {
         node.try_ask("CONFIG SET scrub-interval-seconds 1");
@@ -117,7 +117,7 @@ fn bad_bits_in_all_files_of_all_nodes_lose_nothing() {
         cluster.wait_until_whole();
         cluster.switch_to(index);
         assert_replays(&cluster[index], 0..30);
-        assert_eq!(cluster[index].number("results_repaired"), 0);
+        assert_eq!(cluster[index].number("damaged_files_found"), 0);
     }
     writers.finish(&cluster);
 }
@@ -127,17 +127,15 @@ fn a_duplicate_gets_a_lost_result_from_another_node_over_tls() {
     let site = Site::create();
     let cluster = Cluster::three(&site.options());
     let primary = cluster.settle();
-    let (ids, [first, second]) = (cluster[primary].info("cluster_node_id"), cluster.others(primary));
-    fill_all(&cluster, 300);
-    // Each result is intact on only one of the other nodes.
-    let file = |index: usize| files::result_files(&cluster[index].data).pop().unwrap();
-    let half = usize::try_from(file(first).metadata().unwrap().len() / 2).unwrap();
-    files::overwrite(&file(first), 0, &vec![0; half - 2000]);
-    files::overwrite(&file(second), half as u64 + 2000, &vec![0; half - 2000]);
-    fs::remove_file(file(primary)).unwrap();
-    assert_replays(&cluster[primary], 0..300);
-    assert!(cluster[primary].number("results_repaired") >= 300);
-    cluster.nodes.iter().for_each(Node::scrub_until_repaired);
+    let (ids, [first, _]) = (cluster[primary].info("cluster_node_id"), cluster.others(primary));
+    fill_all(&cluster, 30);
+    // Only one of the other nodes has the intact file.
+    FileKind::Results.damage(&cluster[first]);
+    fs::remove_file(files::result_files(&cluster[primary].data).pop().unwrap()).unwrap();
+    assert_replays(&cluster[primary], 0..30);
+    for index in [primary, first] {
+        cluster[index].scrub_until_repaired();
+    }
     assert_eq!(cluster[primary].info("cluster_node_id"), ids);
     cluster.stop_and_compare();
 }
@@ -153,10 +151,7 @@ fn a_result_that_all_nodes_have_lost_gets_ioerr() {
     let primary = cluster.primary();
     assert_eq!(unreadable(&mut cluster[primary].client(), 0..3), [0].into());
     for other in cluster.others(primary) {
-        wait_for_log(
-            &cluster[primary],
-            &format!("{} has no intact copy", cluster[other].address),
-        );
+        wait_for_log(&cluster[primary], &format!("; {}: ", cluster[other].address));
     }
 }
 
@@ -215,6 +210,8 @@ fn replacing_both_replicas_in_turn_loses_no_result_of_a_damaged_primary() {
                 .all(|name| name.extension().is_some_and(|end| end == "res"))
         });
     }
+    // The comparison needs a record that all logs have.
+    assert_eq!(cluster[primary].ask("INCR n"), ":1");
     cluster.stop_and_compare();
 }
 
@@ -420,4 +417,19 @@ fn a_primary_replaces_a_deleted_snapshot_for_a_new_node() {
     cluster[replica].start();
     cluster.wait_until_whole();
     cluster[primary].scrub_until_repaired();
+}
+
+/// No node has an intact file, but each primary saves the results that it can read.
+#[test]
+fn a_switchover_heals_a_file_that_has_other_damage_on_each_node() {
+    let cluster = Cluster::three(&patient().option("scrub-interval-seconds", "0"));
+    cluster.switch_to(0);
+    fill_all(&cluster, 30);
+    for (node, offset) in cluster.nodes.iter().zip([500, 5500, 10_500]) {
+        files::flip(&files::result_files(&node.data)[0], offset);
+    }
+    assert_eq!(unreadable(&mut cluster[0].client(), 0..30), [0].into());
+    cluster[0].wait_for("tombstones", "29");
+    assert_eq!(cluster[0].ask("FAILOVER"), "OK");
+    assert_replays(&cluster[cluster.wait_until_whole()], 0..30);
 }

@@ -1,14 +1,13 @@
 //! A full copy includes the result files, pins its source, and continues after a broken link.
 
-use std::os::unix::fs::MetadataExt;
-
-use idem_testsuite::env::is_long;
+use idem_testsuite::cluster::{Cluster, Timeouts};
+use idem_testsuite::env::{is_long, quick_or_long};
 use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, outrun_the_log, stop_and_compare, write_kib};
 use idem_testsuite::process::Daemon;
 use idem_testsuite::process::Idemd;
 use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::require::skip;
+
 use idem_testsuite::wait::wait_until;
 
 use crate::replication::Proxy;
@@ -17,7 +16,21 @@ use crate::results::support::*;
 /// A primary with five result files, and a new replica whose copy is paused after two of them.
 fn paused_copy() -> (Node, Proxy, Node, Daemon) {
     let primary = Node::primary(all_on_disk());
-    fill(&primary, 0..4500);
+    for file in 0..5 {
+        let (mut client, key) = (primary.client(), format!("large:{file}"));
+        client.ask(&format!("IDEM {key} BEGIN f o {HOUR_MS}"));
+        client
+            .call(&[
+                b"IDEM",
+                key.as_bytes(),
+                b"COMPLETE",
+                b"f",
+                b"o",
+                &vec![7; 1 << 20],
+            ])
+            .unwrap();
+        primary.wait_for("results_in_memory_bytes", "0");
+    }
     save_twice(&primary);
     let proxy = Proxy::to(primary.address);
     proxy.allow(3 << 20);
@@ -43,7 +56,7 @@ fn a_slow_copy_outlasts_snapshots_and_retention() {
     assert_eq!(primary.ask("FLUSHALL"), "OK");
     for _ in 0..3 {
         write_kib(&primary, 1200);
-        assert_eq!(primary.ask("SAVE"), "OK");
+        primary.save();
     }
     fill(&primary, 5000..5010);
     assert!(pinned.iter().all(|file| file.exists()) && segment.exists());
@@ -58,7 +71,7 @@ fn a_slow_copy_outlasts_snapshots_and_retention() {
 
     // Without a snapshot, the files go after ten seconds.
     if !is_long() {
-        assert_eq!(primary.ask("SAVE"), "OK");
+        primary.save();
     }
     wait_until("the pin is gone", || {
         pinned.iter().all(|file| !file.exists()) && !segment.exists()
@@ -69,19 +82,10 @@ fn a_slow_copy_outlasts_snapshots_and_retention() {
 fn a_copy_keeps_its_result_files_across_a_restart() {
     let (primary, proxy, mut replica, process) = paused_copy();
     drop(process);
-    let inodes = |files: Vec<std::path::PathBuf>| {
-        Vec::from_iter(files.iter().map(|file| {
-            (
-                file.metadata().unwrap().ino(),
-                file.metadata().unwrap().modified().unwrap(),
-            )
-        }))
-    };
-    let copied = inodes(result_files(&replica.data.join("next")));
+    let copied = inodes(&replica.data.join("next"));
     proxy.resume();
     replica.start();
-    let installed = inodes(result_files(&replica.data));
-    assert!(copied.iter().all(|file| installed.contains(file)));
+    assert!(copied.is_subset(&inodes(&replica.data)));
     assert!(!replica.data.join("next").exists());
     // The comparison needs a record that both logs have.
     primary.ask("INCR n");
@@ -94,8 +98,8 @@ fn old_result_files_leave_diverged_after_their_deadline() {
     let mut replica = Node::replica(primary.address, all_on_disk());
     replica.promote();
     complete(&mut replica.client(), 0..10, 2000);
-    fill(&replica, 10..20);
-    assert_eq!(replica.ask("SAVE"), "OK");
+    fill_file(&replica, 10..20);
+    replica.save();
     fill(&primary, 20..30);
     replica.follow(primary.address);
     wait_until("the old log has moved", || {
@@ -113,56 +117,130 @@ fn old_result_files_leave_diverged_after_their_deadline() {
     );
 }
 
-/// The disk holds two copies of the results, but not the reserve beside them.
-#[test]
-fn the_old_files_of_a_replica_never_fill_its_disk() {
-    for has_diverged in [false, true] {
-        let primary = Node::primary(all_on_disk());
-        let mut replica = Node::new(
-            "replica",
-            all_on_disk().option("replicaof", primary.address.to_string()),
-        );
-        let disk = match SmallDisk::mount(replica.dir.path(), 44 << 20) {
-            Ok(disk) => disk,
-            Err(reason) => return skip("old-files", &reason),
-        };
-        replica.options = replica.options.clone().through(disk.enter());
-        replica.start();
-        for batch in 0..12 {
-            fill(&primary, batch * 1000..(batch + 1) * 1000);
-            replica.catch_up(&primary);
-            replica.wait_for("results_in_memory_bytes", "0");
-            assert_eq!([primary.ask("SAVE"), replica.ask("SAVE")], ["OK"; 2]);
+/// Writes until the replica's disk is 80 % full. Its result files then exceed its free space.
+fn fill_to_80_percent(primary: &Node, replica: &Node, disk: &SmallDisk, disk_mib: u64) {
+    let (mut client, mut count) = (primary.client(), 0);
+    while disk.free_bytes() > (disk_mib << 20) / 5 {
+        for _ in 0..4 {
+            assert_eq!(
+                complete_large(&mut client, &format!("large:{count}"), HOUR_MS).unwrap(),
+                ":1"
+            );
+            count += 1;
         }
+        primary.save();
+        replica.wait_for("results_on_disk", &count.to_string());
+        replica.save();
+    }
+    assert!(replica.number("results_on_disk_bytes") > 2 * disk.free_bytes());
+}
+
+#[test]
+fn a_replica_with_a_disk_that_is_80_percent_full_receives_only_the_files_that_it_lacks() {
+    let (primary, disk_mib) = (Node::primary(all_on_disk()), quick_or_long(64, 512));
+    let proxy = Proxy::to(primary.address);
+    let mut replica = Node::new(
+        "replica",
+        all_on_disk().option("replicaof", proxy.address.to_string()),
+    );
+    let Some(disk) = shrink_disk(&mut replica, disk_mib) else {
+        return;
+    };
+    let data = disk.host_path().join("data");
+    replica.start();
+    fill_to_80_percent(&primary, &replica, &disk, disk_mib);
+    for (has_diverged, missed) in [(false, 0..300), (true, 300..600)] {
+        let (kept, copies, sent) = (
+            inodes(&data),
+            primary.number("sync_full"),
+            proxy.forwarded_bytes(),
+        );
         if has_diverged {
             replica.promote();
             assert_eq!(replica.ask("SET lost write"), "OK");
-            outrun_the_log(&primary);
-            replica.follow(primary.address);
         } else {
             replica.stop();
-            outrun_the_log(&primary);
+        }
+        fill(&primary, missed);
+        outrun_the_log(&primary);
+        if has_diverged {
+            replica.follow(proxy.address);
+        } else {
             replica.start();
         }
         replica.catch_up(&primary);
-        let diverged = disk.host_path().join("data/diverged");
-        assert_eq!(diverged.exists(), has_diverged);
-        let old = Vec::from_iter(
-            diverged
-                .read_dir()
-                .into_iter()
-                .flatten()
-                .map(|old| old.unwrap().path()),
-        );
-        wait_until("the old result files are gone", || {
-            old.iter().all(|old| result_files(old).is_empty())
-        });
+        assert_eq!(primary.number("sync_full"), copies + 1);
+        assert!(kept.is_subset(&inodes(&data)) && proxy.forwarded_bytes() - sent < 1 << 20);
+        assert_eq!(data.join("diverged").exists(), has_diverged);
         replica.wait_for("result_disk_full", "0");
-        for old in &old {
-            assert_eq!(
-                idem_testsuite::walctl::dump(old, &["--key", "lost"]).lines.len(),
-                1
-            );
-        }
+        assert_eq!(replica.ask("DBSIZE"), primary.ask("DBSIZE"));
     }
+    let old = data
+        .join("diverged")
+        .read_dir()
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path();
+    assert_eq!(
+        idem_testsuite::walctl::dump(&old, &["--key", "lost"]).lines.len(),
+        1
+    );
+    replica.promote();
+    assert_replays(&replica, 0..600);
+}
+
+#[test]
+fn a_cluster_node_with_a_disk_that_is_80_percent_full_rejoins_and_can_lead() {
+    let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(all_on_disk()));
+    let Some(disk) = shrink_disk(&mut nodes[2], 64) else {
+        return;
+    };
+    let (mut cluster, data) = (Cluster::of(nodes).start(), disk.host_path().join("data"));
+    cluster.switch_to(0);
+    fill_to_80_percent(&cluster[0], &cluster[2], &disk, 64);
+    let kept = inodes(&data);
+    cluster[2].kill();
+    fill(&cluster[0], 0..300);
+    outrun_the_log(&cluster[0]);
+    cluster[2].start();
+    cluster.wait_until_whole();
+    assert!(kept.is_subset(&inodes(&data)));
+    cluster.switch_to(2);
+    fill(&cluster[2], 300..310);
+    assert_replays(&cluster[2], 0..310);
+}
+
+#[test]
+fn the_result_files_of_a_diverged_log_yield_to_a_short_disk() {
+    let (primary, mut replica) = (Node::primary(all_on_disk()), Node::new("replica", all_on_disk()));
+    replica.options = replica
+        .options
+        .clone()
+        .option("replicaof", primary.address.to_string());
+    let Some(disk) = shrink_disk(&mut replica, 48) else {
+        return;
+    };
+    replica.start();
+    replica.promote();
+    fill(&replica, 0..100);
+    save_twice(&replica);
+    fill(&primary, 100..110);
+    replica.follow(primary.address);
+    wait_until("the old log has moved", || {
+        replica.try_ask("EXISTS op:100").as_deref() == Some(":1")
+    });
+    let old = disk
+        .host_path()
+        .join("data/diverged")
+        .read_dir()
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path();
+    assert!(!result_files(&old).is_empty());
+    disk.leave(10 << 20);
+    wait_until("the old result files are gone", || result_files(&old).is_empty());
 }

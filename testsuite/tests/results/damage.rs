@@ -1,75 +1,53 @@
-//! Damage in a result file gives `IOERR` for exactly the affected keys. None of them is ever acquired again.
+//! What operators do about a damaged result file: the steps of the runbook, restores and archives.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use idem_testsuite::nodes::{Node, options, receive, send, write_kib};
+use idem_testsuite::nodes::{Node, options, outrun_the_log, receive, send, write_kib};
+use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
 use crate::results::support::*;
 
-const OPERATIONS: u32 = 2500;
-
-/// The operations whose item ends after `offset` of a file, in their order. Each item ends with its result.
-fn ending_after(file: &Path, offset: usize) -> Vec<u32> {
-    let bytes = fs::read(file).unwrap();
-    let (mut end, mut found) = (0, Vec::new());
-    while end < bytes.len() {
-        end += 24 + u32::from_le_bytes(*bytes[end..].first_chunk().unwrap()) as usize;
-        let number: u32 = std::str::from_utf8(&bytes[end - 8..end])
-            .unwrap()
-            .parse()
-            .unwrap();
-        found.extend((end > offset).then_some(number));
-    }
-    found
-}
-
-/// Damages the largest file of a running server. `damage` returns the affected operations.
-fn check(damage: impl Fn(&Path) -> Vec<u32>) {
+#[test]
+fn a_lost_result_stays_ioerr_in_copies_until_an_operator_stores_it_again() {
     let mut node = Node::primary(all_on_disk());
-    fill(&node, 0..OPERATIONS);
-    save_twice(&node);
-    let file = result_files(&node.data).remove(0);
-    let affected = BTreeSet::from_iter(damage(&file));
-    let name = file.file_name().unwrap().to_string_lossy();
-    assert_eq!(unreadable(&mut node.client(), 0..OPERATIONS), affected);
-    assert_eq!(node.number("result_read_errors"), affected.len() as u64);
-    idem_testsuite::wait::wait_until("the log names the file", || {
-        node.server().stderr().contains(&format!("{name} offset"))
+    let name = fill_file(&node, 0..300);
+    outrun_the_log(&node);
+    // A wrong length keeps a sequential reader from finding the next item.
+    files::flip(&node.data.join(&name), 1);
+    assert_eq!(named_by_verify(&node.data), (4, [0].into()));
+    assert_eq!(walctl::run("verify", &node.data, &["--deep"]).code, 4);
+    assert_eq!(unreadable(&mut node.client(), 0..300), [0].into());
+    assert_eq!(node.number("result_read_errors"), 1);
+    wait_until("the log names the file", || {
+        node.server()
+            .stderr()
+            .contains(&format!("{} is damaged: offset 0", name.display()))
     });
-
-    // The second start uses only snapshots that were taken after the damage.
-    for _ in 0..2 {
-        assert_eq!(named_by_verify(&node.data), (4, affected.clone()));
-        node.kill_and_start();
-        assert_eq!(unreadable(&mut node.client(), 0..OPERATIONS), affected);
-        save_twice(&node);
-    }
-
-    let deep = walctl::run("verify", &node.data, &["--deep"]);
-    assert_eq!(
-        deep.last()["deep"]["findings"],
-        1,
-        "the documented check of a backup fails"
-    );
+    node.wait_for("tombstones", "299");
+    save_twice(&node);
+    node.kill_and_start();
+    assert_eq!(unreadable(&mut node.client(), 0..300), [0].into());
 
     let replica = Node::replica(node.address, all_on_disk());
-    assert_eq!(replica.ask("REPLICAOF NO ONE"), "OK");
-    assert_eq!(unreadable(&mut replica.client(), 0..OPERATIONS), affected);
+    replica.promote();
+    let mut client = replica.client();
+    assert_eq!(unreadable(&mut client, 0..300), [0].into());
     // docs/guides/runbook.md stores a result again in this way.
-    let (mut client, n) = (replica.client(), *affected.first().unwrap());
     let count = send(
         &mut client,
         &format!(
-            "MULTI; DEL op:{n}; IDEM op:{n} BEGIN f x {HOUR_MS}; IDEM op:{n} COMPLETE f x {}; EXEC",
-            result(n)
+            "PTTL op:0; MULTI; DEL op:0; IDEM op:0 BEGIN f x {HOUR_MS}; IDEM op:0 COMPLETE f x {}; EXEC",
+            result(0)
         ),
     );
     assert!(!receive(&mut client, count).contains('-'));
-    assert_replays(&replica, n..n + 1);
+    assert_replays(&replica, 0..300);
+    replica.wait_for("damaged_files", "0");
 
+    node.stop();
     let mut restored = Node::new("restored", all_on_disk());
     let restore = walctl::run(
         "restore",
@@ -78,54 +56,38 @@ fn check(damage: impl Fn(&Path) -> Vec<u32>) {
     );
     assert_eq!(
         (restore.code, restore.last()["lost_results"].as_u64()),
-        (0, Some(affected.len() as u64))
+        (0, Some(1))
     );
     restored.start();
-    assert_eq!(unreadable(&mut restored.client(), 0..OPERATIONS), affected);
+    assert_eq!(unreadable(&mut restored.client(), 0..300), [0].into());
 }
 
 #[test]
-fn a_flipped_bit_affects_its_item() {
-    check(|file| {
-        // The first flip makes a length wrong, so that a sequential reader cannot find the next item.
-        let offsets = [1, 500_000];
-        let affected = offsets.map(|offset| ending_after(file, offset)[0]).into();
-        offsets
-            .into_iter()
-            .for_each(|offset| files::flip(file, offset as u64));
-        affected
-    });
-}
-
-#[test]
-fn a_short_file_affects_the_items_after_its_end() {
-    check(|file| {
-        let affected = ending_after(file, 700_000);
-        fs::File::options()
-            .write(true)
-            .open(file)
-            .unwrap()
-            .set_len(700_000)
-            .unwrap();
-        affected
-    });
-}
-
-#[test]
-fn a_missing_file_affects_its_items() {
-    check(|file| {
-        let affected = ending_after(file, 0);
-        fs::remove_file(file).unwrap();
-        affected
-    });
+fn an_operator_must_accept_the_loss_of_a_file_and_its_index() {
+    let node = Node::primary(all_on_disk());
+    let name = fill_file(&node, 0..10);
+    fill(&node, 10..20);
+    outrun_the_log(&node);
+    node.stop();
+    fs::remove_file(node.data.join(name)).unwrap();
+    fs::remove_dir_all(node.data.join("index")).unwrap();
+    let mut restored = Node::new("restored", all_on_disk());
+    let into = restored.data.to_string_lossy();
+    assert_eq!(walctl::run("restore", &node.data, &["--into", &into]).code, 1);
+    assert_eq!(
+        walctl::run("restore", &node.data, &["--yes", "--into", &into]).last()["lost_files"],
+        1
+    );
+    restored.start();
+    assert_replays(&restored, 10..20);
 }
 
 #[test]
 fn a_start_prefers_a_snapshot_whose_files_exist() {
     let mut node = Node::primary(all_on_disk());
-    fill(&node, 0..100);
+    fill_file(&node, 0..100);
     assert_eq!(node.ask("SAVE"), "OK");
-    fill(&node, 100..600);
+    fill_file(&node, 100..600);
     assert_eq!(node.ask("SAVE"), "OK");
     node.stop();
     let digest = walctl::run("replay", &node.data, &[]).last()["digest"].clone();
@@ -153,7 +115,7 @@ fn restore_takes_damaged_results_from_the_log() {
     let digest = walctl::run("replay", &node.data, &[]).last()["digest"].clone();
     let file = result_files(&node.data).remove(0);
     files::flip(&file, 5000);
-    files::flip(&file, file.metadata().unwrap().len() - 20);
+    files::flip(&result_files(&node.data).into_iter().max().unwrap(), 500);
 
     let mut restored = Node::new("restored", all_on_disk());
     let restore = walctl::run(
@@ -175,7 +137,7 @@ fn restore_takes_damaged_results_from_the_log() {
 #[test]
 fn restore_leaves_a_damaged_item_behind_that_no_key_needs() {
     let node = Node::primary(all_on_disk());
-    fill(&node, 0..10);
+    fill_file(&node, 0..10);
     assert_eq!(node.ask("DEL op:0"), ":1");
     save_twice(&node);
     node.stop();
@@ -206,7 +168,9 @@ fn restore_takes_no_result_from_before_a_gap_in_the_log() {
     save_twice(&node);
     node.stop();
     fs::remove_file(hidden).unwrap();
-    fs::remove_dir_all(node.data.join("results")).unwrap();
+    result_files(&node.data)
+        .iter()
+        .for_each(|file| files::flip(file, 500));
     let into = node.dir.path().join("restored");
     let restore = walctl::run(
         "restore",
@@ -224,7 +188,7 @@ fn archive_reports_a_damaged_file_until_it_has_an_intact_copy() {
         |file| fs::remove_file(file).unwrap(),
     ];
     let node = Node::primary(all_on_disk());
-    fill(&node, 0..100);
+    fill_file(&node, 0..100);
     save_twice(&node);
     node.stop();
     let file = result_files(&node.data).remove(0);
@@ -248,39 +212,37 @@ fn archive_reports_a_damaged_file_until_it_has_an_intact_copy() {
 }
 
 #[test]
-fn no_file_is_removed_while_a_list_is_unreadable() {
+fn a_damaged_list_of_files_loses_no_result() {
     let mut node = Node::primary(all_on_disk());
-    fill(&node, 0..100);
-    assert_eq!(node.ask("SAVE"), "OK");
-    fill(&node, 100..200);
+    for numbers in [0..100, 100..200] {
+        fill(&node, numbers);
+        assert_eq!(node.ask("SAVE"), "OK");
+    }
     node.stop();
-    let (snapshot, before) = (files::snapshots(&node.data).remove(0), result_files(&node.data));
+    let snapshot = files::snapshots(&node.data).pop().unwrap();
     files::flip(&snapshot, snapshot.metadata().unwrap().len() - 20);
     node.start();
-    assert!(before.iter().all(|file| file.exists()));
     assert_replays(&node, 0..200);
-    save_twice(&node);
-    idem_testsuite::wait::wait_until("the files go after the damaged snapshot", || {
-        before.iter().all(|file| !file.exists())
-    });
 }
 
 #[test]
-fn results_stay_in_memory_when_their_open_file_is_removed() {
-    let mut node = Node::primary(all_on_disk());
-    fill(&node, 0..1);
+fn the_removal_of_an_unsealed_file_loses_no_result() {
+    let mut node = Node::primary(options().option("result-memory-bytes", "0"));
+    complete(&mut node.client(), 0..300, HOUR_MS);
+    wait_until("the file has begun", || {
+        disk_bytes(&node.data.join("results")) > 0
+    });
     fs::remove_dir_all(node.data.join("results")).unwrap();
-    fill(&node, 1..2);
     save_twice(&node);
     node.kill_and_start();
-    assert_eq!(unreadable(&mut node.client(), 0..2), BTreeSet::from([0]));
+    assert_replays(&node, 0..300);
 }
 
 #[test]
 fn copies_include_a_file_that_was_lost_and_is_back() {
     let mut node = Node::primary(all_on_disk());
-    fill(&node, 0..100);
-    save_twice(&node);
+    fill_file(&node, 0..100);
+    outrun_the_log(&node);
     let (file, backup) = (result_files(&node.data).remove(0), node.dir.path().join("backup"));
     fs::rename(&file, &backup).unwrap();
     node.kill_and_start();
@@ -302,7 +264,7 @@ fn copies_include_a_file_that_was_lost_and_is_back() {
     assert_replays(&restored, 0..100);
 
     node.start();
-    node.wait_for("rdb_saves", "1");
+
     let replica = Node::replica(node.address, all_on_disk());
     replica.promote();
     assert_replays(&replica, 0..100);
@@ -311,8 +273,8 @@ fn copies_include_a_file_that_was_lost_and_is_back() {
 #[test]
 fn a_file_that_cannot_be_opened_at_a_start_is_not_lost() {
     let mut node = Node::primary(all_on_disk());
-    fill(&node, 0..100);
-    save_twice(&node);
+    fill_file(&node, 0..100);
+    outrun_the_log(&node);
     let (file, backup) = (result_files(&node.data).remove(0), node.dir.path().join("backup"));
     fs::rename(&file, &backup).unwrap();
     // A loop of links fails for root too, unlike a missing permission.

@@ -1,88 +1,93 @@
-//! Spilling, starting, and giving the disk back.
+//! The limit on memory, starts, slow disks, and giving the disk back.
 
 use std::fs;
 
+use idem_testsuite::env::quick_or_long;
 use idem_testsuite::files;
-use idem_testsuite::nodes::{Node, options, receive, send};
+use idem_testsuite::nodes::{Node, assert_waits, options, receive, send};
 use idem_testsuite::process::Strace;
 use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 use crate::results::support::*;
 
-fn snapshot_format(node: &Node) -> u8 {
-    assert_eq!(node.ask("SAVE"), "OK");
-    fs::read(files::snapshots(&node.data).pop().unwrap()).unwrap()[8]
-}
-
 #[test]
-fn below_the_limit_nothing_changes() {
+fn results_leave_the_memory_only_above_the_limit() {
     let node = Node::primary(options().option("result-memory-bytes", "1mb"));
-    complete(&mut node.client(), 0..900, HOUR_MS);
-    assert_eq!(snapshot_format(&node), 1);
-    assert!(!node.data.join("results").exists());
-    assert_eq!(node.ask("CONFIG SET result-memory-bytes 0"), "OK");
-    complete(&mut node.client(), 900..2000, HOUR_MS);
-    assert_eq!((snapshot_format(&node), node.number("results_on_disk")), (1, 0));
+    complete(&mut node.client(), 0..800, HOUR_MS);
+    assert_eq!(node.ask("SAVE; CONFIG SET result-memory-bytes 0"), "OK; OK");
+    complete(&mut node.client(), 800..2000, HOUR_MS);
+    assert_eq!(node.ask("SAVE"), "OK");
+    assert_replays(&node, 0..2000);
+    assert_eq!(
+        (node.number("results_on_disk"), node.number("result_reads")),
+        (0, 0)
+    );
+    assert!(
+        disk_bytes(&node.data.join("snap")) < 20_000,
+        "a snapshot holds no result"
+    );
 
     assert_eq!(node.ask("CONFIG SET result-memory-bytes 1gb maxmemory 4mb"), "OK");
     wait_until("a quarter of maxmemory is left", || {
         node.number("results_in_memory_bytes") <= 1 << 20
     });
-    assert_eq!(snapshot_format(&node), 2);
     assert_replays(&node, 0..2000);
     assert_eq!(node.number("result_reads"), node.number("results_on_disk"));
-    let bytes: u64 = result_files(&node.data)
-        .iter()
-        .map(|file| file.metadata().unwrap().len())
-        .sum();
-    assert_eq!(node.number("results_on_disk_bytes"), bytes);
+    assert_eq!(
+        node.number("results_on_disk_bytes"),
+        disk_bytes(&node.data.join("results"))
+    );
 }
 
 #[test]
-fn a_start_spills_again_and_removes_the_files_that_no_snapshot_lists() {
+fn a_start_writes_the_files_after_its_snapshot_again() {
     let mut node = Node::primary(all_on_disk());
-    fill(&node, 0..1000);
-    assert_eq!(node.ask("SAVE"), "OK");
-    let listed = result_files(&node.data);
-    fill(&node, 1000..4000);
-    let before = result_files(&node.data);
-    node.kill_and_start();
+    fill(&node, 0..100);
+    node.save();
+    let later = [100..400, 400..410].map(|numbers| node.data.join(fill_file(&node, numbers)));
+    node.kill();
+    let before = files::tree(&node.data.join("results"));
+    files::flip(&later[0], 5000);
+    fs::remove_file(&later[1]).unwrap();
+    node.start();
     assert_eq!(
         (
             node.number("results_in_memory_bytes"),
             node.number("results_on_disk")
         ),
-        (0, 4000)
+        (0, 410)
     );
-    let kept: Vec<_> = before.into_iter().filter(|file| file.exists()).collect();
-    assert_eq!(kept, listed);
-    assert_replays(&node, 0..4000);
+    assert!(files::tree(&node.data.join("results")) == before);
+    assert_replays(&node, 0..410);
 }
 
 #[test]
-fn a_snapshot_above_the_limit_loads_within_it_and_is_replaced() {
-    let mut node = Node::primary(options().option("snapshot-wal-bytes", "1mb"));
-    assert_eq!(
-        node.ask("CONFIG SET result-memory-bytes 0 snapshot-wal-bytes 1gb"),
-        "OK"
+fn a_start_replays_a_long_log_with_bounded_memory() {
+    let mut node = Node::primary(
+        options()
+            .option("snapshot-wal-bytes", "4gb")
+            .option("result-memory-bytes", "1mb"),
     );
-    complete(&mut node.client(), 0..30_000, HOUR_MS);
-    let empty_bytes = Node::primary(options()).number("used_memory_rss_peak");
-    assert_eq!(snapshot_format(&node), 1);
-    complete(&mut node.client(), 30_000..30_010, HOUR_MS);
+    let (empty_bytes, count) = (
+        node.number("used_memory_rss_peak"),
+        quick_or_long(40_000, 500_000),
+    );
+    complete(&mut node.client(), 0..count, HOUR_MS);
+    assert_eq!(node.number("rdb_saves"), 0);
     node.kill_and_start();
-    let peak_bytes = node.number("used_memory_rss_peak") - empty_bytes;
-    assert!(peak_bytes < 24 << 20, "{peak_bytes} bytes for 30 MiB of results");
-    node.wait_for("rdb_saves", "1");
-    let newest = files::snapshots(&node.data).pop().unwrap();
-    assert!(newest.metadata().unwrap().len() < 3 << 20);
-    assert_eq!(node.number("results_on_disk"), 30_010);
-    assert_replays(&node, 29_000..30_010);
+    let peak_bytes = node.number("used_memory_rss_peak").saturating_sub(empty_bytes);
+    assert!(
+        peak_bytes < quick_or_long(24, 64) << 20,
+        "{peak_bytes} bytes for {count} KiB of results"
+    );
+    assert_eq!(node.ask("DBSIZE"), format!(":{count}"));
+    assert_replays(&node, 0..100);
+    assert_replays(&node, count - 1100..count);
 }
 
 #[test]
-fn a_refused_start_spills_and_removes_nothing() {
+fn a_refused_start_writes_and_removes_nothing() {
     let node = Node::primary(all_on_disk());
     fill(&node, 0..3000);
     node.stop();
@@ -107,18 +112,18 @@ fn a_refused_start_spills_and_removes_nothing() {
 fn an_idle_server_and_its_replica_give_their_disks_back() {
     let options = all_on_disk().option("snapshot-wal-bytes", "256kb");
     let mut primary = Node::primary(options.clone());
-    complete(&mut primary.client(), 0..4000, 4000);
-    assert_eq!(primary.ask("PEXPIRE op:3999 3600000"), ":1");
+    complete(&mut primary.client(), 0..3999, 4000);
+    complete(&mut primary.client(), 3999..4000, HOUR_MS);
     wait_until("a snapshot has all records", || primary.ask("SAVE") == "OK");
     let replica = Node::replica(primary.address, options);
-    // The extended record moves, so that it does not keep a whole file.
+    // The long-lived record has a file of its own.
     wait_until("the primary has removed its files", || {
-        primary.number("results_on_disk_bytes") < 520_000
+        primary.number("results_on_disk_bytes") < 2000
     });
     wait_until("the replica has removed its files", || {
-        // An idle primary would append its next Clock record only after a minute.
+        // Each snapshot needs a new record, and an idle primary appends one only once a minute.
         primary.ask("INCR clock");
-        replica.number("results_on_disk_bytes") < 520_000
+        replica.number("results_on_disk_bytes") < 2000
     });
     assert_replays(&primary, 3999..4000);
     primary.kill_and_start();
@@ -139,10 +144,7 @@ fn a_slow_read_delays_only_its_own_connection() {
     wait_until("the command waits", || {
         node.ask("CLIENT LIST").matches("cmd=NULL").count() == 1
     });
-    assert_eq!(
-        node.ask("STRLEN op:0; IDEM op:0 ABORT f o; DEL op:0"),
-        ":1037; :0; :1"
-    );
+    assert_eq!(node.ask("IDEM new BEGIN f o 1000; FLUSHALL"), "[acquired]; OK");
     assert_eq!(node.number("result_reads"), 0, "the read is still running");
     assert_eq!(
         receive(&mut slow, 2),
@@ -156,14 +158,96 @@ fn a_failed_sync_of_a_result_file_ends_the_process() {
     if !Strace::available() {
         return skip("result-sync", "strace is missing or not permitted");
     }
-    let mut node = Node::primary(all_on_disk());
-    fill(&node, 0..10);
+    let mut node = Node::primary(options().option("result-memory-bytes", "0"));
+    complete(&mut node.client(), 0..10, HOUR_MS);
     let log = node.dir.path().join("strace.log");
-    let strace = Strace::attach_thread(node.server().pid(), "idem-spill", &log, &["fdatasync:error=EIO"]);
+    let strace = Strace::attach_thread(
+        node.server().pid(),
+        "idem-results",
+        &log,
+        &["fdatasync:error=EIO"],
+    );
     send(&mut node.client(), "SAVE");
     wait_until("the server exits", || !node.is_running());
     drop(strace);
     assert!(files::snapshots(&node.data).is_empty());
     node.start();
     assert_replays(&node, 0..10);
+}
+
+#[test]
+fn a_stuck_result_disk_makes_begin_wait_at_twice_the_limit() {
+    if !Strace::available() {
+        return skip("stuck-results", "strace is missing or not permitted");
+    }
+    let node = Node::primary(options().option("result-memory-bytes", "2mb"));
+    assert_eq!(
+        node.ask("IDEM a BEGIN f o 600000; IDEM b BEGIN f o 600000"),
+        "[acquired]; [acquired]"
+    );
+    let log = node.dir.path().join("strace.log");
+    let stall = Strace::attach_thread(
+        node.server().pid(),
+        "idem-results",
+        &log,
+        &["fdatasync:delay_enter=60000000"],
+    );
+    let (mut client, mut count) = (node.client(), 0);
+    while client.info("results_in_memory_bytes") < 4 << 20 {
+        assert_eq!(
+            complete_large(&mut client, &format!("large:{count}"), HOUR_MS).unwrap(),
+            ":1"
+        );
+        count += 1;
+        assert!(
+            count <= 16,
+            "results have left the memory before their file is synced"
+        );
+    }
+    send(&mut client, "IDEM new BEGIN f o 600000");
+    assert_waits(&mut client);
+    assert_eq!(
+        node.ask("IDEM a COMPLETE f o r; IDEM b ABORT f o; EXISTS new"),
+        ":1; :1; :0"
+    );
+    assert!(node.ask("IDEM large:0 BEGIN f o 1000").contains("completed"));
+    drop(stall);
+    assert_eq!(receive(&mut client, 1), "[acquired]");
+    wait_until("the results are within the limit", || {
+        node.number("results_in_memory_bytes") <= 2 << 20
+    });
+}
+
+#[test]
+fn memory_disk_and_files_level_off_under_mixed_lifetimes() {
+    let node = Node::primary(all_on_disk().option("snapshot-wal-bytes", "1mb"));
+    let (mut client, mut peaks) = (node.client(), [0; 4]);
+    // The load has at most 2 MB a second, and two classes of lifetimes.
+    for step in 0..quick_or_long(200, 2400) {
+        complete(
+            &mut client,
+            step * 100..(step + 1) * 100,
+            [200, 700, 2200][step as usize % 3],
+        );
+        let memory = client.info("used_memory") + client.info("index_memory_bytes");
+        let sample = [
+            memory,
+            disk_bytes(&node.data),
+            client.info("result_files"),
+            client.info("index_files"),
+        ];
+        peaks = std::array::from_fn(|at| peaks[at].max(sample[at]));
+        std::thread::sleep(std::time::Duration::from_millis(50));
+    }
+    // Without removal, the quick run would end with 55 MB in 160 files.
+    let limits = [3 << 20, 28 << 20, 100, 20];
+    println!("{peaks:?}");
+    assert!(
+        peaks.iter().zip(limits).all(|(peak, limit)| *peak < limit),
+        "{peaks:?}"
+    );
+    wait_until("the disk is back", || {
+        disk_bytes(&node.data.join("results")) + disk_bytes(&node.data.join("index")) == 0
+    });
+    node.wait_for("index_memory_bytes", "0");
 }

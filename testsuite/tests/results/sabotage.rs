@@ -1,10 +1,12 @@
-//! Builds that publish a snapshot before its result files are synced, or remove a listed file, must be caught.
+//! Builds that can forget a result must be caught. A weak hash must change no reply.
 
-use idem_testsuite::nodes::Node;
-use idem_testsuite::process::IdemdOptions;
+use idem_testsuite::env::quick_or_long;
+use idem_testsuite::nodes::{Node, options, outrun_the_log};
 use idem_testsuite::process::binaries::sabotaged_idemd;
 use idem_testsuite::process::loopfs::LossyDisk;
+use idem_testsuite::process::{Idemd, IdemdOptions, Strace};
 use idem_testsuite::require::skip;
+use idem_testsuite::rng::Rng;
 use idem_testsuite::wait::wait_until;
 
 use crate::results::support::*;
@@ -32,31 +34,109 @@ fn a_snapshot_before_the_sync_of_its_result_files_is_caught() {
         );
         node.start();
         fill(&node, 0..100);
-        save_twice(&node);
+        // A start would write the files again from the log.
+        let inside = std::mem::replace(&mut node.data, disk.host_path().join("data"));
+        outrun_the_log(&node);
+        node.data = inside;
         disk.cut_power();
         node.kill();
         disk.restore_power();
-        node.start();
-        let lost = unreadable(&mut node.client(), 0..100);
-        node.kill();
-        Some(!lost.is_empty())
+        let started = Idemd::try_start(&node.data, &node.options);
+        Some(match started {
+            Ok(server) => !unreadable(&mut server.client(), 0..100).is_empty(),
+            Err(refusal) => refusal.code() == 3,
+        })
     });
 }
 
 #[test]
-fn the_removal_of_a_listed_file_is_caught() {
-    check_caught("listed-result-removed", |mut node| {
+fn a_key_that_leaves_the_table_before_its_index_is_caught() {
+    if !Strace::available() {
+        return skip("early-release", "strace is missing or not permitted");
+    }
+    check_caught("release-before-index", |mut node| {
+        node.start();
+        let log = node.dir.path().join("strace.log");
+        let _stall = Strace::attach_thread(
+            node.server().pid(),
+            "idem-results",
+            &log,
+            &["fdatasync:delay_enter=60000000"],
+        );
+        complete(&mut node.client(), 0..1, HOUR_MS);
+        wait_until("the span is sealed", || {
+            disk_bytes(&node.data.join("results")) > 0
+        });
+        // Each write lets the store run.
+        assert_eq!([node.ask("INCR n"), node.ask("INCR n")], [":1", ":2"]);
+        Some(node.ask("IDEM op:0 BEGIN f other 1000") == "[acquired]")
+    });
+}
+
+/// Sends random commands to `node` and to a server that keeps all in memory. Returns the first difference.
+fn difference(node: &mut Node, rounds: u32) -> Option<String> {
+    let (model, mut rng) = (
+        Node::primary(options().option("result-memory-bytes", "0")),
+        Rng::new(node.dir.seed()),
+    );
+    node.start();
+    for round in 0..rounds {
+        let commands = Vec::from_iter((0..200).map(|step| {
+            let key = format!("op:{}", rng.below(80));
+            match rng.below(12) {
+                0 => format!("DEL {key}"),
+                1 => format!("EXPIREAT {key} 900000000{}; EXPIRETIME {key}", step % 10),
+                2 => format!("SELECT {}", rng.below(2)),
+                3 => format!("GET {key}; DBSIZE"),
+                4 => format!("MULTI; STRLEN {key}; DEL {key}; EXISTS {key}; EXEC"),
+                5 => format!("KEYS {key}"),
+                _ => format!(
+                    "IDEM {key} BEGIN f o {}; IDEM {key} COMPLETE f o r{round}.{step}",
+                    HOUR_MS << rng.below(3)
+                ),
+            }
+        }))
+        .join("; ");
+        let (expected, found) = (model.ask(&commands), node.ask(&commands));
+        let mut replies = commands
+            .split("; ")
+            .zip(expected.split("; ").zip(found.split("; ")));
+        if let Some(different) = replies.find(|(_, (expected, found))| expected != found) {
+            return Some(format!("round {round}: {different:?}"));
+        }
+        if round % 3 == 2 {
+            node.kill_and_start();
+        }
+        node.wait_for("results_in_memory_bytes", "0");
+    }
+    None
+}
+
+#[test]
+fn a_hash_of_three_bits_changes_no_reply() {
+    let options = IdemdOptions::for_binary(sabotaged_idemd()).small_files();
+    let mut node = Node::new("short-hash", options.env("IDEM_SABOTAGE", "short-hash"));
+    assert_eq!(difference(&mut node, quick_or_long(5, 200)), None);
+    let before = node.number("index_false_hits");
+    assert_eq!(node.ask("EXISTS a b c d e f g h"), ":0");
+    assert!(node.number("index_false_hits") > before, "no hashes collide");
+}
+
+#[test]
+fn a_lost_tombstone_is_caught() {
+    check_caught("lost-tombstone", |mut node| {
+        Some(difference(&mut node, 4).is_some())
+    });
+}
+
+#[test]
+fn a_file_that_is_removed_too_early_is_caught() {
+    check_caught("file-removed-early", |mut node| {
         node.start();
         fill(&node, 0..1);
-        assert_eq!(node.ask("SAVE"), "OK");
-        let listed = result_files(&node.data).remove(0);
-        fill(&node, 1..2);
-        let unlisted = result_files(&node.data)
-            .into_iter()
-            .find(|file| *file != listed)
-            .expect("a spill after a snapshot begins a new file");
-        assert_eq!(node.ask("FLUSHALL"), "OK");
-        wait_until("a removal has run", || !unlisted.exists());
-        Some(named_by_verify(&node.data).0 != 0)
+        // An expiry proves that the timer has run since.
+        assert_eq!(node.ask("SET timer 1 PX 1"), "OK");
+        node.wait_for("expired_keys", "1");
+        Some(node.ask("IDEM op:0 BEGIN f other 1000") == "[acquired]")
     });
 }

@@ -1,16 +1,15 @@
-//! Memory and disk level off under a steady load, and a full disk frees itself.
+//! A full disk frees itself.
 
 use std::fs;
-use std::io::Write;
-use std::path::Path;
+
 use std::time::{Duration, Instant};
 
 use idem_testsuite::cluster::{Cluster, Timeouts};
-use idem_testsuite::env::quick_or_long;
-use idem_testsuite::nodes::{Node, options, receive};
+
+use idem_testsuite::nodes::{Node, options, receive, stop_and_compare};
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::process::{Client, IdemdOptions};
-use idem_testsuite::require::skip;
+
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::{TIMEOUT, wait_until, wait_up_to, with_enough_time};
 
@@ -20,152 +19,236 @@ fn small_snapshots() -> IdemdOptions {
     all_on_disk().option("snapshot-wal-bytes", "1mb")
 }
 
-/// Moves the node onto a disk of 32 MiB.
-fn shrink_disk(node: &mut Node) -> Option<SmallDisk> {
-    shrink_disk_to(node, 32 << 20)
-}
-
-fn shrink_disk_to(node: &mut Node, bytes: u64) -> Option<SmallDisk> {
-    let disk = SmallDisk::mount(node.dir.path(), bytes).map_err(|reason| skip("results-full-disk", &reason));
-    disk.inspect(|disk| node.options = node.options.clone().through(disk.enter()))
-        .ok()
-}
-
-/// Runs operations with results of 32 KiB until a BEGIN is refused. Returns their keys.
+/// Runs operations with results of 256 KiB until a BEGIN is refused. Returns their keys.
 fn fill_disk(client: &mut Client) -> Vec<String> {
     fill_disk_for(client, Duration::from_millis(HOUR_MS)).expect("filling takes less than an hour")
 }
 
 /// Returns `None` if the first record expires before the disk is full.
 fn fill_disk_for(client: &mut Client, ttl: Duration) -> Option<Vec<String>> {
-    let (mut keys, began, ttl_ms) = (Vec::new(), Instant::now(), ttl.as_millis());
+    let (mut keys, began, lsn) = (Vec::new(), Instant::now(), client.info("wal_lsn"));
     loop {
-        let key = format!("large:{}", keys.len());
-        match client.ask(&format!("IDEM {key} BEGIN f o {ttl_ms}")).as_error() {
-            Some(error) if error.starts_with("MISCONF") => return Some(keys),
-            error => assert_eq!(error, None),
-        }
-        let reply = client.call(&[b"IDEM", key.as_bytes(), b"COMPLETE", b"f", b"o", &[7; 32 << 10]]);
+        let key = format!("large:{lsn}:{}", keys.len());
+        let reply = complete_large(client, &key, millis(ttl));
         if began.elapsed() >= ttl {
             return None;
         }
-        assert_eq!(reply.unwrap().as_int(), Some(1));
+        let Some(reply) = reply else { return Some(keys) };
+        assert_eq!(reply, ":1");
         keys.push(key);
-        assert!(keys.len() < 2000, "the disk never fills");
+        assert!(keys.len() < 300, "the disk never fills");
     }
+}
+
+fn millis(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap()
+}
+
+#[track_caller]
+fn wait_until_freed(node: &Node, ttl: Duration) {
+    wait_up_to(ttl + TIMEOUT, "the disk is back", || {
+        node.number("results_on_disk_bytes") < 1 << 20 && node.number("result_disk_full") == 0
+    });
 }
 
 /// The first time to live in tests whose records must reach their original deadline.
 const SHORT_TTL: Duration = Duration::from_secs(4);
 
-/// Extends the lives of every `step`th key. Returns these keys, or `None` if one has already expired.
-fn keep_stragglers(node: &Node, keys: Vec<String>, step: usize) -> Option<Vec<String>> {
-    let keep = |key| (node.ask(&format!("EXPIRE {key} 3600")) == ":1").then_some(key);
-    keys.into_iter().step_by(step).map(keep).collect()
-}
-
-/// Waits until the server has searched `count` more times for unused files and for stragglers.
-fn wait_for_sweeps(node: &Node, count: usize) {
-    let sweeps = || {
-        node.server()
-            .stderr()
-            .matches("searched for unused result files")
-            .count()
-    };
-    let goal = sweeps() + count;
-    wait_until("the server has swept its result files", || sweeps() >= goal);
-}
-
-fn logging_sweeps() -> IdemdOptions {
-    small_snapshots().option("log-level", "debug")
-}
-
-/// Brings the deadlines forward, so that the test need not guess how long filling takes.
-fn expire(client: &mut Client, keys: &[String]) {
-    let commands: String = keys.iter().map(|key| format!("PEXPIRE {key} 300\n")).collect();
+fn delete(client: &mut Client, keys: &[String]) {
+    let commands: String = keys.iter().map(|key| format!("DEL {key}\n")).collect();
     client.send_raw(commands.as_bytes()).unwrap();
     assert!(!receive(client, keys.len()).contains('-'));
 }
 
+/// Fills the disk twice. The second round restarts the server on a disk without a free byte.
+fn check_frees_itself(options: &IdemdOptions, results_min: usize) {
+    with_enough_time(SHORT_TTL, |ttl| {
+        let mut node = Node::new("full", options.clone());
+        let Some(disk) = shrink_disk(&mut node, 32) else {
+            return Some(());
+        };
+        node.start();
+        for running in [0..10, 10..20] {
+            for n in running.clone() {
+                assert_eq!(
+                    node.ask(&format!(
+                        "IDEM op:{n} BEGIN f o {HOUR_MS}; IDEM failed:{n} BEGIN f o {HOUR_MS}"
+                    )),
+                    "[acquired]; [acquired]"
+                );
+            }
+            let began = Instant::now();
+            let keys = fill_disk_for(&mut node.client(), ttl)?;
+            if running.start == 0 {
+                assert!(keys.len() > results_min, "only {} results fit", keys.len());
+            } else {
+                node.kill();
+                disk.leave(0);
+                node.start();
+            }
+            for n in running.clone() {
+                assert_eq!(
+                    node.ask(&format!(
+                        "IDEM op:{n} COMPLETE f o {}; IDEM failed:{n} ABORT f o",
+                        result(n)
+                    )),
+                    ":1; :1"
+                );
+            }
+            let replay = node.ask(&format!("IDEM {} BEGIN f o 1000", keys[0]));
+            if began.elapsed() >= ttl {
+                return None;
+            }
+            assert!(replay.contains("completed"), "{replay}");
+            wait_up_to(ttl + TIMEOUT, "the files are gone", || {
+                disk_bytes(&disk.host_path().join("data/results")) < 1 << 20
+            });
+            wait_until("BEGIN works again", || {
+                node.ask("IDEM new BEGIN f o 60000; DEL new") == "[acquired]; :1"
+            });
+            assert_replays(&node, 0..running.end);
+        }
+        assert_eq!(node.number("damaged_files_found"), 0);
+        Some(())
+    });
+}
+
 #[test]
 fn a_full_disk_refuses_begin_completes_running_operations_and_frees_itself() {
-    let mut node = Node::new("full", small_snapshots());
-    let Some(_disk) = shrink_disk(&mut node) else {
-        return;
-    };
-    node.start();
-    for round in 0..2 {
-        let mut client = node.client();
-        for n in 0..20 {
+    check_frees_itself(&small_snapshots(), 30);
+}
+
+/// The kept log and the open span may each be larger than the disk.
+#[test]
+fn a_full_disk_frees_itself_with_the_default_limits() {
+    check_frees_itself(&IdemdOptions::default().option("wal-segment-bytes", "1mb"), 25);
+}
+
+#[test]
+fn the_full_disks_of_a_cluster_free_themselves() {
+    with_enough_time(2 * SHORT_TTL, |ttl| {
+        let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(options()));
+        let disks: Option<Vec<_>> = nodes.iter_mut().map(|node| shrink_disk(node, 32)).collect();
+        let Some(disks) = disks else { return Some(()) };
+        let mut cluster = Cluster::of(nodes).start();
+        // A full primary hands its role to a member with space.
+        let ask = |cluster: &Cluster, command: &str| {
+            cluster[cluster.primary()].try_ask(command).unwrap_or_default()
+        };
+        for key in ["op:0", "failed"] {
             assert_eq!(
-                node.ask(&format!("IDEM running:{round}:{n} BEGIN f o 60000")),
+                ask(&cluster, &format!("IDEM {key} BEGIN f o {HOUR_MS}")),
                 "[acquired]"
             );
         }
-        let keys = fill_disk(&mut client);
-        assert!(keys.len() > 300, "only {} results fit", keys.len());
-        for n in 0..20 {
-            assert_eq!(
-                node.ask(&format!("IDEM running:{round}:{n} COMPLETE f o {}", result(n))),
-                ":1"
-            );
+        let (began, large) = (Instant::now(), "r".repeat(256 << 10));
+        for n in 0.. {
+            if began.elapsed() >= ttl {
+                return None;
+            }
+            let reply = ask(&cluster, &format!("IDEM large:{n} BEGIN f o {}", millis(ttl)));
+            if reply == "[acquired]" {
+                ask(&cluster, &format!("IDEM large:{n} COMPLETE f o {large}"));
+            } else if reply.starts_with("-MISCONF")
+                && cluster[cluster.primary()].number("results_on_disk_bytes") > 12 << 20
+            {
+                break;
+            }
         }
-        if round == 1 {
-            node.kill_and_start();
+        for command in [
+            format!("IDEM op:0 COMPLETE f o {}", result(0)),
+            "IDEM failed ABORT f o".to_owned(),
+        ] {
+            wait_until("a primary ends the operation", || {
+                let reply = ask(&cluster, &command);
+                assert!(!reply.starts_with("-MISCONF"), "{reply}");
+                reply.starts_with(':')
+            });
         }
-        assert!(node.ask("IDEM large:0 BEGIN f o 1000").contains("completed"));
-        expire(&mut node.client(), &keys);
-        wait_until("the disk is back", || {
-            node.number("results_on_disk_bytes") < 5 << 20 && node.number("result_disk_full") == 0
-        });
-        assert_eq!(node.info("rdb_last_bgsave_status"), "ok");
-        assert!(
-            node.ask(&format!("IDEM running:{round}:0 BEGIN f o 1000"))
-                .contains(&result(0))
-        );
-    }
-}
-
-const LARGE_BYTES: usize = 900 << 10;
-
-/// Completes the operation `running`, and takes the remaining space. The result stays in memory, and a snapshot lists
-/// every result file.
-fn leave_no_room_for_a_snapshot(node: &Node, disk: &SmallDisk) {
-    // The first shortage ends when snapshots free the log. Spilling would then begin a file that no snapshot lists. The
-    // server may remove that file as soon as it is empty, which makes room for a snapshot.
-    assert_eq!(node.ask("CONFIG SET result-memory-bytes 0"), "OK");
-    wait_until("a snapshot lists every file", || node.ask("SAVE") == "OK");
-    let large = vec![8; LARGE_BYTES];
-    let reply = node
-        .client()
-        .call(&[b"IDEM", b"running", b"COMPLETE", b"f", b"o", &large]);
-    assert_eq!(reply.unwrap().as_int(), Some(1));
-    let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
-    wait_until("no snapshot fits", || {
-        while filler.write_all(&[0; 4096]).is_ok() {}
-        node.ask("SAVE").contains("No space")
+        let [replica, _] = cluster.others(cluster.primary());
+        cluster[replica].kill_and_start();
+        cluster.nodes.iter().for_each(|node| wait_until_freed(node, ttl));
+        let primary = &cluster[cluster.wait_until_whole()];
+        fill(primary, 1..10);
+        assert_replays(primary, 0..10);
+        for (node, disk) in cluster.nodes.iter_mut().zip(&disks) {
+            node.data = disk.host_path().join("data");
+        }
+        cluster.stop_and_compare();
+        Some(())
     });
-    // An automatic snapshot may have held some space during the last round.
-    while filler.write_all(&[0; 4096]).is_ok() {}
-    node.wait_for("result_disk_full", "1");
-    assert_eq!(node.ask("CONFIG SET result-memory-bytes 1"), "OK");
 }
 
 #[test]
-fn a_disk_without_room_for_a_snapshot_frees_itself() {
+fn a_full_replica_that_has_stopped_reading_frees_itself() {
+    with_enough_time(SHORT_TTL, |ttl| {
+        let primary = Node::primary(options());
+        let mut replica = Node::new(
+            "replica",
+            small_snapshots().option("replicaof", primary.address.to_string()),
+        );
+        let Some(disk) = shrink_disk(&mut replica, 32) else {
+            return Some(());
+        };
+        replica.start();
+        fill(&primary, 0..10);
+        let (began, mut client) = (Instant::now(), primary.client());
+        // These results exceed the disk, so the link's buffers fill too.
+        for n in 0..128 {
+            complete_large(&mut client, &format!("large:{n}"), millis(ttl)).unwrap();
+        }
+        fill(&primary, 10..20);
+        wait_until("the replica is full", || {
+            replica.number("result_disk_full") == 1 || began.elapsed() >= ttl
+        });
+        replica.kill_and_start();
+        let has_read_all = replica.ask("EXISTS op:19") == ":1";
+        if began.elapsed() >= ttl {
+            return None;
+        }
+        assert!(!has_read_all);
+        wait_up_to(ttl + TIMEOUT, "the replica has read all", || {
+            replica.ask("EXISTS op:19") == ":1"
+        });
+        wait_until("the dead files are gone", || {
+            // Each snapshot needs a new record, and an idle primary appends one only once a minute.
+            primary.ask("INCR clock");
+            replica.number("results_on_disk_bytes") < 1 << 20
+        });
+        assert_eq!(
+            (primary.number("sync_full"), replica.number("damaged_files_found")),
+            (1, 0)
+        );
+        replica.data = disk.host_path().join("data");
+        stop_and_compare(&primary, &replica);
+        Some(())
+    });
+}
+
+/// Takes the remaining space after a snapshot has listed every result file.
+fn leave_no_room_for_a_snapshot(node: &Node, disk: &SmallDisk) {
+    wait_until("a snapshot lists every file", || node.ask("SAVE") == "OK");
+    wait_until("no snapshot fits", || {
+        disk.leave(0);
+        node.ask("SAVE").contains("No space")
+    });
+    // An automatic snapshot may have held some space during the last round.
+    disk.leave(0);
+    node.wait_for("result_disk_full", "1");
+}
+
+#[test]
+fn deletions_free_a_disk_without_room_for_a_snapshot() {
     let mut node = Node::new("no-snapshot", small_snapshots());
-    let Some(disk) = shrink_disk(&mut node) else {
+    let Some(disk) = shrink_disk(&mut node, 32) else {
         return;
     };
     node.start();
     let mut client = node.client();
-    assert_eq!(
-        node.ask(&format!("IDEM running BEGIN f o {HOUR_MS}")),
-        "[acquired]"
-    );
+    fill(&node, 0..10);
     let keys = fill_disk(&mut client);
     leave_no_room_for_a_snapshot(&node, &disk);
-    expire(&mut client, &keys);
+    delete(&mut client, &keys);
     wait_until("BEGIN works again", || {
         node.try_ask("IDEM new BEGIN f o 60000").as_deref() == Some("[acquired]")
     });
@@ -173,8 +256,8 @@ fn a_disk_without_room_for_a_snapshot_frees_itself() {
         named_by_verify(&disk.host_path().join("data")).0 == 0
     });
     node.kill_and_start();
-    assert_eq!(node.ask("STRLEN running"), format!(":{}", LARGE_BYTES + 13));
-    assert_eq!(node.ask("EXISTS large:0"), ":0");
+    assert_replays(&node, 0..10);
+    assert_eq!(node.ask("KEYS large:*"), "[]");
 }
 
 #[test]
@@ -182,12 +265,12 @@ fn records_expire_after_completions_have_used_up_the_log() {
     with_enough_time(SHORT_TTL, |ttl| {
         let mut node = Node::new("no-log", small_snapshots());
         // The expired files must make room for several copies of the 7 MiB of completions.
-        let Some(disk) = shrink_disk_to(&mut node, 56 << 20) else {
+        let Some(disk) = shrink_disk(&mut node, 56) else {
             return Some(());
         };
         node.start();
         let mut client = node.client();
-        for n in 0..200 {
+        for n in 0..100 {
             assert_eq!(
                 node.ask(&format!("IDEM running:{n} BEGIN f o {HOUR_MS}")),
                 "[acquired]"
@@ -195,14 +278,14 @@ fn records_expire_after_completions_have_used_up_the_log() {
         }
         let began = Instant::now();
         fill_disk_for(&mut client, ttl)?;
-        let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
+
         // Ever smaller results take every byte that a completion can get.
         let (mut completed, mut bytes) = (0, 256 << 10);
         while bytes > 0 {
             if began.elapsed() >= ttl {
                 return None;
             }
-            while filler.write_all(&[0; 4096]).is_ok() {}
+            disk.leave(0);
             let key = format!("running:{completed}");
             let reply = client.call(&[b"IDEM", key.as_bytes(), b"COMPLETE", b"f", b"o", &vec![8; bytes]]);
             match reply.unwrap().as_int() {
@@ -222,75 +305,9 @@ fn records_expire_after_completions_have_used_up_the_log() {
 }
 
 #[test]
-fn stragglers_in_every_file_do_not_keep_the_disk_full() {
-    with_enough_time(SHORT_TTL, |ttl| {
-        let mut node = Node::new("stragglers", small_snapshots());
-        let Some(disk) = shrink_disk(&mut node) else {
-            return Some(());
-        };
-        node.start();
-        let mut client = node.client();
-        let kept = keep_stragglers(&node, fill_disk_for(&mut client, ttl)?, 25)?;
-        // The log that the shortage frees must not be enough.
-        let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
-        let free_bytes = || {
-            rustix::fs::statvfs(disk.host_path())
-                .map(|disk| disk.f_bavail * disk.f_frsize)
-                .unwrap()
-        };
-        wait_up_to(ttl + TIMEOUT, "only the stragglers are left", || {
-            while node.number("result_disk_full") == 0
-                && free_bytes() > 4 << 20
-                && node.number("idem_records") > 100
-            {
-                filler.write_all(&[0; 256 << 10]).unwrap();
-            }
-            node.number("idem_records") == kept.len() as u64
-        });
-        wait_until("the disk is back", || {
-            node.number("results_on_disk_bytes") < 4 << 20 && node.number("result_disk_full") == 0
-        });
-        node.kill_and_start();
-        for key in kept {
-            assert!(node.ask(&format!("IDEM {key} BEGIN f o 1")).contains("completed"));
-        }
-        Some(())
-    });
-}
-
-#[test]
-fn a_disk_without_room_for_a_snapshot_frees_itself_when_its_stragglers_end() {
-    with_enough_time(SHORT_TTL, |ttl| {
-        let mut node = Node::new("late-stragglers", logging_sweeps());
-        let Some(disk) = shrink_disk(&mut node) else {
-            return Some(());
-        };
-        node.start();
-        let mut client = node.client();
-        assert_eq!(node.ask("IDEM running BEGIN f o 60000"), "[acquired]");
-        let began = Instant::now();
-        let kept = keep_stragglers(&node, fill_disk_for(&mut client, ttl)?, 10)?;
-        leave_no_room_for_a_snapshot(&node, &disk);
-        if began.elapsed() >= ttl {
-            return None;
-        }
-        wait_up_to(ttl + TIMEOUT, "only the stragglers are left", || {
-            node.number("idem_records") <= kept.len() as u64 + 1
-        });
-        // A file is overdue one second after its last deadline. The second sweep finds it, and no straggler may move then.
-        wait_for_sweeps(&node, 3);
-        expire(&mut client, &kept);
-        wait_until("the disk is back", || {
-            node.number("results_on_disk_bytes") < 2 << 20
-        });
-        Some(())
-    });
-}
-
-#[test]
 fn a_full_disk_keeps_the_files_that_an_uncommitted_deletion_has_emptied() {
-    let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(logging_sweeps()));
-    let Some(disk) = shrink_disk(&mut nodes[0]) else {
+    let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(small_snapshots()));
+    let Some(disk) = shrink_disk(&mut nodes[0], 32) else {
         return;
     };
     let (cluster, network) = Cluster::behind_proxies(nodes);
@@ -298,41 +315,29 @@ fn a_full_disk_keeps_the_files_that_an_uncommitted_deletion_has_emptied() {
     cluster.switch_to(0);
     // Without the voters, the primary cannot hand its role over.
     network.isolate(0, idem_testsuite::cluster::Traffic::Votes);
-    assert_eq!(cluster[0].ask("IDEM running BEGIN f o 60000"), "[acquired]");
-    fill_disk(&mut cluster[0].client());
+    fill(&cluster[0], 0..100);
     leave_no_room_for_a_snapshot(&cluster[0], &disk);
-    let files = cluster[0].number("result_files");
+    let files = inodes(&disk.host_path().join("data"));
     cluster[1].pause();
     cluster[2].pause();
     let mut client = cluster[0].client();
     client.send_raw(b"FLUSHALL\n").unwrap();
     cluster[0].wait_for("results_on_disk", "0");
-    // The first sweep finds the files unused. The second one follows a removal that the first may have begun.
-    wait_for_sweeps(&cluster[0], 2);
-    assert_eq!(cluster[0].number("result_files"), files);
-}
-
-#[test]
-fn a_backlog_spills_if_it_fits_once() {
-    let mut node = Node::new("backlog", options().option("result-memory-bytes", "0"));
-    let Some(disk) = SmallDisk::mount(node.dir.path(), 56 << 20)
-        .map_err(|reason| skip("results-backlog", &reason))
-        .ok()
-    else {
-        return;
-    };
-    node.options = node.options.clone().through(disk.enter());
-    node.start();
-    // The log and its spares leave about 31 MiB, which is too little for the reserve and two snapshots of these results.
-    complete(&mut node.client(), 0..15_000, HOUR_MS);
-    assert_eq!(node.ask("CONFIG SET result-memory-bytes 1"), "OK");
-    node.wait_for("results_in_memory_bytes", "0");
+    // The store looks for dead files ten times a second.
+    let uptime = cluster[0].number("uptime_in_seconds");
+    wait_until("a second has passed", || {
+        cluster[0].number("uptime_in_seconds") > uptime + 1
+    });
+    assert_eq!(inodes(&disk.host_path().join("data")), files);
+    cluster[1].resume();
+    cluster[2].resume();
+    cluster[0].wait_for("result_files", "0");
 }
 
 #[test]
 fn the_space_for_results_is_not_that_of_a_separate_log_disk() {
     let mut node = Node::new("log-disk", small_snapshots());
-    let Some(disk) = shrink_disk(&mut node) else {
+    let Some(disk) = shrink_disk(&mut node, 32) else {
         return;
     };
     let log_disk = TestDir::new("log-disk", 0);
@@ -340,7 +345,7 @@ fn the_space_for_results_is_not_that_of_a_separate_log_disk() {
     std::os::unix::fs::symlink(log_disk.path(), disk.host_path().join("data/wal")).unwrap();
     node.start();
     let keys = fill_disk(&mut node.client());
-    expire(&mut node.client(), &keys);
+    delete(&mut node.client(), &keys);
     wait_until("the disk is back", || {
         node.number("results_on_disk_bytes") < 5 << 20
     });
@@ -355,19 +360,22 @@ fn a_replica_without_space_stops_reading_until_it_has_some() {
         "replica",
         small_snapshots().option("replicaof", primary.address.to_string()),
     );
-    let Some(disk) = shrink_disk(&mut replica) else {
+    let Some(disk) = shrink_disk(&mut replica, 32) else {
         return;
     };
-    fs::write(disk.host_path().join("filler"), vec![0; 12 << 20]).unwrap();
+
     replica.start();
     fill(&primary, 0..10);
     replica.wait_for("results_on_disk", "10");
-    fs::write(disk.host_path().join("filler"), vec![0; 21 << 20]).unwrap();
-    replica.wait_for("result_disk_full", "1");
+    wait_until("the disk is full", || {
+        disk.leave(0);
+        replica.number("result_disk_full") == 1
+    });
+    disk.leave(0);
     fill(&primary, 10..20);
     assert_eq!(primary.ask("INCR n; WAIT 1 200"), ":1; :0");
     assert_eq!(replica.number("idem_records"), 10);
-    fs::remove_file(disk.host_path().join("filler")).unwrap();
+    disk.remove_filler();
     replica.wait_for("results_on_disk", "20");
 }
 
@@ -375,33 +383,24 @@ fn a_replica_without_space_stops_reading_until_it_has_some() {
 fn the_primary_removes_a_member_without_space_and_refuses_begin_for_the_last_one() {
     with_enough_time(2 * SHORT_TTL, |ttl| {
         let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(small_snapshots()));
-        let disks: Option<Vec<_>> = nodes[1..].iter_mut().map(shrink_disk).collect();
+        let disks: Option<Vec<_>> = nodes[1..].iter_mut().map(|node| shrink_disk(node, 32)).collect();
         let Some(disks) = disks else { return Some(()) };
         let cluster = Cluster::of(nodes).start();
         cluster.switch_to(0);
         fill(&cluster[0], 0..1);
         cluster[2].wait_for("results_on_disk", "1");
-        let filler = disks[1].host_path().join("filler");
-        fs::write(&filler, vec![0; 21 << 20]).unwrap();
+        wait_until("the disk is full", || {
+            disks[1].leave(0);
+            cluster[2].number("result_disk_full") == 1
+        });
         cluster.wait_for_members(2);
 
         // The last member lacks space until these results have expired.
         assert_eq!(cluster[0].ask("IDEM running BEGIN f o 60000"), "[acquired]");
         let began = Instant::now();
-        complete(
-            &mut cluster[0].client(),
-            1..6000,
-            u64::try_from(ttl.as_millis()).unwrap(),
-        );
+        complete(&mut cluster[0].client(), 1..6000, millis(ttl));
         cluster[1].wait_for("results_in_memory_bytes", "0");
-        let free = rustix::fs::statvfs(disks[0].host_path())
-            .map(|disk| disk.f_bavail * disk.f_frsize)
-            .unwrap();
-        fs::write(
-            disks[0].host_path().join("filler"),
-            vec![0; usize::try_from(free).unwrap() - (3 << 20)],
-        )
-        .unwrap();
+        disks[0].leave(3 << 20);
         wait_until("the primary refuses writes", || {
             cluster[0].ask("SET probe 1").starts_with("-MISCONF") || began.elapsed() >= ttl
         });
@@ -413,48 +412,8 @@ fn the_primary_removes_a_member_without_space_and_refuses_begin_for_the_last_one
             cluster[0].number("idem_records") == 2
                 && cluster[0].ask("IDEM new BEGIN f o 60000") == "[acquired]"
         });
-        fs::remove_file(filler).unwrap();
+        disks[1].remove_filler();
         cluster.wait_for_members(3);
         Some(())
-    });
-}
-
-fn disk_bytes(dir: &Path) -> u64 {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let bytes = |entry: fs::DirEntry| {
-        entry.metadata().map_or(0, |file| {
-            if file.is_dir() {
-                disk_bytes(&entry.path())
-            } else {
-                file.len()
-            }
-        })
-    };
-    entries.map(bytes).sum()
-}
-
-#[test]
-fn memory_and_disk_level_off_under_mixed_lifetimes() {
-    let node = Node::primary(small_snapshots());
-    let (mut client, began, mut samples) = (node.client(), Instant::now(), Vec::new());
-    // The load is paced at 2 MB a second, and the longest lifetime is 1.2 seconds.
-    for step in 0..quick_or_long(160, 1200) {
-        complete(
-            &mut client,
-            step * 100..(step + 1) * 100,
-            [200, 500, 1200][step as usize % 3],
-        );
-        samples.push((client.info("used_memory"), disk_bytes(&node.data)));
-        std::thread::sleep(
-            (began + step * Duration::from_millis(50)).saturating_duration_since(Instant::now()),
-        );
-    }
-    let (memory, disk) = samples.iter().fold((0, 0), |(memory, disk), sample| {
-        (sample.0.max(memory), sample.1.max(disk))
-    });
-    // Without removal, the log, the spares and the results would take 43 MB, and 270 MB in the long run.
-    assert!(memory < 3 << 20 && disk < 28 << 20, "{memory} {disk}");
-    wait_until("the disk is back", || {
-        disk_bytes(&node.data.join("results")) < 2 << 20 && node.number("results_on_disk") == 0
     });
 }

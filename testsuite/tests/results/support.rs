@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use idem_testsuite::nodes::{Node, options, receive, text};
+use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::process::{Client, IdemdOptions};
+use idem_testsuite::require::skip;
 use idem_testsuite::walctl;
 
 pub(crate) const HOUR_MS: u64 = 3_600_000;
@@ -84,9 +87,11 @@ pub(crate) fn result_files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Takes two snapshots, so that no kept snapshot and no log can replace the result files.
+/// Takes two snapshots, so that every kept snapshot lists the result files.
 pub(crate) fn save_twice(node: &Node) {
-    assert_eq!(node.ask("SAVE; INCR saves; SAVE").matches("OK").count(), 2);
+    node.save();
+    node.ask("INCR saves");
+    node.save();
 }
 
 /// The exit code of `walctl verify`, and the operations that it names.
@@ -97,4 +102,57 @@ pub(crate) fn named_by_verify(dir: &Path) -> (i32, BTreeSet<u32>) {
         .iter()
         .filter_map(|line| line["key"].as_str()?.strip_prefix("op:")?.parse().ok());
     (verify.code, numbers.collect())
+}
+
+/// Like [`fill`], but all results share one new file. Returns that file's path inside the data directory.
+pub(crate) fn fill_file(node: &Node, numbers: Range<u32>) -> PathBuf {
+    assert_eq!(node.ask("CONFIG SET result-memory-bytes 0"), "OK");
+    complete(&mut node.client(), numbers, HOUR_MS);
+    assert_eq!(node.ask("CONFIG SET result-memory-bytes 1"), "OK");
+    node.wait_for("results_in_memory_bytes", "0");
+    let newest = result_files(&node.data).into_iter().max().unwrap();
+    newest.strip_prefix(&node.data).unwrap().to_owned()
+}
+
+/// The inodes of the result files, with the times of their last writes.
+pub(crate) fn inodes(dir: &Path) -> BTreeSet<(u64, std::time::SystemTime)> {
+    let files = result_files(dir).into_iter().map(|file| file.metadata().unwrap());
+    files.map(|file| (file.ino(), file.modified().unwrap())).collect()
+}
+
+/// The length of all files under `dir`, which may change meanwhile.
+pub(crate) fn disk_bytes(dir: &Path) -> u64 {
+    let bytes = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(file) if file.is_dir() => disk_bytes(&entry.path()),
+        file => file.map_or(0, |file| file.len()),
+    };
+    fs::read_dir(dir).into_iter().flatten().flatten().map(bytes).sum()
+}
+
+/// Moves a new node onto a small disk, or skips the test.
+pub(crate) fn shrink_disk(node: &mut Node, mib: u64) -> Option<SmallDisk> {
+    let disk =
+        SmallDisk::mount(node.dir.path(), mib << 20).map_err(|reason| skip("results-small-disk", &reason));
+    disk.inspect(|disk| node.options = node.options.clone().through(disk.enter()))
+        .ok()
+}
+
+/// Runs the operation `key` with a result of 256 KiB. Returns the reply of COMPLETE, or `None` if BEGIN gets `MISCONF`.
+pub(crate) fn complete_large(client: &mut Client, key: &str, ttl_ms: u64) -> Option<String> {
+    match text(&client.ask(&format!("IDEM {key} BEGIN f o {ttl_ms}"))) {
+        reply if reply.starts_with("-MISCONF") => return None,
+        reply => assert_eq!(reply, "[acquired]"),
+    }
+    Some(text(
+        &client
+            .call(&[
+                b"IDEM",
+                key.as_bytes(),
+                b"COMPLETE",
+                b"f",
+                b"o",
+                &vec![b'r'; 256 << 10],
+            ])
+            .unwrap(),
+    ))
 }

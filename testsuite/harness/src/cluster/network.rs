@@ -86,7 +86,8 @@ impl Network {
         &self.shared.addresses[..self.shared.addresses.len() / 2]
     }
 
-    pub(super) fn cluster_addresses(&self) -> Vec<String> {
+    /// The entries of `cluster-nodes`.
+    pub fn cluster_addresses(&self) -> Vec<String> {
         let peers = &self.shared.addresses[self.addresses().len()..];
         let entry = |(client, peer): (_, &SocketAddr)| format!("{client}@{}", peer.port());
         self.addresses().iter().zip(peers).map(entry).collect()

@@ -136,6 +136,30 @@ impl SmallDisk {
         self.namespace.enter()
     }
 
+    /// The free bytes.
+    pub fn free_bytes(&self) -> u64 {
+        let disk = rustix::fs::statvfs(self.host_path()).expect("the disk is mounted");
+        disk.f_bavail * disk.f_frsize
+    }
+
+    /// Extends the file `filler` until at most `bytes` are free.
+    pub fn leave(&self, bytes: u64) {
+        let filler = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.host_path().join("filler"));
+        let mut filler = filler.expect("an empty file needs no space");
+        while let excess @ 1.. = self.free_bytes().saturating_sub(bytes) {
+            // A server may take some of the space first.
+            let _ = std::io::copy(&mut std::io::Read::take(std::io::repeat(0), excess), &mut filler);
+        }
+    }
+
+    /// Undoes [`SmallDisk::leave`].
+    pub fn remove_filler(&self) {
+        std::fs::remove_file(self.host_path().join("filler")).expect("the filler exists");
+    }
+
     /// The mounted directory, as seen from outside of the namespace.
     pub fn host_path(&self) -> PathBuf {
         self.namespace.host_path(&self.mount_point)
