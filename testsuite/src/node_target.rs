@@ -16,6 +16,7 @@ use idem_harness::contract::{Connection, Target};
 use idem_protocol::command::{self, CommandSpec};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{EpochReason, RawRecord, Record};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 use idem_server::acl::Acl;
@@ -132,10 +133,16 @@ impl Server {
         let mut from = 0;
         if let Some(snapshot) = &self.snapshot {
             // A snapshot item carries the lsn at which it was captured. It occupies no log bytes.
-            recover(&mut self.node, &snapshot.items, |item| item.lsn);
+            for raw in records(&snapshot.items) {
+                let item = SnapshotItem::decode(&raw).expect("the snapshot holds what was encoded");
+                self.node.recover_item(raw.lsn, raw.time, raw.db, &item);
+            }
             from = usize::try_from(snapshot.start.get()).expect("it is an index into a vector");
         }
-        recover(&mut self.node, &self.log.0[from..], |record| record.end());
+        for raw in records(&self.log.0[from..]) {
+            let record = raw.decode().expect("the log holds what was encoded");
+            self.node.recover(raw.end(), raw.time, raw.db, &record);
+        }
         assert_eq!(
             digest(self.node.keyspace(), self.node.log_time()),
             before,
@@ -144,10 +151,20 @@ impl Server {
         self.open();
     }
 
+    /// This target has no result files, so a snapshot starts before the first item.
     fn take_snapshot(&mut self) {
-        let (start, time) = (self.log.appended(), self.node.log_time());
-        let (mut cursor, mut items) = (SnapshotCursor::new(), Vec::new());
-        while !cursor.step(self.node.keyspace(), start, time, SNAPSHOT_STEP_BYTES, &mut items) {}
+        let (end, time) = (self.log.appended(), self.node.log_time());
+        let previous = self
+            .snapshot
+            .as_ref()
+            .map_or(Lsn::ZERO, |snapshot| snapshot.start);
+        let start = if self.node.catalog().is_empty() {
+            end
+        } else {
+            previous
+        };
+        let (mut cursor, mut items) = (SnapshotCursor::new(self.node.keyspace(), start), Vec::new());
+        while !cursor.step(self.node.keyspace(), end, time, SNAPSHOT_STEP_BYTES, &mut items) {}
         self.snapshot = Some(Snapshot { start, items });
     }
 
@@ -191,13 +208,13 @@ impl Server {
     }
 }
 
-fn recover(node: &mut Node, mut bytes: &[u8], reaches: impl Fn(&RawRecord<'_>) -> Lsn) {
-    while !bytes.is_empty() {
-        let raw = RawRecord::parse(bytes).expect("the log holds what was encoded");
-        let record = raw.decode().expect("the log holds what was encoded");
-        node.recover(reaches(&raw), raw.time, raw.db, &record);
+fn records(mut bytes: &[u8]) -> impl Iterator<Item = RawRecord<'_>> {
+    std::iter::from_fn(move || {
+        let raw =
+            (!bytes.is_empty()).then(|| RawRecord::parse(bytes).expect("the bytes are whole records"))?;
         bytes = &bytes[raw.bytes.len()..];
-    }
+        Some(raw)
+    })
 }
 
 /// A client of the in-process node.

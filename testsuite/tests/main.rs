@@ -35,6 +35,7 @@ mod results;
 mod sabotage;
 mod shards;
 mod sim;
+mod sim_store;
 mod smoke;
 mod stalled_cases;
 mod strace;

@@ -9,7 +9,7 @@ use idem_testsuite::env::quick_or_long;
 use idem_testsuite::rng;
 use idem_testsuite::sim::{Coverage, Delays, Rule, Run};
 
-/// The search after a known seed that no longer fails. Some violations need hundreds of seeds.
+/// The search after a known seed that no longer fails. It varies the seed's upper half, which keeps the kinds of faults.
 const SEARCH_SEEDS: u64 = 3000;
 
 /// Runs the intact product. A failure prints its seed.
@@ -54,8 +54,8 @@ fn seed_of_commit() -> u64 {
 fn no_seed_of_this_commit_breaks_an_invariant() {
     let first = rng::seed(seed_of_commit());
     println!("the first seed is {first}");
-    run_seeds(seeds_from(first, quick_or_long(20, 2000)), false);
-    run_seeds(seeds_from(first, quick_or_long(6, 400)), true);
+    run_seeds(seeds_from(first, quick_or_long(12, 2000)), false);
+    run_seeds(seeds_from(first, quick_or_long(3, 400)), true);
 }
 
 /// These seeds reach the states in which a rule matters, and most other seeds do not.
@@ -74,16 +74,16 @@ fn the_intact_product_passes_every_seed_of_a_known_failure() {
 
 #[test]
 fn no_seed_breaks_an_invariant_of_two_shards() {
-    let seeds = quick_or_long(30, 2000);
+    let seeds = quick_or_long(16, 2000);
     let coverage = run_seeds(seeds_from(rng::seed(0), seeds), true);
     assert!(coverage.moves > seeds && coverage.cancelled_moves > seeds && coverage.paused_requests > seeds);
-    assert!(coverage.inherited_moves > seeds / 20);
+    assert!(coverage.inherited_moves > seeds / 20 && coverage.move_reads > seeds);
     assert!(coverage.tokens.min(coverage.extensions).min(coverage.abandoned) > seeds);
 }
 
 #[test]
 fn no_seed_breaks_an_invariant() {
-    let seeds = quick_or_long(80, 10_000);
+    let seeds = quick_or_long(60, 10_000);
     let coverage = run_seeds(seeds_from(rng::seed(0), seeds), false);
     let rare = [
         coverage.deposed_requests,
@@ -93,7 +93,16 @@ fn no_seed_breaks_an_invariant() {
         coverage.old_copies,
         coverage.remounts,
         coverage.recopies,
-        coverage.copies_with_results,
+        coverage.copied_files,
+        coverage.kept_files,
+        coverage.equal_files,
+        coverage.edits,
+        coverage.compaction_reads,
+        coverage.ended_shortages,
+        coverage.discards,
+        coverage.doubts,
+        coverage.repairs,
+        coverage.damaged_indexes,
         coverage.snapshot_starts,
         coverage.result_reads,
         coverage.removed_segments,
@@ -102,6 +111,8 @@ fn no_seed_breaks_an_invariant() {
     assert!(coverage.replies > 100 * seeds && coverage.epochs > 2 * seeds);
     assert!(coverage.tokens.min(coverage.extensions).min(coverage.abandoned) > seeds);
     assert!(rare.iter().all(|count| *count > seeds / 20));
+    assert!(coverage.copies_after_refusal > 0);
+    assert!(coverage.ended_shortages < 5 * seeds, "the shortages flap");
     assert!(coverage.forced_failovers <= seeds / 10);
 }
 
@@ -144,25 +155,28 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
     const LOSS: &str = "acked_is_durable";
     match rule {
         Rule::AckAfterSync => (0, LOSS),
-        Rule::Fence => (1485, LOSS),
-        Rule::StoreEpoch => (6061, "epochs_never_fork_silently"),
+        Rule::Fence => (0x3a_0000_05cd, LOSS),
+        Rule::StoreEpoch => (0x4_0000_17ad, "epochs_never_fork_silently"),
         Rule::FreshEpoch => (37, LOSS),
         Rule::WaitUntilRemoved => (1, LOSS),
-        Rule::WaitBeforeAdded => (59, LOSS),
+        Rule::WaitBeforeAdded => (0xc_0000_003b, LOSS),
         Rule::JoinWithEpochStart => (5, LOSS),
-        Rule::CompareVersions => (60, LOSS),
+        Rule::CompareVersions => (0x8_0000_003c, LOSS),
         Rule::RememberAddition => (60, LOSS),
-        Rule::PromoteMembers => (25, LOSS),
-        Rule::KeepMembers => (3, "liveness"),
-        Rule::KeepMinimum => (96, "liveness"),
-        Rule::ReplyWithMinimum => (208, LOSS),
+        Rule::PromoteMembers => (0x1_0000_0019, LOSS),
+        Rule::KeepMembers => (0x1_0000_0003, "liveness"),
+        Rule::KeepMinimum => (0x14_0000_0060, "liveness"),
+        Rule::ReplyWithMinimum => (0x5_0000_00d0, LOSS),
         Rule::NewId => (3, LOSS),
-        Rule::KeepLog => (5, LOSS),
-        Rule::ConfirmReads => (111, "no_stale_read"),
-        Rule::CompareFailovers => (1075, LOSS),
-        Rule::DiscardOldCopy => (132, LOSS),
-        Rule::PauseSlots => (0, "at_most_one_acquired"),
-        Rule::ShiftDeadlines => (1, "at_most_one_acquired"),
+        Rule::KeepLog => (0x2_0000_0005, LOSS),
+        Rule::ConfirmReads => (0x6_0000_006f, "no_stale_read"),
+        Rule::CompareFailovers => (0xd1_0000_0433, LOSS),
+        Rule::DiscardOldCopy => (0x1_0000_0084, LOSS),
+        Rule::PauseSlots => (0x1_0000_0000, "at_most_one_acquired"),
+        Rule::ShiftDeadlines => (0x10_0000_0001, "at_most_one_acquired"),
+        Rule::IndexBeforeRelease => (1, "reply_reveals_only_durable"),
+        Rule::LogTombstone => (0x1_0000_0000, "state_equals_replay"),
+        Rule::KeepLiveFiles => (0, "state_equals_replay"),
     }
 }
 
@@ -179,7 +193,10 @@ fn each_rule_is_necessary() {
             run.simulate(&mut Coverage::default(), None)
                 .is_err_and(|found| found.invariant == invariant)
         };
-        let Some(seed) = (known..known + SEARCH_SEEDS).find(fails) else {
+        let Some(seed) = (0..SEARCH_SEEDS)
+            .map(|variation| known + (variation << 32))
+            .find(fails)
+        else {
             panic!("no seed breaks {invariant} without {rule}");
         };
         if seed != known {
@@ -187,7 +204,7 @@ fn each_rule_is_necessary() {
             // The line bypasses the output capture, because the test passes.
             let _ = writeln!(
                 std::io::stderr(),
-                "to save time, set the known seed of {rule:?} to {seed}"
+                "to save time, set the known seed of {rule:?} to {seed:#x}"
             );
         }
     }

@@ -154,7 +154,13 @@ impl<S: Storage> Replay<S> {
         self.flush(node, limit_bytes)?;
         let on_disk = results::list(&self.storage).unwrap_or_default().into_iter();
         let dead = on_disk.filter(|id| node.catalog().file(*id).is_none());
+        // The lost end of a log can arrive again, and a later removal would then hit a live file.
+        let (beyond, dead): (Vec<_>, Vec<_>) = dead.partition(|id| id.seal >= self.found.end);
+        for id in beyond {
+            let _ = results::remove(&self.storage, id);
+        }
         self.found.dead = dead
+            .into_iter()
             .map(|id| (id, results::file_bytes(&self.storage, id).unwrap_or(0)))
             .collect();
         Ok((self.results, self.found))

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
 use idem_protocol::snapshot::SNAPSHOTS_KEPT;
-use idem_protocol::{Lsn, UnixMs};
 use idem_wal::housekeeping::Task;
 
 use crate::messages::Effect;
@@ -15,8 +15,6 @@ use crate::turn::Turn;
 /// A snapshot for dead files waits this long per live file, if its Seal would add files. Otherwise each dead file would
 /// cause two Seals, and the files would multiply.
 const DELAY_PER_FILE: Duration = Duration::from_millis(100);
-/// A replica's clock can be this far ahead of its primary's committed time.
-const CLOCK_MARGIN_MS: u64 = 1000;
 
 #[derive(Debug)]
 struct Dead {
@@ -37,8 +35,8 @@ pub(crate) struct Removal {
     /// A removal has a new chance.
     pub(crate) is_due: bool,
     is_running: bool,
-    /// A replica has removed the files that had expired at this time, although its log ends earlier.
-    discarded_until: UnixMs,
+    /// A replica has removed these expired files, although its log ends earlier.
+    discarded: BTreeSet<FileId>,
 }
 
 impl Removal {
@@ -48,6 +46,7 @@ impl Removal {
 
     pub(crate) fn add(&mut self, id: FileId, bytes: u64, proven_at: Lsn, snapshots: &Snapshots) {
         let unlisted_at = snapshots.count + u64::from(SNAPSHOTS_KEPT) + u64::from(snapshots.is_running());
+        self.discarded.remove(&id);
         self.dead.entry(id).or_insert_with(|| {
             self.bytes += bytes;
             Dead {
@@ -80,12 +79,16 @@ impl Removal {
             .filter(|(_, dead)| dead.proven_at <= turn.final_lsn());
         let mut ids = BTreeSet::from_iter(proven.map(|(id, _)| *id));
         if is_stuck && turn.inputs.has_primary {
-            let until = UnixMs::new(turn.inputs.time.get().saturating_sub(CLOCK_MARGIN_MS));
-            let from = std::mem::replace(&mut self.discarded_until, until);
-            let expired = turn.node.catalog().listed().filter(|file| {
-                file.last_deadline.has_expired(until) && !file.last_deadline.has_expired(from)
-            });
-            ids.extend(expired.map(|file| file.id));
+            let until = turn.primary_time();
+            let catalog = turn.node.catalog();
+            let expired = catalog
+                .listed()
+                .filter(|file| file.last_deadline.has_expired(until) && file.id.seal <= catalog.indexed());
+            ids.extend(
+                expired
+                    .map(|file| file.id)
+                    .filter(|id| self.discarded.insert(*id)),
+            );
         }
         self.start(ids, Task::DiscardResults, turn);
     }
@@ -116,7 +119,9 @@ impl Removal {
 
     /// Whether dead files make a snapshot due.
     pub(crate) fn wants_snapshot<L>(&self, snapshots: &Snapshots, turn: &Turn<'_, L>) -> bool {
-        let is_prompt = !turn.span_has_items() || self.held_bytes >= turn.node.catalog().file_bytes() / 4;
+        let is_prompt = turn.node.is_replica()
+            || !turn.span_has_items()
+            || self.held_bytes >= turn.node.catalog().file_bytes() / 4;
         let delay = if is_prompt {
             Duration::ZERO
         } else {

@@ -204,7 +204,13 @@ impl Snapshots {
                 self.count + u64::from(is_new),
                 self.owed.saturating_sub(is_new.into()),
             );
-            self.rested_at = now + (now.saturating_sub(self.began_at) * PAUSE_FACTOR).max(PAUSE_MIN);
+            // A replica must not miss one of the two Seals with which an idle primary frees the same files.
+            let pause_min = if turn.node.is_replica() {
+                Duration::ZERO
+            } else {
+                PAUSE_MIN
+            };
+            self.rested_at = now + (now.saturating_sub(self.began_at) * PAUSE_FACTOR).max(pause_min);
         }
         self.retry_at = result.is_err().then(|| now + RETRY_AFTER);
         turn.emit(Effect::SnapshotEnded(result));

@@ -3,9 +3,12 @@
 use std::collections::VecDeque;
 
 use idem_engine::Node;
-use idem_protocol::Lsn;
+use idem_protocol::{Lsn, UnixMs};
 
 use crate::messages::{Effect, Inputs};
+
+/// A replica's clock can be this far ahead of its primary's committed time.
+const CLOCK_MARGIN_MS: u64 = 1000;
 
 pub(crate) struct Turn<'a, L> {
     pub(crate) node: &'a mut Node,
@@ -30,6 +33,20 @@ impl<L> Turn<'_, L> {
 
     pub(crate) fn span_has_items(&self) -> bool {
         self.node.catalog().drafts().next().is_some()
+    }
+
+    /// A time that a replica's primary has passed.
+    pub(crate) fn primary_time(&self) -> UnixMs {
+        UnixMs::new(self.inputs.time.get().saturating_sub(CLOCK_MARGIN_MS))
+    }
+
+    /// Whether a full replica gains by waiting. Only further records free an expired draft, and the log of its span.
+    pub(crate) fn awaits_expiry(&self) -> bool {
+        let (catalog, time) = (self.node.catalog(), self.primary_time());
+        catalog
+            .drafts()
+            .all(|draft| !draft.file().last_deadline.has_expired(time))
+            && (self.span_has_items() || catalog.listed().any(|file| !file.last_deadline.has_expired(time)))
     }
 
     /// The number of live files. Each optional Seal adds files, so its delay grows with this number.

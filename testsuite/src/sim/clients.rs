@@ -10,6 +10,10 @@ use crate::rng::Rng;
 /// The lifetime of every fourth key. The other keys outlive the run, but not a jump to another machine's wall clock.
 pub(super) const SHORT_TTL_MS: u64 = 3000;
 const LONG_TTL_MS: u64 = 600_000;
+/// The lifetime after a deadline edit. It belongs to another class of files.
+pub(super) const EDITED_TTL_MS: u64 = 2_000_000;
+/// The length of a result that should fill a small disk.
+const LARGE_RESULT_BYTES: usize = 2000;
 /// The hold and the lifetime of a job. EXTEND asks for the same times again.
 pub(super) const HOLD_MS: u64 = 1500;
 pub(super) const JOB_TTL_MS: u64 = 5000;
@@ -19,7 +23,13 @@ pub(super) enum Action {
     Begin,
     /// The owner that received `acquired` stores its own name as the result.
     Complete,
+    /// The same, with padding after the name.
+    CompleteLarge,
     Inspect,
+    /// DEL of a completed record.
+    Delete,
+    /// PEXPIRE of a completed record.
+    Prolong,
     /// The remaining actions are those of jobs. This is a BEGIN with HOLD, RETRYABLE and FENCE.
     Claim,
     /// The same BEGIN again, as after a lost reply.
@@ -49,6 +59,12 @@ impl Command {
         match self.action {
             Action::Begin => format!("IDEM {key} BEGIN fingerprint {owner} {ttl_ms}"),
             Action::Complete => format!("IDEM {key} COMPLETE fingerprint {owner} {owner}"),
+            Action::CompleteLarge => format!(
+                "IDEM {key} COMPLETE fingerprint {owner} {owner}{}",
+                ".".repeat(LARGE_RESULT_BYTES)
+            ),
+            Action::Delete => format!("DEL {key}"),
+            Action::Prolong => format!("PEXPIRE {key} {EDITED_TTL_MS} GT"),
             Action::Inspect => format!("IDEM {key} INSPECT"),
             Action::Claim | Action::ClaimAgain => {
                 format!("IDEM {key} BEGIN fingerprint {owner} {JOB_TTL_MS} HOLD {HOLD_MS} RETRYABLE FENCE")
@@ -86,6 +102,8 @@ pub(super) enum Answer {
     },
     Extended,
     Aborted,
+    Deleted,
+    Prolonged,
     /// An action answered 0, or INSPECT found no key.
     Absent,
     Found {
@@ -101,8 +119,17 @@ impl Answer {
         let mut decoder = ReplyDecoder::new();
         decoder.push(bytes);
         let value = decoder.next().ok()??;
-        let text = |value: &Value| Some(String::from_utf8_lossy(value.as_bytes()?).into_owned());
+        let text = |value: &Value| {
+            Some(
+                String::from_utf8_lossy(value.as_bytes()?)
+                    .split('.')
+                    .next()?
+                    .to_owned(),
+            )
+        };
         Some(match (command.action, &value) {
+            (Action::Delete, Value::Int(1)) => Answer::Deleted,
+            (Action::Prolong, Value::Int(1)) => Answer::Prolonged,
             (_, Value::Null | Value::Int(0)) => Answer::Absent,
             (Action::Renew | Action::Keep, Value::Int(1)) => Answer::Extended,
             (Action::Release | Action::Resolve, Value::Int(1)) => Answer::Aborted,
@@ -148,6 +175,14 @@ pub(super) struct Clients {
     keys: u64,
     owners: u64,
     completions: Vec<Command>,
+    /// Each completed key that outlives the run gets at most one edit.
+    editable: Vec<Command>,
+    /// Every key expires.
+    pub(super) has_short_keys: bool,
+    /// Results are large and prompt.
+    pub(super) fills_disks: bool,
+    /// The clients send nothing.
+    pub(super) is_idle: bool,
     /// The time at which the newest successful BEGIN was sent.
     pub(super) acquired_sent_at: u64,
     /// The longest time between a request and its reply.
@@ -158,6 +193,21 @@ pub(super) struct Clients {
 
 impl Clients {
     pub(super) fn next_command(&mut self, rng: &mut Rng) -> Command {
+        if self.fills_disks
+            && let Some(completion) = self.completions.pop()
+        {
+            return Command {
+                action: Action::CompleteLarge,
+                ..completion
+            };
+        }
+        if !self.only_writes && !self.editable.is_empty() && rng.chance(5) {
+            let action = rng.pick(&[Action::Delete, Action::Prolong]);
+            return Command {
+                action,
+                ..self.editable.swap_remove(rng.index(self.editable.len()))
+            };
+        }
         if !self.only_writes && !self.completions.is_empty() && rng.chance(25) {
             return self.completions.swap_remove(rng.index(self.completions.len()));
         }
@@ -165,7 +215,7 @@ impl Clients {
             self.keys += 1;
             (Action::Begin, self.keys)
         } else {
-            let range = rng.pick(&[3, 3, 30]);
+            let range = rng.pick(&[3, 3, 30, self.keys + 1]);
             (
                 rng.pick(&[Action::Begin, Action::Inspect]),
                 self.keys.saturating_sub(rng.below(range)),
@@ -185,7 +235,7 @@ impl Clients {
             action,
             key: format!("key-{key}"),
             owner: format!("owner-{}", self.owners),
-            expires: key.is_multiple_of(4),
+            expires: self.has_short_keys || key.is_multiple_of(4),
         }
     }
 
@@ -197,6 +247,8 @@ impl Clients {
                 action: Action::Complete,
                 ..reply.request.command
             });
+        } else if reply.request.command.action == Action::Complete && !reply.request.command.expires {
+            self.editable.push(reply.request.command);
         }
     }
 }

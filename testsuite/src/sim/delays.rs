@@ -31,8 +31,6 @@ impl Delays {
         (mix.latency_ms, mix.sync_ms, mix.noise) = (1, [2; MACHINES], Noise::default());
         // The gaps spread the requests over the interval between two heartbeats.
         mix.request_gap_ms = 300;
-        // A simulated node reads a result from its disk only at its next timer.
-        mix.result_memory_bytes = 1 << 30;
         let (world, callers) = (&mut World::new(env), &mut Callers::default());
         time_until(world, callers, "the cluster forms", World::is_complete)?;
         run_for(world, callers, liveness::SETTLE_MS)?;

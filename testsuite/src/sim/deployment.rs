@@ -7,7 +7,7 @@ use idem_protocol::shard::{Layout, Ownership, ShardMessage};
 use idem_shard::Request;
 
 use super::env::{Actor, Env};
-use super::invariants::{Violation, liveness, named, one_owner};
+use super::invariants::{Violation, files_settle, liveness, named, one_owner};
 use super::machine::Machine;
 use super::mix::HEALED_AT;
 use super::node::Process;
@@ -49,13 +49,18 @@ impl<'a> Deployment<'a> {
         self.run_until(HEALED_AT, |_| false)?;
         self.worlds.iter_mut().for_each(World::heal);
         self.is_moving = false;
-        let has_settled = self.run_until(HEALED_AT + liveness::RECOVERY_MS, Self::is_settled)?
+        self.run_until(liveness::BACK_OFF_MS, |deployment| {
+            !deployment.worlds.iter().any(World::backs_off)
+        })?;
+        let has_settled = self.run_until(self.now + liveness::RECOVERY_MS, Self::is_settled)?
             || (self.worlds.each_mut().map(World::force_failover).contains(&true)
                 && self.run_until(self.now + liveness::RECOVERY_MS, Self::is_settled)?);
         liveness::require(
             has_settled,
             "the shards did not settle after the faults had ended",
         )?;
+
+        self.calm_down()?;
 
         let owned = |deployment: &Self| deployment.records()[0].map(|record| record.owned.clone());
         let before = owned(&self);
@@ -79,6 +84,17 @@ impl<'a> Deployment<'a> {
         }
         self.run_until(self.now + 1000, |_| false)?;
         self.worlds.iter_mut().try_for_each(World::check_disks)
+    }
+
+    /// The clients pause until the files of both shards have settled.
+    fn calm_down(&mut self) -> Result<(), Violation> {
+        let check = |deployment: &Self| deployment.worlds.iter().try_for_each(World::check_files);
+        self.callers.clients.is_idle = true;
+        self.run_until(self.now + files_settle::LIMIT_MS, |deployment| {
+            check(deployment).is_ok()
+        })?;
+        self.callers.clients.is_idle = false;
+        check(self)
     }
 
     fn records(&self) -> [Option<&Ownership>; SHARDS] {

@@ -1,12 +1,13 @@
 //! The surroundings that all actors share: time, chance, the network and the trace. Times are virtual milliseconds.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::fmt;
 use std::time::Duration;
 
 use idem_cluster::register::Topology;
 use idem_protocol::UnixMs;
+use idem_wal::storage::sim::{SimDisk, SimStorage};
 
 use super::mix::{MACHINES, Mix};
 use super::network::{Network, Packet, Plane};
@@ -32,8 +33,32 @@ pub struct Coverage {
     pub truncations: u64,
     /// Whole copies that replaced a log with records.
     pub copies: u64,
-    /// Received copies that include result files.
-    pub copies_with_results: u64,
+    /// Result files that a copy has taken from the primary.
+    pub copied_files: u64,
+    /// Result files that a copy has taken from the receiver's own disk.
+    pub kept_files: u64,
+    /// Result files that were compared with an earlier file of their name.
+    pub equal_files: u64,
+    /// Deletions and deadline edits of completed records.
+    pub edits: u64,
+    /// Steps of compactions.
+    pub compaction_reads: u64,
+    /// Reads of result files for a move.
+    pub move_reads: u64,
+    /// Shortages of space that have ended in a running node.
+    pub ended_shortages: u64,
+    /// Removals of listed files during a shortage.
+    pub discards: u64,
+    /// Commands that got `IOERR`.
+    pub doubts: u64,
+    /// Result files that a peer has replaced.
+    pub repairs: u64,
+    /// Indexes that a node has found damaged.
+    pub damaged_indexes: u64,
+    /// Starts that lacked the keys of a live file.
+    pub refused_starts: u64,
+    /// Those of them that have led to a copy.
+    pub copies_after_refusal: u64,
     /// Starts from a snapshot.
     pub snapshot_starts: u64,
     /// Results that a request has read from a file.
@@ -83,6 +108,18 @@ pub(super) struct Env<'a> {
     pub(super) topologies: Vec<Topology>,
     /// For the bytes of each snapshot, the log before its start. Only the invariants use that log.
     pub(super) replaced_logs: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The first bytes that each result file has had on any node.
+    pub(super) originals: SimDisk,
+    /// A fault has damaged or removed a result file or an index.
+    pub(super) has_damage: bool,
+    /// The contents that flipped bits have made.
+    pub(super) damaged_bytes: BTreeSet<Vec<u8>>,
+    /// The first sign of damage in the present step.
+    pub(super) doubt: Option<String>,
+    /// The disks from which a repair can read.
+    pub(super) served_disks: [Option<SimStorage>; MACHINES],
+    /// The upper half of the seed.
+    pub(super) variation: u64,
     pub(super) coverage: &'a mut Coverage,
     stepped_back_ms: [u64; MACHINES],
     trace: Option<&'a mut dyn FnMut(&str)>,
@@ -97,10 +134,15 @@ impl<'a> Env<'a> {
         coverage: &'a mut Coverage,
         trace: Option<&'a mut dyn FnMut(&str)>,
     ) -> Self {
-        let mut rng = Rng::new(seed).part(shard.unwrap_or(0) as u64);
+        let mut rng = Rng::new(seed % (1 << 32)).part(shard.unwrap_or(0) as u64);
         let mut mix = Mix::draw(&mut rng);
         mix.has_jobs = seed % 4 == 2;
         mix.request_gap_ms /= if mix.has_jobs { 2 } else { 1 };
+        if seed % 16 == 7 && shard.is_none() {
+            // An almost empty node needs up to 220 KB for its spares and its reserve.
+            mix.store.capacities = Some(std::array::from_fn(|_| rng.pick(&[240_000, 240_000, 280_000])));
+            mix.request_gap_ms = 40;
+        }
         // The pause of a move is short, and requests must fall into it.
         mix.request_gap_ms /= if shard.is_some() { 4 } else { 1 };
         let mut env = Env {
@@ -112,6 +154,12 @@ impl<'a> Env<'a> {
             network: Network::default(),
             topologies: Vec::new(),
             replaced_logs: BTreeMap::new(),
+            originals: SimDisk::new(),
+            has_damage: false,
+            damaged_bytes: BTreeSet::new(),
+            doubt: None,
+            served_disks: Default::default(),
+            variation: seed >> 32,
             coverage,
             stepped_back_ms: [0; MACHINES],
             trace,
@@ -129,6 +177,11 @@ impl<'a> Env<'a> {
         if let Some(trace) = &mut self.trace {
             trace(&format!("{:>6} {text}", self.now));
         }
+    }
+
+    pub(super) fn note_doubt(&mut self, text: String) {
+        self.note(format_args!("{text}"));
+        self.doubt.get_or_insert(text);
     }
 
     /// The true state. Nodes know only the topologies that have reached them.

@@ -2,6 +2,7 @@
 
 use idem_cluster::role::Change;
 
+use super::disks;
 use super::env::{Actor, Env};
 use super::invariants::liveness;
 use super::machine::Machine;
@@ -213,24 +214,10 @@ impl Faults {
             Fault::OldCopy if is_changing || !liveness::is_complete(env.topology(), machines) => return,
             _ => {}
         }
-        if matches!(fault, Fault::Wipe | Fault::Rot) || (fault == Fault::Unmount && !is_irreplaceable) {
-            // With a witness, the minimum is 1. That cluster does not promise to survive the loss of its only member.
-            let topology = env.topology();
-            // A switchover repeats a lost proposal, and that of a shutdown leaves the target as the only member.
-            let is_switching = machines
-                .iter()
-                .filter_map(Machine::primary)
-                .any(Process::is_switching_over);
-            let may_be_alone =
-                env.mix.has_witness && (is_changing || is_switching || topology.register.members.len() < 2);
-            let all_vote = topology
-                .voters
-                .iter()
-                .zip(&*machines)
-                .all(|(voter, machine)| voter.id == machine.id);
-            if may_be_alone || !all_vote || !std::mem::take(&mut self.is_repaired) {
-                return;
-            }
+        let loses_log =
+            matches!(fault, Fault::Wipe | Fault::Rot) || (fault == Fault::Unmount && !is_irreplaceable);
+        if loses_log && !self.allow_loss(env, machines, is_changing) {
+            return;
         }
         let (low, high) = if deposes {
             (1800, 3000)
@@ -239,6 +226,39 @@ impl Faults {
         };
         let until = HEALED_AT.min(env.now + env.rng.between(low, high));
         inject(env, machines, fault, target, until);
+        if env.rng.chance(env.mix.noise.damage_percent) {
+            let target = if env.rng.chance(60) {
+                target
+            } else {
+                choose_target(env, machines, true)
+            };
+            disks::damage(env, target, &machines[target].disk);
+            if machines[target].process.is_some() && env.rng.chance(30) {
+                machines[target].kill(env, 0);
+            }
+        }
+    }
+
+    /// Whether the cluster must survive the loss of a log now. If so, the next loss waits for the repair of this one.
+    pub(super) fn allow_loss(&mut self, env: &Env<'_>, machines: &[Machine], is_changing: bool) -> bool {
+        // With a witness, the minimum is 1. That cluster does not promise to survive the loss of its only member.
+        let topology = env.topology();
+        // A switchover repeats a lost proposal, and that of a shutdown leaves the target as the only member.
+        let is_switching = machines
+            .iter()
+            .filter_map(Machine::primary)
+            .any(Process::is_switching_over);
+        let may_be_alone =
+            env.mix.has_witness && (is_changing || is_switching || topology.register.members.len() < 2);
+        let all_vote = topology
+            .voters
+            .iter()
+            .zip(machines)
+            .all(|(voter, machine)| voter.id == machine.id);
+        !may_be_alone
+            && all_vote
+            && !machines.iter().any(Machine::is_impaired)
+            && std::mem::take(&mut self.is_repaired)
     }
 }
 

@@ -4,12 +4,13 @@ use idem_protocol::NodeId;
 use idem_wal::recovery::rewind;
 use idem_wal::storage::sim::{Image, SimDisk};
 
+use super::disks;
 use super::env::{Actor, Env};
 use super::mix::MACHINES;
 use super::network::Packet;
 use super::node::log::{DiskResult, Replay, empty_disk};
 use super::node::recopy::Recopying;
-use super::node::{Process, Restart, TICK_MS};
+use super::node::{Process, Restart, TICK_MS, files};
 use super::rule::Rule;
 
 /// A data directory apart from its machine.
@@ -121,6 +122,7 @@ impl Machine {
         let Some(process) = &mut self.process else {
             self.refuse_packets(env);
             if has_disk && env.now >= self.down_until {
+                disks::limit(env, self.index, &self.disk);
                 self.process = Some(Process::start(
                     env,
                     self.index,
@@ -299,5 +301,23 @@ impl Machine {
             self.is_restarting,
             self.can_truncate,
         ) = (until, 0, false, true);
+    }
+}
+
+/// After the faults, an operator restores each damaged file that no running node could supply.
+pub(super) fn restore_lost_files(env: &mut Env<'_>, machines: &[Machine]) {
+    let running = || {
+        machines
+            .iter()
+            .filter_map(|machine| Some((&machine.disk, machine.process.as_ref()?)))
+    };
+    for (disk, process) in running() {
+        for (id, _) in process.workers.store.damaged_results() {
+            if let Some(file) = process.engine.catalog().file(id)
+                && running().all(|(other, _)| files::check(&other.storage(), &file.listed).is_err())
+            {
+                disks::restore(env, disk, id);
+            }
+        }
     }
 }

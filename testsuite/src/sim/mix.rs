@@ -2,6 +2,7 @@
 
 use idem_protocol::NodeId;
 use idem_replica::Address;
+use idem_store::Settings;
 
 use crate::rng::Rng;
 
@@ -36,11 +37,7 @@ pub(super) struct Mix {
     /// Half of the requests belong to jobs. The seed decides, so that the other seeds keep their known failures.
     pub(super) has_jobs: bool,
     pub(super) page_bytes: usize,
-    /// The server's options of these names.
-    pub(super) result_memory_bytes: u64,
-    pub(super) snapshot_wal_bytes: u64,
-    /// The share of background steps in which an operator sends BGSAVE.
-    pub(super) saves_per_mille: u64,
+    pub(super) store: StoreMix,
     /// The longest durations without a fault.
     pub(super) latency_ms: u64,
     pub(super) sync_ms: [u64; MACHINES],
@@ -50,6 +47,31 @@ pub(super) struct Mix {
     /// The lead of each wall clock.
     pub(super) skew_ms: [u64; MACHINES],
     pub(super) noise: Noise,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StoreMix {
+    /// The nodes have different options, because no option may change a file.
+    pub(super) settings: [Settings; MACHINES],
+    pub(super) hash_bits: u32,
+    pub(super) part_keys: usize,
+    /// The disks are so small that the load fills them. All keys then expire, and results are large.
+    pub(super) capacities: Option<[u64; MACHINES]>,
+}
+
+impl StoreMix {
+    fn draw(mut rng: Rng) -> StoreMix {
+        StoreMix {
+            settings: std::array::from_fn(|_| Settings {
+                snapshot_wal_bytes: rng.pick(&[1000, 8000]),
+                result_memory_bytes: rng.pick(&[1, 200, 1000]),
+                wal_keep_bytes: rng.pick(&[0, 0, 20_000]),
+            }),
+            hash_bits: rng.pick(&[3, 64, 64]),
+            part_keys: rng.pick(&[2, 16]),
+            capacities: None,
+        }
+    }
 }
 
 /// Small, frequent faults. The default has none.
@@ -67,17 +89,26 @@ pub(super) struct Noise {
     pub(super) copy_ms: u64,
     /// The share of register changes that a fault follows at once. Nodes are most vulnerable then.
     pub(super) follow_up_percent: u64,
+    /// The share of a node's timers in which an operator sends BGSAVE, and likewise COMPACT.
+    pub(super) saves_per_mille: u64,
+    /// The share of the store's steps that take very long.
+    pub(super) slow_step_percent: u64,
+    /// The share of faults that come with damage in `results/` or `index/`.
+    pub(super) damage_percent: u64,
 }
 
 impl Mix {
     pub(super) fn draw(rng: &mut Rng) -> Mix {
+        let (has_witness, page_bytes) = (rng.chance(30), rng.pick(&[512, 4096]));
+        let store = StoreMix::draw(Rng::new(rng.next()));
+        let (slow_step_percent, damage_percent) =
+            rng.pick(&[(0, 0), (0, 0), (5, 0), (20, 0), (0, 100), (5, 50)]);
+        let saves_per_mille = rng.pick(&[0, 10, 50]);
         Mix {
-            has_witness: rng.chance(30),
+            has_witness,
             has_jobs: false,
-            page_bytes: rng.pick(&[512, 4096]),
-            result_memory_bytes: rng.pick(&[1, 1, 200]),
-            snapshot_wal_bytes: rng.pick(&[1000, 8000]),
-            saves_per_mille: rng.pick(&[0, 10, 50]),
+            page_bytes,
+            store,
             latency_ms: rng.pick(&[1, 5, 25]),
             sync_ms: std::array::from_fn(|_| rng.pick(&[2, 10, 40])),
             request_gap_ms: rng.pick(&[40, 120, 300]),
@@ -92,6 +123,9 @@ impl Mix {
                 copy_percent: rng.pick(&[0, 40]),
                 copy_ms: rng.pick(&[20, 300, 2500]),
                 follow_up_percent: rng.pick(&[0, 25, 60]),
+                saves_per_mille,
+                slow_step_percent,
+                damage_percent,
             },
         }
     }

@@ -8,18 +8,22 @@
 //! ```
 //!
 //! A run has three phases. Random faults overlap for 15 seconds. Then all faults end, and the cluster must recover
-//! completely. Finally one fault begins and stays, and the cluster must take writes again. Each seed also chooses its
+//! completely. The clients pause until the result files have settled.
+//! Finally one fault begins and stays, and the cluster must take writes again. Each seed also chooses its
 //! own kinds of faults and its own latencies, because a uniform mix hides the bugs that need one fault several times.
 //!
 //! In every fourth seed, workers also renew holds and ask for fencing tokens, and wall clocks step back at starts.
 //!
-//! A run with shards has two such clusters. `deployment` describes it.
+//! In every sixteenth seed, large results fill small disks. In a third of the seeds, faults damage result files and indexes.
+//!
+//! A run with shards has two such clusters. `deployment` describes it. [`Single`] runs a primary outside a cluster.
 //!
 //! # Real code
 //!
 //! The server's decisions: `RoleMachine` with the failover rules, `Recopy`, and the checks of `Register`. The engine's `Node`
 //! and the server's `Clock`. The log's batch, writer, reader, control file, recovery and rewind on a simulated disk.
-//! Spilling, result files, snapshots and retention. The replication codec, `Feeder`, `Follower` and `Inbox`. `Shard`, with the engine's
+//! `Store` and `StoreLog`, with result files, indexes, snapshots and retention.
+//! The replication codec, `Feeder`, `Follower` and `Inbox`. `Shard`, with the engine's
 //! export, import and removal of keys.
 //!
 //! # Not simulated
@@ -27,18 +31,20 @@
 //! * openraft. The register is a linearizable model that needs a majority.
 //! * Threads, sockets and RESP connections. `node` performs the effects of the state machine without them.
 //! * Name lookups. A fault of the names only keeps new links from opening.
-//! * The bytes of a damaged file, and scrubbing. A damaged log only fails its links, or its start.
-//! * The bytes of a full disk; it only reports that it lacks space. A start that spills during its replay.
-//! * The pace of a whole copy. The sender reads all files at once and needs no pin. The copy is installed atomically.
+//! * The bytes of a damaged segment or snapshot. A damaged log only fails its links, or its start.
+//! * The pace and the space of a whole copy. The sender offers all files at once and needs no pin. The copy is installed atomically.
+//! * The link of a repair. The node reads the disk of a reachable peer.
+//! * Full disks during moves.
 //!
 //! The process tests and the tests of `idem-wal` cover these parts.
 //!
-//! Every simulated node belongs to a cluster. `crates/cluster/tests/cluster/role.rs` drives the same state machine through the
+//! Only cluster nodes have a role here. `crates/cluster/tests/cluster/role.rs` drives the same state machine through the
 //! roles of REPLICAOF.
 
 mod clients;
 mod delays;
 mod deployment;
+mod disks;
 mod env;
 mod faults;
 mod invariants;
@@ -49,6 +55,7 @@ mod network;
 mod node;
 mod register;
 mod rule;
+mod single;
 mod wire;
 mod world;
 
@@ -60,11 +67,12 @@ pub use env::Coverage;
 use env::Env;
 pub use invariants::Violation;
 pub use rule::Rule;
+pub use single::Single;
 
 /// The inputs of one simulation. It displays as the command that repeats it.
 #[derive(Clone, Copy, Debug)]
 pub struct Run {
-    /// The source of all random choices.
+    /// The source of all random choices. Its lower half alone chooses the options and the kinds of faults.
     pub seed: u64,
     /// The rule that is switched off.
     pub without: Option<Rule>,

@@ -4,8 +4,9 @@ use std::fmt;
 
 use clap::ValueEnum;
 use idem_cluster::failover::Fault;
+use idem_engine::Sabotage;
 
-/// A necessary part of the cluster protocol.
+/// A necessary part of the cluster protocol or of the result store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Rule {
     /// A replica acknowledges only synced records.
@@ -48,6 +49,12 @@ pub enum Rule {
     PauseSlots,
     /// A target translates deadlines to its own clock.
     ShiftDeadlines,
+    /// An item leaves the table only after its file is indexed.
+    IndexBeforeRelease,
+    /// The edit of an item logs a tombstone.
+    LogTombstone,
+    /// A file lives until its last deadline.
+    KeepLiveFiles,
 }
 
 impl Rule {
@@ -56,7 +63,17 @@ impl Rule {
         matches!(self, Rule::PauseSlots | Rule::ShiftDeadlines)
     }
 
-    /// The switch in the product. The simulator itself breaks the other rules.
+    /// The switch in the engine.
+    pub(super) fn sabotage(self) -> Sabotage {
+        match self {
+            Rule::IndexBeforeRelease => Sabotage::ReleaseBeforeIndex,
+            Rule::LogTombstone => Sabotage::LostTombstone,
+            Rule::KeepLiveFiles => Sabotage::FileRemovedEarly,
+            _ => Sabotage::None,
+        }
+    }
+
+    /// The switch in the failover rules. The simulator itself breaks the other rules.
     pub(super) fn fault(self) -> Option<Fault> {
         Some(match self {
             Rule::FreshEpoch => Fault::ReuseEpoch,

@@ -1,18 +1,25 @@
 //! The event loop and the phases of a run.
 
+use std::collections::BTreeSet;
+use std::error::Error;
+
 use idem_cluster::register::{Register, Topology, Voter};
 use idem_cluster::role::Change;
 use idem_protocol::ClusterId;
+use idem_wal::results::marks;
 
 use super::clients::{Answer, Clients};
+use super::disks;
 use super::env::{Actor, Env};
 use super::faults::{Faults, inject_lasting};
 use super::invariants::{
-    Acquisitions, Checker, Times, Tokens, Violation, liveness, named, state_equals_replay,
+    Acquisitions, Checker, Times, Tokens, Violation, files_settle, liveness, named, no_doubt_without_damage,
+    same_files, state_equals_replay,
 };
 use super::jobs::Jobs;
-use super::machine::Machine;
+use super::machine::{Machine, restore_lost_files};
 use super::mix::{HEALED_AT, MACHINES, Noise, address, name};
+use super::node::start::Refused;
 use super::register::Raft;
 
 /// The clients, and the check of their replies. Two shards have the same ones.
@@ -32,6 +39,8 @@ pub(super) struct World<'a> {
     raft: Raft,
     faults: Faults,
     pub(super) checker: Checker,
+    /// The result files that were compared since the start of each process.
+    seen_files: [BTreeSet<String>; MACHINES],
 }
 
 impl<'a> World<'a> {
@@ -52,8 +61,11 @@ impl<'a> World<'a> {
         });
         env.wake_in(Actor::Register, 0, 0);
         env.wake_in(Actor::Clients, 0, 0);
+        let faults = Faults::new(&mut env);
+        env.rng = env.rng.part(env.variation);
         World {
-            faults: Faults::new(&mut env),
+            faults,
+            seen_files: Default::default(),
             env,
             machines,
             raft: Raft::default(),
@@ -63,12 +75,18 @@ impl<'a> World<'a> {
 
     pub(super) fn run(mut self) -> Result<(), Violation> {
         let callers = &mut Callers::default();
+        let has_small_disks = self.env.mix.store.capacities.is_some();
+        (callers.clients.has_short_keys, callers.clients.fills_disks) = (has_small_disks, has_small_disks);
         self.run_until(callers, HEALED_AT, |_, _| false)?;
         self.heal();
+        if has_small_disks {
+            (callers.clients.fills_disks, self.env.mix.request_gap_ms) = (false, 300);
+        }
         let is_recovered = |world: &Self, clients: &Clients| {
             clients.acquired_sent_at > HEALED_AT + liveness::SETTLE_MS && world.is_complete()
         };
-        let has_recovered = self.run_until(callers, HEALED_AT + liveness::RECOVERY_MS, is_recovered)?
+        self.run_until(callers, liveness::BACK_OFF_MS, |world, _| !world.backs_off())?;
+        let has_recovered = self.run_until(callers, self.env.now + liveness::RECOVERY_MS, is_recovered)?
             || (self.force_failover()
                 && self.run_until(callers, self.env.now + liveness::RECOVERY_MS, is_recovered)?);
         liveness::require(
@@ -81,6 +99,7 @@ impl<'a> World<'a> {
             return Ok(());
         }
 
+        self.calm_down(callers)?;
         callers.clients.only_writes = true;
         // A node counts as unhealthy for ten seconds after a fault of its disk.
         let is_healthy = |machine: &Machine| {
@@ -105,6 +124,27 @@ impl<'a> World<'a> {
         self.check_disks()
     }
 
+    /// The clients pause until the files have settled. The disks are large afterwards.
+    fn calm_down(&mut self, callers: &mut Callers) -> Result<(), Violation> {
+        let deadline = self.env.now + files_settle::LIMIT_MS;
+        callers.clients.is_idle = true;
+        while self.env.now < deadline && !(self.is_complete() && self.check_files().is_ok()) {
+            self.run_until(callers, self.env.now + 300, |_, _| false)?;
+        }
+        (callers.clients.is_idle, self.env.mix.store.capacities) = (false, None);
+        self.machines
+            .iter()
+            .for_each(|machine| machine.disk.set_space(None));
+        self.check_files()
+    }
+
+    pub(super) fn check_files(&self) -> Result<(), Violation> {
+        named(
+            "files_settle",
+            files_settle::in_cluster(&self.machines[..self.env.mix.data_nodes()]),
+        )
+    }
+
     /// Ends the faults that have no deadline.
     pub(super) fn heal(&mut self) {
         self.env.note(format_args!("all faults have ended"));
@@ -119,6 +159,10 @@ impl<'a> World<'a> {
         self.raft.has_leader()
             && !self.raft.is_changing(&self.env)
             && liveness::is_complete(self.env.topology(), &self.machines)
+    }
+
+    pub(super) fn backs_off(&self) -> bool {
+        liveness::backs_off(self.env.topology(), &self.machines)
     }
 
     /// Sends FAILOVER FORCE, if the cluster waits for it.
@@ -160,7 +204,12 @@ impl<'a> World<'a> {
         let topologies = self.env.topologies.len();
         match self.env.advance() {
             Actor::Machine(index) => self.step_machine(index, callers)?,
-            Actor::Register => self.raft.step(&mut self.env, &self.machines),
+            Actor::Register => {
+                self.raft.step(&mut self.env, &self.machines);
+                if self.env.has_damage && self.env.now >= HEALED_AT {
+                    restore_lost_files(&mut self.env, &self.machines);
+                }
+            }
             Actor::Clients => self.send_request(callers),
             Actor::Faults => {
                 let is_changing = self.raft.is_changing(&self.env);
@@ -177,11 +226,26 @@ impl<'a> World<'a> {
     fn step_machine(&mut self, index: usize, callers: &mut Callers) -> Result<(), Violation> {
         let env = &mut self.env;
         let was_down = self.machines[index].process.is_none();
-        let result = self.machines[index].step(env);
+        if env.has_damage {
+            env.served_disks =
+                std::array::from_fn(|peer| Some(self.machines[peer].process.as_ref()?.log.storage.clone()));
+        }
+        let (machine, seen) = (&mut self.machines[index], &mut self.seen_files[index]);
+        let result = machine.step(env);
+        if was_down {
+            seen.clear();
+        }
+        if machine
+            .process
+            .as_mut()
+            .is_some_and(|process| std::mem::take(&mut process.workers.has_written))
+        {
+            named("same_files", same_files::check(env, &machine.disk, seen))?;
+        }
         if was_down {
             named(
                 "state_equals_replay",
-                state_equals_replay::in_memory(&self.machines[index]),
+                state_equals_replay::in_memory(env, machine),
             )?;
         }
         if let Some(proposal) = self.machines[index]
@@ -204,6 +268,7 @@ impl<'a> World<'a> {
                     ),
                 );
                 env.coverage.replies += 1;
+                env.coverage.edits += u64::from(matches!(reply.answer, Answer::Deleted | Answer::Prolonged));
                 env.coverage.tokens += u64::from(matches!(reply.answer, Answer::Granted { .. }));
                 env.coverage.extensions += u64::from(reply.answer == Answer::Extended);
                 env.coverage.abandoned += u64::from(matches!(reply.answer, Answer::Abandoned { .. }));
@@ -229,12 +294,14 @@ impl<'a> World<'a> {
             }
         }
         if !machine.disk.is_crashed() {
-            // No simulated fault changes the bytes on a disk, so no other call may fail.
+            result.or_else(|error| self.handle_exit(index, &*error))?;
             return named(
-                "liveness",
-                result.map_err(|error| format!("{} exits: {error}", name(machine.id))),
+                "no_doubt_without_damage",
+                no_doubt_without_damage::check(&mut self.env),
             );
         }
+        // Every read fails after the crash.
+        env.doubt = None;
         env.note(format_args!("{} crashes in its disk work", name(machine.id)));
         let until = HEALED_AT.min(env.now + env.rng.below(500));
         if env.rng.chance(70) {
@@ -244,6 +311,44 @@ impl<'a> World<'a> {
         }
         if env.rng.chance(30) {
             machine.disk.crash_after(env.rng.below(30));
+        }
+        Ok(())
+    }
+
+    /// Only a lost result file or a full disk may end a process.
+    fn handle_exit(&mut self, index: usize, error: &(dyn Error + 'static)) -> Result<(), Violation> {
+        let (env, text) = (
+            &mut self.env,
+            format!("{} exits: {error}", name(self.machines[index].id)),
+        );
+        let Some(Refused(unknown)) = error.downcast_ref() else {
+            liveness::require(text.contains(&std::io::ErrorKind::StorageFull.to_string()), &text)?;
+            env.note(format_args!("{text}"));
+            // A truncation first copies the tail or its segment. Without room for that, the server waits for an operator.
+            env.mix
+                .store
+                .capacities
+                .take_if(|_| text.contains(" tail") || text.contains("replacing wal/"));
+            self.machines[index].kill(env, env.now + 500);
+            return Ok(());
+        };
+        env.note_doubt(text);
+        env.coverage.refused_starts += 1;
+        // The node gives up its log for a copy. If the cluster cannot spare that log, an operator must bring the files.
+        let copies = self
+            .faults
+            .allow_loss(env, &self.machines, self.raft.is_changing(env));
+        let machine = &mut self.machines[index];
+        for (file, _) in unknown {
+            if copies {
+                let _ = marks::set(&machine.disk.storage(), file.id);
+            } else {
+                disks::restore(env, &machine.disk, file.id);
+            }
+        }
+        if copies {
+            env.coverage.copies_after_refusal += 1;
+            machine.rot(env, 0);
         }
         Ok(())
     }
@@ -261,16 +366,15 @@ impl<'a> World<'a> {
             },
         );
         for (index, machine) in self.machines.iter_mut().enumerate() {
-            if let Some(process) = machine
-                .process
-                .as_mut()
-                .filter(|process| !process.engine.is_replica() && !process.is_full())
-            {
+            if let Some(process) = machine.process.as_mut().filter(|process| {
+                !process.engine.is_replica() && !process.lacks_space && !callers.clients.is_idle
+            }) {
                 let command = if env.mix.has_jobs && !callers.clients.only_writes && env.rng.chance(50) {
                     callers.jobs.next_command(&mut env.rng)
                 } else {
                     callers.clients.next_command(&mut env.rng)
                 };
+                callers.acquisitions.note_sent(&command);
                 callers.tokens.note_sent(&command);
                 callers.times.note_sent(&command);
                 process

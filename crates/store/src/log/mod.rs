@@ -99,8 +99,7 @@ impl StoreLog {
 
     /// Whether the last allocation of a regular spare has failed.
     pub(crate) fn is_disk_full(&self) -> bool {
-        self.spares
-            .has_failed_up_to(self.batch.segment_bytes_for(0).max(COMPLETION_BYTES))
+        self.spares.has_failed_up_to(self.batch.completion_spare_bytes())
     }
 
     /// Whether a used spare cannot be replaced. The log may still have room for many records.
@@ -206,7 +205,9 @@ impl Log for StoreLog {
             }
             // A disk without room for a regular spare may still hold a small one. A start leaves such a disk when it
             // gives up the completion spare for a cut file.
-            Reservation::NoSpace if !has_spare && self.can_write() => self.spares.need(COMPLETION_BYTES),
+            Reservation::NoSpace if !has_spare && self.can_write() => self
+                .spares
+                .need(COMPLETION_BYTES.min(self.batch.completion_spare_bytes())),
             reservation => reservation,
         }
     }

@@ -22,7 +22,7 @@ fn log(segment: u64, free: u64, spares: &[u64]) -> StoreLog {
     };
     let mut log = StoreLog {
         batch: Batch::new(position, GROUP_BYTES_MAX),
-        space: Spares::default(),
+        spares: Spares::default(),
         closed: Vec::new(),
         members_lack_space: None,
     };

@@ -64,6 +64,10 @@ pub struct Store {
     room_bytes: u64,
     /// The last value of [`Task::SetKeepBytes`].
     keep_bytes: Option<u64>,
+    /// The present shortage has reduced the kept log.
+    trims: bool,
+    /// Writes may wait for the files. An expiry between two calls can end that wait too.
+    has_waiters: bool,
     stops_reading: bool,
     tick_at: Duration,
     retry_at: Duration,
@@ -103,7 +107,10 @@ impl Store {
         inputs: &Inputs,
         measure: impl FnOnce() -> FreeSpace,
     ) {
-        let (mut effects, was_waiting) = (take(&mut self.effects), node.waits_for_files(true));
+        let (mut effects, was_waiting) = (
+            take(&mut self.effects),
+            self.has_waiters || node.waits_for_files(true),
+        );
         let turn = &mut Turn {
             node,
             log,
@@ -128,7 +135,11 @@ impl Store {
         }
         self.compaction.advance(self.space == Space::Ample, turn);
         self.removal.advance(&self.snapshots, turn);
+        // A full replica reads a backlog of expired records span by span, and trims its log after each.
+        let may_stop = self.space == Space::Short && turn.node.is_replica() && !inputs.is_member;
+        let has_new_span = turn.node.catalog().span_start() > self.newest_snapshot().unwrap_or_default();
         let is_wanted = self.log_repair.advance(&mut turn.log.as_mut().batch)
+            || (may_stop && has_new_span)
             || self.removal.wants_snapshot(&self.snapshots, turn);
         self.snapshots
             .advance(is_wanted, self.writing.failure.as_deref(), turn);
@@ -140,10 +151,12 @@ impl Store {
                 .writing
                 .admission(turn.node, inputs.settings.result_memory_bytes),
         });
-        if was_waiting && !turn.node.waits_for_files(true) {
+        self.has_waiters = turn.node.waits_for_files(true);
+        if was_waiting && !self.has_waiters {
             turn.emit(Effect::ResumeClients);
         }
-        self.stops_reading = self.space == Space::Short && turn.node.is_replica() && !inputs.is_member;
+        let is_trimming = has_new_span && self.writing.failure.is_none() && self.snapshots.retry_at.is_none();
+        self.stops_reading = may_stop && (is_trimming || turn.awaits_expiry());
         self.effects = effects;
     }
 
@@ -172,7 +185,8 @@ impl Store {
             turn.node.append_clock(time, turn.log);
         }
         if self.space >= Space::NoSpare {
-            let is_stuck = self.stops_reading || turn.log.as_mut().is_disk_full();
+            let is_stuck =
+                (self.space == Space::Short && !turn.inputs.is_member) || turn.log.as_mut().is_disk_full();
             self.removal.discard(is_stuck, turn);
             turn.emit(Effect::BreakPins);
         }
@@ -204,7 +218,13 @@ impl Store {
         // Without the extra segment, the next write would bring a shortage back.
         let spares =
             (needs.spares + u64::from(was_short) * log.batch.segment_bytes_for(0)).min(4 * file_bytes);
-        let needed = spares + needs.files + needs.snapshot * if self.snapshots.is_running() { 1 } else { 2 };
+        // A shortage starts snapshots. If a running one ended it, both would repeat forever.
+        let snapshots = if self.snapshots.is_running() && !was_short {
+            1
+        } else {
+            2
+        };
+        let needed = spares + needs.files + snapshots * needs.snapshot;
         let is_short = file_bytes > 0 && self.free.files < needed;
         self.room_bytes = needs.room_bytes(self.free);
         self.space = if is_short || self.writing.failure.is_some() {
@@ -231,8 +251,9 @@ impl Store {
             Space::NoSpare
         };
         let trims = self.space >= trims_from
-            && file_bytes > 0
+            && (file_bytes > 0 || self.trims)
             && self.writing.failure.as_ref().is_none_or(|_| is_short);
+        self.trims = trims;
         self.snapshots
             .set_shortage(Some(needs.snapshot).filter(|bytes| trims && *bytes <= self.free.files));
         let configured = turn.inputs.settings.wal_keep_bytes;
@@ -287,7 +308,7 @@ impl Store {
     pub fn needs_seal(&self) -> bool {
         let is_repairing =
             self.log_repair.is_running() && !self.snapshots.is_running() && self.snapshots.retry_at.is_none();
-        (is_repairing || self.snapshots.lacks_start) && !self.stops_reading
+        (is_repairing || (self.snapshots.lacks_start && self.space >= Space::NoSpare)) && !self.stops_reading
     }
 
     /// The start of the newest snapshot.

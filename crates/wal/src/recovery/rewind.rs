@@ -14,6 +14,7 @@ mod excerpt;
 use std::io;
 
 use idem_protocol::Lsn;
+use idem_protocol::UnixMs;
 use idem_protocol::control::{Control, PENDING_REWIND};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record, SegmentHeader, parse_segment_name, segment_name, snapshot_name};
@@ -65,7 +66,11 @@ impl Rewind {
 /// # Errors
 /// After an I/O error, the rewind may or may not be noted. The call can be repeated unless a sync has failed.
 pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
-    let mut boundary = Boundary { lsn, is_found: false };
+    let mut boundary = Boundary {
+        lsn,
+        is_found: false,
+        time: UnixMs::ZERO,
+    };
     let report = scan_directory(storage, &VerifyOptions::default(), lsn, &mut boundary);
     let Some(mut control) = report.control.clone().filter(|_| report.verdict.starts()) else {
         return Ok(false);
@@ -75,6 +80,17 @@ pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
     }
     if !boundary.is_found {
         return Ok(lsn == report.end_lsn);
+    }
+    // A full replica removes files by its primary's clock. The next start would refuse one that only the tail ends.
+    let time = report
+        .snapshot
+        .as_ref()
+        .map_or(boundary.time, |base| base.trailer.log_time.max(boundary.time));
+    let revived = report
+        .files_live_at(lsn, time)
+        .filter(|file| file.last_deadline.has_expired(report.log_time));
+    if !crate::results::are_present(storage, &Vec::from_iter(revived.copied())) {
+        return Ok(false);
     }
     let last_kept = report.segments.iter().rposition(|segment| segment.first <= lsn);
     let segments = &report.segments[last_kept.expect("a scanned segment holds the record")..];
@@ -136,6 +152,8 @@ pub fn finish<S: Storage>(storage: &S) -> Result<Option<Rewind>, OpenError> {
 struct Boundary {
     lsn: Lsn,
     is_found: bool,
+    /// The time of the record before it.
+    time: UnixMs,
 }
 
 impl Sink for Boundary {
@@ -147,6 +165,9 @@ impl Sink for Boundary {
 
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, _: &Record<'_>) {
         self.is_found |= raw.lsn == self.lsn;
+        if raw.lsn < self.lsn {
+            self.time = raw.time;
+        }
     }
 }
 

@@ -3,10 +3,10 @@
 //! This check reads no log, and measures lifetimes in true time. It alone notices a new primary that keeps every record
 //! but expires it by its own wall clock, and a key that a move has lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::invariants::at_most_one_acquired::{History, Observation};
-use crate::sim::clients::{Answer, Reply, SHORT_TTL_MS};
+use crate::sim::clients::{Action, Answer, Command, Reply, SHORT_TTL_MS};
 
 /// A replica stores its clock offset in steps of a second.
 pub(super) const CLOCK_ERROR_MS: u64 = 1000;
@@ -16,9 +16,17 @@ pub(in crate::sim) struct Acquisitions {
     pub(super) lasting: History,
     /// For each expiring key, the time at which its last successful BEGIN was sent.
     expiring: BTreeMap<String, u64>,
+    /// A client has sent DEL for these keys. Only the checks of the log follow them further.
+    deleted: BTreeSet<String>,
 }
 
 impl Acquisitions {
+    pub(in crate::sim) fn note_sent(&mut self, command: &Command) {
+        if command.action == Action::Delete {
+            self.deleted.insert(command.key.clone());
+        }
+    }
+
     pub(in crate::sim) fn check(&mut self, reply: &Reply, now: u64) -> Result<(), String> {
         let (request, command) = (&reply.request, &reply.request.command);
         if command.expires {
@@ -35,6 +43,7 @@ impl Acquisitions {
             return Ok(());
         }
         let observation = match &reply.answer {
+            _ if self.deleted.contains(&command.key) => return Ok(()),
             Answer::Acquired => Observation::Acquired(command.owner.clone()),
             Answer::Pending
             | Answer::Found {
@@ -46,7 +55,7 @@ impl Acquisitions {
             Answer::Absent if request.stage.begun => {
                 return Err(format!("{} was begun, and then absent", command.key));
             }
-            // Only jobs get the other answers, and their keys expire.
+            // Only edits and jobs get the other answers.
             _ => return Ok(()),
         };
         self.lasting.record(&command.key, &request.stage, observation)

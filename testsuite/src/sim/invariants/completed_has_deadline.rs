@@ -3,18 +3,22 @@
 //! A deadline in a second record would pass all comparisons of logs. A failover between the two records would still
 //! leave a key that never expires.
 
-use idem_protocol::wal::{DeleteReason, RawRecord, Record};
+use idem_protocol::wal::{RawRecord, Record};
 
 use crate::sim::clients::{Answer, Reply};
 
 pub(super) fn in_record(raw: &RawRecord<'_>, record: &Record<'_>) -> Result<(), String> {
     match record {
         Record::EpochStart { .. } | Record::Clock | Record::Ownership { .. } => Ok(()),
-        Record::Delete {
-            reason: DeleteReason::Moved,
-            ..
-        } => Ok(()),
-        Record::IdempotencyPut { deadline, .. } if deadline.is_some() => Ok(()),
+        Record::Delete { .. } | Record::Seal { .. } | Record::Tombstone { .. } | Record::DropFile { .. } => {
+            Ok(())
+        }
+        Record::Transaction { records } => records.iter().try_for_each(|(_, part)| in_record(raw, &part)),
+        Record::IdempotencyPut { deadline, .. } | Record::DeadlinePut { deadline, .. }
+            if deadline.is_some() =>
+        {
+            Ok(())
+        }
         _ => Err(format!("lsn {} holds {record:?}", raw.lsn)),
     }
 }

@@ -10,6 +10,9 @@ use crate::sim::machine::Machine;
 /// The limit for a complete recovery. It allows for a slow copy and several failovers.
 pub(in crate::sim) const RECOVERY_MS: u64 = 10_000;
 
+/// The limit for [`backs_off`].
+pub(in crate::sim) const BACK_OFF_MS: u64 = 300_000;
+
 /// Only a write that is sent this long after the faults counts. An earlier one could precede their last effects.
 pub(in crate::sim) const SETTLE_MS: u64 = 300;
 
@@ -34,12 +37,25 @@ pub(in crate::sim) fn is_complete(topology: &Topology, machines: &[Machine]) -> 
 /// Rule 7 leaves one state to the operator: a member has restarted, and the only other member has lost its log. Returns
 /// the machine that needs FAILOVER FORCE.
 pub(in crate::sim) fn needs_force(topology: &Topology, machines: &[Machine]) -> Option<usize> {
+    only_survivor(topology, machines).filter(|index| {
+        machines[*index]
+            .process
+            .as_ref()
+            .is_some_and(|process| process.overview().waits_for_member())
+    })
+}
+
+/// Whether that member still waits for its timeout, which doubles with each epoch that has committed nothing.
+pub(in crate::sim) fn backs_off(topology: &Topology, machines: &[Machine]) -> bool {
+    only_survivor(topology, machines).is_some_and(|index| machines[index].id != topology.register.primary)
+        && needs_force(topology, machines).is_none()
+}
+
+fn only_survivor(topology: &Topology, machines: &[Machine]) -> Option<usize> {
     let members = &topology.register.members;
     let has_survived = |index: &usize| members.contains(&machines[*index].id) && !machines[*index].is_rotten;
     let survivors = Vec::from_iter((0..machines.len()).filter(has_survived));
-    let [survivor] = survivors[..] else { return None };
-    let process = machines[survivor].process.as_ref()?;
-    process.overview().waits_for_member().then_some(survivor)
+    (survivors.len() == 1).then(|| survivors[0])
 }
 
 pub(in crate::sim) fn require(holds: bool, detail: &str) -> Result<(), Violation> {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use idem_protocol::Lsn;
 use idem_protocol::idem::IdemState;
-use idem_protocol::shard::{Ownership, Step};
+use idem_protocol::shard::{Change, Ownership, Step};
 use idem_protocol::slot::slot;
-use idem_protocol::wal::{Record, scan};
+use idem_protocol::wal::{RawRecord, Record, scan};
 
 use crate::sim::clients::{Answer, Reply};
 
@@ -21,7 +21,7 @@ pub(super) struct Version {
     pub(super) time_ms: u64,
     /// The record is a copy from another shard.
     pub(super) is_imported: bool,
-    /// A move or an ABORT has removed the key.
+    /// A move, a DEL or an ABORT has removed the key.
     pub(super) is_removed: bool,
 }
 
@@ -31,11 +31,13 @@ impl Version {
         let command = &reply.request.command;
         match &reply.answer {
             Answer::Aborted => self.is_removed && self.owner == command.owner,
+            Answer::Deleted => self.is_removed,
             answer if self.is_removed => *answer == Answer::Absent,
             Answer::Abandoned { owner } => !self.is_completed && self.owner == *owner,
             Answer::Acquired | Answer::Granted { .. } | Answer::Extended => {
                 !self.is_completed && self.owner == command.owner
             }
+            Answer::Prolonged => self.is_completed,
             Answer::Pending => !self.is_completed,
             Answer::Completed { owner } => self.is_completed && self.owner == *owner,
             Answer::Absent => command.expires,
@@ -70,45 +72,62 @@ impl Revealed {
         let new = prefix.get(self.log.len()..).unwrap_or_default();
         self.log.extend_from_slice(new);
         for (_, raw) in scan::records(new) {
-            let end = raw.end();
             self.time_ms = raw.time.get();
-            let (key, version) = match raw.decode() {
-                Ok(Record::IdempotencyPut {
-                    key,
-                    deadline,
-                    record,
-                }) => {
-                    let import = self
-                        .ownership
-                        .as_ref()
-                        .and_then(|own| own.move_at(&[Step::Importing]));
-                    let version = Version {
-                        end,
-                        owner: String::from_utf8_lossy(record.owner).into_owned(),
-                        is_completed: record.state == IdemState::Completed,
-                        deadline_ms: deadline.get(),
-                        is_imported: import.is_some_and(|open| open.slots.contains(slot(key))),
-                        hold_until_ms: record.state.hold_until_ms(),
-                        time_ms: raw.time.get(),
-                        is_removed: record.state == IdemState::Aborted,
-                    };
-                    (key, version)
-                }
-                Ok(Record::Delete { key, .. }) => (
-                    key,
-                    Version {
-                        end,
-                        is_removed: true,
-                        ..Version::default()
-                    },
-                ),
-                Ok(Record::Ownership { body }) => {
-                    self.ownership = Ownership::decode(body).ok();
-                    continue;
-                }
-                _ => continue,
-            };
-            self.keys.entry(key.to_vec()).or_default().push(version);
+            self.add(&raw, raw.decode().expect("an engine has applied the record"));
         }
+    }
+
+    fn add(&mut self, raw: &RawRecord<'_>, record: Record<'_>) {
+        let end = raw.end();
+        let removed = || Version {
+            end,
+            is_removed: true,
+            ..Version::default()
+        };
+        let (key, version) = match record {
+            Record::Transaction { records } => {
+                return records.iter().for_each(|(_, part)| self.add(raw, part));
+            }
+            Record::IdempotencyPut {
+                key,
+                deadline,
+                record,
+            } => {
+                let import = self
+                    .ownership
+                    .as_ref()
+                    .and_then(|own| own.move_at(&[Step::Importing]));
+                let version = Version {
+                    end,
+                    owner: String::from_utf8_lossy(record.owner).into_owned(),
+                    is_completed: record.state == IdemState::Completed,
+                    deadline_ms: deadline.get(),
+                    is_imported: import.is_some_and(|open| open.slots.contains(slot(key))),
+                    hold_until_ms: record.state.hold_until_ms(),
+                    time_ms: raw.time.get(),
+                    is_removed: record.state == IdemState::Aborted,
+                };
+                (key, version)
+            }
+            Record::Delete { key, .. } => (key, removed()),
+            Record::Ownership { body } => {
+                self.ownership = Ownership::decode(body).ok();
+                // The items of an earlier stay have left without a record of their own.
+                let begun = self
+                    .ownership
+                    .as_ref()
+                    .filter(|own| own.change == Change::Importing);
+                if let Some(open) = begun.and_then(|own| own.open.as_ref()) {
+                    let hidden = self
+                        .keys
+                        .iter_mut()
+                        .filter(|(key, _)| open.slots.contains(slot(key)));
+                    hidden.for_each(|(_, versions)| versions.push(removed()));
+                }
+                return;
+            }
+            _ => return,
+        };
+        self.keys.entry(key.to_vec()).or_default().push(version);
     }
 }

@@ -12,7 +12,11 @@ use crate::sim::rule::Rule;
 impl Process {
     /// A refused request is dropped, because its error reveals nothing. So is one on a replica, which may read old data.
     pub(super) fn run_requests(&mut self, env: &mut Env<'_>) {
-        while let Some(request) = self.requests.front().filter(|_| !self.is_paused) {
+        while let Some(request) = self
+            .requests
+            .front()
+            .filter(|_| !self.is_paused && !self.workers.blocks_clients)
+        {
             let (line, appended, mut out) = (request.command.line(), self.engine.appended(), Vec::new());
             let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
             let resolved =
@@ -46,12 +50,26 @@ impl Process {
                 &mut out,
             ) {
                 Ok(depends_on) => depends_on,
-                Err(Retry::Later) => return,
+                Err(Retry::Later) => {
+                    self.workers.blocks_clients = true;
+                    return;
+                }
                 Err(Retry::LoadFirst) => {
-                    self.loading.extend(self.requests.pop_front());
+                    let (at, index) = (self.workers.delay(env), Some(self.workers.index.clone()));
+                    self.loading
+                        .extend(self.requests.pop_front().map(|request| (at, index, request)));
                     continue;
                 }
             };
+            let (is_doubt, is_full) = (out.starts_with(b"-IOERR"), out.starts_with(b"-MISCONF"));
+            if is_doubt {
+                env.coverage.doubts += 1;
+                env.note_doubt(format!("{} gets IOERR", request.command.key));
+            }
+            if is_doubt || is_full {
+                self.requests.pop_front();
+                continue;
+            }
             let read_index = self.role.require_read_index(depends_on, appended);
             let confirmed = self.role.confirmed_read_index();
             assert!(
@@ -61,8 +79,7 @@ impl Process {
             let epoch = self.engine.epoch().number;
             env.coverage.deposed_requests += u64::from(epoch < env.topology().register.epoch);
             self.waiting.push(Reply {
-                answer: Answer::parse(&request.command, &out)
-                    .expect("an open primary replies without an error"),
+                answer: Answer::parse(&request.command, &out).expect("an open primary gives no other error"),
                 request: self.requests.pop_front().expect("the loop has checked it"),
                 epoch,
                 depends_on,

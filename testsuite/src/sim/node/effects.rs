@@ -2,26 +2,42 @@
 
 use idem_cluster::failover::LogState;
 use idem_cluster::role::{Effect, Event, Inputs, LinkId};
+use idem_engine::{Log, Reservation};
 use idem_protocol::Epoch;
 use idem_replica::Progress;
+use idem_store::Space;
+use idem_wal::recovery::epoch_start_bytes;
 
 use super::log::DiskResult;
+use super::receiver::Receiver;
 use super::{Process, Restart, TIMEOUTS};
 use crate::sim::env::Env;
 
 impl Process {
     /// Passes `event` to the state machine, and performs all effects.
     pub(super) fn drive(&mut self, env: &mut Env<'_>, event: Event) -> DiskResult {
-        self.role.handle(event, self.inputs(env));
+        let inputs = self.inputs(env);
+        self.role.handle(event, inputs);
         while let Some(effect) = self.role.next_effect() {
             if let Some(result) = self.perform(env, effect)? {
-                self.role.handle(result, self.inputs(env));
+                let inputs = self.inputs(env);
+                self.role.handle(result, inputs);
             }
         }
         Ok(())
     }
 
-    fn inputs(&self, env: &Env<'_>) -> Inputs {
+    fn inputs(&mut self, env: &Env<'_>) -> Inputs {
+        let (store, next) = (
+            &self.workers.store,
+            self.receiver.as_ref().and_then(Receiver::next_record_bytes),
+        );
+        let is_full = store.stops_reading()
+            || (self.log.tail.is_failing()
+                && self
+                    .log
+                    .reserve_essential(next.unwrap_or(0).max(epoch_start_bytes()))
+                    != Reservation::Granted);
         let (engine, time) = (&self.engine, self.time(env));
         Inputs {
             now: env.boot_time(),
@@ -32,12 +48,12 @@ impl Process {
                 appended: engine.appended(),
                 written: engine.written(),
                 synced: engine.synced(),
-                is_full: false,
-                lacks_space: self.lacks_space,
+                is_full,
+                lacks_space: self.lacks_space || store.space() >= Space::NoSpare,
                 import_limit: None,
                 is_damaged: self.is_damaged,
-                is_repairing: false,
-                needs_record: false,
+                is_repairing: store.damaged_files() > 0,
+                needs_record: store.needs_seal(),
             },
             epoch: engine.epoch(),
             log_time: engine.log_time(),
@@ -53,7 +69,7 @@ impl Process {
     fn perform(&mut self, env: &mut Env<'_>, effect: Effect) -> DiskResult<Option<Event>> {
         if let Effect::AppendEpochStart { .. } | Effect::Connect { .. } = effect {
             let (stored, current) = (
-                self.log.opened.control.read().newest_epoch,
+                self.log.control.read().newest_epoch,
                 self.overview().topology().register.epoch,
             );
             assert!(
@@ -64,15 +80,12 @@ impl Process {
         match effect {
             Effect::Store(change) => self.log.store(&change)?,
             Effect::TryStore(change) => {
-                self.log.store(&change)?;
-                return Ok(Some(Event::Stored(change, Ok(()))));
+                let stored = self.log.store(&change).map_err(|error| error.to_string());
+                return Ok(Some(Event::Stored(change, stored)));
             }
-            Effect::StoreCommitted(lsn) => self
-                .log
-                .opened
-                .control
-                .try_update(|control| control.committed = lsn)?,
-            Effect::LimitWrites(is_limited) => self.limits_writes = is_limited,
+            // After a failed write, the old floor is still true.
+            Effect::StoreCommitted(lsn) => _ = self.log.control.try_update(|control| control.committed = lsn),
+            Effect::LimitWrites(is_limited) => self.log.tail.limit_to_completions(is_limited),
             Effect::SetClock(time) => self.clock.set(time, env.wall_time(self.machine), env.boot_time()),
             Effect::AppendEpochStart {
                 number,

@@ -5,6 +5,7 @@
 mod commands;
 mod copy;
 mod effects;
+pub(super) mod files;
 pub(super) mod log;
 mod move_link;
 mod moves;
@@ -15,8 +16,9 @@ mod sender;
 mod sending;
 mod shard_effects;
 pub(super) mod sharding;
-mod store;
+pub(super) mod start;
 mod storing;
+pub(super) mod workers;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -36,7 +38,7 @@ use self::log::{DiskResult, SimLog};
 use self::receiver::Receiver;
 use self::sender::Sender;
 use self::sharding::Sharding;
-use self::store::Store;
+use self::workers::{Index, Workers};
 use super::clients::{Reply, Request};
 use super::env::{Actor, Env};
 use super::mix::{MACHINES, address, name};
@@ -76,15 +78,13 @@ pub(super) struct Process {
     pub(super) requests: VecDeque<Request>,
     /// An operator has sent this FAILOVER.
     pub(super) change: Option<Change>,
-    /// The disk has room only for completions and for the records of a primary.
+    /// The node reports a lack of space, whatever its disk has left.
     pub(super) lacks_space: bool,
     /// A new link cannot read the log.
     pub(super) is_unreadable: bool,
     /// A link has shown that.
     is_damaged: bool,
     pub(super) shutdown: Option<Shutdown>,
-    /// A member that the primary needs lacks space.
-    limits_writes: bool,
     /// The outputs of a step.
     pub(super) released: VecDeque<Reply>,
     pub(super) proposal: Option<Register>,
@@ -98,10 +98,10 @@ pub(super) struct Process {
     status: NodeStatus,
     /// The requests wait for the end of a switchover.
     is_paused: bool,
-    /// The requests that wait for a result from the disk.
-    loading: Vec<Request>,
+    /// The requests that wait for a result from the disk: the time of the next step, and the index until the read.
+    loading: Vec<(u64, Option<Index>, Request)>,
     waiting: Vec<Reply>,
-    store: Store,
+    pub(super) workers: Workers,
     senders: BTreeMap<LinkId, Sender>,
     receiver: Option<Receiver>,
     /// A received copy, and the time at which it is synced.
@@ -119,10 +119,8 @@ impl Process {
         topology_index: usize,
         can_truncate: bool,
     ) -> DiskResult<Process> {
-        let (log, mut engine, report) = SimLog::open(env, disk)?;
-        let store = Store::open(env, &log, &mut engine, &report)?;
-        env.coverage.snapshot_starts += u64::from(report.snapshot.is_some());
-        let mut control = log.opened.control.read();
+        let (engine, log, workers) = start::open(env, machine, disk)?;
+        let mut control = log.control.read();
         // The node also ignores the epoch of its log. That would mask the fault, because a primary syncs its EpochStart
         // before it sends it.
         if env.lacks(Rule::StoreEpoch) {
@@ -147,7 +145,7 @@ impl Process {
             is_unreadable: false,
             is_damaged: false,
             shutdown: None,
-            limits_writes: false,
+
             released: VecDeque::new(),
             proposal: None,
             restart: None,
@@ -160,7 +158,7 @@ impl Process {
             is_paused: false,
             loading: Vec::new(),
             waiting: Vec::new(),
-            store,
+            workers,
             senders: BTreeMap::new(),
             receiver: None,
             finished_copy: None,
@@ -191,21 +189,22 @@ impl Process {
             }
             self.work(env)?;
         }
-        self.step_shard(env)?;
+        self.step_shard(env);
+        // The page cache serves reads while the disk is stalled.
+        self.step_loads(env);
         self.run_requests(env);
         if has_disk && self.disk_at.take_if(|at| *at <= env.now).is_some() {
-            self.finish_disk_work()?;
+            self.workers.step_log(&mut self.engine, &mut self.log)?;
         }
-        if has_disk && env.rng.chance(30) {
-            self.step_store(env)?;
+        if has_disk {
+            self.workers.step(env, &self.engine, &self.log)?;
         }
         self.work(env)?;
         if env.now >= self.timer_at {
             self.timer(env)?;
         }
-        let log = &self.log.opened;
-        if self.disk_at.is_none() && (log.writer.is_dirty() || !log.batch.is_empty()) {
-            let longest = if log.writer.is_dirty() {
+        if self.disk_at.is_none() && self.log.has_work() {
+            let longest = if self.log.writer.is_dirty() {
                 env.mix.sync_ms[self.machine]
             } else {
                 1
@@ -277,6 +276,7 @@ impl Process {
         self.apply_inbox()?;
         self.drive(env, Event::Tick)?;
         self.advance_shard(env);
+        self.advance_store(env);
         self.run_senders(env)?;
         self.run_receiver(env)?;
         self.release_replies(env);
@@ -294,18 +294,6 @@ impl Process {
             self.senders.is_empty() || !self.engine.is_replica(),
             "a replica still serves a link"
         );
-    }
-
-    /// A write and its sync are separate events, so a primary sends records that it can still lose.
-    fn finish_disk_work(&mut self) -> DiskResult {
-        if self.log.opened.writer.is_dirty() {
-            self.log.opened.writer.sync()?;
-        } else {
-            self.log.write()?;
-        }
-        let writer = &self.log.opened.writer;
-        self.engine.progress(writer.written(), writer.synced());
-        Ok(())
     }
 
     fn timer(&mut self, env: &mut Env<'_>) -> DiskResult {
@@ -326,12 +314,13 @@ impl Process {
         }
         if !self.role.is_paused() {
             self.engine.set_has_replicas(self.role.has_incoming_links());
-            self.engine.tick(self.time(env), &mut self.log);
+            while self.engine.tick(self.time(env), &mut self.log) {}
         }
+        self.workers.operate(env, &self.engine, &self.log);
         let now = env.boot_time();
         self.end_senders(env, "timed out", |sender| sender.has_timed_out(now))?;
-        let log = &mut self.log.opened;
-        if !log.writer.is_dirty() && env.rng.chance(30) && log.batch.take_seal() {
+        let log = &mut self.log;
+        if !log.has_work() && env.rng.chance(30) && log.tail.batch.take_seal() {
             log.writer.seal()?;
         }
         Ok(())
@@ -348,17 +337,12 @@ impl Process {
         }
     }
 
-    /// Whether BEGIN would get MISCONF.
-    pub(super) fn is_full(&self) -> bool {
-        self.lacks_space || self.limits_writes
-    }
-
     pub(super) fn is_switching_over(&self) -> bool {
         self.role.is_paused()
     }
 
     pub(super) fn has_snapshot(&self) -> bool {
-        self.store.schedule.newest().is_some()
+        self.workers.store.newest_snapshot().is_some()
     }
 
     pub(super) fn overview(&self) -> Overview<'_> {
@@ -376,7 +360,7 @@ impl Process {
     }
 
     fn hello(&self) -> Hello {
-        let log = Some((self.cluster, &self.log.opened.batch));
+        let log = Some((self.cluster, &self.log.tail.batch));
         history::hello(self.id, LinkKind::Replica, String::new(), log)
     }
 }

@@ -1,13 +1,10 @@
 //! The two ends of a move's link, and the removal of keys. Each does one step per turn, so commands fall between them.
 
 use idem_engine::NotImported;
-use idem_engine::transfer::KeyBatch;
 use idem_protocol::shard::ShardMessage;
 use idem_shard::NextMessage;
-use idem_wal::results::ResultReader;
 
 use super::Process;
-use super::log::DiskResult;
 use super::move_link::{Link, Receiving, SILENCE_MS, Sending};
 use super::sharding::Sharding;
 use crate::sim::env::{Actor, Env};
@@ -75,7 +72,7 @@ impl Process {
         }
     }
 
-    pub(super) fn step_moves(&mut self, env: &mut Env<'_>) -> DiskResult {
+    pub(super) fn step_moves(&mut self, env: &mut Env<'_>) {
         let mut sharding = self.sharding.take().expect("the node belongs to a shard");
         if let Some(link) = sharding.exporter.take_if(|link| env.now >= link.fails_at) {
             sharding.close(env, link, "timed out");
@@ -83,7 +80,7 @@ impl Process {
         if let Some(link) = sharding.importer.take_if(|link| env.now >= link.fails_at) {
             sharding.close(env, link, "timed out");
         }
-        let result = self.step_export(env, &mut sharding);
+        self.step_export(env, &mut sharding);
         self.step_import(env, &mut sharding);
         if sharding.shard.is_cleaning() && self.may_append() && env.rng.chance(30) {
             let time = self.time(env);
@@ -93,12 +90,11 @@ impl Process {
             env.wake_in(Actor::Machine(self.machine), 1, 30);
         }
         self.sharding = Some(sharding);
-        result
     }
 
-    fn step_export(&mut self, env: &mut Env<'_>, sharding: &mut Sharding) -> DiskResult {
+    fn step_export(&mut self, env: &mut Env<'_>, sharding: &mut Sharding) {
         let (Some(link), time) = (&mut sharding.exporter, self.time(env)) else {
-            return Ok(());
+            return;
         };
         match link.next.take() {
             Some(Sending::Ask) => {
@@ -114,27 +110,25 @@ impl Process {
                     NextMessage::Stop => sharding.exporter = None,
                 }
             }
+            Some(Sending::Load(batch)) if batch.unreadable.is_some() => {
+                env.note_doubt("a move cannot read a result".to_owned());
+                let link = sharding.exporter.take().expect("the link has failed");
+                sharding.close(env, link, "the source cannot read a result");
+            }
+            Some(Sending::Load(batch)) if batch.records.is_empty() => {
+                self.read_for_move(env);
+                link.next = Some(Sending::Ask);
+            }
             Some(Sending::Load(batch)) => {
-                let (records, time) = (self.load(batch)?, time.max(self.engine.log_time()));
+                self.read_for_move(env);
+                let (records, time) = (batch.records, time.max(self.engine.log_time()));
                 link.send(env, &mut sharding.outbox, ShardMessage::Keys { time, records });
             }
             None => {}
         }
-        Ok(())
     }
 
-    fn load(&mut self, mut batch: KeyBatch) -> DiskResult<Vec<u8>> {
-        for (load, deadline) in std::mem::take(&mut batch.loads) {
-            match ResultReader::new(self.log.storage.clone()).read(load.db, &load.key, load.reference) {
-                Ok(value) => batch.put_string(&load.key, deadline, &value),
-                Err(_) if !self.engine.is_current(&load) => self.engine.export_again(&load.key),
-                Err(error) => return Err(format!("cannot read a result: {error}").into()),
-            }
-        }
-        Ok(batch.records)
-    }
-
-    fn step_import(&mut self, env: &Env<'_>, sharding: &mut Sharding) {
+    fn step_import(&mut self, env: &mut Env<'_>, sharding: &mut Sharding) {
         let (Some(link), shard, time) = (&mut sharding.importer, &mut sharding.shard, self.time(env)) else {
             return;
         };
@@ -154,7 +148,8 @@ impl Process {
                 match shard.import(link.id, &mut rest, sent, time, &mut self.engine, &mut self.log) {
                     Ok(()) => Ok(true),
                     Err(NotImported::Refused(reason)) => Err(reason),
-                    Err(NotImported::Later) => {
+                    Err(NotImported::Later | NotImported::LoadFirst) => {
+                        self.read_for_move(env);
                         *records = rest.to_vec();
                         Ok(false)
                     }

@@ -37,6 +37,13 @@ impl Receiver {
         self.position = position;
     }
 
+    pub(super) fn next_record_bytes(&self) -> Option<u64> {
+        match &self.phase {
+            Phase::Following(inbox) => inbox.next_record_bytes(),
+            Phase::Connecting | Phase::Copying(_) => None,
+        }
+    }
+
     pub(super) fn inbox_bytes(&self) -> u64 {
         match &self.phase {
             Phase::Following(inbox) => inbox.bytes(),

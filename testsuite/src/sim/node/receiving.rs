@@ -12,7 +12,7 @@ use idem_replica::follower::Step;
 use idem_replica::history::newest_epoch;
 use idem_replica::{Address, Fence, Inbox, LinkError, LinkEvent, Progress};
 
-use super::copy::IncomingCopy;
+use super::copy::{IncomingCopy, Incomplete};
 use super::log::DiskResult;
 use super::receiver::{Phase, Receiver};
 use super::{Process, Restart};
@@ -128,18 +128,21 @@ impl Process {
             }
             (Step::Records(records), Phase::Following(inbox)) => inbox.push(records),
             (Step::Time(time), Phase::Following(_)) => self.report(env, LinkEvent::Heartbeat(time))?,
-            (step, Phase::Copying(copy)) => {
-                if let Some(finished) = copy.receive(env, primary, step)? {
-                    self.finished_copy = Some(finished);
-                }
-            }
+            (step, Phase::Copying(copy)) => match copy.receive(env, &self.log.storage, primary, step) {
+                Ok(None) => {}
+                Ok(finished) => self.finished_copy = finished,
+                Err(error) if error.is::<Incomplete>() => self.end_receiver(env, "a file is missing")?,
+                Err(error) => return Err(error),
+            },
             (step, _) => unreachable!("the follower orders the steps: {step:?}"),
         }
         Ok(())
     }
 
     pub(super) fn apply_inbox(&mut self) -> DiskResult {
-        if let Some(Phase::Following(inbox)) = self.receiver.as_mut().map(|receiver| &mut receiver.phase) {
+        if let Some(Phase::Following(inbox)) = self.receiver.as_mut().map(|receiver| &mut receiver.phase)
+            && !self.workers.store.stops_reading()
+        {
             inbox.drain(|raw| NotReplicated::check(self.engine.replicate(raw, &mut self.log)))?;
         }
         Ok(())

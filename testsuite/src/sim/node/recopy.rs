@@ -7,10 +7,10 @@ use idem_protocol::repl::{self, LinkKind, Message};
 use idem_replica::follower::{Follower, Step};
 use idem_replica::{Fence, LinkError, history};
 use idem_wal::recovery::rewind;
-use idem_wal::storage::sim::SimDisk;
+use idem_wal::storage::sim::{SimDisk, SimStorage};
 
 use super::TIMER_MS;
-use super::copy::IncomingCopy;
+use super::copy::{IncomingCopy, Incomplete};
 use super::log::{DiskResult, Replay};
 use crate::sim::env::Env;
 use crate::sim::mix::{MACHINES, machine_at, name};
@@ -25,6 +25,7 @@ pub(in crate::sim) struct Recopying {
     pub(in crate::sim) topology_index: usize,
     machine: usize,
     control: Control,
+    storage: SimStorage,
     timer_at: u64,
     retry_at: u64,
     attempt: Option<Attempt>,
@@ -43,7 +44,7 @@ struct Attempt {
 }
 
 impl Recopying {
-    /// Only the control file of `disk` counts as readable.
+    /// The log of `disk` counts as unreadable.
     pub(in crate::sim) fn start(
         env: &mut Env<'_>,
         machine: usize,
@@ -60,6 +61,7 @@ impl Recopying {
             topology_index,
             machine,
             control,
+            storage: disk.storage(),
             timer_at: 0,
             retry_at: 0,
             attempt: None,
@@ -134,9 +136,16 @@ impl Recopying {
                 Ok(None) => break,
                 Ok(Some(Step::FullResync(_))) => Recopy(&self.control).check(attempt.follower.primary())?,
                 Ok(Some(step)) => {
-                    self.finished = attempt.copy.receive(env, attempt.follower.primary(), step)?;
-                    if self.finished.is_some() {
-                        self.close_link(env);
+                    match attempt
+                        .copy
+                        .receive(env, &self.storage, attempt.follower.primary(), step)
+                    {
+                        Ok(None) => {}
+                        Err(error) if !error.is::<Incomplete>() => return Err(error),
+                        ended => {
+                            self.finished = ended.ok().flatten();
+                            self.close_link(env);
+                        }
                     }
                 }
                 Err(LinkError::Fenced(_)) => self.close_link(env),

@@ -126,16 +126,18 @@ impl Sender {
     }
 }
 
-/// Appends the snapshot at `start` and all of its result files, as if the replica had asked for each.
+/// Appends the snapshot at `start` and those of its result files that exist, as if the replica had asked for each.
 fn encode_files(storage: &SimStorage, start: Lsn, out: &mut Vec<u8>) -> DiskResult {
     let snapshot = read_file(storage, Dir::Snap, &snapshot_name(start))?;
     let size = snapshot.len() as u64;
     repl::encode(&Message::Snapshot { size, start }, out);
     out.extend(snapshot);
     for file in results::listed_by(storage, start).map_err(|problem| problem.to_string())? {
-        let (id, size) = (file.id, file.bytes);
-        repl::encode(&Message::ResultFile { id, size }, out);
-        out.extend(&read_file(storage, Dir::Results, &id.name())?[..usize::try_from(size)?]);
+        if let Ok(bytes) = read_file(storage, Dir::Results, &file.id.name()) {
+            let (id, size) = (file.id, bytes.len() as u64);
+            repl::encode(&Message::ResultFile { id, size }, out);
+            out.extend(bytes);
+        }
     }
     Ok(())
 }

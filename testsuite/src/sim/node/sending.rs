@@ -30,7 +30,7 @@ impl Process {
             machine,
             replica,
             hello: self.hello(),
-            snapshot: self.store.schedule.newest(),
+            snapshot: self.workers.store.newest_snapshot(),
             role: SourceRole::Replica(None),
             position: Progress::default(),
             stream: None,
@@ -54,8 +54,20 @@ impl Process {
         if self.is_damaged {
             self.end_senders(env, "unreadable", is_new)?;
         }
+        let mut overtaken = Vec::new();
         for sender in self.senders.values_mut() {
-            sender.run(env, self.machine, &self.log.storage, time)?;
+            match sender.run(env, self.machine, &self.log.storage, time) {
+                // Retention has removed the snapshot or the segment.
+                Err(error) if error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::NotFound) => {
+                    overtaken.push(sender.connection)
+                }
+                result => result?,
+            }
+        }
+        if !overtaken.is_empty() {
+            self.end_senders(env, "fell behind", |sender| {
+                overtaken.contains(&sender.connection)
+            })?;
         }
         self.end_senders(env, "refused", Sender::is_refused)
     }

@@ -3,7 +3,6 @@
 use idem_protocol::shard::{Change, Hint, Step};
 use idem_shard::{Effect, Inputs, Route, Shard};
 
-use super::log::DiskResult;
 use super::move_link::SILENCE_MS;
 use super::sharding::Sharding;
 use super::{Process, Shutdown};
@@ -20,7 +19,7 @@ impl Process {
     }
 
     /// Handles the packets of other nodes, and gives each task of a move one turn.
-    pub(super) fn step_shard(&mut self, env: &mut Env<'_>) -> DiskResult {
+    pub(super) fn step_shard(&mut self, env: &mut Env<'_>) {
         while let Some(sharding) = &mut self.sharding
             && let Some((from, packet)) = sharding.inbox.pop_front()
         {
@@ -31,12 +30,11 @@ impl Process {
             self.advance_shard(env);
         }
         let Some(sharding) = &mut self.sharding else {
-            return Ok(());
+            return;
         };
         sharding.check_timers(env);
-        self.step_moves(env)?;
+        self.step_moves(env);
         self.advance_shard(env);
-        Ok(())
     }
 
     pub(super) fn advance_shard(&mut self, env: &mut Env<'_>) {
