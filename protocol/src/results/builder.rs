@@ -74,7 +74,9 @@ impl FileBuilder {
 
     fn push_key(&mut self, entry: &KeyEntry<'_>) {
         if self.filled.0 == 0 {
-            self.blocks.push(Vec::new());
+            // The blocks of a file have similar lengths.
+            let length = self.blocks.last().map_or(0, Vec::len);
+            self.blocks.push(Vec::with_capacity(length));
         }
         let block = self.blocks.last_mut().expect("a block is open");
         let before = block.len();

@@ -59,7 +59,7 @@ mod tests {
     use super::check;
     use crate::trace::parse;
 
-    const WRITE: &str = "1 0.1 pwrite64(7</d/wal/00000000000000000064.wal>, \"\"..., 64, 4096) = 64 <0.1>\n";
+    const WRITE: &str = "1 0.1 pwrite64(7</d/wal/00000000000000000064.wal>, \"\"..., 96, 4064) = 96 <0.1>\n";
     const SEAL: &str = "1 0.1 pwrite64(7</d/wal/00000000000000000064.wal>, \"\"..., 32, 4160) = 32 <0.1>\n";
     const SYNC: &str = "1 0.2 fdatasync(7</d/wal/00000000000000000064.wal>) = 0 <0.1>\n";
     const FAILED: &str =

@@ -12,7 +12,7 @@ pub(super) const SAMPLE_EVERY: u64 = 20;
 pub struct Fill {
     /// Completed operations.
     pub operations: u64,
-    /// The operations per second since the previous stop.
+    /// The operations per second among the measured operations.
     pub rate: f64,
     /// The bytes of the server's write calls. Sends to sockets do not count.
     pub written_bytes: u64,
@@ -31,9 +31,9 @@ pub struct Stop {
     pub log_bytes: u64,
     /// The growth of resident memory, minus `result-memory-bytes`.
     pub memory_bytes: u64,
-    /// The longest latency of a command since the previous stop.
+    /// The longest latency of a command among the measured operations.
     pub pause: Duration,
-    /// The slowest sync of the log since the previous stop.
+    /// The slowest sync of the log among the measured operations.
     pub slowest_sync: Duration,
     /// The memory of the filters.
     pub index_bytes: u64,

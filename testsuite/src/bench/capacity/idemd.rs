@@ -19,6 +19,11 @@ use crate::process::IdemdOptions;
 /// The limit for each step.
 const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
+/// The rate of a stop is that of its last operations, at most this many. A pipeline sends the earlier ones, to save time.
+const MEASURED_MAX: u64 = 3_000_000;
+const FILL_DEPTH: u64 = 64;
+const REPLAYS_MAX: u64 = 500_000;
+
 pub(super) fn measure(testbed: &Testbed, options: &Options) -> Result<IdemdRound, Failure> {
     let dir = testbed.root.join("idemd-capacity");
     // A small run must read from files too.
@@ -117,6 +122,15 @@ fn fill(
     connections.complete_each_begin();
     let (mut stops, mut done) = (Vec::new(), 0);
     for operations in [1, 10, 30, 100].map(|percent| (options.operations * percent).div_ceil(100)) {
+        if let count @ 1.. = (operations - done).saturating_sub(MEASURED_MAX) {
+            connections.run(&Plan {
+                phase: Phase::Begin,
+                depth: FILL_DEPTH,
+                numbers: Numbers::From(done),
+                stop: load::Stop::After(TIMEOUT, count),
+            })?;
+            done += count;
+        }
         server
             .client()?
             .call(&[b"CONFIG", b"RESETSTAT"])
@@ -158,7 +172,7 @@ fn fill(
 /// Returns the rate of replays from disk, and the latencies of another client.
 fn replay(server: &Server, dir: &Path, options: &Options) -> Result<(f64, [Duration; 3]), Failure> {
     let (mut connections, mut first) = (connect(server, options)?, options.operations);
-    let count = (options.operations / SAMPLE_EVERY).max(1);
+    let count = (options.operations / SAMPLE_EVERY).clamp(1, REPLAYS_MAX);
     // The newest results are in memory, and the older half is on disk.
     let newest = Numbers::Cycle {
         first: options.operations - 1,
