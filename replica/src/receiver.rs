@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 
 /// A copied file is synced at this interval. One large sync at the end could outlast the primary's timeout.
-const SYNC_EVERY_BYTES: u64 = 64 << 20;
+pub(crate) const SYNC_EVERY_BYTES: u64 = 64 << 20;
 
 /// The receiving end of a link. Its owner reports the synced lsn through the [`LinkHandle`].
 pub struct Receiver {

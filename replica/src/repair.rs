@@ -16,6 +16,7 @@ use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use crate::error::{LinkError, sanitize};
 use crate::link::{Link, LinkHandle};
+use crate::receiver::SYNC_EVERY_BYTES;
 
 /// Either side gives up after this long without progress.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -84,6 +85,9 @@ fn download(
         write_all_at(&file, offset, &link.input()[..count]).map_err(Retry)?;
         link.consume(count);
         offset += count as u64;
+        if offset % SYNC_EVERY_BYTES < count as u64 {
+            sync_file(storage, &file, Dir::Results, &name)?;
+        }
     }
     drop(link);
     sync_file(storage, &file, Dir::Results, &name)?;

@@ -5,7 +5,7 @@ use clap::{Parser, Subcommand};
 use crate::cmd;
 
 const HELP: &str = "\
-No command writes into its source, and every command works beside a running server. Data goes to stdout, everything \
+No command writes into its source, and every command but convert works beside a running server. Data goes to stdout, everything \
 else to stderr. In output and arguments, unprintable bytes are written \\xNN and a backslash is doubled.
 
 Examples:

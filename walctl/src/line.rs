@@ -24,7 +24,7 @@ pub(crate) struct Line<'a> {
     pub(crate) key: Option<&'a [u8]>,
     /// File and offset.
     pub(crate) location: Option<(&'a str, u64)>,
-    /// For a keyspace entry: `idem`, `string`, `hash`, or `spilled` for a lost result.
+    /// For a keyspace entry: `idem`, `string`, `hash`, or `lost` for a lost result.
     value_type: Option<&'static str>,
     part: Part<'a>,
     values: bool,
@@ -51,7 +51,7 @@ impl<'a> Line<'a> {
     ) -> R {
         let pairs: Vec<_>;
         let (value_type, record) = match value {
-            None => ("spilled", Record::DeadlinePut { key, deadline }),
+            None => ("lost", Record::DeadlinePut { key, deadline }),
             Some(ValueRef::String(value)) => match IdemRecord::decode_stored(value) {
                 Ok(record) => (
                     "idem",

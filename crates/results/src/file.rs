@@ -21,18 +21,6 @@ pub fn read_counts<S: Storage>(storage: &S, file: &ListedFile) -> Result<Counts,
     opened.counts(opened.locate(file.blocks)?)
 }
 
-/// Opens `file` for one [`ResultFile::read_block`].
-pub fn read_block<S: Storage>(
-    storage: &S,
-    file: &ListedFile,
-    block: u64,
-    select: &Select,
-    faults: &mut Vec<Fault>,
-) -> Option<Vec<Stored>> {
-    let opened = ResultFile::open(storage, file).map_err(|fault| faults.push(fault));
-    opened.ok()?.read_block(block, select, faults)
-}
-
 /// An open result file.
 pub struct ResultFile<S: Storage> {
     file: Arc<S::File>,

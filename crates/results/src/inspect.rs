@@ -16,7 +16,8 @@ pub struct Inspection<S: Storage> {
     /// The faults of files and indexes, including those of the unknown files.
     pub faults: Vec<Fault>,
     pub(crate) reader: Reader<S>,
-    pub(crate) unindexed: BTreeSet<ListedFile>,
+    /// The files that [`Results::open`](crate::Results::open) will index. The caller may take out dead ones.
+    pub unindexed: BTreeSet<ListedFile>,
 }
 
 /// Loads the filters, and checks the lengths of the files. `live` has the snapshot's files that are live at the log's end.

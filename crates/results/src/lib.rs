@@ -51,7 +51,7 @@ mod writer;
 mod tests;
 
 pub use fault::Fault;
-pub use file::{ResultFile, read_block, read_counts};
+pub use file::{ResultFile, read_counts};
 pub use index::Params;
 pub use inspect::{Inspection, inspect};
 pub use reader::Reader;

@@ -19,6 +19,10 @@ use std::sync::Arc;
 /// Writes and indexes result files. After a truncation or a copy, the owner must drop it and then open another one.
 pub struct Results<S: Storage> {
     writer: Writer<S>,
+    /// False keeps [`Results::maintain`] from merging, because the disk lacks the space.
+    pub may_merge: bool,
+    /// The filter that [`Results::check_filters`] has checked last.
+    last_checked: usize,
     pub(crate) upkeep: Upkeep<S>,
 }
 
@@ -59,7 +63,12 @@ impl<S: Storage> Results<S> {
         upkeep.add(batch)?;
         upkeep.merge_down_to(INDEXES_MAX)?;
         let writer = Writer::new(storage);
-        Ok(Results { writer, upkeep })
+        Ok(Results {
+            writer,
+            upkeep,
+            may_merge: true,
+            last_checked: 0,
+        })
     }
 
     /// Queues `ops` and performs the queue. After `Retry`, the next call continues.
@@ -104,10 +113,10 @@ impl<S: Storage> Results<S> {
             return Ok(has_scrubbed);
         }
         // A rebuild adds indexes, and must leave room for those of Seals.
-        let is_crowded = upkeep.view.index_files() > INDEXES_MAX * 3 / 4;
+        let is_crowded = self.may_merge && upkeep.view.index_files() > INDEXES_MAX * 3 / 4;
         Ok((is_crowded && upkeep.merge_step(false)?)
             || upkeep.rebuild_step()?
-            || upkeep.merge_step(false)?
+            || (self.may_merge && upkeep.merge_step(false)?)
             || has_scrubbed)
     }
 
@@ -124,6 +133,21 @@ impl<S: Storage> Results<S> {
             self.upkeep.unchecked = indexes
                 .map(|serving| (serving.number(), 0..serving.index.parts.len()))
                 .collect();
+        }
+    }
+
+    /// Checks some filters in memory, and all within 32 calls. A damaged one answers "maybe" until its index is rebuilt.
+    pub fn check_filters(&mut self) {
+        let view = self.reader();
+        let indexes = view.indexes.iter().map(|serving| &serving.index);
+        let parts =
+            Vec::from_iter(indexes.flat_map(|index| (0..index.parts.len()).map(move |part| (index, part))));
+        for _ in 0..parts.len().min(8).max(parts.len().div_ceil(32)) {
+            self.last_checked = (self.last_checked + 1) % parts.len();
+            let (index, part) = parts[self.last_checked];
+            if let Err(fault) = index.check_memory(part) {
+                self.upkeep.report(fault);
+            }
         }
     }
 

@@ -179,7 +179,7 @@ impl<S: Storage> Upkeep<S> {
         Ok(true)
     }
 
-    fn report(&mut self, fault: Fault) {
+    pub(crate) fn report(&mut self, fault: Fault) {
         if let Fault::Index(number, _) = fault {
             self.note_fault(number);
         }

@@ -1,18 +1,20 @@
 //! A primary logs the visible, live items of one file again, and then drops the file.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use idem_engine::Log;
 use idem_protocol::Lsn;
-use idem_protocol::results::{Answer, Bucket, FileId, ListedFile, Read, Select, Stored, Value};
+use idem_protocol::results::{Answer, FileId, ListedFile, Read, Select, Stored, Value};
 
 use crate::messages::Effect;
 use crate::turn::Turn;
 
 /// A file is compacted once one in this many items is hidden.
 const HIDDEN_ONE_IN: u64 = 5;
-/// One search counts about this many buckets, which takes well under a millisecond.
+/// Any hidden item suffices while tombstones take more than a quarter of `maxmemory`.
+const MEMORY_PER_TOMBSTONE: u64 = 100;
+/// One search counts about this many buckets and tombstones, which takes well under a millisecond.
 const SEARCH_BUDGET: u64 = 50_000;
 /// The blocks of one step: 256 keys or 512 KiB.
 const STEP_BLOCKS: u64 = 2;
@@ -26,8 +28,9 @@ struct Pass {
     file: ListedFile,
     next_block: u64,
     items: VecDeque<Stored>,
-    /// A visible item is unreadable, so the file must stay.
-    is_incomplete: bool,
+    /// Keys or a visible item are unreadable, so the file must stay.
+    has_doubt: bool,
+    has_lost_item: bool,
 }
 
 #[derive(Debug, Default)]
@@ -35,10 +38,12 @@ pub(crate) struct Compaction {
     /// COMPACT waits for the Seal of the open span.
     pub(crate) is_requested: bool,
     /// The files that are due with any hidden item.
-    erased: BTreeSet<FileId>,
+    to_erase: BTreeSet<FileId>,
     /// The files that are due anyway, because no node has an intact copy.
     damaged: BTreeSet<FileId>,
-    /// The files whose last pass was incomplete.
+    /// The files that had a lost item, with their hidden items then. Only a deletion or a repair can change that.
+    lost: BTreeMap<FileId, u64>,
+    /// The files whose keys were unreadable. The store retries them.
     pub(crate) failed: BTreeSet<FileId>,
     search_from: FileId,
     pass: Option<Pass>,
@@ -54,7 +59,7 @@ impl Compaction {
     }
 
     pub(crate) fn has_work(&self) -> bool {
-        self.is_requested || self.is_running() || !self.erased.is_empty()
+        self.is_requested || self.is_running() || !self.to_erase.is_empty()
     }
 
     /// Saves the readable items of a damaged file. The file ends once its other items are deleted or have expired.
@@ -62,17 +67,23 @@ impl Compaction {
         self.damaged.insert(id);
     }
 
+    pub(crate) fn note_repair(&mut self, id: FileId) {
+        self.lost.remove(&id);
+        self.failed.remove(&id);
+    }
+
     pub(crate) fn read(&mut self, answer: Answer) {
         self.is_reading = false;
         if let Some(pass) = &mut self.pass {
-            pass.is_incomplete |= !answer.doubts.is_empty();
+            pass.has_doubt |= !answer.doubts.is_empty();
             pass.items = answer.items.into();
         }
     }
 
     /// Drops the files that are hidden entirely, and chooses the next pass. Each call examines a few files.
     pub(crate) fn search<L: Log>(&mut self, turn: &mut Turn<'_, L>) {
-        let mut budget = SEARCH_BUDGET;
+        let (mut budget, limit) = (SEARCH_BUDGET, turn.node.memory_limit().bytes);
+        let is_crowded = limit > 0 && turn.node.catalog().tombstones() > limit / MEMORY_PER_TOMBSTONE;
         while budget > 0 && turn.may_append() {
             let catalog = turn.node.catalog();
             let Some(file) = catalog
@@ -80,24 +91,32 @@ impl Compaction {
                 .find(|file| file.listed.id > self.search_from)
             else {
                 self.search_from = FileId::default();
-                for ids in [&mut self.erased, &mut self.damaged] {
+                for ids in [&mut self.to_erase, &mut self.damaged] {
                     ids.retain(|id| catalog.file(*id).is_some());
                 }
+                self.lost.retain(|id, _| catalog.file(*id).is_some());
                 return;
             };
             let (listed, id) = (file.listed, file.listed.id);
-            budget = budget.saturating_sub(listed.items.clamp(64, Bucket::COUNT as u64));
-            if !catalog.may_show(id, |_| true) {
+            budget = budget.saturating_sub(file.counters().max(64));
+            if file.is_deleted() || !catalog.may_show(id, |_| true) {
                 turn.node.append_drop(id, turn.inputs.time, turn.log);
             } else if self.pass.is_none() && !self.is_reading && id.seal <= catalog.indexed() {
                 let hidden = catalog.hidden_items(file);
-                let is_due = hidden * HIDDEN_ONE_IN >= listed.items && !self.failed.contains(&id);
-                if is_due | (self.erased.remove(&id) && hidden > 0) | self.damaged.remove(&id) {
+                if hidden == 0 {
+                    self.to_erase.remove(&id);
+                }
+                let is_due = hidden * HIDDEN_ONE_IN >= listed.items
+                    || self.to_erase.contains(&id)
+                    || (hidden > 0 && is_crowded);
+                let is_futile = self.failed.contains(&id) || self.lost.get(&id) == Some(&hidden);
+                if self.damaged.remove(&id) || (is_due && !is_futile) {
                     self.pass = Some(Pass {
                         file: listed,
                         next_block: 0,
                         items: VecDeque::new(),
-                        is_incomplete: false,
+                        has_doubt: false,
+                        has_lost_item: false,
                     });
                     budget = 0;
                 }
@@ -110,9 +129,9 @@ impl Compaction {
     pub(crate) fn advance<L: Log>(&mut self, has_room: bool, turn: &mut Turn<'_, L>) {
         let (catalog, is_replica) = (turn.node.catalog(), turn.node.is_replica());
         if is_replica {
-            (self.is_requested, self.erased, self.damaged) = Default::default();
+            (self.is_requested, self.to_erase, self.damaged) = Default::default();
         } else if self.is_requested && !turn.span_has_items() {
-            (self.is_requested, self.erased) = (false, catalog.listed().map(|file| file.id).collect());
+            (self.is_requested, self.to_erase) = (false, catalog.listed().map(|file| file.id).collect());
         }
         self.pass
             .take_if(|pass| is_replica || catalog.file(pass.file.id).is_none());
@@ -138,15 +157,23 @@ impl Compaction {
                             .map(|(began, commands, _)| (began, commands, turn.node.appended()));
                     }
                     Value::Bytes(_) => return,
-                    Value::Skipped(_) | Value::Lost => pass.is_incomplete = true,
+                    Value::Skipped(_) | Value::Lost => pass.has_lost_item = true,
                 }
             }
             pass.items.pop_front();
         }
         if pass.next_block < pass.file.blocks {
             self.request_blocks(turn);
-        } else if pass.is_incomplete || turn.node.append_drop(id, time, turn.log) {
-            self.failed.extend(pass.is_incomplete.then_some(id));
+        } else if pass.has_doubt || pass.has_lost_item || turn.node.append_drop(id, time, turn.log) {
+            self.failed.extend(pass.has_doubt.then_some(id));
+            let catalog = turn.node.catalog();
+            if let Some(file) = catalog.file(id).filter(|_| pass.has_lost_item)
+                && self.lost.insert(id, catalog.hidden_items(file)).is_none()
+            {
+                turn.emit(Effect::Failure(format!(
+                    "cannot drop results/{id} until its lost results are stored again, deleted or expired"
+                )));
+            }
             (self.pass, self.search_from) = (None, id);
             self.search(turn);
             self.request_blocks(turn);

@@ -1,8 +1,8 @@
 //! The blocking steps that the server and the simulator share: the result files of a start, and the jobs of the state machine.
 
 use idem_engine::Node;
-use idem_protocol::Lsn;
 use idem_protocol::results::ListedFile;
+use idem_protocol::{Lsn, UnixMs};
 use idem_results::{Fault, Inspection, Params, Results, inspect, read_counts};
 use idem_wal::recovery::LogReport;
 use idem_wal::results::{self, marks};
@@ -13,6 +13,8 @@ use crate::messages::{Job, Report};
 use crate::space::FreeSpace;
 use crate::store::Found;
 
+const PAGE_BYTES: u64 = 4096;
+
 /// Runs a job. The caller then takes a new reader from `results`.
 pub fn perform<S: Storage>(results: &mut Results<S>, job: Job) -> Result<Report, FatalError> {
     job.damaged_indexes
@@ -21,8 +23,12 @@ pub fn perform<S: Storage>(results: &mut Results<S>, job: Job) -> Result<Report,
     if job.begins_scrub {
         results.scrub();
     }
+    if job.checks_filters {
+        results.check_filters();
+    }
+    results.may_merge = job.may_merge;
     let written = retryable(results.apply(job.ops))?;
-    let merged = if job.may_merge {
+    let merged = if job.may_maintain {
         retryable(results.maintain())?
     } else {
         Ok(true)
@@ -45,7 +51,7 @@ fn retryable<T>(result: Result<T, WriteError>) -> Result<Result<T, String>, Fata
     }
 }
 
-/// Measures the free space. A disk that does not answer counts as empty, because a failed write reports itself.
+/// Measures the free space. A disk that does not answer counts as unlimited, because a failed write reports itself.
 pub fn measure<S: Storage>(storage: &S) -> FreeSpace {
     let free = |dir| storage.available_bytes_in(dir).unwrap_or(u64::MAX);
     FreeSpace {
@@ -94,6 +100,27 @@ pub fn check<S: Storage>(
 }
 
 impl<S: Storage> Checked<S> {
+    /// Removes the files that are dead at `time`, if the missing indexes may not fit. A record with that time must be synced and committed.
+    pub fn make_room(&mut self, time: UnixMs) {
+        // An index is smaller than its files.
+        let needed = self
+            .inspection
+            .unindexed
+            .iter()
+            .map(|file| file.bytes + PAGE_BYTES)
+            .sum();
+        if measure(&self.storage).files < needed {
+            let is_live = |file: &ListedFile| !file.last_deadline.has_expired(time);
+            self.live.retain(is_live);
+            self.inspection.unindexed.retain(is_live);
+            let mut dead = results::list(&self.storage).unwrap_or_default();
+            self.live.iter().for_each(|file| _ = dead.remove(&file.id));
+            // The replay writes the files after the snapshot again.
+            dead.into_iter()
+                .for_each(|id| _ = results::remove(&self.storage, id));
+        }
+    }
+
     /// Indexes the files that lack an index. The log must be open, and `node` must have loaded the snapshot.
     pub fn open(self, node: &mut Node) -> Result<Replay<S>, WriteError> {
         let Checked {

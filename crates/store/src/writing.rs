@@ -63,9 +63,11 @@ impl Writing {
             self.next.ops.push(op);
         }
         let job = &mut self.next;
-        job.may_merge = now >= self.merge_at && self.merge_bytes <= free_bytes && !turn.inputs.is_stopping;
-        let has_upkeep = !self.is_index_idle || job.begins_scrub || !job.damaged_indexes.is_empty();
-        let has_work = !job.ops.is_empty() || self.failure.is_some() || (has_upkeep && job.may_merge);
+        job.may_merge = self.merge_bytes <= free_bytes;
+        job.may_maintain = now >= self.merge_at && !turn.inputs.is_stopping;
+        let has_upkeep =
+            !self.is_index_idle || job.begins_scrub || job.checks_filters || !job.damaged_indexes.is_empty();
+        let has_work = !job.ops.is_empty() || self.failure.is_some() || (has_upkeep && job.may_maintain);
         if has_work && self.running.is_none() && now >= self.retry_at {
             self.running = Some(turn.node.catalog_mut().take_dead());
             self.sent_bytes += take(&mut self.next_bytes);
@@ -84,14 +86,14 @@ impl Writing {
         } else if let Err(error) = report.merged {
             self.merge_at = turn.inputs.now + RETRY_AFTER;
             turn.emit(Effect::Failure(format!(
-                "cannot merge the index: {error}; retrying"
+                "cannot merge or rebuild the index: {error}; retrying"
             )));
         }
         self.running.take().unwrap_or_default()
     }
 
     /// Whether the open span uses too much memory. `idle` is the time since the last Seal.
-    pub(crate) fn needs_seal<L>(&self, idle: Duration, turn: &Turn<'_, L>) -> bool {
+    pub(crate) fn is_span_too_large<L>(&self, idle: Duration, turn: &Turn<'_, L>) -> bool {
         let (catalog, limit) = (turn.node.catalog(), turn.inputs.settings.result_memory_bytes);
         let (items, bytes) = catalog.drafts().fold((0, 0), |(items, bytes), draft| {
             (items + draft.file().items, bytes + draft.file().bytes)

@@ -64,9 +64,9 @@ pub enum Task {
         /// The log's end, from which wal-keep-bytes are counted.
         end: Lsn,
     },
-    /// Remove these result files, unless a snapshot lists them. No entry and no running snapshot may refer to them.
+    /// Remove these dead result files, unless a snapshot lists them. No running snapshot may list them.
     RemoveResults(BTreeSet<FileId>),
-    /// Remove these result files although snapshots list them. The synced log must end all references to them.
+    /// Remove these result files although snapshots list them. No crash or failover may revive them.
     DiscardResults(BTreeSet<FileId>),
     /// Stop relying on this segment or snapshot, and move it aside once two snapshots replace it.
     NoteDamage(DataFile),

@@ -23,7 +23,7 @@ pub(super) fn of_health(health: &str) -> Option<Problem> {
         ),
         "damaged" => (
             Kind::Damaged,
-            "The node has found a damaged file, and replaces it.",
+            "The node has found a damaged file, and tries to replace it.",
             "Do not restart it or replace another node meanwhile. If it lasts, follow \"A file is damaged\" in runbook.md.",
         ),
         "full" => (

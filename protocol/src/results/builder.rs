@@ -4,8 +4,8 @@ use super::file::{Checksum, FileId, ListedFile};
 use super::item::{Bucket, Item};
 use super::keys::{Counts, KeyEntry, block_crc};
 use super::requests::FileOp;
-use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 
 /// A key block ends with this many keys, or once its items have this length. Both are part of the format.
 const BLOCK_KEYS: usize = 128;
@@ -24,11 +24,12 @@ pub struct FileBuilder {
     key_bytes: u64,
     /// The keys of the last block, and the length of their items. Both are zero after a full block.
     filled: (usize, u64),
-    counts: BTreeMap<Bucket, u32>,
+    /// By bucket.
+    counts: Vec<u32>,
 }
 
 impl FileBuilder {
-    /// The file so far. Only `first`, `last_deadline` and `items` are meaningful.
+    /// The file so far. It has no name, checksum or blocks yet, and `bytes` counts only the emitted writes.
     pub fn file(&self) -> &ListedFile {
         &self.file
     }
@@ -40,22 +41,29 @@ impl FileBuilder {
 
     /// The present counts.
     pub fn counts(&self) -> Counts {
-        self.counts
-            .iter()
-            .map(|(bucket, count)| (*bucket, *count))
+        // Most runs of a small file are empty.
+        let runs = (0..)
+            .step_by(64)
+            .zip(self.counts.chunks(64))
+            .filter(|(_, run)| **run != [0; 64]);
+        let counts = runs
+            .flat_map(|(first, run)| (first..).zip(run))
+            .filter(|(_, count)| **count > 0);
+        counts
+            .filter_map(|(number, count)| Some((Bucket::new(number)?, *count)))
             .collect()
     }
 
-    /// Stops counting the items so far in the selected buckets.
-    pub fn hide(&mut self, is_hidden: impl Fn(Bucket) -> bool) {
-        self.counts.retain(|bucket, _| !is_hidden(*bucket));
+    /// Stops counting the items so far in these buckets.
+    pub fn hide(&mut self, buckets: Range<usize>) {
+        self.counts.get_mut(buckets).unwrap_or_default().fill(0);
     }
 
     /// Appends an item, and returns its bucket. Positions must rise.
     pub fn push(&mut self, item: &Item<'_>, ops: &mut Vec<FileOp>) -> Bucket {
         let entry = KeyEntry::of(item, self.end());
         if self.file.items == 0 {
-            self.file.first = item.position;
+            (self.file.first, self.counts) = (item.position, vec![0; Bucket::COUNT]);
         }
         self.file.items += 1;
         self.file.last_deadline = self.file.last_deadline.max(item.deadline);
@@ -63,7 +71,7 @@ impl FileBuilder {
         item.encode(&mut self.pending);
         self.emit_above(WRITE_BYTES, ops);
         let bucket = Bucket::of(item.db, item.key);
-        *self.counts.entry(bucket).or_default() += 1;
+        self.counts[usize::from(bucket.get())] += 1;
         bucket
     }
 
@@ -92,7 +100,7 @@ impl FileBuilder {
     pub fn finish(mut self, id: FileId, ops: &mut Vec<FileOp>) -> ListedFile {
         (self.file.id, self.file.blocks) = (id, self.blocks.len() as u64);
         let (mut counts, mut directory) = (Vec::new(), Vec::new());
-        for (bucket, count) in &self.counts {
+        for (bucket, count) in self.counts() {
             counts.extend(bucket.get().to_le_bytes());
             counts.extend(count.to_le_bytes());
         }

@@ -224,7 +224,7 @@ options! {
     "idem-max-ttl-ms" "MS", default "604800000", MUTABLE
         => idem_max_ttl_ms: u64 as Number(1, TTL_MS_CEILING);
 
-    /// Size of new log segments, including the header, and of result files (1mb to 4gb)
+    /// Size of new log segments, including the header (1mb to 4gb)
     "wal-segment-bytes" "SIZE", default "64mb", MUTABLE
         => wal_segment_bytes: u64 as Size(MB, 4096 * MB);
 
@@ -232,7 +232,7 @@ options! {
     "wal-keep-bytes" "SIZE", default "1gb", MUTABLE
         => wal_keep_bytes: u64 as Size(0, 1 << 50);
 
-    /// Start a snapshot after this much new log, or after as much as the last snapshot's size if that is larger
+    /// Seal the result files and start a snapshot after this much log; a larger snapshot waits for its own size
     "snapshot-wal-bytes" "SIZE", default "256mb", MUTABLE
         => snapshot_wal_bytes: u64 as Size(4 * KB, 1 << 50);
 

@@ -14,6 +14,7 @@ use idem_wal::scrub::{Finding, Plan};
 use super::events::Event;
 use super::serving::Serving;
 use crate::clients::ClientLine;
+use crate::os::entropy::random;
 use crate::os::exit::end_at_once;
 use crate::scrub::{Kind, Pass, ScrubReport};
 
@@ -35,6 +36,9 @@ impl Serving<'_> {
                 .listed()
                 .filter(|file| file.id.seal <= catalog.indexed())
                 .collect();
+            // A pass can take days. A server that restarts more often must not check the same files each time.
+            let first = usize::from_le_bytes(random()) % plan.results.len().max(1);
+            plan.results.rotate_left(first);
             self.state.store.handle(StoreEvent::Scrub);
         }
         let events = self.backend.events.clone();

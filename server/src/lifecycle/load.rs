@@ -378,11 +378,16 @@ impl Loader {
             opened,
             clock,
             records,
-            files: (checked, rest),
+            files: (mut checked, rest),
         } = behind;
         let (dir, limit_bytes) = (self.options.dir.display(), self.options.result_limit_bytes());
         let failed =
             |error: &dyn Display| StartError::failure(format!("cannot load the results in {dir}: {error}"));
+        let role = opened.control.read().role;
+        // A failover can truncate the log of a cluster node.
+        if role != Role::ClusterNode {
+            checked.make_room(opened.log_time);
+        }
         let mut replay = checked.open(&mut node).map_err(|error| failed(&error))?;
         catch_up::run(&storage, &mut node, &mut replay, rest, limit_bytes).map_err(|error| failed(&error))?;
         let files = replay
@@ -392,7 +397,7 @@ impl Loader {
         let used = (0..=u8::MAX)
             .rfind(|db| node.keyspace().len(*db) > 0)
             .map_or(0, |db| u16::from(db) + 1);
-        recover::check_databases(used, Some(opened.control.read().role), &self.options)?;
+        recover::check_databases(used, Some(role), &self.options)?;
         Ok(Loaded {
             storage,
             node,

@@ -155,8 +155,8 @@ pub(super) fn check_files(
         let message = format!(
             "refused: {} result files in {} have neither readable keys nor an index, \
              so their operations could run again{reasons}\n\
-             nothing was changed. Copy the files back from another node or a backup. \
-             Only if they are lost, accept that:\n  {} --yes",
+             nothing was changed. Copy the files back from another node, or restore a backup. \
+             Only if neither exists, accept the loss:\n  {} --yes",
             unknown.len(),
             options.dir.display(),
             restore_command(&options.dir)

@@ -1,10 +1,12 @@
 //! Compaction erases deleted results, and frees the disk after slots have left.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::env::quick_or_long;
 use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::shards::Shards;
 use idem_testsuite::wait::{wait_for_scrub, wait_until};
 
@@ -79,4 +81,88 @@ fn the_files_of_a_shard_shrink_by_half_when_it_grows_to_three() {
         );
     }
     shards.stop_and_verify();
+}
+
+/// A primary with little memory on a small disk.
+fn on_small_disk() -> Option<(Node, SmallDisk)> {
+    let mut node = Node::new("small", all_on_disk());
+    let disk = shrink_disk(&mut node, 32)?;
+    node.start();
+    Some((node, disk))
+}
+
+fn delete(node: &Node, numbers: impl Iterator<Item = u32>) {
+    let keys = Vec::from_iter(numbers.map(|number| format!("op:{number}")));
+    assert_eq!(
+        node.ask(&format!("DEL {}", keys.join(" "))),
+        format!(":{}", keys.len())
+    );
+}
+
+#[test]
+fn a_compaction_without_room_does_not_keep_deleted_files() {
+    let Some((node, disk)) = on_small_disk() else {
+        return;
+    };
+    fill(&node, 0..400);
+    disk.leave(10 << 20);
+    assert_eq!(node.ask("CONFIG SET result-memory-bytes 0"), "OK");
+    complete(&mut node.client(), 400..410, HOUR_MS);
+    node.save();
+    delete(&node, 401..410);
+    node.wait_for("compaction_running", "1");
+    delete(&node, 0..400);
+    node.wait_for("result_files", "1");
+    assert_replays(&node, 400..401);
+}
+
+#[test]
+fn a_start_on_a_full_disk_removes_expired_files_before_it_builds_the_index() {
+    let Some((mut node, disk)) = on_small_disk() else {
+        return;
+    };
+    fill(&node, 0..10);
+    complete(&mut node.client(), 10..200, 3000);
+    let expired = Instant::now() + Duration::from_millis(3100);
+    save_twice(&node);
+    node.kill();
+    let data = disk.host_path().join("data");
+    fs::remove_dir_all(data.join("index")).unwrap();
+    // On a slow machine, the server has already removed the expired files.
+    disk.leave(if disk_bytes(&data.join("results")) > 100_000 {
+        0
+    } else {
+        100_000
+    });
+    wait_until("the records have expired", || Instant::now() > expired);
+    node.start();
+    assert_replays(&node, 0..10);
+}
+
+#[test]
+fn tombstones_do_not_fill_maxmemory() {
+    let node = Node::primary(all_on_disk());
+    fill_file(&node, 0..1200);
+    delete(&node, (0..1200).step_by(6));
+    assert_eq!(
+        (node.number("tombstones"), node.ask("CONFIG SET maxmemory 10000")),
+        (200, "OK".to_owned())
+    );
+    node.wait_for("tombstones", "0");
+    assert_replays(&node, 1..6);
+}
+
+#[test]
+fn compact_runs_until_a_lost_result_no_longer_keeps_its_file() {
+    let node = Node::primary(all_on_disk());
+    let file = node.data.join(fill_file(&node, 0..20));
+    let mut bytes = fs::read(&file).unwrap();
+    bytes[500] ^= 1;
+    fs::write(file, bytes).unwrap();
+    assert_eq!(node.ask("DEL op:7; COMPACT"), ":1; OK");
+    node.wait_for("tombstones", "19");
+    assert!(may_hold(&node, 7) && node.number("compaction_running") == 1);
+    delete(&node, 0..1);
+    node.wait_for("compaction_running", "0");
+    wait_until("the result is erased", || !may_hold(&node, 7));
 }

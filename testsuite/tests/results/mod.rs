@@ -5,10 +5,10 @@
 mod bad_bits;
 mod compaction;
 mod copies;
-mod identical;
-mod many_files;
 mod damage;
+mod identical;
 mod lifecycle;
+mod many_files;
 mod sabotage;
 mod space;
 pub(crate) mod support;

@@ -33,6 +33,8 @@ use crate::view::Dependency;
 const TOO_LARGE: &str =
     "ERR the transaction may need more bytes of the log than one record holds (512 MiB); split it";
 
+const TOO_MANY_RESULTS: &str = "ERR the transaction needs more than 64 MiB of stored results; split it";
+
 pub(super) fn aborted(reason: &str) -> Text {
     format!("EXECABORT Transaction discarded because of: {reason}").into()
 }
@@ -105,6 +107,8 @@ impl Node {
         {
             view.depend_on_everything();
             Abort::WatchedKeyChanged
+        } else if self.lacks_values(session, request.now) {
+            Abort::Refused(TOO_MANY_RESULTS)
         } else {
             let bound = log_bound(transaction, request.now, &mut view);
             if bound.bytes > RECORD_BYTES_MAX {

@@ -1,5 +1,7 @@
 //! The node's part in the result store. It plans the reads of commands, and appends the records that the store asks for.
 
+use std::collections::BTreeSet;
+
 use idem_protocol::command::{self, CommandId};
 use idem_protocol::results::{Budget, FileId, Read, Stored};
 use idem_protocol::wal::{Record, SubRecords};
@@ -101,6 +103,19 @@ impl Node {
             value_bytes: if needs_values { bytes } else { 0 },
             key_bytes: bytes,
         }
+    }
+
+    /// Whether a write of the transaction needs a value that has exceeded the budget. That write alone would fail.
+    pub(super) fn lacks_values(&self, session: &Session, now: UnixMs) -> bool {
+        let skipped = BTreeSet::from_iter(session.loads.skipped_keys());
+        let mut requests = session
+            .transaction
+            .iter()
+            .flat_map(|transaction| transaction.requests(now));
+        !skipped.is_empty()
+            && requests.any(|request| {
+                request.may_write() && reads_strings(request) && skipped.contains(request.arg(1))
+            })
     }
 
     /// Asks for every read that the session's transaction can need. Returns whether any is missing.

@@ -69,6 +69,17 @@ impl Loads {
         self.0.as_ref()?.answers.get(read)
     }
 
+    /// The keys that were looked up without their values.
+    pub(crate) fn skipped_keys(&self) -> impl Iterator<Item = &[u8]> {
+        let answers = self.0.iter().flat_map(|planned| &planned.answers);
+        let items = answers
+            .filter(|(read, _)| matches!(read, Read::Key { .. }))
+            .flat_map(|(_, answer)| &answer.items);
+        items
+            .filter(|item| matches!(item.value, Value::Skipped(_)))
+            .map(|item| &*item.key)
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
         self.0.as_ref().map_or(0, |planned| planned.bytes)
     }

@@ -8,6 +8,9 @@ use super::found::{Found, OVER_BUDGET, UNREADABLE};
 /// A cursor from here on is a number of the scan order. It stays far below 2^53, which JavaScript would round.
 const FILES_CURSOR: u64 = 1 << 32;
 
+/// One step of SCAN skips at most this many files. On a shard, each costs a visit of all its slots.
+const SKIPPED_FILES_MAX: usize = 64;
+
 impl<'k> View<'k> {
     /// Visits about `count` live keys. It may skip keys that do not match `pattern`. Returns the next cursor, or 0 at the end.
     pub(crate) fn scan(
@@ -84,7 +87,10 @@ impl<'k> View<'k> {
     fn plan_blocks(&mut self, db: u8, from: u64, count: usize, select: &Select) -> (Vec<(u64, Read)>, u64) {
         let (catalog, buckets) = (self.state.keyspace.catalog(), Bucket::of_database(db));
         let (mut reads, mut left) = (Vec::new(), count as u64);
-        for (start, file) in catalog.scan_order.files(from) {
+        for (seen, (start, file)) in catalog.scan_order.files(from).enumerate() {
+            if count < usize::MAX && seen - reads.len() == SKIPPED_FILES_MAX {
+                return (reads, start);
+            }
             if !catalog.may_show(file.id, |bucket| buckets.contains(&bucket.into()))
                 || self.is_expired(file.last_deadline)
             {

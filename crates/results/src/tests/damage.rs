@@ -137,8 +137,12 @@ fn items_and_key_blocks_replace_each_other_in_a_long_file() {
     {
         disk.flip(Dir::Results, &name, at, 1);
         let mut faults = Vec::new();
-        let read =
-            |block| crate::read_block(&disk.storage(), file, block, &Select::All, &mut faults).unwrap();
+        let read = |block| {
+            crate::ResultFile::open(&disk.storage(), file)
+                .unwrap()
+                .read_block(block, &Select::All, &mut faults)
+                .unwrap()
+        };
         assert!(
             (0..file.blocks).flat_map(read).eq(items.iter().cloned()) && !faults.is_empty(),
             "{at}"
@@ -169,7 +173,11 @@ fn a_scrub_bypasses_and_heals_a_summary_that_changed_in_memory() {
         }
         let (reader, names) = (results.reader(), disk.names(Dir::Index));
         assert_eq!(lookup(&reader, 0).0.items, []);
-        results.scrub();
+        if is_fence {
+            results.scrub()
+        } else {
+            results.check_filters()
+        }
         settle(&mut results);
         assert!(matches!(results.take_faults()[..], [Fault::Index(1, _)]));
         assert_ne!(disk.names(Dir::Index), names);

@@ -53,7 +53,7 @@ impl Model {
                 },
                 &mut ops,
             );
-            builder.hide(|_| self.is_hiding);
+            builder.hide(0..usize::from(self.is_hiding) * idem_protocol::results::Bucket::COUNT);
             let value = if length == 0 {
                 Value::Lost
             } else {

@@ -128,12 +128,13 @@ impl Store {
             }
             Ok(counts) => {
                 turn.node.catalog_mut().set_counts(id, &counts);
+                self.compaction.note_repair(id);
                 turn.emit(Effect::Info(format!("results/{id} is intact again")));
             }
             Err(reason) => {
                 self.compaction.salvage(id);
                 turn.emit(Effect::Failure(format!(
-                    "cannot repair results/{id}: {reason}; retrying"
+                    "cannot repair {reason}; retrying. See \"A key gets IOERR\" in runbook.md"
                 )));
             }
         }

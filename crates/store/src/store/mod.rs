@@ -164,7 +164,7 @@ impl Store {
         let idle = turn.inputs.now.saturating_sub(self.snapshots.sealed_at);
         let is_asked = (self.needs_seal() || turn.inputs.peer_needs_seal) && self.space < Space::NoSpare;
         self.snapshots.span_bytes(turn) >= turn.inputs.settings.snapshot_wal_bytes
-            || self.writing.needs_seal(idle, turn)
+            || self.writing.is_span_too_large(idle, turn)
             || (self.compaction.is_requested && turn.span_has_items())
             || (is_asked && idle >= ASKED_SEAL_EVERY + ASKED_SEAL_DELAY_PER_FILE * turn.files())
     }
@@ -194,6 +194,8 @@ impl Store {
         if now >= self.retry_at {
             (self.retry_at, self.removal.is_due) = (now + RETRY_EVERY, true);
             turn.emit(Effect::CheckPins);
+            // A scrub pass can take days, and a flipped bit in a filter is a false miss.
+            self.writing.next.checks_filters = turn.files() > 0;
             let damaged = BTreeSet::from_iter(self.repairs.files().map(|(id, _)| id));
             self.compaction.failed.retain(|id| damaged.contains(id));
             // A spare that was being allocated may have made the snapshot fail. Neither a shortage nor a repair should wait a minute.

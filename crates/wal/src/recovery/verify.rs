@@ -19,7 +19,7 @@ const LIVE_ATTEMPTS: usize = 5;
 
 const CONTRADICTED: &str = "the log contradicts this snapshot; it is not used";
 const LACKS_FILES: &str =
-    "a result file of this snapshot is missing or short; the replay of older log writes it again";
+    "a result file of this snapshot is missing or damaged; the replay of older log writes it again";
 
 /// Reads the directory and returns its verdict. Never writes.
 ///
@@ -68,11 +68,12 @@ fn limit_to_synced(report: &mut LogReport) {
         .retain(|finding| finding.kind == FindingKind::Warning);
 }
 
-/// Prefers an earlier start if its replay writes a missing live file again, and leads to the same end of the log.
+/// Prefers an earlier start if its replay writes a missing or damaged live file again, and leads to the same end of the log.
 fn scan_with_files<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut dyn Sink) -> LogReport {
     let newest = scan_directory(storage, options, Lsn::MAX, sink);
     let mut missing = newest.live_files();
-    missing.retain(|file| !results::are_present(storage, &[*file]));
+    missing
+        .retain(|file| !results::are_present(storage, &[*file]) || results::marks::is_set(storage, file.id));
     // The first scan decides the verdict, because the newest snapshot is evidence of a durable log.
     if newest.row.refuses() || missing.is_empty() {
         return newest;

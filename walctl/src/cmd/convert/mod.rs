@@ -52,10 +52,15 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let source = &Source::of_any_version(&args.old)?;
     let refuse = |exit, problem: &str| Err(Error::Failed(exit, format!("{}: {problem}", args.old.display())));
-    if source.is_live() || !source.needs_conversion() {
+    if source.is_live() {
         return refuse(
             Exit::Failed,
-            "this is not the data of a stopped server or backup of version 0.1.0",
+            "a server or a backup is running here; stop it first",
+        );
+    } else if !source.needs_conversion() {
+        return refuse(
+            Exit::Failed,
+            "this is not data of version 0.1.0, so it needs no conversion",
         );
     }
     let staging = Staging::create(&staging::check_destination(&args.into, &args.old)?, 0)?;
@@ -114,7 +119,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     }
     staging.publish(source)?;
     note!(
-        "converted into {}; all other nodes need empty directories",
+        "converted into {}; if this was the last primary, give all other nodes empty directories",
         args.into.display()
     );
     out.print(&object! {

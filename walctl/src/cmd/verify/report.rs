@@ -64,7 +64,7 @@ pub(super) fn print_summary(
 ) -> Result<()> {
     let next = if results.has_damage() && !report.row.refuses() {
         "Next: the server can start, but the affected keys can get IOERR. They are not acquired again before their deadline.\n\
-         To get their results back, stop the server and copy the damaged files from an intact archive."
+         To get their results back, copy the damaged files from another node, or restore a backup."
             .to_owned()
     } else if report
         .reasons()

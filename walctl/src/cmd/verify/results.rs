@@ -100,6 +100,7 @@ impl ResultsReport {
         let name = listed.id.name();
         let (Ok(mut keys), Ok(items)) = (ResultFile::open(source, listed), source.open(Dir::Results, &name))
         else {
+            self.damaged_keys += listed.items;
             return Ok(0);
         };
         let (file, mut first, mut printed) = (Dir::Results.join(&name), None, Ok(()));

@@ -111,9 +111,7 @@ impl Catalog {
     /// Hides the items of `buckets` below `position`.
     pub(crate) fn hide(&mut self, buckets: Range<usize>, position: u64) {
         for draft in self.drafts.values_mut() {
-            draft
-                .builder
-                .hide(|bucket| buckets.contains(&bucket.get().into()));
+            draft.builder.hide(buckets.clone());
         }
         self.buckets.hide(buckets, position);
     }

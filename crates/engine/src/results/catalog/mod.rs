@@ -35,6 +35,16 @@ impl File {
         found.map(move |(&position, bucket)| (Place { position, class }, *bucket))
     }
 
+    /// Whether every item has a tombstone.
+    pub fn is_deleted(&self) -> bool {
+        self.tombstones.len() as u64 == self.listed.items
+    }
+
+    /// The number of counts and tombstones, which is the cost of [`Catalog::hidden_items`].
+    pub fn counters(&self) -> u64 {
+        (self.counts.as_ref().map_or(0, Vec::len) + self.tombstones.len()) as u64
+    }
+
     fn shares(&self) -> impl Iterator<Item = (Bucket, u64, i64)> {
         shares(
             self.counts.as_deref().unwrap_or_default(),

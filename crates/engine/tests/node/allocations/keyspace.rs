@@ -125,9 +125,9 @@ fn records_share_their_allocations() {
     let completed = allocations(|| {
         (0..20_000).for_each(|key| put(&mut keyspace, key, IdemState::Completed, &[b'r'; 256]))
     });
-    // Most belong to the draft: its key blocks, and its counts per slot.
+
     assert!(
-        completed < 4_500,
+        completed < 1_000,
         "{completed} allocations for 20 000 completions"
     );
     // A completion uses a cell of an existing page.

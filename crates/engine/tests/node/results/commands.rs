@@ -336,8 +336,10 @@ fn a_command_loads_at_most_the_reply_budget() {
     world.results.load(&mut world.session.loads);
     assert!((64_000_000..64 << 20).contains(&world.session.memory_bytes()));
     let reply = world.serve("EXEC").text();
-    assert_eq!(reply.matches("conflict").count(), 16);
-    assert_eq!(reply.matches("ask for fewer keys").count(), 1);
+    assert!(
+        reply.starts_with("-EXECABORT") && reply.contains("64 MiB"),
+        "{reply}"
+    );
 }
 
 #[test]
