@@ -30,6 +30,7 @@ pub mod ids;
 pub mod limit;
 pub mod lsn;
 pub mod option_limits;
+mod place;
 pub mod repl;
 pub mod resp;
 pub mod results;

@@ -63,8 +63,8 @@ pub use counters::Counters;
 pub use decide::limits;
 pub use eviction::{EvictionPolicy, MemoryLimit};
 pub use keyspace::Keyspace;
-pub use log::{Log, Reservation};
-pub use node::{Admission, Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, Retry};
+pub use log::{Admission, Log, Reservation};
+pub use node::{Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, Retry};
 pub use request::Request;
 #[cfg(feature = "sabotage")]
 pub use sabotage::Sabotage;

@@ -17,6 +17,17 @@ pub enum Reservation {
     NoSpace,
 }
 
+/// The result store's limit on writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// Writes run.
+    Open,
+    /// New data waits while the items in the table have at least this size. Completions wait at twice that.
+    WaitFrom(u64),
+    /// New data gets `MISCONF`. Completions, deletions and the records of a primary are accepted.
+    Refuse,
+}
+
 /// How much of a full log a write may use, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Priority {

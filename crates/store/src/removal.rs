@@ -119,9 +119,10 @@ impl Removal {
 
     /// Whether dead files make a snapshot due.
     pub(crate) fn wants_snapshot<L>(&self, snapshots: &Snapshots, turn: &Turn<'_, L>) -> bool {
-        let is_prompt = turn.node.is_replica()
-            || !turn.span_has_items()
-            || self.held_bytes >= turn.node.catalog().file_bytes() / 4;
+        let has_start = turn.node.is_replica()
+            && turn.node.catalog().span_start() > snapshots.newest.unwrap_or_default().0;
+        let is_prompt =
+            has_start || !turn.span_has_items() || self.held_bytes >= turn.node.catalog().file_bytes() / 4;
         let delay = if is_prompt {
             Duration::ZERO
         } else {

@@ -1,9 +1,10 @@
 //! Encodes one result file as a stream of writes.
 
-use super::file::{Checksum, FileId, ListedFile};
+use super::file::{Checksum, ListedFile};
 use super::item::{Bucket, Item};
 use super::keys::{Counts, KeyEntry, block_crc};
 use super::requests::FileOp;
+use crate::place::FileId;
 use std::fmt;
 use std::ops::Range;
 

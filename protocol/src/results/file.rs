@@ -1,68 +1,11 @@
-//! The name of a result file, and its description in a snapshot.
+//! The description of a result file in a snapshot.
 
+use crate::Deadline;
 use crate::cursor::{Cursor, Short};
-use crate::{Deadline, Lsn};
-use std::fmt;
+use crate::place::FileId;
 
 /// Computes [`ListedFile::checksum`]. A CRC would not tell blocks apart that end with their own CRC.
 pub type Checksum = xxhash_rust::xxh3::Xxh3Default;
-
-/// The name of a result file. Names sort by class, and then by age.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct FileId {
-    /// The class of the items' lifetimes.
-    pub class: u8,
-    /// The lsn of the Seal record. All items lie below it.
-    pub seal: Lsn,
-    /// The random id of that record.
-    pub nonce: u64,
-}
-
-impl FileId {
-    /// The name in `results/`: `<lsn>-<id>-<class>.res`.
-    pub fn name(self) -> String {
-        self.to_string()
-    }
-
-    /// The inverse of [`FileId::name`].
-    pub fn parse(name: &str) -> Option<FileId> {
-        let mut parts = name.split(['-', '.']);
-        let id = FileId {
-            seal: Lsn::new(parts.next()?.parse().ok()?),
-            nonce: u64::from_str_radix(parts.next()?, 16).ok()?,
-            class: parts.next()?.parse().ok()?,
-        };
-        (id.name() == name).then_some(id)
-    }
-
-    /// Appends the 17 bytes of the name.
-    pub fn put(self, out: &mut Vec<u8>) {
-        out.extend(self.seal.get().to_le_bytes());
-        out.extend(self.nonce.to_le_bytes());
-        out.push(self.class);
-    }
-
-    /// The inverse of [`FileId::put`].
-    pub fn read(cursor: &mut Cursor<'_>) -> Result<FileId, Short> {
-        Ok(FileId {
-            seal: cursor.lsn()?,
-            nonce: cursor.u64()?,
-            class: cursor.u8()?,
-        })
-    }
-}
-
-impl fmt::Display for FileId {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            out,
-            "{:020}-{:016x}-{}.res",
-            self.seal.get(),
-            self.nonce,
-            self.class
-        )
-    }
-}
 
 /// A sealed file, as a snapshot lists it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,31 +5,6 @@ use crate::wal::{RawRecord, Record, RecordError};
 use crate::{Deadline, Lsn, UnixMs};
 use std::ops::Range;
 
-/// Lifetimes outside this range share the classes of its ends: about a second and 100 days.
-const LIFETIME_MS_MIN: u64 = 1 << 10;
-const LIFETIME_MS_MAX: u64 = 1 << 33;
-
-/// Identifies an item and its file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
-    /// The lsn of the record, plus the part's number in a transaction. A record has more bytes than parts.
-    pub position: u64,
-    /// The binary logarithm of the lifetime in milliseconds, from 10 to 33.
-    pub class: u8,
-}
-
-impl Place {
-    /// The place of a put with this record time and deadline.
-    pub fn new(position: u64, time: UnixMs, deadline: Deadline) -> Place {
-        let lifetime_ms = deadline.get().saturating_sub(time.get());
-        let [class, ..] = lifetime_ms
-            .clamp(LIFETIME_MS_MIN, LIFETIME_MS_MAX)
-            .ilog2()
-            .to_le_bytes();
-        Place { position, class }
-    }
-}
-
 /// The unit in which items are counted and hidden: one slot of database 0, or one other database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Bucket(u16);

@@ -1,9 +1,9 @@
 //! The blocks after a file's items. Each ends with a CRC-32 over the file's name, the block's number and its bytes.
 
-use super::file::FileId;
 use super::item::{Bucket, Item};
 use crate::Deadline;
 use crate::cursor::{Cursor, Short, put_string};
+use crate::place::FileId;
 use crate::wal::RECORD_HEADER_BYTES;
 
 /// The items of each bucket, in ascending order. Items that a range has hidden before the Seal do not count.

@@ -14,7 +14,8 @@ mod keys;
 mod requests;
 
 pub use self::builder::FileBuilder;
-pub use self::file::{Checksum, FileId, ListedFile};
-pub use self::item::{Bucket, Item, ItemError, Place};
+pub use self::file::{Checksum, ListedFile};
+pub use self::item::{Bucket, Item, ItemError};
 pub use self::keys::{Counts, KeyEntry, decode_counts, decode_keys};
 pub use self::requests::{Answer, Budget, FileOp, Filters, Read, Select, Stored, Value};
+pub use crate::place::{FileId, Place};

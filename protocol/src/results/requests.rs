@@ -1,7 +1,7 @@
 //! The interface between the engine, which does no I/O, and the code that owns the files and the index.
 
-use super::file::{FileId, ListedFile};
-use super::item::Place;
+use super::file::ListedFile;
+use crate::place::{FileId, Place};
 use crate::shard::SlotSet;
 use crate::{Deadline, Lsn};
 use std::fmt::Debug;

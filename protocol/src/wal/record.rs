@@ -16,7 +16,7 @@
 
 use crate::cursor::{Cursor, put_epoch, put_string};
 use crate::idem::IdemRecord;
-use crate::results::{FileId, Place};
+use crate::place::{FileId, Place};
 use crate::shard::Ownership;
 use crate::wal::body_error::BodyError;
 use crate::wal::{DeleteReason, EpochReason, Opcode, Pairs, Strings};

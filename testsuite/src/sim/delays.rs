@@ -31,6 +31,10 @@ impl Delays {
         (mix.latency_ms, mix.sync_ms, mix.noise) = (1, [2; MACHINES], Noise::default());
         // The gaps spread the requests over the interval between two heartbeats.
         mix.request_gap_ms = 300;
+        // A full copy after the pause would add its own duration.
+        for settings in &mut mix.store.settings {
+            settings.wal_keep_bytes = u64::MAX;
+        }
         let (world, callers) = (&mut World::new(env), &mut Callers::default());
         time_until(world, callers, "the cluster forms", World::is_complete)?;
         run_for(world, callers, liveness::SETTLE_MS)?;

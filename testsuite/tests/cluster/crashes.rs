@@ -81,6 +81,8 @@ fn a_primary_alone_refuses_commands_and_closes_the_connections_that_wait() {
     let writers = Writers::start(&cluster);
     let primary = cluster.primary();
     let [mut writer, mut reader, mut idle] = [(); 3].map(|()| cluster[primary].client());
+    // No Seal may follow the last completion.
+    assert_eq!(cluster[primary].ask("CONFIG SET result-memory-bytes 0"), "OK");
     assert_eq!(text(&idle.ask("SET k v")), "OK");
     for other in cluster.others(primary) {
         cluster.pause(other);

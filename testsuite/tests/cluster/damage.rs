@@ -67,6 +67,19 @@ fn a_single_server_saves_the_intact_records_of_a_damaged_result_file() {
 }
 
 #[test]
+fn a_restart_writes_a_damaged_result_file_again_from_the_log() {
+    let mut node = Node::primary(options());
+    let file = node.data.join(fill_file(&node, 0..20));
+    save_twice(&node);
+    files::flip(&file, 30);
+    assert_eq!(unreadable(&mut node.client(), 0..20), [0].into());
+    node.wait_for("tombstones", "19");
+    node.kill_and_start();
+    assert_replays(&node, 0..20);
+    node.wait_for("damaged_files", "0");
+}
+
+#[test]
 fn scrubbing_finds_nothing_on_a_busy_server_and_can_be_turned_off() {
     let flags = options()
         .option("scrub-interval-seconds", "1")
@@ -217,10 +230,26 @@ fn replacing_both_replicas_in_turn_loses_no_result_of_a_damaged_primary() {
 
 #[test]
 fn known_damage_outlasts_a_restart_and_keeps_the_other_nodes_in_the_cluster() {
-    let mut cluster = Cluster::three(&patient().option("scrub-interval-seconds", "0"));
+    let mut cluster = Cluster::three(
+        &patient()
+            .option("scrub-interval-seconds", "0")
+            .option("wal-keep-bytes", "0"),
+    );
     fill_all(&cluster, 3);
     let primary = cluster.primary();
     let [damaged, other] = cluster.others(primary);
+    // A start would otherwise write the file again.
+    wait_until("the log no longer has the results", || {
+        cluster[primary]
+            .client()
+            .call(&[b"SET", b"filler", &vec![0; 600_000]])
+            .unwrap();
+        save_all(&cluster, 3);
+        !cluster[damaged]
+            .data
+            .join("wal/00000000000000000000.wal")
+            .exists()
+    });
     // No node can supply the result, so the repair does not end.
     cluster
         .nodes

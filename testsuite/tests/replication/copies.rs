@@ -234,7 +234,8 @@ fn a_copy_of_a_snapshot_under_load_is_exact() {
     });
     let replica = Node::replica(primary.address, options());
     load.stop();
-    assert_eq!(files::snapshots(&replica.data).len(), 1);
+    // The load deletes results, so the replica may have added a snapshot of its own.
+    assert!(!files::snapshots(&replica.data).is_empty());
     stop_and_compare(&primary, &replica);
 }
 

@@ -36,7 +36,7 @@ use idem_protocol::{Epoch, Lsn, UnixMs};
 pub use crate::barrier::Durability;
 pub use execute::Retry;
 pub use host::{Host, NoHost};
-pub use reserve::Admission;
+
 pub use role::NotReplicated;
 pub use shard::NotImported;
 
@@ -46,7 +46,7 @@ use crate::command_stats::CommandStats;
 use crate::counters::Counters;
 use crate::eviction::MemoryLimit;
 use crate::keyspace::Keyspace;
-use crate::log::Log;
+use crate::log::{Admission, Log};
 use crate::random::Random;
 use crate::results::Loads;
 #[cfg(feature = "sabotage")]

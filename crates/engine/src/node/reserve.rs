@@ -4,7 +4,7 @@ use idem_protocol::UnixMs;
 use idem_protocol::wal::RECORD_HEADER_BYTES;
 
 use super::Node;
-use crate::log::{Log, Priority, Reservation};
+use crate::log::{Admission, Log, Priority, Reservation};
 
 pub(super) const NO_SPACE: &str = "MISCONF Log disk is full; the command was not executed. Reads still work.";
 
@@ -12,17 +12,6 @@ const NO_SPACE_FOR_RESULTS: &str =
     "MISCONF The disk has no room for more results; the command was not executed. Reads still work.";
 
 pub(super) const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
-
-/// The result store's limit on writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Admission {
-    /// Writes run.
-    Open,
-    /// New data waits while the items in the table have at least this size. Completions wait at twice that.
-    WaitFrom(u64),
-    /// New data gets `MISCONF`. Completions, deletions and the records of a primary are accepted.
-    Refuse,
-}
 
 /// The conditions of one attempt to run a command. They include what earlier attempts found out.
 #[derive(Clone, Copy, Debug)]

@@ -6,8 +6,8 @@ use idem_protocol::wal::{DeleteReason, RECORD_BYTES_MAX, RawRecord, Record, SubR
 use idem_protocol::{Lsn, UnixMs};
 
 use super::Node;
-use super::reserve::Admission;
-use crate::log::{Log, Reservation};
+
+use crate::log::{Admission, Log, Reservation};
 use crate::results::{Loads, Lookup};
 use crate::transfer::{Backlog, Export, KeyBatch, shifted};
 

@@ -310,7 +310,7 @@ impl Store {
     pub fn needs_seal(&self) -> bool {
         let is_repairing =
             self.log_repair.is_running() && !self.snapshots.is_running() && self.snapshots.retry_at.is_none();
-        (is_repairing || (self.snapshots.lacks_start && self.space >= Space::NoSpare)) && !self.stops_reading
+        (is_repairing || self.snapshots.lacks_start) && !self.stops_reading
     }
 
     /// The start of the newest snapshot.
