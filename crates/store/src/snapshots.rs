@@ -40,6 +40,8 @@ pub(crate) struct Snapshots {
     phase: Phase,
     /// The start and the length of the newest snapshot.
     pub(crate) newest: Option<(Lsn, u64)>,
+    /// The start of the snapshot before it, or 0 if this run does not know it.
+    older: Lsn,
     /// The snapshots with a new start that this run has published.
     pub(crate) count: u64,
     is_requested: bool,
@@ -77,6 +79,17 @@ impl Snapshots {
             // A new shortage frees the log between the snapshots. Later, smaller snapshots replace larger ones.
             _ => (self.owed, self.shortage) = (SNAPSHOTS_KEPT, expected_bytes),
         }
+    }
+
+    /// Whether new snapshots would free more log than one of them takes, and about a segment at least.
+    pub(crate) fn hold_log<L: AsMut<StoreLog>>(&self, turn: &mut Turn<'_, L>) -> bool {
+        let worthwhile = turn
+            .log
+            .as_mut()
+            .batch
+            .segment_bytes_for(0)
+            .max(self.newest.unwrap_or_default().1);
+        turn.node.appended().bytes_since(self.older) >= worthwhile
     }
 
     /// Appends a Seal if this node may, and returns whether it has.
@@ -196,10 +209,9 @@ impl Snapshots {
         let now = turn.inputs.now;
         self.is_requested &= self.is_running();
         if let (Phase::Publishing(bytes), Ok(start)) = (std::mem::take(&mut self.phase), &result) {
-            let is_new = self
-                .newest
-                .replace((*start, bytes))
-                .is_none_or(|(before, _)| before < *start);
+            let before = self.newest.replace((*start, bytes)).map(|(before, _)| before);
+            let is_new = before < Some(*start);
+            self.older = before.filter(|_| is_new).unwrap_or(self.older);
             (self.count, self.owed) = (
                 self.count + u64::from(is_new),
                 self.owed.saturating_sub(is_new.into()),

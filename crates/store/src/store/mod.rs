@@ -140,6 +140,7 @@ impl Store {
         let has_new_span = turn.node.catalog().span_start() > self.newest_snapshot().unwrap_or_default();
         let is_wanted = self.log_repair.advance(&mut turn.log.as_mut().batch)
             || (may_stop && has_new_span)
+            || (self.trims && self.snapshots.hold_log(turn))
             || self.removal.wants_snapshot(&self.snapshots, turn);
         self.snapshots
             .advance(is_wanted, self.writing.failure.as_deref(), turn);
