@@ -184,7 +184,7 @@ pub struct NodeStatus {
     /// It has met a history without its committed records. This only informs the operator.
     pub has_conflict: bool,
     /// It replaces a damaged file, and its log must grow for that.
-    pub needs_record: bool,
+    pub needs_seal: bool,
     /// The node has led or caught up since its start, so its clock and its log come from the cluster.
     pub has_caught_up: bool,
     /// The number of the last epoch in its log.

@@ -142,7 +142,7 @@ fn decode_header(header: &[u8], params: &mut Params) -> Result<(u64, Names), Sho
 }
 
 /// An index that is being written.
-pub(crate) struct Draft<S: Storage> {
+pub(crate) struct IndexWriter<S: Storage> {
     out: PageWriter<S>,
     parts: Vec<Part>,
     pub(crate) names: Names,
@@ -150,7 +150,7 @@ pub(crate) struct Draft<S: Storage> {
     pub(crate) written_keys: u64,
 }
 
-impl<S: Storage> Draft<S> {
+impl<S: Storage> IndexWriter<S> {
     pub(crate) fn create(
         storage: &S,
         number: u64,
@@ -167,7 +167,7 @@ impl<S: Storage> Draft<S> {
         let mut out = PageWriter::create(storage, number, salt)?;
         out.append([MAGIC, header.len() as u64].map(u64::to_le_bytes).as_flattened())?;
         out.append(&header)?;
-        Ok(Draft {
+        Ok(IndexWriter {
             out,
             parts: Vec::new(),
             names,

@@ -4,7 +4,7 @@ use crate::fault::Fault;
 use crate::file::ResultFile;
 use crate::index::{Index, Names, Params};
 use crate::pages::index_number;
-use crate::reader::{Reader, Serving};
+use crate::reader::{ActiveIndex, Reader};
 use idem_protocol::results::ListedFile;
 use idem_wal::storage::{Dir, Storage};
 use std::collections::BTreeSet;
@@ -38,7 +38,7 @@ pub fn inspect<S: Storage>(storage: &S, live: &[ListedFile], mut params: Params)
         let mut stored = params;
         match Index::load(storage, number, &mut stored, is_wanted) {
             Ok(Some(index)) => {
-                indexes.push(Serving::new(index, |file| unindexed.remove(file)));
+                indexes.push(ActiveIndex::new(index, |file| unindexed.remove(file)));
                 params = stored;
             }
             Ok(None) => {}

@@ -1,16 +1,16 @@
 //! Merges indexes in steps. Each step reads one range of hashes from all inputs.
 
 use crate::fault::Fault;
-use crate::index::{Draft, Names};
+use crate::index::{IndexWriter, Names};
 use crate::part::Entry;
-use crate::reader::{Reader, Serving};
+use crate::reader::{ActiveIndex, Reader};
 use idem_wal::WriteError;
 use idem_wal::storage::Storage;
 
 pub(crate) struct Merge<S: Storage> {
     /// The inputs at the start. A file that is forgotten later keeps its entries, because the header names it.
-    pub(crate) inputs: Vec<Serving<S>>,
-    pub(crate) draft: Draft<S>,
+    pub(crate) inputs: Vec<ActiveIndex<S>>,
+    pub(crate) draft: IndexWriter<S>,
     /// The entries of the next part.
     entries: Vec<Entry>,
     /// Mostly dead inputs need several steps to fill a part.
@@ -19,14 +19,18 @@ pub(crate) struct Merge<S: Storage> {
 }
 
 impl<S: Storage> Merge<S> {
-    pub(crate) fn start(view: &Reader<S>, number: u64, inputs: Vec<Serving<S>>) -> Result<Self, WriteError> {
+    pub(crate) fn start(
+        view: &Reader<S>,
+        number: u64,
+        inputs: Vec<ActiveIndex<S>>,
+    ) -> Result<Self, WriteError> {
         let (mut files, mut names) = (
-            Vec::from_iter(inputs.iter().flat_map(Serving::files)),
+            Vec::from_iter(inputs.iter().flat_map(ActiveIndex::files)),
             Names::default(),
         );
         files.sort_by_key(|file| file.first);
         files.into_iter().for_each(|file| names.push(file));
-        let draft = Draft::create(&view.storage, number, &view.params, names)?;
+        let draft = IndexWriter::create(&view.storage, number, &view.params, names)?;
         let keys: u64 = inputs.iter().map(|input| input.index.names.keys).sum();
         let steps_per_part = keys.div_ceil(draft.part_count * view.params.part_keys as u64);
         Ok(Merge {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// An index, and the files that it serves.
 #[derive(Clone)]
-pub(crate) struct Serving<S: Storage> {
+pub(crate) struct ActiveIndex<S: Storage> {
     pub(crate) index: Arc<Index<S>>,
     /// One flag per named file, up to the last served one.
     served: Vec<bool>,
@@ -21,18 +21,18 @@ pub(crate) struct Serving<S: Storage> {
     pub(crate) newest: Lsn,
 }
 
-impl<S: Storage> Serving<S> {
+impl<S: Storage> ActiveIndex<S> {
     pub(crate) fn new(index: Index<S>, is_served: impl FnMut(&ListedFile) -> bool) -> Self {
         let served = index.names.files.iter().map(is_served).collect();
-        let mut serving = Serving {
+        let mut active = ActiveIndex {
             index: Arc::new(index),
             served,
             live_keys: 0,
             newest: Lsn::default(),
         };
-        serving.live_keys = serving.files().map(|file| file.items).sum();
-        serving.trim();
-        serving
+        active.live_keys = active.files().map(|file| file.items).sum();
+        active.trim();
+        active
     }
 
     fn trim(&mut self) {
@@ -75,7 +75,7 @@ pub struct Reader<S: Storage> {
     pub(crate) params: Params,
     pub(crate) indexed: Lsn,
     /// The order does not change an answer. Newer indexes come first, because their items spare the older ones a read.
-    pub(crate) indexes: Vec<Serving<S>>,
+    pub(crate) indexes: Vec<ActiveIndex<S>>,
 }
 
 impl<S: Storage> Reader<S> {
@@ -88,9 +88,9 @@ impl<S: Storage> Reader<S> {
         match read {
             Read::Key { db, key } => {
                 let hash = self.params.hash(*db, key);
-                for serving in &self.indexes {
-                    if !is_superseded(serving.newest, &answer.items) && serving.part(hash).may_contain(hash) {
-                        self.search(serving, (*db, key), hash, &mut answer, faults);
+                for active in &self.indexes {
+                    if !is_superseded(active.newest, &answer.items) && active.part(hash).may_contain(hash) {
+                        self.search(active, (*db, key), hash, &mut answer, faults);
                     }
                 }
                 answer
@@ -117,7 +117,7 @@ impl<S: Storage> Reader<S> {
     /// Replaces the answer's item if this index has a later one.
     fn search(
         &self,
-        serving: &Serving<S>,
+        active: &ActiveIndex<S>,
         key: (u8, &[u8]),
         hash: u64,
         answer: &mut Answer,
@@ -125,11 +125,11 @@ impl<S: Storage> Reader<S> {
     ) {
         // The entries of a file follow each other. Its first match or doubt settles it.
         let (mut open, mut settled) = (None::<ResultFile<S>>, None);
-        let scanned = serving
+        let scanned = active
             .part(hash)
-            .scan(&serving.index.pages, &(hash..=hash), &mut |entry| {
-                let (number, offset) = serving.index.names.locate(entry);
-                let Some(listed) = serving.file(number).filter(|_| settled != Some(number)) else {
+            .scan(&active.index.pages, &(hash..=hash), &mut |entry| {
+                let (number, offset) = active.index.names.locate(entry);
+                let Some(listed) = active.file(number).filter(|_| settled != Some(number)) else {
                     return true;
                 };
                 if is_superseded(listed.id.seal, &answer.items) {
@@ -161,13 +161,13 @@ impl<S: Storage> Reader<S> {
             });
         if let Err(fault) = scanned {
             faults.push(fault);
-            answer.doubts.extend(serving.files().map(|file| file.id));
+            answer.doubts.extend(active.files().map(|file| file.id));
         }
     }
 
     /// The memory of the filters, the fences and the lists of files.
     pub fn memory_bytes(&self) -> u64 {
-        let bytes = |Serving { index, .. }: &Serving<S>| {
+        let bytes = |ActiveIndex { index, .. }: &ActiveIndex<S>| {
             index.parts.iter().map(Part::memory_bytes).sum::<u64>() + size_of_val(&*index.names.files) as u64
         };
         self.indexes.iter().map(bytes).sum()
@@ -178,8 +178,8 @@ impl<S: Storage> Reader<S> {
         self.indexes.len()
     }
 
-    pub(crate) fn find(&self, number: u64) -> Option<&Serving<S>> {
-        self.indexes.iter().find(|serving| serving.number() == number)
+    pub(crate) fn find(&self, number: u64) -> Option<&ActiveIndex<S>> {
+        self.indexes.iter().find(|active| active.number() == number)
     }
 }
 
@@ -199,7 +199,7 @@ impl<S: Storage> Filters for Reader<S> {
         }
         let hash = self.params.hash(db, key);
         let may_contain =
-            |serving: &Serving<S>| serving.newest > after && serving.part(hash).may_contain(hash);
+            |active: &ActiveIndex<S>| active.newest > after && active.part(hash).may_contain(hash);
         self.indexes.iter().any(may_contain)
     }
 }

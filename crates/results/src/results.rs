@@ -131,7 +131,7 @@ impl<S: Storage> Results<S> {
         if self.upkeep.unchecked.values().all(|parts| parts.is_empty()) {
             let indexes = self.upkeep.view.indexes.iter();
             self.upkeep.unchecked = indexes
-                .map(|serving| (serving.number(), 0..serving.index.parts.len()))
+                .map(|active| (active.number(), 0..active.index.parts.len()))
                 .collect();
         }
     }
@@ -139,7 +139,7 @@ impl<S: Storage> Results<S> {
     /// Checks some filters in memory, and all within 32 calls. A damaged one answers "maybe" until its index is rebuilt.
     pub fn check_filters(&mut self) {
         let view = self.reader();
-        let indexes = view.indexes.iter().map(|serving| &serving.index);
+        let indexes = view.indexes.iter().map(|active| &active.index);
         let parts =
             Vec::from_iter(indexes.flat_map(|index| (0..index.parts.len()).map(move |part| (index, part))));
         for _ in 0..parts.len().min(8).max(parts.len().div_ceil(32)) {

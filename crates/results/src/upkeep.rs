@@ -2,12 +2,12 @@
 
 use crate::fault::Fault;
 use crate::file::ResultFile;
-use crate::index::{Draft, Index, Names};
+use crate::index::{Index, IndexWriter, Names};
 use crate::merge::Merge;
 use crate::pages::index_name;
 use crate::part::Entry;
 use crate::policy::{INDEXES_MAX, Size, choose};
-use crate::reader::{Reader, Serving};
+use crate::reader::{ActiveIndex, Reader};
 use idem_wal::WriteError;
 use idem_wal::storage::durable::sync_directory;
 use idem_wal::storage::{Dir, Storage};
@@ -61,7 +61,7 @@ impl<S: Storage> Upkeep<S> {
         }
         self.merge_down_to(INDEXES_MAX - 1)?;
         self.last_number += 1;
-        let mut draft = Draft::create(
+        let mut draft = IndexWriter::create(
             &self.view.storage,
             self.last_number,
             &self.view.params,
@@ -75,14 +75,14 @@ impl<S: Storage> Upkeep<S> {
     /// Moves the files of `index` from their present indexes to it. `is_all_live` also adds the files without one.
     fn install(&mut self, index: Index<S>, is_all_live: bool) -> Result<(), WriteError> {
         let mut is_replacement = false;
-        let serving = Serving::new(index, |file| {
+        let active = ActiveIndex::new(index, |file| {
             let was_served = self.release(file.first);
             is_replacement |= was_served;
             was_served || is_all_live
         });
         let view = Arc::make_mut(&mut self.view);
-        view.indexes.push(serving);
-        view.indexes.sort_by_key(|serving| Reverse(serving.newest));
+        view.indexes.push(active);
+        view.indexes.sort_by_key(|active| Reverse(active.newest));
         // A power loss must not take both indexes. They can be the only record of a damaged file's keys.
         if is_replacement {
             sync_directory(&view.storage, Dir::Index)?;
@@ -94,12 +94,12 @@ impl<S: Storage> Upkeep<S> {
     /// Stops serving a file. Returns false if no index served it.
     pub(crate) fn release(&mut self, first: u64) -> bool {
         let indexes = &mut Arc::make_mut(&mut self.view).indexes;
-        indexes.iter_mut().any(|serving| serving.release(first).is_some())
+        indexes.iter_mut().any(|active| active.release(first).is_some())
     }
 
     pub(crate) fn remove_unused(&mut self) {
         let view = Arc::make_mut(&mut self.view);
-        for unused in view.indexes.extract_if(.., |serving| serving.live_keys == 0) {
+        for unused in view.indexes.extract_if(.., |active| active.live_keys == 0) {
             // If the removal fails, the next start repeats it.
             let _ = view.storage.remove(Dir::Index, &index_name(unused.number()));
             self.damaged.remove(&unused.number());
@@ -116,9 +116,9 @@ impl<S: Storage> Upkeep<S> {
     /// The inputs of the merge that should start now. An urgent merge is as small as possible, because a Seal waits.
     fn next_merge(&self, is_urgent: bool) -> Option<Vec<Size>> {
         let (mut idle, mut total) = (Vec::new(), 0);
-        for serving in &self.view.indexes {
-            let (live, number) = (serving.live_keys, serving.number());
-            let dead = serving.index.names.keys - live;
+        for active in &self.view.indexes {
+            let (live, number) = (active.live_keys, active.number());
+            let dead = active.index.names.keys - live;
             total += live;
             if !self.damaged.contains_key(&number) && !self.merges.iter().any(|merge| merge.has_input(number))
             {
@@ -189,10 +189,10 @@ impl<S: Storage> Upkeep<S> {
     }
 
     pub(crate) fn note_fault(&mut self, number: u64) {
-        if let Some(serving) = self.view.find(number)
+        if let Some(active) = self.view.find(number)
             && self.damaged.get(&number).is_none_or(Range::is_empty)
         {
-            self.damaged.insert(number, 0..serving.index.names.files.len());
+            self.damaged.insert(number, 0..active.index.names.files.len());
             self.merges.retain(|merge| !merge.has_input(number));
         }
     }
@@ -203,10 +203,10 @@ impl<S: Storage> Upkeep<S> {
             return Ok(false);
         };
         let (mut untried, mut batch, view) = (untried.clone(), Batch::default(), self.view.clone());
-        let serving = view.find(number).expect("a removed index is not rebuilt");
+        let active = view.find(number).expect("a removed index is not rebuilt");
         for listed in untried
             .by_ref()
-            .filter_map(|file| serving.file(file))
+            .filter_map(|file| active.file(file))
             .take(BATCH_FILES)
         {
             match ResultFile::open(&view.storage, listed).and_then(|file| self.collect(&mut batch, file)) {
@@ -227,8 +227,8 @@ impl<S: Storage> Upkeep<S> {
             .iter_mut()
             .find_map(|(number, parts)| Some((*number, parts.next()?)));
         let Some((number, part)) = next else { return false };
-        let serving = self.view.find(number).expect("a removed index is not scrubbed");
-        if let Err(fault) = serving.index.scrub(&self.view.storage, part) {
+        let active = self.view.find(number).expect("a removed index is not scrubbed");
+        if let Err(fault) = active.index.scrub(&self.view.storage, part) {
             self.report(fault);
         }
         true

@@ -11,7 +11,7 @@ use idem_wal::{FatalError, WriteError};
 
 use crate::messages::{Job, Report};
 use crate::space::FreeSpace;
-use crate::store::Found;
+use crate::store::Inventory;
 
 const PAGE_BYTES: u64 = 4096;
 
@@ -65,7 +65,7 @@ pub struct Checked<S: Storage> {
     storage: S,
     live: Vec<ListedFile>,
     inspection: Inspection<S>,
-    found: Found,
+    found: Inventory,
 }
 
 /// Loads the filters of an accepted log. Only reads.
@@ -82,7 +82,7 @@ pub fn check<S: Storage>(
     if !inspection.unknown.is_empty() {
         return Err(inspection.unknown);
     }
-    let found = Found {
+    let found = Inventory {
         snapshot: report
             .snapshot
             .as_ref()
@@ -152,7 +152,7 @@ impl<S: Storage> Checked<S> {
 pub struct Replay<S: Storage> {
     storage: S,
     results: Results<S>,
-    found: Found,
+    found: Inventory,
 }
 
 impl<S: Storage> Replay<S> {
@@ -177,7 +177,11 @@ impl<S: Storage> Replay<S> {
     }
 
     /// Ends the replay. The caller then opens the node.
-    pub fn finish(mut self, node: &mut Node, limit_bytes: u64) -> Result<(Results<S>, Found), FatalError> {
+    pub fn finish(
+        mut self,
+        node: &mut Node,
+        limit_bytes: u64,
+    ) -> Result<(Results<S>, Inventory), FatalError> {
         self.flush(node, limit_bytes)?;
         let on_disk = results::list(&self.storage).unwrap_or_default().into_iter();
         let dead = on_disk.filter(|id| node.catalog().file(*id).is_none());

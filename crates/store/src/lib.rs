@@ -34,4 +34,4 @@ mod writing;
 pub use log::StoreLog;
 pub use messages::{Effect, Event, Inputs, Job, Report, Settings};
 pub use space::{FreeSpace, Space};
-pub use store::{Found, Store};
+pub use store::{Inventory, Store};

@@ -20,12 +20,12 @@ struct Damage {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Repairs {
+pub(crate) struct FileRepairs {
     damaged: BTreeMap<FileId, Damage>,
     is_running: bool,
 }
 
-impl Repairs {
+impl FileRepairs {
     /// The damaged files, each with whether an attempt has failed.
     pub(crate) fn files(&self) -> impl ExactSizeIterator<Item = (FileId, bool)> {
         self.damaged

@@ -80,7 +80,7 @@ impl Serving<'_> {
                     .and_then(|sharding| sharding.import_limit),
                 is_damaged: self.state.store.is_log_damaged(),
                 is_repairing: self.state.store.damaged_files() > 0,
-                needs_record: self.state.store.needs_seal(),
+                needs_seal: self.state.store.needs_seal(),
             },
             epoch: node.epoch(),
             log_time: node.log_time(),

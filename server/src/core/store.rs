@@ -46,7 +46,7 @@ impl Serving<'_> {
             is_member: cluster.is_some_and(Overview::is_member),
             has_primary: role.upstream().is_some_and(|link| link.state() == LinkState::Up),
             has_replicas: role.has_incoming_links(),
-            peer_needs_seal: cluster.is_some_and(Overview::peer_needs_record),
+            peer_needs_seal: cluster.is_some_and(Overview::peer_needs_seal),
             is_log_unused: cluster.is_some() && self.log.batch.history().is_empty(),
         }
     }

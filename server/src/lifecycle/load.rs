@@ -1,7 +1,7 @@
 //! The blocking steps that turn a locked directory into an open log. They run on their own thread, once per run.
 
 use idem_results::{Params, Results};
-use idem_store::Found;
+use idem_store::Inventory;
 use idem_store::disk::Checked;
 use std::fmt::Display;
 use std::ops::Range;
@@ -83,7 +83,7 @@ pub(super) struct Recovered {
 }
 
 /// An open log and its data.
-pub(super) struct Loaded<Files = (Results<DiskStorage>, Found)> {
+pub(super) struct Loaded<Files = (Results<DiskStorage>, Inventory)> {
     pub(super) storage: DiskStorage,
     pub(super) node: Node,
     pub(super) opened: Opened<DiskStorage>,

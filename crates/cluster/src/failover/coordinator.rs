@@ -134,13 +134,13 @@ impl Coordinator {
     }
 
     /// Whether another node waits for a new record.
-    pub(crate) fn peer_needs_record(&self) -> bool {
-        let needs_record = |node: &NodeId| {
+    pub(crate) fn peer_needs_seal(&self) -> bool {
+        let needs_seal = |node: &NodeId| {
             self.peers
                 .current(*node, self.now)
-                .is_some_and(|status| status.needs_record)
+                .is_some_and(|status| status.needs_seal)
         };
-        self.peers.reports.keys().any(needs_record)
+        self.peers.reports.keys().any(needs_seal)
     }
 
     /// On the primary: the time that the slowest member takes to acknowledge.
@@ -191,7 +191,7 @@ impl Coordinator {
             lacks_space: self.log.lacks_space,
             import_limit: self.log.import_limit,
             has_conflict: false,
-            needs_record: self.log.needs_record,
+            needs_seal: self.log.needs_seal,
             has_caught_up: self.has_caught_up,
             log_epoch: self.log.epoch,
             durable: self.log.synced,

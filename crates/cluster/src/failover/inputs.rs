@@ -41,7 +41,7 @@ pub struct LogState {
     /// On a shard: the end of the log up to which the disk has room for an import.
     pub import_limit: Option<Lsn>,
     /// The node replaces a damaged file, and the log must grow for that.
-    pub needs_record: bool,
+    pub needs_seal: bool,
     /// A replica could need records that are damaged on this disk.
     pub is_damaged: bool,
     /// A damaged file is not replaced yet. The node stays fit to be the primary.

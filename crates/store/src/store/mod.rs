@@ -11,13 +11,13 @@ use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
 use idem_results::Fault;
 use idem_wal::housekeeping::Task;
-use idem_wal::scrub::Repair;
+use idem_wal::scrub::LogRepair;
 
 use crate::compaction::Compaction;
 use crate::log::StoreLog;
 use crate::messages::{Effect, Event, Inputs};
 use crate::removal::Removal;
-use crate::repair::Repairs;
+use crate::repair::FileRepairs;
 use crate::snapshots::Snapshots;
 use crate::space::{FreeSpace, Needs, Space};
 use crate::turn::Turn;
@@ -37,7 +37,7 @@ const ASKED_SEAL_DELAY_PER_FILE: Duration = Duration::from_millis(2);
 
 /// What a start has found on the disk.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct Inventory {
     /// The start and the length of the loaded snapshot.
     pub snapshot: Option<(Lsn, u64)>,
     pub(crate) end: Lsn,
@@ -56,8 +56,8 @@ pub struct Store {
     snapshots: Snapshots,
     removal: Removal,
     compaction: Compaction,
-    repairs: Repairs,
-    log_repair: Repair,
+    repairs: FileRepairs,
+    log_repair: LogRepair,
     last_damaged_index: Option<u64>,
     free: FreeSpace,
     space: Space,
@@ -77,7 +77,7 @@ pub struct Store {
 
 impl Store {
     /// The store after a start. Housekeeping has begun with `wal-keep-bytes`.
-    pub fn new(found: Found) -> Store {
+    pub fn new(found: Inventory) -> Store {
         let mut store = Store {
             events: found.faults.into_iter().map(Event::Fault).collect(),
             ..Store::default()

@@ -1,7 +1,7 @@
 //! Scrubbing: finds damage in the files of a running server, while its memory can still replace them.
 //!
 //! ```text
-//! pass ── Finding ─┬─▶ a segment or a snapshot: Repair ─▶ a new segment, two snapshots ─▶ retention moves the file aside
+//! pass ── Finding ─┬─▶ a segment or a snapshot: LogRepair ─▶ a new segment, two snapshots ─▶ retention moves the file aside
 //!                  └─▶ a result file: a peer sends it again, or a compaction replaces it
 //! ```
 //!
@@ -21,7 +21,7 @@ use idem_protocol::Lsn;
 use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::{segment_name, snapshot_name};
 
-pub use self::repair::Repair;
+pub use self::repair::LogRepair;
 pub use self::uncached::Pace;
 use self::uncached::Uncached;
 use crate::reader::{HeaderPage, SegmentReader, SnapshotProblem, Step, snapshot};

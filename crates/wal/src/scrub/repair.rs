@@ -13,7 +13,7 @@ use crate::batch::Batch;
 
 /// The repair of the log, as a state machine without I/O.
 #[derive(Clone, Debug, Default)]
-pub struct Repair {
+pub struct LogRepair {
     /// The damaged files that are not replaced yet.
     files: BTreeSet<DataFile>,
     /// Those that are no longer in place. A missing file is among them from the start.
@@ -24,7 +24,7 @@ pub struct Repair {
     owed: u8,
 }
 
-impl Repair {
+impl LogRepair {
     /// Notes a damaged segment or snapshot. Returns true if it is news; the caller then sends
     /// [`Task::NoteDamage`](crate::housekeeping::Task::NoteDamage).
     pub fn found(&mut self, file: DataFile) -> bool {

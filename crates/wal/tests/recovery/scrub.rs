@@ -8,7 +8,7 @@ use std::sync::Arc;
 use idem_wal::batch::{COMPLETION_BYTES, Spare};
 use idem_wal::housekeeping::{Task, TaskEvent};
 use idem_wal::recovery::Verdict;
-use idem_wal::scrub::{self, DataFile, Finding, Pace, Plan, Repair};
+use idem_wal::scrub::{self, DataFile, Finding, LogRepair, Pace, Plan};
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimDisk;
 
@@ -18,7 +18,7 @@ struct Running {
     disk: SimDisk,
     node: Node,
     model: Model,
-    repair: Repair,
+    repair: LogRepair,
     newest: Option<idem_protocol::Lsn>,
 }
 
@@ -31,7 +31,7 @@ impl Running {
             disk,
             node,
             model: Model::default(),
-            repair: Repair::default(),
+            repair: LogRepair::default(),
             newest: None,
         };
         for number in 0..22 {

@@ -53,7 +53,7 @@ impl Process {
                 import_limit: None,
                 is_damaged: self.is_damaged,
                 is_repairing: store.damaged_files() > 0,
-                needs_record: store.needs_seal(),
+                needs_seal: store.needs_seal(),
             },
             epoch: engine.epoch(),
             log_time: engine.log_time(),

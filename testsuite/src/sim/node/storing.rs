@@ -20,7 +20,7 @@ impl Process {
             is_member: cluster.is_member(),
             has_primary: role.upstream().is_some_and(|link| link.state() == LinkState::Up),
             has_replicas: role.has_incoming_links(),
-            peer_needs_seal: cluster.peer_needs_record(),
+            peer_needs_seal: cluster.peer_needs_seal(),
             is_log_unused: self.log.tail.batch.history().is_empty(),
         };
         self.workers

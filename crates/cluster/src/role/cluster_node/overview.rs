@@ -189,8 +189,8 @@ impl<'a> Overview<'a> {
     }
 
     /// Whether another node waits for a new record.
-    pub fn peer_needs_record(self) -> bool {
-        self.coordinator.peer_needs_record()
+    pub fn peer_needs_seal(self) -> bool {
+        self.coordinator.peer_needs_seal()
     }
 
     /// On the primary: the time that the slowest member takes to acknowledge.
