@@ -10,7 +10,7 @@ use idem_wal::storage::Storage;
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
 
-const MAGIC: u64 = u64::from_le_bytes(*b"IDEMIDX1");
+const MAGIC: u64 = u64::from_le_bytes(*b"IDEMIDX2");
 
 /// The settings of the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,17 +115,12 @@ impl<S: Storage> Index<S> {
         range_of(hash, self.parts.len() as u64)
     }
 
-    pub(crate) fn check_memory(&self, part: usize) -> Result<(), Fault> {
+    /// Checks one part in memory and on disk. The first part includes the header.
+    pub(crate) fn scrub(&self, storage: &S, part: usize) -> Result<(), Fault> {
         if !self.parts[part].check_memory() {
             let problem = "a filter has changed in memory; check the machine's RAM";
             return Err(Fault::Index(self.pages.number, problem.into()));
         }
-        Ok(())
-    }
-
-    /// Checks one part in memory and on disk. The first part includes the header.
-    pub(crate) fn scrub(&self, storage: &S, part: usize) -> Result<(), Fault> {
-        self.check_memory(part)?;
         let start = self.parts[..part].last().map_or(0, |before| before.end);
         self.pages.scrub(storage, &(start..self.parts[part].end))
     }

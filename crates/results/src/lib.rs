@@ -18,23 +18,24 @@
 //!
 //! ```text
 //! page     4,080 bytes of the stream | salt u64 | page number u32 | CRC-32 of all that
-//! stream   "IDEMIDX1" | length of the header u64 | header | part …
+//! stream   "IDEMIDX2" | length of the header u64 | header | part …
 //! header   hash key [16] | hash bits u32 | parts u64 | files u64 | each file as a snapshot lists it, by first position
 //! part     entries u64 | length of the summary u64 | entry …, ascending | summary
 //! entry    u128, from the highest bit: hash (64) | address (56) | size hint (8)
-//! summary  fences u64 | fence u64 … | seed u64 | segment length, mask, count × length u32 | fingerprint u16 …
+//! summary  fences u64 | fence u64 … | twice: seed, segment length, count × length u64 | cell u16 …
 //! ```
 //!
 //! * The *hash* is SipHash-1-3 of the database and the key. It belongs to part `hash × parts ÷ 2⁶⁴`.
 //! * The *salt* is a hash of the index's number and header.
 //! * The *address* is the item's offset, plus the lengths of the earlier files in the header.
 //! * An item with the *size hint* `h` has at most `(9 + h % 8) << (h / 8)` bytes.
-//! * A *fence* is the part's first hash in a page. The BinaryFuse16 filter after the fences is absent if its construction failed.
+//! * A *fence* is the part's first hash in a page. The filter after the fences has no cells if its construction failed.
 
 #![forbid(unsafe_code)]
 
 mod fault;
 mod file;
+mod filter;
 mod index;
 mod inspect;
 mod merge;

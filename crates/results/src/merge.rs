@@ -57,8 +57,6 @@ impl<S: Storage> Merge<S> {
             let base = |file| Some(names.bases[names.find(input.file(file)?.first)?]);
             let bases: Vec<_> = (0..index.names.files.len()).map(base).collect();
             for part in index.part_of(low)..=index.part_of(high) {
-                // A wrong fence would lose entries.
-                index.check_memory(part)?;
                 index.parts[part].scan(&index.pages, &(low..=high), &mut |entry| {
                     let (file, offset) = index.names.locate(entry);
                     self.entries

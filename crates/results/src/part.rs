@@ -1,13 +1,13 @@
 //! The entries of an index in one range of hashes. Their filter and their fences stay in memory.
 
 use crate::fault::{Fault, narrow};
+use crate::filter::Filter;
 use crate::pages::{PAYLOAD_BYTES, PageWriter, Pages};
 use idem_protocol::cursor::{Cursor, Short};
 use idem_wal::WriteError;
 use idem_wal::storage::Storage;
 use std::ops::{Range, RangeInclusive};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use xorf::{BinaryFuse16, Descriptor, Filter};
 
 /// The most pages that a scan reads with one call.
 const READ_PAGES: usize = 32;
@@ -44,9 +44,10 @@ impl Entry {
 
 #[derive(Default)]
 pub(crate) struct Part {
-    /// Without a filter, every lookup reads a page.
-    pub(crate) filter: Option<BinaryFuse16>,
+    pub(crate) filter: Filter,
     pub(crate) fences: Box<[u64]>,
+    /// The XOR of the fences. A wrong fence would lead a lookup to the wrong page.
+    fence_sum: u64,
     /// The place of the entries in the stream.
     entries: Range<u64>,
     /// The end of the part in the stream.
@@ -64,12 +65,11 @@ impl Part {
         let start = out.end + 16;
         let offsets = (start..).step_by(16).zip(&hashes);
         let fences = offsets.filter(|(at, _)| *at == start || at.is_multiple_of(PAYLOAD_BYTES));
-        let fences = fences.map(|(_, hash)| *hash).collect();
+        let fences: Box<[u64]> = fences.map(|(_, hash)| *hash).collect();
         hashes.dedup();
         let mut part = Part {
-            filter: BinaryFuse16::try_from(&hashes)
-                .ok()
-                .filter(|filter| is_sound(filter, &hashes)),
+            filter: Filter::build(&hashes).unwrap_or_default(),
+            fence_sum: xor(&fences),
             fences,
             entries: start..start + size_of_val(entries) as u64,
             ..Part::default()
@@ -94,15 +94,6 @@ impl Part {
         let entries = at + 16..count.saturating_mul(16).saturating_add(at + 16);
         let summary = pages.read(entries.end, length)?;
         let mut part = Part::decode(&mut Cursor::new(&summary)).map_err(|_| pages.fault(at))?;
-        // Some known hashes also detect an xorf version that probes other places.
-        let known = &part.fences[..part.fences.len().min(8)];
-        if part
-            .filter
-            .as_ref()
-            .is_some_and(|filter| !is_sound(filter, known))
-        {
-            return Err(pages.fault(at));
-        }
         part.end = entries.end + length.next_multiple_of(16);
         (part.entries, part.crc) = (entries, crc32fast::hash(&summary));
         Ok(part)
@@ -111,43 +102,24 @@ impl Part {
     fn summary(&self) -> Vec<u8> {
         let mut out = Vec::from((self.fences.len() as u64).to_le_bytes());
         out.extend(self.fences.iter().flat_map(|fence| fence.to_le_bytes()));
-        if let Some(filter) = &self.filter {
-            let shape = &filter.descriptor;
-            out.extend(shape.seed.to_le_bytes());
-            out.extend(shape.segment_length.to_le_bytes());
-            out.extend(shape.segment_length_mask.to_le_bytes());
-            out.extend(shape.segment_count_length.to_le_bytes());
-            out.extend(filter.fingerprints.iter().flat_map(|print| print.to_le_bytes()));
-        }
+        self.filter.put(&mut out);
         out
     }
 
     fn decode(summary: &mut Cursor<'_>) -> Result<Part, Short> {
-        let fences = (0..summary.u64()?)
+        let fences: Box<[u64]> = (0..summary.u64()?)
             .map(|_| summary.u64())
             .collect::<Result<_, _>>()?;
-        let mut part = Part {
+        Ok(Part {
+            filter: Filter::read(summary)?,
+            fence_sum: xor(&fences),
             fences,
             ..Part::default()
-        };
-        if !summary.is_at_end() {
-            let descriptor = Descriptor {
-                seed: summary.u64()?,
-                segment_length: summary.u32()?,
-                segment_length_mask: summary.u32()?,
-                segment_count_length: summary.u32()?,
-            };
-            let prints = summary.rest().as_chunks().0.iter();
-            part.filter = Some(BinaryFuse16 {
-                descriptor,
-                fingerprints: prints.map(|print| u16::from_le_bytes(*print)).collect(),
-            });
-        }
-        Ok(part)
+        })
     }
 
     pub(crate) fn may_contain(&self, hash: u64) -> bool {
-        self.is_bad.load(Relaxed) || self.filter.as_ref().is_none_or(|filter| filter.contains(&hash))
+        self.is_bad.load(Relaxed) || self.filter.may_contain(hash)
     }
 
     /// Whether the summary in memory is intact. If not, all readers stop using it.
@@ -158,8 +130,7 @@ impl Part {
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
-        (size_of::<Part>() + size_of_val(&*self.fences) + 2 * self.filter.as_ref().map_or(0, Filter::len))
-            as u64
+        (size_of::<Part>() + size_of_val(&*self.fences) + size_of_val(&*self.filter.cells)) as u64
     }
 
     /// Visits the entries with these hashes in descending order, until `visit` returns false.
@@ -169,7 +140,7 @@ impl Part {
         hashes: &RangeInclusive<u64>,
         visit: &mut impl FnMut(Entry) -> bool,
     ) -> Result<(), Fault> {
-        if self.is_bad.load(Relaxed) {
+        if self.is_bad.load(Relaxed) || xor(&self.fences) != self.fence_sum {
             return Part::load(pages, self.entries.start - 16)?.scan(pages, hashes, visit);
         }
         let offset = |fence: usize| {
@@ -201,15 +172,6 @@ impl Part {
     }
 }
 
-/// Whether no probe can leave the filter's array, and the filter contains `hashes`.
-fn is_sound(filter: &BinaryFuse16, hashes: &[u64]) -> bool {
-    let shape = &filter.descriptor;
-    let (segment, starts) = (
-        u64::from(shape.segment_length),
-        u64::from(shape.segment_count_length),
-    );
-    segment.is_power_of_two()
-        && shape.segment_length_mask < shape.segment_length
-        && narrow(starts.max(1).next_multiple_of(segment) + 2 * segment) <= filter.len()
-        && hashes.iter().all(|hash| filter.contains(hash))
+fn xor(words: &[u64]) -> u64 {
+    words.iter().fold(0, |sum, word| sum ^ word)
 }

@@ -21,8 +21,6 @@ pub struct Results<S: Storage> {
     writer: Writer<S>,
     /// False keeps [`Results::maintain`] from merging, because the disk lacks the space.
     pub may_merge: bool,
-    /// The filter that [`Results::check_filters`] has checked last.
-    last_checked: usize,
     pub(crate) upkeep: Upkeep<S>,
 }
 
@@ -67,7 +65,6 @@ impl<S: Storage> Results<S> {
             writer,
             upkeep,
             may_merge: true,
-            last_checked: 0,
         })
     }
 
@@ -133,21 +130,6 @@ impl<S: Storage> Results<S> {
             self.upkeep.unchecked = indexes
                 .map(|active| (active.number(), 0..active.index.parts.len()))
                 .collect();
-        }
-    }
-
-    /// Checks some filters in memory, and all within 32 calls. A damaged one answers "maybe" until its index is rebuilt.
-    pub fn check_filters(&mut self) {
-        let view = self.reader();
-        let indexes = view.indexes.iter().map(|active| &active.index);
-        let parts =
-            Vec::from_iter(indexes.flat_map(|index| (0..index.parts.len()).map(move |part| (index, part))));
-        for _ in 0..parts.len().min(8).max(parts.len().div_ceil(32)) {
-            self.last_checked = (self.last_checked + 1) % parts.len();
-            let (index, part) = parts[self.last_checked];
-            if let Err(fault) = index.check_memory(part) {
-                self.upkeep.report(fault);
-            }
         }
     }
 

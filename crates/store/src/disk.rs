@@ -23,9 +23,6 @@ pub fn perform<S: Storage>(results: &mut Results<S>, job: Job) -> Result<Report,
     if job.begins_scrub {
         results.scrub();
     }
-    if job.checks_filters {
-        results.check_filters();
-    }
     results.may_merge = job.may_merge;
     let written = retryable(results.apply(job.ops))?;
     let merged = if job.may_maintain {

@@ -56,7 +56,6 @@ pub struct Job {
     pub(crate) ops: Vec<FileOp>,
     pub(crate) may_maintain: bool,
     pub(crate) may_merge: bool,
-    pub(crate) checks_filters: bool,
     pub(crate) damaged_indexes: BTreeSet<u64>,
     pub(crate) begins_scrub: bool,
 }

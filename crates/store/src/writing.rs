@@ -65,8 +65,7 @@ impl Writing {
         let job = &mut self.next;
         job.may_merge = self.merge_bytes <= free_bytes;
         job.may_maintain = now >= self.merge_at && !turn.inputs.is_stopping;
-        let has_upkeep =
-            !self.is_index_idle || job.begins_scrub || job.checks_filters || !job.damaged_indexes.is_empty();
+        let has_upkeep = !self.is_index_idle || job.begins_scrub || !job.damaged_indexes.is_empty();
         let has_work = !job.ops.is_empty() || self.failure.is_some() || (has_upkeep && job.may_maintain);
         if has_work && self.running.is_none() && now >= self.retry_at {
             self.running = Some(turn.node.catalog_mut().take_dead());

@@ -155,35 +155,53 @@ fn items_and_key_blocks_replace_each_other_in_a_long_file() {
     }
 }
 
+fn part_mut<S: idem_wal::storage::Storage>(results: &mut crate::Results<S>) -> &mut crate::part::Part {
+    let view = Arc::get_mut(&mut results.upkeep.view).unwrap();
+    &mut Arc::get_mut(&mut view.indexes[1].index).unwrap().parts[0]
+}
+
 #[test]
-fn a_scrub_bypasses_and_heals_a_summary_that_changed_in_memory() {
-    for is_fence in [false, true] {
-        let (disk, model, mut results) = small(params(64, 100));
-        let view = Arc::get_mut(&mut results.upkeep.view).unwrap();
-        let part = &mut Arc::get_mut(&mut view.indexes[1].index).unwrap().parts[0];
-        if is_fence {
-            part.fences[0] = u64::MAX;
-        } else {
+fn no_flipped_bit_in_memory_changes_an_answer() {
+    let (_, model, mut results) = small(params(64, 100));
+    let flip = |part: &mut crate::part::Part, bit: usize| {
+        let mut words = Vec::from_iter(
             part.filter
-                .as_mut()
-                .unwrap()
-                .fingerprints
+                .shapes
+                .as_flattened_mut()
                 .iter_mut()
-                .for_each(|print| *print ^= 1);
+                .chain(&mut part.fences),
+        );
+        match bit.checked_sub(64 * words.len()) {
+            None => *words[bit / 64] ^= 1 << (bit % 64),
+            Some(bit) => *part.filter.cells.get_mut(bit / 16)? ^= 1 << (bit % 16),
         }
-        let (reader, names) = (results.reader(), disk.names(Dir::Index));
-        assert_eq!(lookup(&reader, 0).0.items, []);
-        if is_fence {
-            results.scrub()
-        } else {
-            results.check_filters()
+        Some(())
+    };
+    for bit in 0.. {
+        if flip(part_mut(&mut results), bit).is_none() {
+            return assert!(bit > 500);
         }
-        settle(&mut results);
-        assert!(matches!(results.take_faults()[..], [Fault::Index(1, _)]));
-        assert_ne!(disk.names(Dir::Index), names);
-        model.check(&reader, 0..20);
         model.check(&results.reader(), 0..20);
+        flip(part_mut(&mut results), bit);
     }
+}
+
+#[test]
+fn a_scrub_bypasses_and_heals_a_filter_whose_parity_hides_its_damage() {
+    let (disk, model, mut results) = small(params(64, 100));
+    part_mut(&mut results)
+        .filter
+        .cells
+        .iter_mut()
+        .for_each(|cell| *cell ^= 3);
+    let (reader, names) = (results.reader(), disk.names(Dir::Index));
+    assert_eq!(lookup(&reader, 0).0.items, []);
+    results.scrub();
+    settle(&mut results);
+    assert!(matches!(results.take_faults()[..], [Fault::Index(1, _)]));
+    assert_ne!(disk.names(Dir::Index), names);
+    model.check(&reader, 0..20);
+    model.check(&results.reader(), 0..20);
 }
 
 #[test]

@@ -195,8 +195,6 @@ impl Store {
         if now >= self.retry_at {
             (self.retry_at, self.removal.is_due) = (now + RETRY_EVERY, true);
             turn.emit(Effect::CheckPins);
-            // A scrub pass can take days, and a flipped bit in a filter is a false miss.
-            self.writing.next.checks_filters = turn.files() > 0;
             let damaged = BTreeSet::from_iter(self.repairs.files().map(|(id, _)| id));
             self.compaction.failed.retain(|id| damaged.contains(id));
             // A spare that was being allocated may have made the snapshot fail. Neither a shortage nor a repair should wait a minute.
