@@ -2,11 +2,11 @@
 //!
 //! Header: `0 "IDEMSNP1"; 8 format u32; 12 zero u32; 16 cluster id; 32 start lsn u64; 40 CRC-32 of 0–39`.
 //!
-//! Items are StringPut and HashPut records, with the lsn and time at which the server wrote them. A shard's first
-//! item is its Ownership record. The trailer starts with a length that no record can have.
+//! Items are StringPut and HashPut records, with the lsn and time at which the server wrote them. A shard also has
+//! its Ownership record. The trailer starts with a length that no record can have.
 //!
-//! A snapshot holds no completed record with a deadline; it names their result files instead. With any such file, it has
-//! format 4, and repeats their list after the trailer. A reader of that list can thus skip the items.
+//! A snapshot holds no completed record with a deadline; it names their result files instead. These File items come
+//! first, so a reader of the list can stop after them.
 //!
 //! A snapshot is *fuzzy*: the server runs commands while it writes the items. Replaying the log from the start lsn
 //! gives the exact state. The server publishes the file only after the log is synced to the trailer's end lsn.
@@ -27,15 +27,10 @@ pub const SNAPSHOT_HEADER_BYTES: usize = 44;
 pub const TRAILER_MARK: u32 = u32::MAX;
 /// The size of the trailer's mark and length.
 pub const TRAILER_PREFIX_BYTES: usize = 8;
-/// The format of a snapshot that lists result files.
-pub const FORMAT_WITH_FILES: u32 = 4;
 /// These opcodes never appear in a log. Version 0.1.0 used 64.
 const FILE_OPCODE: u8 = 65;
 const TOMBSTONE_OPCODE: u8 = 66;
 const HIDDEN_OPCODE: u8 = 67;
-/// The size of the list's offset, which ends a snapshot of format 4.
-pub const LIST_OFFSET_BYTES: usize = 8;
-
 /// The header of a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotHeader {
@@ -43,8 +38,6 @@ pub struct SnapshotHeader {
     pub cluster: ClusterId,
     /// The lsn at which replay starts. The file is named after it.
     pub start_lsn: Lsn,
-    /// The snapshot has format 4.
-    pub lists_files: bool,
 }
 
 impl SnapshotHeader {
@@ -52,12 +45,7 @@ impl SnapshotHeader {
     pub fn encode(&self) -> [u8; SNAPSHOT_HEADER_BYTES] {
         let mut out = [0; SNAPSHOT_HEADER_BYTES];
         out[..8].copy_from_slice(&MAGIC);
-        let format = if self.lists_files {
-            FORMAT_WITH_FILES
-        } else {
-            FORMAT_VERSION
-        };
-        out[8..12].copy_from_slice(&format.to_le_bytes());
+        out[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
         out[16..32].copy_from_slice(&self.cluster.0);
         out[32..40].copy_from_slice(&self.start_lsn.get().to_le_bytes());
         let crc = crc32fast::hash(&out[..40]);
@@ -71,11 +59,9 @@ impl SnapshotHeader {
         if bytes[..8] != MAGIC || u32_at(bytes, 40) != crc32fast::hash(&bytes[..40]) {
             return Err(HeaderError::Damaged);
         }
-        let lists_files = match u32_at(bytes, 8) {
-            FORMAT_VERSION => false,
-            FORMAT_WITH_FILES => true,
-            other => return Err(HeaderError::of_format(other)),
-        };
+        if u32_at(bytes, 8) != FORMAT_VERSION {
+            return Err(HeaderError::of_format(u32_at(bytes, 8)));
+        }
         let mut cursor = Cursor::new(&bytes[12..40]);
         let damaged = |_| HeaderError::Damaged;
         if cursor.u32().map_err(damaged)? != 0 {
@@ -85,7 +71,6 @@ impl SnapshotHeader {
         Ok(SnapshotHeader {
             cluster,
             start_lsn: cursor.lsn().map_err(damaged)?,
-            lists_files,
         })
     }
 }
@@ -152,32 +137,6 @@ impl<'a> SnapshotItem<'a> {
         };
         cursor.is_at_end().then_some(item).ok_or(BodyError::TrailingBytes)
     }
-}
-
-/// Appends the end of a snapshot of format 4: the list, its checksum, and `offset`, at which the list begins.
-pub fn encode_file_list(files: &[ListedFile], offset: u64, out: &mut Vec<u8>) {
-    let start = out.len();
-    let count = u32::try_from(files.len()).expect("a directory has fewer than 2^32 files");
-    out.extend_from_slice(&count.to_le_bytes());
-    files.iter().for_each(|file| file.put(out));
-    let crc = crc32fast::hash(&out[start..]);
-    out.extend_from_slice(&crc.to_le_bytes());
-    out.extend_from_slice(&offset.to_le_bytes());
-}
-
-/// Decodes the bytes from `offset` to the end of a snapshot of format 4. Returns `None` if they are damaged.
-pub fn decode_file_list(bytes: &[u8], offset: u64) -> Option<Vec<ListedFile>> {
-    let (rest, stored_offset) = bytes.split_last_chunk::<LIST_OFFSET_BYTES>()?;
-    let (list, crc) = rest.split_last_chunk::<4>()?;
-    if *stored_offset != offset.to_le_bytes() || *crc != crc32fast::hash(list).to_le_bytes() {
-        return None;
-    }
-    let mut cursor = Cursor::new(list);
-    let mut files = Vec::new();
-    for _ in 0..cursor.u32().ok()? {
-        files.push(ListedFile::read(&mut cursor).ok()?);
-    }
-    cursor.is_at_end().then_some(files)
 }
 
 /// The trailer of a snapshot file. Recovery uses it to check that the snapshot matches the log.

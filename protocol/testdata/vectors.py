@@ -293,8 +293,8 @@ def history(entries):
 HISTORY = [(BEFORE, NODE_B, 0), (EPOCH, NODE_A, 4_000_000_000)]
 
 
-def snapshot(start, items, end, value, end_crc, log_time, entries, databases, version=3):
-    rows = raw(b"IDEMSNP1", "magic") + u32(version, f"format {version}") + u32(0, "zero")
+def snapshot(start, items, end, value, end_crc, log_time, entries, databases):
+    rows = raw(b"IDEMSNP1", "magic") + u32(3, "format 3") + u32(0, "zero")
     rows += raw(CLUSTER, "cluster id") + u64(start, f"start lsn {start}")
     rows += u32(crc(join(rows)), "CRC-32 of bytes 0-39")
     for item in items:
@@ -354,11 +354,6 @@ def result_file(items):
     return rows, listed + u64(DEADLINE, "last deadline") + u64(len(items), "items") + u64(len(blocks), "key blocks")
 
 
-def file_list(listed, offset):
-    rows = u32(1, "file count") + listed
-    return rows + u32(crc(join(rows)), "CRC-32 of the list") + u64(offset, "offset of the list")
-
-
 def results():
     file, listed = result_file([(3, b"order:1", join(COMPLETED)), (0, b"order:2", join(COMPLETED))])
     items = [
@@ -366,10 +361,9 @@ def results():
         record(5000, TIME, 66, "Tombstone", 0, PLACE + u16(bucket(3, b""), "bucket")),
         record(5000, TIME, 67, "Hidden", 0, u16(5, "first bucket") + u16(99, "last bucket") + u64(4500, "position")),
     ]
-    rows = snapshot(5000, items, 7000, EPOCH, 0xCAFEF00D, TIME + 9, HISTORY, [], version=4)
-    rows += file_list(listed, len(join(rows)))
+    rows = snapshot(5000, items, 7000, EPOCH, 0xCAFEF00D, TIME + 9, HISTORY, [])
     _, large = result_file([(0, b"k", bytes(256 * 1024 - 41) if number == 128 else b"v") for number in range(130)])
-    return [("file", file), ("snapshot", rows), ("list-of-three-blocks", file_list(large, 0))]
+    return [("file", file), ("snapshot", rows), ("list-of-three-blocks", large)]
 
 
 def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, detail, floor=0):
@@ -508,7 +502,7 @@ def main():
     write("frame", "Frames: a group of two records, and a seal; salt 50 51 52 53 54 55 56 57", frames())
     write("segment-header", "The first page of a segment, without and with a predecessor", segments())
     write("snapshot", "Whole snapshot files", snapshots())
-    write("results", "A result file, and a snapshot of format 4", results())
+    write("results", "A result file, and a snapshot that lists it", results())
     write("control", "Whole control files", controls())
     write("link", "Messages of the link, each type once", links())
     write("shard-link", "Messages between shards", shard_links())

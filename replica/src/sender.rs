@@ -256,16 +256,13 @@ struct Sender<'a> {
 impl Sender<'_> {
     fn send_snapshot(&mut self, start: Lsn) -> Result<(), LinkError> {
         let name = snapshot_name(start);
-        let opened = self
-            .source
-            .storage
-            .open(Dir::Snap, &name)
-            .and_then(|file| Ok((file.len()?, file)));
         let context = |error: io::Error| io::Error::new(error.kind(), format!("snap/{name}: {error}"));
-        let (size, file) =
-            opened.map_err(|error| cannot_start(&mut self.link, self.source, &context(error)))?;
-        let listed = snapshot::read_file_list(&file)
-            .map_err(|problem| unreadable(&mut self.link, &context(io::Error::other(problem))))?;
+        // The list comes first, so that a removal in between gives `NotFound`.
+        let listed = results::listed_by(&self.source.storage, start).map_err(io::Error::other);
+        let opened = self.source.storage.open(Dir::Snap, &name);
+        let (size, file, listed) = opened
+            .and_then(|file| Ok((file.len()?, file, listed?)))
+            .map_err(|error| cannot_start(&mut self.link, self.source, &context(error)))?;
         self.link.queue(&Message::Snapshot { size, start });
         let mut chunk = vec![0; CHUNK_BYTES];
         for offset in (0..size).step_by(CHUNK_BYTES) {

@@ -132,7 +132,7 @@ impl Primary {
             history: Vec::new(),
             databases: Vec::new(),
         };
-        let finished = writer.finish(&trailer, &self.files).unwrap();
+        let finished = writer.finish(&trailer).unwrap();
         storage(&self.dir)
             .rename(Dir::Snap, &finished.temporary, &snapshot_name(start))
             .unwrap();

@@ -183,7 +183,7 @@ impl Server {
             history: batch.history().to_vec(),
             databases: cursor.counts().to_vec(),
         };
-        Ok(writer.finish(&trailer, cursor.files())?)
+        Ok(writer.finish(&trailer)?)
     }
 
     fn script(&mut self) -> Outcome {

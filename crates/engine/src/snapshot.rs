@@ -36,8 +36,10 @@ const PARTITIONS_PER_STEP: usize = 16;
 #[derive(Debug, Default)]
 pub struct SnapshotCursor {
     files: Vec<ListedFile>,
-    /// The index of the next file, and the position of its next tombstone once the file is written.
-    next_file: (usize, Option<u64>),
+    /// The number of files that are written.
+    listed: usize,
+    /// The index of a file, and the position of its next tombstone.
+    next_tombstone: (usize, u64),
     db: u8,
     /// Everything below this hash in `db` is written.
     position: u64,
@@ -75,7 +77,7 @@ impl SnapshotCursor {
         }
     }
 
-    /// The result files of the snapshot, for the list after its trailer.
+    /// The result files of the snapshot.
     pub fn files(&self) -> &[ListedFile] {
         &self.files
     }
@@ -98,6 +100,13 @@ impl SnapshotCursor {
             full_at: out.len().saturating_add(max_bytes.max(1)),
             out,
         };
+        while let Some(file) = self.files.get(self.listed) {
+            items.item(SnapshotItem::File(*file));
+            self.listed += 1;
+            if items.is_full() {
+                return false;
+            }
+        }
         if !std::mem::replace(&mut self.has_begun, true) {
             if let Some(ownership) = keyspace.ownership() {
                 items.record(
@@ -113,7 +122,7 @@ impl SnapshotCursor {
                 .filter(|_| !self.files.is_empty())
                 .for_each(|range| items.item(range));
         }
-        self.write_files(keyspace, &mut items);
+        self.write_tombstones(keyspace, &mut items);
         for _ in 0..PARTITIONS_PER_STEP {
             while !items.is_full() && self.write_large(keyspace, &mut items) {}
             if items.is_full() || self.walked {
@@ -132,21 +141,15 @@ impl SnapshotCursor {
         &self.counts
     }
 
-    /// Writes files and their tombstones until the output is full. A file that has died meanwhile needs no tombstones.
-    fn write_files(&mut self, keyspace: &Keyspace, items: &mut ItemWriter<'_>) {
-        while let Some(listed) = self.files.get(self.next_file.0).filter(|_| !items.is_full()) {
-            let (index, from) = self.next_file;
-            let Some(from) = from else {
-                items.item(SnapshotItem::File(*listed));
-                self.next_file.1 = Some(0);
-                continue;
-            };
-            let next = keyspace
-                .catalog()
-                .file(listed.id)
-                .and_then(|file| file.tombstones(from).next());
+    /// Writes tombstones until the output is full. A file that has died meanwhile needs none.
+    fn write_tombstones(&mut self, keyspace: &Keyspace, items: &mut ItemWriter<'_>) {
+        while let (index, from) = self.next_tombstone
+            && let Some(listed) = self.files.get(index).filter(|_| !items.is_full())
+        {
+            let file = keyspace.catalog().file(listed.id);
+            let next = file.and_then(|file| file.tombstones(from).next());
             next.inspect(|(item, bucket)| items.item(SnapshotItem::Tombstone(*item, *bucket)));
-            self.next_file = next.map_or((index + 1, None), |(item, _)| (index, Some(item.position + 1)));
+            self.next_tombstone = next.map_or((index + 1, 0), |(item, _)| (index, item.position + 1));
         }
     }
 

@@ -6,8 +6,8 @@ use idem_wal::batch::SPARES_READY;
 
 use crate::log::StoreLog;
 
-/// A snapshot's bytes for one result file: its item and its line in the list.
-const LISTED_FILE_BYTES: u64 = 160;
+/// A snapshot's bytes for one result file.
+const LISTED_FILE_BYTES: u64 = 96;
 
 /// How full the disk is. Each level also has the effects of the earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,7 +4,7 @@ use idem_protocol::idem::IdemState;
 use idem_protocol::results::{
     Bucket, FileBuilder, FileId, FileOp, Item, ListedFile, Place, decode_counts, decode_keys,
 };
-use idem_protocol::snapshot::{SnapshotItem, decode_file_list, encode_file_list};
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::RawRecord;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
@@ -59,10 +59,6 @@ pub(crate) fn decode_with_valid_crc(input: &[u8]) {
     let block = [input, &crc.to_le_bytes()].concat();
     let _ = decode_keys(FILE, 0, &block);
     assert!(decode_counts(FILE, 0, &block).is_some() || !input.is_empty());
-    let _ = decode_file_list(
-        &[input, &crc32fast::hash(input).to_le_bytes(), &[0; 8]].concat(),
-        0,
-    );
     let _ = FileId::parse(&String::from_utf8_lossy(input));
 }
 
@@ -108,15 +104,15 @@ fn a_key_block_ends_at_either_limit() {
     let large = vec![0; (256 << 10) - 41];
     let items = (0..130).map(|number| item(number, 0, b"k", if number == 128 { &large } else { b"v" }));
     let ((file, _), mut out) = (build(&Vec::from_iter(items)), Vec::new());
-    encode_file_list(&[file], 0, &mut out);
+    file.put(&mut out);
     assert_eq!((file.blocks, out), (3, bytes("results", "list-of-three-blocks")));
 }
 
 #[test]
-fn a_snapshot_ends_with_the_list_of_its_files() {
+fn a_snapshot_begins_with_the_list_of_its_files() {
     let ((file, _), (_, full)) = (small_file(), values::snapshots().remove(0));
-    let (mut header, mut trailer) = (full.header, full.trailer);
-    (header.lists_files, trailer.databases) = (true, Vec::new());
+    let (header, mut trailer) = (full.header, full.trailer);
+    trailer.databases.clear();
     let mut out = header.encode().to_vec();
     let [first, last] = [5, 99].map(|slot| Bucket::new(slot).unwrap());
     let place = Place::new(4000, UnixMs::new(TIME), Deadline::at(DEADLINE));
@@ -146,9 +142,5 @@ fn a_snapshot_ends_with_the_list_of_its_files() {
     }
     trailer.encode(&mut out);
     out.extend(crc32fast::hash(&out).to_le_bytes());
-    let offset = out.len();
-    encode_file_list(&[file], offset as u64, &mut out);
     assert_eq!(out, bytes("results", "snapshot"));
-    assert_eq!(decode_file_list(&out[offset..], offset as u64), Some(vec![file]));
-    assert!(damaged(&out[offset..]).all(|list| decode_file_list(&list, offset as u64).is_none()));
 }

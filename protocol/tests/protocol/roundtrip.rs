@@ -197,7 +197,7 @@ proptest! {
         cluster in cluster(), start in lsn(), trailer in trailer(),
         items in prop::collection::vec((lsn(), time(), any::<u8>(), change()), 0..5)
     ) {
-        let file = SnapshotFile { header: SnapshotHeader { cluster, start_lsn: start, lists_files: false }, items, trailer };
+        let file = SnapshotFile { header: SnapshotHeader { cluster, start_lsn: start }, items, trailer };
         prop_assert_eq!(SnapshotFile::decode(&file.encode()), Some(file));
     }
 

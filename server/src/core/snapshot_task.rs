@@ -80,8 +80,7 @@ async fn send_items(
             return Ok(());
         }
         if let Some(trailer) = end {
-            let files = cursor.files().to_vec();
-            let _ = chunks.send(Chunk::End(Box::new(trailer), files)).await;
+            let _ = chunks.send(Chunk::End(Box::new(trailer))).await;
             return Ok(());
         }
         tokio::task::yield_now().await;

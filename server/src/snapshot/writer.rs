@@ -1,6 +1,5 @@
 //! The thread that writes one snapshot file.
 
-use idem_protocol::results::ListedFile;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::{ClusterId, Lsn};
 use idem_wal::WriteError;
@@ -20,7 +19,7 @@ pub(crate) const SHUTTING_DOWN: &str = "the server is stopping or restarting";
 /// A message to the thread.
 pub(crate) enum Chunk {
     Items(Vec<u8>),
-    End(Box<SnapshotTrailer>, Vec<ListedFile>),
+    End(Box<SnapshotTrailer>),
 }
 
 type Finished = Result<FinishedSnapshot, String>;
@@ -47,7 +46,7 @@ fn write(mut writer: SnapshotWriter<DiskStorage>, mut chunks: mpsc::Receiver<Chu
     while let Some(chunk) = chunks.blocking_recv() {
         match chunk {
             Chunk::Items(bytes) => writer.items(&bytes).map_err(message_or_exit)?,
-            Chunk::End(trailer, files) => return writer.finish(&trailer, &files).map_err(message_or_exit),
+            Chunk::End(trailer) => return writer.finish(&trailer).map_err(message_or_exit),
         }
     }
     Err(SHUTTING_DOWN.to_owned())

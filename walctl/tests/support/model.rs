@@ -324,7 +324,7 @@ fn publish(dir: &Path, snapshot: &PartialSnapshot, log_time: UnixMs) {
         databases: snapshot.cursor.counts().to_vec(),
         ..SnapshotTrailer::default()
     };
-    let finished = writer.finish(&trailer, snapshot.cursor.files()).unwrap();
+    let finished = writer.finish(&trailer).unwrap();
     storage
         .rename(Dir::Snap, &finished.temporary, &snapshot_name(snapshot.start))
         .unwrap();

@@ -34,6 +34,11 @@ pub fn write_snapshot(
     let storage = DiskStorage::open(dir).unwrap();
     storage.create_dir(Dir::Snap).unwrap();
     let mut writer = SnapshotWriter::begin(storage.clone(), cluster, start).unwrap();
+    for file in files {
+        let mut bytes = Vec::new();
+        SnapshotItem::File(*file).encode(start, UnixMs::new(START_MS), 0, &mut bytes);
+        writer.items(&bytes).unwrap();
+    }
     let mut keys: BTreeMap<u8, u64> = BTreeMap::new();
     for (lsn, ms, db, record) in items {
         let mut bytes = Vec::new();
@@ -41,16 +46,11 @@ pub fn write_snapshot(
         writer.items(&bytes).unwrap();
         *keys.entry(*db).or_default() += 1;
     }
-    for file in files {
-        let mut bytes = Vec::new();
-        SnapshotItem::File(*file).encode(trailer.end_lsn, trailer.log_time, 0, &mut bytes);
-        writer.items(&bytes).unwrap();
-    }
     let trailer = SnapshotTrailer {
         databases: keys.into_iter().collect(),
         ..trailer
     };
-    let finished = writer.finish(&trailer, files).unwrap();
+    let finished = writer.finish(&trailer).unwrap();
     let name = snapshot_name(start);
     storage.rename(Dir::Snap, &finished.temporary, &name).unwrap();
     dir.join("snap").join(name)

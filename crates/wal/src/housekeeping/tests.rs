@@ -41,7 +41,7 @@ fn snapshot(disk: &SimDisk, log: &TestLog<SimStorage>) -> Task {
         databases: vec![(0, 1)],
         ..SnapshotTrailer::default()
     };
-    let finished = writer.finish(&trailer, &[]).unwrap();
+    let finished = writer.finish(&trailer).unwrap();
     Task::PublishSnapshot {
         temporary: finished.temporary,
         start: finished.start,

@@ -7,8 +7,7 @@ use std::io;
 
 use idem_protocol::results::ListedFile;
 use idem_protocol::snapshot::{
-    LIST_OFFSET_BYTES, SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotItem, SnapshotTrailer, TRAILER_MARK,
-    TRAILER_PREFIX_BYTES, decode_file_list,
+    SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotItem, SnapshotTrailer, TRAILER_MARK, TRAILER_PREFIX_BYTES,
 };
 use idem_protocol::wal::{
     HeaderError, RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RawRecord, Record, RecordError, parse_snapshot_name,
@@ -21,9 +20,6 @@ use crate::storage::{Dir, Storage, StorageFile};
 
 /// The size limit of a trailer. Real trailers are far smaller.
 const TRAILER_BYTES_MAX: u32 = 64 << 20;
-
-/// The size limit of a list of result files: about ten million files.
-const LIST_BYTES_MAX: usize = 256 << 20;
 
 /// A snapshot that was read to its end and found valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,31 +104,11 @@ pub(crate) fn read_header<S: Storage>(storage: &S, name: &str) -> Result<Snapsho
     Ok(header)
 }
 
-/// Reads only the list of result files. A snapshot of format 3 has an empty list.
-pub fn read_file_list(file: &impl StorageFile) -> Result<Vec<ListedFile>, SnapshotProblem> {
-    let read = |offset, bytes: &mut [u8]| read_exact_or_end(file, offset, bytes).map_err(unreadable(offset));
-    let (mut header, mut offset) = ([0; SNAPSHOT_HEADER_BYTES], [0; LIST_OFFSET_BYTES]);
-    let count = read(0, &mut header)?;
-    if !decode_header(&header[..count])?.lists_files {
-        return Ok(Vec::new());
-    }
-    let file_bytes = file.len().map_err(unreadable(0))?;
-    read(file_bytes.saturating_sub(LIST_OFFSET_BYTES as u64), &mut offset)?;
-    let offset = u64::from_le_bytes(offset).min(file_bytes);
-    let mut list = vec![0; list_bytes(file_bytes - offset, offset)?];
-    read(offset, &mut list)?;
-    decode_file_list(&list, offset).ok_or_else(|| damaged_list(offset))
-}
-
-fn list_bytes(bytes: u64, offset: u64) -> Result<usize, SnapshotProblem> {
-    let bytes = usize::try_from(bytes)
-        .ok()
-        .filter(|bytes| *bytes <= LIST_BYTES_MAX);
-    bytes.ok_or_else(|| damaged_list(offset))
-}
-
-fn damaged_list(offset: u64) -> SnapshotProblem {
-    damaged("damaged list of result files", offset)
+/// Reads only the list of result files, up to the valid item or trailer that ends it.
+pub(crate) fn read_file_list(file: impl StorageFile) -> Result<Vec<ListedFile>, SnapshotProblem> {
+    let mut reader = Reader::open(file)?;
+    while !reader.keys.is_past_files && reader.step(&mut |_, _| {})?.is_none() {}
+    Ok(reader.keys.files)
 }
 
 fn decode_header(bytes: &[u8]) -> Result<SnapshotHeader, SnapshotProblem> {
@@ -182,18 +158,54 @@ pub fn read_file<F: StorageFile>(
     check: &mut dyn FnMut(&SnapshotHeader) -> Result<(), SnapshotProblem>,
     item: &mut dyn FnMut(&RawRecord<'_>, &SnapshotItem<'_>),
 ) -> Result<Snapshot, SnapshotProblem> {
-    let mut window = Window::new(file, 0).map_err(unreadable(0))?;
-    let mut crc = crc32fast::Hasher::new();
-
-    let header = decode_header(window.peek(SNAPSHOT_HEADER_BYTES).map_err(unreadable(0))?)?;
-    check(&header)?;
-    window.advance(SNAPSHOT_HEADER_BYTES);
-    crc.update(window.consumed(SNAPSHOT_HEADER_BYTES));
-
-    let mut keys = KeyCounts::default();
-    let mut items = 0;
-    let mut newest = (header.start_lsn, UnixMs::ZERO);
+    let mut reader = Reader::open(file)?;
+    check(&reader.header)?;
     loop {
+        if let Some(trailer) = reader.step(item)? {
+            return Ok(Snapshot {
+                name: name.to_owned(),
+                header: reader.header,
+                trailer,
+                files: reader.keys.files,
+                items: reader.items,
+                bytes: reader.window.file_bytes(),
+            });
+        }
+    }
+}
+
+struct Reader<F> {
+    window: Window<F>,
+    header: SnapshotHeader,
+    crc: crc32fast::Hasher,
+    keys: KeyCounts,
+    items: u64,
+    newest: (Lsn, UnixMs),
+}
+
+impl<F: StorageFile> Reader<F> {
+    fn open(file: F) -> Result<Self, SnapshotProblem> {
+        let mut window = Window::new(file, 0).map_err(unreadable(0))?;
+        let mut crc = crc32fast::Hasher::new();
+        let header = decode_header(window.peek(SNAPSHOT_HEADER_BYTES).map_err(unreadable(0))?)?;
+        window.advance(SNAPSHOT_HEADER_BYTES);
+        crc.update(window.consumed(SNAPSHOT_HEADER_BYTES));
+        Ok(Reader {
+            window,
+            header,
+            crc,
+            keys: KeyCounts::default(),
+            items: 0,
+            newest: (header.start_lsn, UnixMs::ZERO),
+        })
+    }
+
+    /// Passes the next item to `item`, or returns the trailer.
+    fn step(
+        &mut self,
+        item: &mut dyn FnMut(&RawRecord<'_>, &SnapshotItem<'_>),
+    ) -> Result<Option<SnapshotTrailer>, SnapshotProblem> {
+        let (window, newest) = (&mut self.window, self.newest);
         let offset = window.offset();
         let prefix = window.peek(TRAILER_PREFIX_BYTES).map_err(unreadable(offset))?;
         if prefix.len() < TRAILER_PREFIX_BYTES {
@@ -203,26 +215,12 @@ pub fn read_file<F: StorageFile>(
             |at: usize| u32::from_le_bytes(prefix[at..at + 4].try_into().expect("four bytes were sliced"));
         let (length, trailer_length) = (word(0), word(4));
         if length == TRAILER_MARK {
-            let trailer = read_trailer(&mut window, &header, trailer_length, &mut crc)?;
-            let files = read_list(&mut window, &header)?;
-            keys.check(&trailer, offset)?;
-            if files != keys.files {
-                return Err(damaged(
-                    "the list of result files does not match the items",
-                    offset,
-                ));
-            }
+            let trailer = read_trailer(window, trailer_length, &mut self.crc)?;
+            self.keys.check(&trailer, offset)?;
             if trailer.end_lsn < newest.0 || trailer.log_time < newest.1 {
                 return Err(damaged("an item is newer than the snapshot's end", offset));
             }
-            return Ok(Snapshot {
-                name: name.to_owned(),
-                header,
-                trailer,
-                files,
-                items,
-                bytes: window.file_bytes(),
-            });
+            return Ok(Some(trailer));
         }
         let size = RECORD_HEADER_BYTES as u64 + u64::from(length);
         if size > RECORD_BYTES_MAX || size > window.left() {
@@ -235,29 +233,24 @@ pub fn read_file<F: StorageFile>(
         if raw.lsn < newest.0 || raw.time < newest.1 {
             return Err(damaged("items go back in lsn or time", offset));
         }
-        newest = (raw.lsn, raw.time);
-        keys.count(raw.db, &record, offset)?;
+        self.newest = (raw.lsn, raw.time);
+        self.keys.count(raw.db, &record, offset)?;
         item(&raw, &record);
-        items += 1;
+        self.items += 1;
         window.advance(size);
-        crc.update(window.consumed(size));
+        self.crc.update(window.consumed(size));
+        Ok(None)
     }
 }
 
 fn read_trailer<F: StorageFile>(
     window: &mut Window<F>,
-    header: &SnapshotHeader,
     length: u32,
     crc: &mut crc32fast::Hasher,
 ) -> Result<SnapshotTrailer, SnapshotProblem> {
     let offset = window.offset();
     let whole = TRAILER_PREFIX_BYTES as u64 + u64::from(length);
-    let fits = if header.lists_files {
-        whole < window.left()
-    } else {
-        whole == window.left()
-    };
-    if !(4..=TRAILER_BYTES_MAX).contains(&length) || !fits {
+    if !(4..=TRAILER_BYTES_MAX).contains(&length) || whole != window.left() {
         return Err(damaged(
             "the trailer length does not match the file length",
             offset,
@@ -284,30 +277,23 @@ fn read_trailer<F: StorageFile>(
     trailer.map_err(|error| damaged(error.to_string(), offset))
 }
 
-fn read_list<F: StorageFile>(
-    window: &mut Window<F>,
-    header: &SnapshotHeader,
-) -> Result<Vec<ListedFile>, SnapshotProblem> {
-    if !header.lists_files {
-        return Ok(Vec::new());
-    }
-    let offset = window.offset();
-    let list = window.peek(list_bytes(window.left(), offset)?);
-    decode_file_list(list.map_err(unreadable(offset))?, offset).ok_or_else(|| damaged_list(offset))
-}
-
-/// KeyCounts per database, as the trailer counts them: a hash in several items is one key.
+/// Keys per database, as the trailer counts them: a hash in several items is one key.
 #[derive(Default)]
 struct KeyCounts {
     counts: std::collections::BTreeMap<u8, u64>,
     /// The database and key of the previous item, if it was a hash.
     hash: Option<(u8, Vec<u8>)>,
     files: Vec<ListedFile>,
+    is_past_files: bool,
 }
 
 impl KeyCounts {
     fn count(&mut self, db: u8, item: &SnapshotItem<'_>, offset: u64) -> Result<(), SnapshotProblem> {
+        self.is_past_files |= !matches!(item, SnapshotItem::File(_));
         match item {
+            SnapshotItem::File(_) if self.is_past_files => {
+                return Err(damaged("a result file follows other items", offset));
+            }
             SnapshotItem::File(file) => {
                 self.files.push(*file);
                 return Ok(());

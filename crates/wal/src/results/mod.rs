@@ -115,7 +115,7 @@ pub fn are_present<S: Storage>(storage: &S, files: &[ListedFile]) -> bool {
 /// The files that the snapshot with this start lsn lists.
 pub fn listed_by<S: Storage>(storage: &S, start: Lsn) -> Result<Vec<ListedFile>, SnapshotProblem> {
     let file = storage.open(Dir::Snap, &snapshot_name(start));
-    snapshot::read_file_list(&file.map_err(|error| SnapshotProblem::Unreadable { error, offset: 0 })?)
+    snapshot::read_file_list(file.map_err(|error| SnapshotProblem::Unreadable { error, offset: 0 })?)
 }
 
 /// Removes and returns the files that are unused and that no snapshot lists.

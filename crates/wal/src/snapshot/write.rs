@@ -3,8 +3,7 @@
 use std::io;
 
 use crc32fast::Hasher;
-use idem_protocol::results::ListedFile;
-use idem_protocol::snapshot::{SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotTrailer, encode_file_list};
+use idem_protocol::snapshot::{SnapshotHeader, SnapshotTrailer};
 use idem_protocol::{ClusterId, Lsn};
 
 use crate::error::WriteError;
@@ -22,11 +21,9 @@ pub struct SnapshotWriter<S: Storage> {
     storage: S,
     file: S::File,
     temporary: String,
-    cluster: ClusterId,
     start: Lsn,
     offset: u64,
     synced: u64,
-    /// Covers the bytes after the header.
     crc: Hasher,
     finished: bool,
 }
@@ -49,17 +46,24 @@ impl<S: Storage> SnapshotWriter<S> {
     pub fn begin(storage: S, cluster: ClusterId, start: Lsn) -> io::Result<Self> {
         let temporary = format!("{:020}{SNAPSHOT_TEMPORARY_SUFFIX}", start.get());
         let file = storage.create(Dir::Snap, &temporary)?;
-        Ok(SnapshotWriter {
+        let mut writer = SnapshotWriter {
             storage,
             file,
             temporary,
-            cluster,
             start,
-            offset: widen(SNAPSHOT_HEADER_BYTES),
+            offset: 0,
             synced: 0,
             crc: Hasher::new(),
             finished: false,
-        })
+        };
+        writer.put(
+            &SnapshotHeader {
+                cluster,
+                start_lsn: start,
+            }
+            .encode(),
+        )?;
+        Ok(writer)
     }
 
     /// Appends whole records, encoded as in the log. After an error the caller must drop the writer.
@@ -73,35 +77,16 @@ impl<S: Storage> SnapshotWriter<S> {
     }
 
     /// Completes and syncs the file, which keeps its temporary name. An error removes the file.
-    ///
-    /// `files` must equal the File items, in their order. They must be synced before the publication.
-    pub fn finish(
-        mut self,
-        trailer: &SnapshotTrailer,
-        files: &[ListedFile],
-    ) -> Result<FinishedSnapshot, WriteError> {
+    pub fn finish(mut self, trailer: &SnapshotTrailer) -> Result<FinishedSnapshot, WriteError> {
         assert!(
             trailer.end_lsn >= self.start,
             "a snapshot ends at or after its start"
         );
-        // The header comes last, because its format depends on the list.
-        let header = SnapshotHeader {
-            cluster: self.cluster,
-            start_lsn: self.start,
-            lists_files: !files.is_empty(),
-        };
-        let (header, mut bytes, mut crc) = (header.encode(), Vec::new(), Hasher::new());
+        let (mut bytes, mut crc) = (Vec::new(), self.crc.clone());
         trailer.encode(&mut bytes);
-        crc.update(&header);
-        crc.combine(&self.crc);
         crc.update(&bytes);
-        bytes.extend_from_slice(&crc.finalize().to_le_bytes());
-        if !files.is_empty() {
-            encode_file_list(files, self.offset + widen(bytes.len()), &mut bytes);
-        }
-        self.put(&bytes)
-            .and_then(|()| write_all_at(&self.file, 0, &header))
-            .map_err(WriteError::Retry)?;
+        bytes.extend(crc.finalize().to_le_bytes());
+        self.put(&bytes).map_err(WriteError::Retry)?;
         sync_file(&self.storage, &self.file, Dir::Snap, &self.temporary)?;
         self.finished = true;
         let temporary = std::mem::take(&mut self.temporary);
@@ -159,7 +144,7 @@ mod tests {
         let mut writer = begin(&disk);
         writer.items(b"first").unwrap();
         writer.items(b"second").unwrap();
-        let finished = writer.finish(&trailer(), &[]).unwrap();
+        let finished = writer.finish(&trailer()).unwrap();
         assert_eq!((finished.start, finished.end), (Lsn::new(40), Lsn::new(90)));
         disk.storage().sync_dir(Dir::Snap).unwrap();
         disk.power_loss(&mut |_| 0);
@@ -188,10 +173,7 @@ mod tests {
         drop(writer);
         assert_eq!(disk.names(Dir::Snap), Vec::<String>::new());
         let writer = begin(&disk);
-        assert!(matches!(
-            writer.finish(&trailer(), &[]),
-            Err(WriteError::Retry(_))
-        ));
+        assert!(matches!(writer.finish(&trailer()), Err(WriteError::Retry(_))));
         assert_eq!(disk.names(Dir::Snap), Vec::<String>::new());
     }
 
@@ -200,10 +182,7 @@ mod tests {
         let disk = disk();
         let writer = begin(&disk);
         disk.fail_sync_at(1, 0);
-        assert!(matches!(
-            writer.finish(&trailer(), &[]),
-            Err(WriteError::Fatal(_))
-        ));
+        assert!(matches!(writer.finish(&trailer()), Err(WriteError::Fatal(_))));
 
         let disk = self::disk();
         let mut writer = begin(&disk);

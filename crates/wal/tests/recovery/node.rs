@@ -345,7 +345,7 @@ impl Node {
             history: known.history,
             databases: vec![(0, 2)],
         };
-        self.finished = Some(writer.finish(&trailer, &[]).map_err(step_error)?);
+        self.finished = Some(writer.finish(&trailer).map_err(step_error)?);
         Ok(())
     }
 }

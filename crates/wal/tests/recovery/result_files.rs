@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use idem_protocol::control::Role;
-use idem_protocol::results::{FileId, ListedFile};
+use idem_protocol::results::{Bucket, FileId, ListedFile, Place};
 use idem_protocol::snapshot::{SnapshotItem, SnapshotTrailer};
 use idem_protocol::wal::{Record, segment_name, snapshot_name};
 use idem_protocol::{Deadline, Lsn, UnixMs};
@@ -26,12 +26,13 @@ fn append(node: &mut Node, record: Record<'_>) -> Lsn {
     lsn
 }
 
-fn snapshot(disk: &SimDisk, node: &Node, files: &[ListedFile], list: &[ListedFile]) -> Lsn {
+fn snapshot(disk: &SimDisk, node: &Node, files: &[ListedFile], first: Option<SnapshotItem<'_>>) -> Lsn {
     let (start, log_time, control) = (node.batch.appended(), UnixMs::new(node.time), node.control.read());
     let (mut writer, mut items) = (
         SnapshotWriter::begin(disk.storage(), control.cluster, start).unwrap(),
         Vec::new(),
     );
+    first.inspect(|item| item.encode(start, log_time, 0, &mut items));
     files
         .iter()
         .for_each(|file| SnapshotItem::File(*file).encode(start, log_time, 0, &mut items));
@@ -44,7 +45,7 @@ fn snapshot(disk: &SimDisk, node: &Node, files: &[ListedFile], list: &[ListedFil
         history: control.history,
         databases: Vec::new(),
     };
-    let finished = writer.finish(&trailer, list).unwrap();
+    let finished = writer.finish(&trailer).unwrap();
     disk.storage()
         .rename(Dir::Snap, &finished.temporary, &snapshot_name(start))
         .unwrap();
@@ -77,7 +78,7 @@ fn history() -> (SimDisk, Node, Vec<ListedFile>, Vec<Lsn>) {
             last_deadline: Deadline::at(deadline),
             ..ListedFile::default()
         });
-        starts.push(snapshot(&disk, &node, &files, &files));
+        starts.push(snapshot(&disk, &node, &files, None));
     }
     disk.settle();
     node.policy = Policy::No;
@@ -110,10 +111,39 @@ fn a_start_goes_back_only_as_far_as_a_missing_live_file_requires() {
 }
 
 #[test]
-fn a_list_that_differs_from_the_items_is_damage() {
+fn a_file_after_another_item_is_damage() {
     let (disk, node, files, starts) = history();
-    snapshot(&disk, &node, &files, &files[1..]);
+    let tombstone = SnapshotItem::Tombstone(
+        Place {
+            position: 0,
+            class: 10,
+        },
+        Bucket::of(0, b""),
+    );
+    snapshot(&disk, &node, &files, Some(tombstone));
     assert_eq!(verify(&disk).snapshot.unwrap().header.start_lsn, starts[3]);
+}
+
+/// A shorter list would let housekeeping remove a needed file.
+#[test]
+fn damage_never_shortens_the_list() {
+    let (disk, _, files, starts) = history();
+    let name = snapshot_name(starts[3]);
+    let intact = disk.bytes(Dir::Snap, &name).unwrap();
+    assert_eq!(results::listed_by(&disk.storage(), starts[3]).unwrap(), files);
+    for at in 0..intact.len() {
+        let filled = |byte| [&intact[..at], &vec![byte; intact.len() - at]].concat();
+        let mut flipped = intact.clone();
+        flipped[at] ^= 2;
+        for bytes in [intact[..at].to_vec(), filled(0), filled(0xff), flipped] {
+            disk.put(Dir::Snap, &name, &bytes);
+            assert_eq!(
+                results::listed_by(&disk.storage(), starts[3]).is_ok(),
+                bytes == intact,
+                "{at}"
+            );
+        }
+    }
 }
 
 #[test]

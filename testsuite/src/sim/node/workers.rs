@@ -324,7 +324,7 @@ fn encode(
         history: batch.history().to_vec(),
         databases: cursor.counts().to_vec(),
     };
-    let finished = writer.finish(&trailer, cursor.files())?;
+    let finished = writer.finish(&trailer)?;
     let file = read_file(&log.storage, Dir::Snap, &finished.temporary)?;
     env.replaced_logs.insert(file, log.prefix(start).to_vec());
     Ok(Step::Report(Event::SnapshotWritten(Ok(finished))))

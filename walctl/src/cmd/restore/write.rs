@@ -63,9 +63,7 @@ pub(crate) fn write(
         history: origin.history.clone(),
         databases: cursor.counts().to_vec(),
     };
-    let snapshot = writer
-        .finish(&trailer, cursor.files())
-        .context("writing the snapshot")?;
+    let snapshot = writer.finish(&trailer).context("writing the snapshot")?;
     let mut opened = restoration.finish(&snapshot).context("starting the new epoch")?;
     opened.writer.shut_down().context("closing the log")?;
     Ok(opened.control.read())

@@ -71,7 +71,7 @@ fn restore(storage: &SimStorage, origin: &Origin) -> Result<Opened<SimStorage>, 
         history: origin.history.clone(),
         databases: vec![(0, 2)],
     };
-    let finished = writer.finish(&trailer, &[]).map_err(no_space)?;
+    let finished = writer.finish(&trailer).map_err(no_space)?;
     restoration.finish(&finished)
 }
 
