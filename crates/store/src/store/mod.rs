@@ -1,6 +1,7 @@
 //! The state machine, which connects its parts.
 
 mod events;
+mod queries;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem::{replace, take};
@@ -283,67 +284,5 @@ impl Store {
         } else {
             turn.emit(Effect::Housekeep(Task::MakeSpare { bytes }));
         }
-    }
-
-    /// Whether [`Store::advance`] has more work at once.
-    pub fn is_busy(&self) -> bool {
-        self.writing.is_releasing || !self.events.is_empty()
-    }
-
-    /// How full the disk is.
-    pub fn space(&self) -> Space {
-        self.space
-    }
-
-    /// The bytes that an import may still take.
-    pub fn room_bytes(&self) -> u64 {
-        self.room_bytes
-    }
-
-    /// Whether a replica must leave the received records unread. A member still reads, because completions wait for it.
-    pub fn stops_reading(&self) -> bool {
-        self.stops_reading
-    }
-
-    /// Whether the node waits for a Seal: for a new segment, or for a snapshot with a new start.
-    pub fn needs_seal(&self) -> bool {
-        let is_repairing =
-            self.log_repair.is_running() && !self.snapshots.is_running() && self.snapshots.retry_at.is_none();
-        (is_repairing || self.snapshots.lacks_start) && !self.stops_reading
-    }
-
-    /// The start of the newest snapshot.
-    pub fn newest_snapshot(&self) -> Option<Lsn> {
-        self.snapshots.newest.map(|(start, _)| start)
-    }
-
-    /// The number of sealed files, including the dead ones that are not removed yet.
-    pub fn files(&self, node: &Node) -> usize {
-        node.catalog().listed().len() + self.removal.files()
-    }
-
-    /// The length of those files.
-    pub fn file_bytes(&self, node: &Node) -> u64 {
-        node.catalog().file_bytes() + self.removal.bytes
-    }
-
-    /// Whether a file is being compacted, or COMPACT has files left.
-    pub fn is_compacting(&self) -> bool {
-        self.compaction.has_work()
-    }
-
-    /// The damaged segments, snapshots and result files that are not replaced yet.
-    pub fn damaged_files(&self) -> usize {
-        self.log_repair.damaged_files() + self.repairs.files().len()
-    }
-
-    /// Whether a start or a replica could still need a damaged segment or snapshot.
-    pub fn is_log_damaged(&self) -> bool {
-        self.log_repair.is_log_damaged()
-    }
-
-    /// The damaged result files, each with whether a repair has failed.
-    pub fn damaged_results(&self) -> impl Iterator<Item = (FileId, bool)> {
-        self.repairs.files()
     }
 }
