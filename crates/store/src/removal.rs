@@ -58,6 +58,12 @@ impl Removal {
         self.is_due = true;
     }
 
+    /// Repeats the removals, which may have failed.
+    pub(crate) fn retry(&mut self) {
+        self.is_due = true;
+        self.discarded.clear();
+    }
+
     /// Removes the files that no snapshot lists. Housekeeping cannot see the list of a running snapshot.
     pub(crate) fn advance<L>(&mut self, snapshots: &Snapshots, turn: &mut Turn<'_, L>) {
         if !self.is_running && !snapshots.is_running() && std::mem::take(&mut self.is_due) {

@@ -68,16 +68,6 @@ impl Serving<'_> {
         }
     }
 
-    /// The value of [`Source::tried_repairs`](idem_replica::sender::Source::tried_repairs) for a link with this role.
-    pub(super) fn tried_repairs(&self, role: &SourceRole) -> Option<BTreeSet<FileId>> {
-        let store = &self.state.store;
-        let tried = store
-            .damaged_results()
-            .filter_map(|(id, has_failed)| has_failed.then_some(id));
-        // A full disk can stop the repair. The cluster may need the waiting node as its second member.
-        (*role == SourceRole::ClusterPrimary && store.space() < Space::Short).then(|| tried.collect())
-    }
-
     /// Looks for damage that a link of a replica may have met. A replica that rejects a copy does not say why.
     pub(super) fn check_sent_files(&mut self, event: &LinkEvent) {
         if let LinkEvent::Joined { is_copying: true, .. } | LinkEvent::Ended(LinkError::Disk(_)) = event {

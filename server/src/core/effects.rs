@@ -58,7 +58,12 @@ impl Serving<'_> {
     }
 
     fn inputs(&mut self) -> Inputs {
-        let is_full = self.state.store.stops_reading() || self.is_disk_full();
+        let (store, next) = (
+            &self.state.store,
+            self.backend.links.inbox().and_then(Inbox::next_record_bytes),
+        );
+        let is_full =
+            (self.node.is_replica() || self.state.role.is_cluster_node()) && store.is_full(self.log, next);
         let (node, clock, options) = (&*self.node, &self.state.clock, self.state.config.options());
         let now = boot_time();
         let time = clock.at(now);
@@ -72,15 +77,11 @@ impl Serving<'_> {
                 written: node.written(),
                 synced: node.synced(),
                 is_full,
-                lacks_space: self.state.store.space() >= Space::NoSpare,
-                import_limit: self
-                    .state
-                    .sharding
-                    .as_ref()
-                    .and_then(|sharding| sharding.import_limit),
-                is_damaged: self.state.store.is_log_damaged(),
-                is_repairing: self.state.store.damaged_files() > 0,
-                needs_seal: self.state.store.needs_seal(),
+                lacks_space: store.lacks_space(),
+                import_limit: self.state.sharding.as_ref().map(|_| store.import_limit()),
+                is_damaged: store.is_log_damaged(),
+                is_repairing: store.damaged_files() > 0,
+                needs_seal: store.needs_seal(),
             },
             epoch: node.epoch(),
             log_time: node.log_time(),
@@ -88,18 +89,6 @@ impl Serving<'_> {
             inbox_bytes: self.backend.links.inbox().map_or(0, Inbox::bytes),
             timeouts: Timeouts::from_millis(options.member_timeout_ms, options.failover_timeout_ms),
         }
-    }
-
-    /// Whether the disk has no room for the next received record or for an EpochStart.
-    fn is_disk_full(&mut self) -> bool {
-        // The attempt can request a spare, which a single primary has no use for.
-        if !self.log.is_failing() || !(self.node.is_replica() || self.state.role.is_cluster_node()) {
-            return false;
-        }
-        let next = self.backend.links.inbox().and_then(Inbox::next_record_bytes);
-        self.log
-            .reserve_essential(next.unwrap_or(0).max(epoch_start_bytes()))
-            != Reservation::Granted
     }
 
     /// Returns the effect's result, if the state machine needs one.
@@ -241,7 +230,11 @@ impl Serving<'_> {
             hello,
             snapshot: self.state.store.newest_snapshot(),
             pins: self.backend.pins.clone(),
-            tried_repairs: self.tried_repairs(&role),
+            tried_repairs: self
+                .state
+                .store
+                .tried_repairs()
+                .filter(|_| role == SourceRole::ClusterPrimary),
             role,
             // A send fails only after the run has ended.
             on_damage: Box::new(move |id| {

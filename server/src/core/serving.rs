@@ -173,15 +173,6 @@ impl Serving<'_> {
             self.state.stats.note_space_wait(is_waiting, now);
             // The tick can append a Clock record.
             if !role.is_paused() {
-                // A cluster detects a frozen disk by a late sync, but a command that waits for a spare causes no sync.
-                // Neither does a command that waits for the result files.
-                // The wait alone proves nothing: a large spare takes long on a healthy disk too.
-                if role.is_cluster_node()
-                    && is_waiting
-                    && self.state.store.space() < idem_store::Space::NoSpare
-                {
-                    self.node.probe_disk(time, self.log);
-                }
                 self.node.set_has_replicas(role.has_incoming_links());
                 has_more = self.node.tick(time, self.log);
             }
@@ -189,9 +180,6 @@ impl Serving<'_> {
             self.state.stats.set_write_wait(self.backend.commit.busy_for());
 
             self.tick_scrubber(now);
-            if let Some(sharding) = &mut self.state.sharding {
-                sharding.measure_room(self.node.appended(), self.state.store.room_bytes());
-            }
             self.timers.ticked(now, has_more);
             self.state.stats.sample(now, self.node.counters().commands);
         }

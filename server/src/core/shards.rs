@@ -57,8 +57,6 @@ pub(crate) struct Sharding {
     jobs: UnboundedSender<Job>,
     /// Wakes the tasks that wait for a cleanup, after each event.
     pub(super) progress: Rc<Notify>,
-    /// The end of the log up to which an import fitted at the last tick. The primary gets it with this node's status.
-    pub(super) import_limit: Option<Lsn>,
 }
 
 impl Sharding {
@@ -75,7 +73,6 @@ impl Sharding {
             subscriptions,
             jobs,
             progress: Rc::default(),
-            import_limit: None,
         };
         sharding.note_nodes(role);
         sharding
@@ -96,11 +93,6 @@ impl Sharding {
         // A replaced node shares its address with its successor for a short time.
         nodes.dedup_by_key(|node| (node.host.clone(), node.port));
         self.shard.set_nodes(nodes);
-    }
-
-    /// A result takes space in the log, which ends at `end`, and in its file.
-    pub(super) fn measure_room(&mut self, end: Lsn, room_bytes: u64) {
-        self.import_limit = Some(end.checked_plus(room_bytes / 2).unwrap_or(Lsn::MAX));
     }
 
     /// Takes the link of a source that has sent `Start`.

@@ -42,7 +42,7 @@ pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf) {
         && let Some(deadline) = expire(false).await
     {
         while !deadline.has_expired(now()) {
-            if is_space_short(&shared.core.borrow().state.store) {
+            if !shared.core.borrow().state.store.keeps_diverged() {
                 tracing::warn!(
                     "disk space is getting short; removing the result files in diverged/. Its logs stay"
                 );
@@ -52,16 +52,6 @@ pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf) {
             tokio::time::sleep(EXPIRE_EVERY).await;
         }
     }
-}
-
-/// During a repair, the files in `diverged/` may be the last intact copies. They then stay until clients are refused.
-fn is_space_short(store: &Store) -> bool {
-    store.space()
-        >= if store.damaged_files() > 0 {
-            Space::NoSpare
-        } else {
-            Space::Tight
-        }
 }
 
 /// Moves a committed copy into place.

@@ -43,13 +43,6 @@ impl Node {
         removed.more || more || is_counting
     }
 
-    /// Appends a Clock record to a primary's idle log, if it fits. Its sync shows whether the disk still responds.
-    pub fn probe_disk<L: Log>(&mut self, now: UnixMs, log: &mut L) {
-        if self.synced() == self.appended() {
-            self.append_clock(now, log);
-        }
-    }
-
     /// Appends a Clock record to a primary's log, if it fits. It may take the last bytes of a full log.
     pub fn append_clock<L: Log>(&mut self, now: UnixMs, log: &mut L) {
         if !self.is_replica && log.reserve_essential(RECORD_HEADER_BYTES as u64) == Reservation::Granted {

@@ -63,6 +63,7 @@ pub struct Store {
     free: FreeSpace,
     space: Space,
     room_bytes: u64,
+    import_limit: Lsn,
     /// The last value of [`Task::SetKeepBytes`].
     keep_bytes: Option<u64>,
     /// The present shortage has reduced the kept log.
@@ -164,7 +165,7 @@ impl Store {
 
     fn is_seal_due<L>(&self, turn: &Turn<'_, L>) -> bool {
         let idle = turn.inputs.now.saturating_sub(self.snapshots.sealed_at);
-        let is_asked = (self.needs_seal() || turn.inputs.peer_needs_seal) && self.space < Space::NoSpare;
+        let is_asked = (self.needs_seal() || turn.inputs.peer_needs_seal) && !self.lacks_space();
         self.snapshots.span_bytes(turn) >= turn.inputs.settings.snapshot_wal_bytes
             || self.writing.is_span_too_large(idle, turn)
             || (self.compaction.is_requested && turn.span_has_items())
@@ -183,23 +184,37 @@ impl Store {
         // A full log refuses the Clock records of the engine. Without this one, the file would stay, and so would the shortage.
         let ends_file =
             idle_ms >= EXPIRY_CLOCK_MS && deadline.has_expired(time) && !deadline.has_expired(log_time);
-        if (is_idle || ends_file) && turn.may_append() {
+        // A cluster detects a frozen disk by a late sync, but a command that waits for a spare or for the files causes none.
+        // The wait alone proves nothing: a large spare takes long on a healthy disk too.
+        let is_waiting = turn.log.as_mut().waits_for_spare() || turn.node.waits_for_files(true);
+        let probes = is_waiting
+            && turn.inputs.is_member
+            && !self.lacks_space()
+            && turn.node.synced() == turn.node.appended();
+        if (is_idle || ends_file || probes) && turn.may_append() {
             turn.node.append_clock(time, turn.log);
         }
-        if self.space >= Space::NoSpare {
+        if self.lacks_space() {
             let is_stuck =
                 (self.space == Space::Short && !turn.inputs.is_member) || turn.log.as_mut().is_disk_full();
             self.removal.discard(is_stuck, turn);
             turn.emit(Effect::BreakPins);
         }
+        // An imported result takes space in the log and in its file.
+        self.import_limit = turn
+            .node
+            .appended()
+            .checked_plus(self.room_bytes / 2)
+            .unwrap_or(Lsn::MAX);
         self.compaction.search(turn);
         if now >= self.retry_at {
-            (self.retry_at, self.removal.is_due) = (now + RETRY_EVERY, true);
+            self.retry_at = now + RETRY_EVERY;
+            self.removal.retry();
             turn.emit(Effect::CheckPins);
             let damaged = BTreeSet::from_iter(self.repairs.files().map(|(id, _)| id));
             self.compaction.failed.retain(|id| damaged.contains(id));
             // A spare that was being allocated may have made the snapshot fail. Neither a shortage nor a repair should wait a minute.
-            let is_urgent = self.space >= Space::NoSpare || self.log_repair.is_running();
+            let is_urgent = self.lacks_space() || self.log_repair.is_running();
             let fits = Needs::of(turn.node, turn.log.as_mut(), 0).snapshot <= self.free.files;
             self.snapshots.retry_at.take_if(|_| is_urgent && fits);
         }

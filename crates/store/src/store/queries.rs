@@ -1,5 +1,7 @@
 //! The answers that the server and the simulator take from the state machine.
 
+use std::collections::BTreeSet;
+
 use idem_engine::{Log, Node, Reservation};
 use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
@@ -18,6 +20,36 @@ impl Store {
     /// How full the disk is.
     pub fn space(&self) -> Space {
         self.space
+    }
+
+    /// Whether the node can take neither a received record of this length nor an EpochStart. The call can request a spare.
+    pub fn is_full(&self, log: &mut StoreLog, record_bytes: Option<u64>) -> bool {
+        let bytes = record_bytes.unwrap_or(0).max(epoch_start_bytes());
+        self.stops_reading || (log.is_failing() && log.reserve_essential(bytes) != Reservation::Granted)
+    }
+
+    /// Whether a cluster should keep this node's remaining space for completions.
+    pub fn lacks_space(&self) -> bool {
+        self.space >= Space::NoSpare
+    }
+
+    /// Whether the result files in `diverged/` may stay. During a repair, they may be the last intact copies.
+    pub fn keeps_diverged(&self) -> bool {
+        self.space == Space::Ample || (self.damaged_files() > 0 && !self.lacks_space())
+    }
+
+    /// The damaged files that a member may copy as they are. `None` means all, because a full disk can stop their repair.
+    pub fn tried_repairs(&self) -> Option<BTreeSet<FileId>> {
+        let tried = self
+            .repairs
+            .files()
+            .filter_map(|(id, has_failed)| has_failed.then_some(id));
+        (self.space < Space::Short).then(|| tried.collect())
+    }
+
+    /// The end of the log up to which an import fitted at the last tick.
+    pub fn import_limit(&self) -> Lsn {
+        self.import_limit
     }
 
     /// The bytes that an import may still take.

@@ -32,12 +32,7 @@ impl Process {
             &self.workers.store,
             self.receiver.as_ref().and_then(Receiver::next_record_bytes),
         );
-        let is_full = store.stops_reading()
-            || (self.log.tail.is_failing()
-                && self
-                    .log
-                    .reserve_essential(next.unwrap_or(0).max(epoch_start_bytes()))
-                    != Reservation::Granted);
+        let is_full = store.is_full(&mut self.log.tail, next);
         let (engine, time) = (&self.engine, self.time(env));
         Inputs {
             now: env.boot_time(),
@@ -49,7 +44,7 @@ impl Process {
                 written: engine.written(),
                 synced: engine.synced(),
                 is_full,
-                lacks_space: self.lacks_space || store.space() >= Space::NoSpare,
+                lacks_space: self.lacks_space || store.lacks_space(),
                 import_limit: None,
                 is_damaged: self.is_damaged,
                 is_repairing: store.damaged_files() > 0,
