@@ -22,7 +22,8 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub(crate) fn is_transient(&self) -> bool {
+    /// Whether the file may be intact.
+    pub fn is_transient(&self) -> bool {
         matches!(self, Fault::Transient(_))
     }
 

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 /// What [`inspect`] has found and loaded.
 pub struct Inspection<S: Storage> {
     /// The files with neither a valid index nor readable keys, and the reasons. The node must not serve.
-    pub unknown: Vec<(ListedFile, String)>,
+    pub unknown: Vec<(ListedFile, Fault)>,
     /// The faults of files and indexes, including those of the unknown files.
     pub faults: Vec<Fault>,
     pub(crate) reader: Reader<S>,
@@ -55,7 +55,7 @@ pub fn inspect<S: Storage>(storage: &S, live: &[ListedFile], mut params: Params)
             Ok(())
         });
         if let Err(fault) = checked {
-            unknown.extend(needs_keys.then(|| (*listed, fault.to_string())));
+            unknown.extend(needs_keys.then(|| (*listed, fault.clone())));
             faults.push(fault);
         }
     }

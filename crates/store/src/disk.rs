@@ -73,7 +73,7 @@ pub fn check<S: Storage>(
     storage: &S,
     report: &LogReport,
     params: Params,
-) -> Result<Checked<S>, Vec<(ListedFile, String)>> {
+) -> Result<Checked<S>, Vec<(ListedFile, Fault)>> {
     let live = report.live_files();
     let mut inspection = inspect(storage, &live, params);
     if !inspection.unknown.is_empty() {
@@ -130,6 +130,8 @@ impl<S: Storage> Checked<S> {
         for file in live {
             match read_counts(&storage, &file) {
                 Ok(counts) => node.catalog_mut().set_counts(file.id, &counts),
+                // Only a repair reads the counts again.
+                Err(Fault::Transient(error)) => found.faults.push(Fault::File(file.id, error)),
                 Err(fault) => found.faults.push(fault),
             }
         }

@@ -246,7 +246,7 @@ impl Loader {
                     self.index_params(),
                     self.voter.is_some(),
                 )
-                .inspect_err(|_| is_damaged = true)
+                .inspect_err(|error| is_damaged = error.exit == Exit::Refused)
             });
         let files = match checked {
             Ok(files) => files,

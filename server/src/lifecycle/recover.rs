@@ -147,6 +147,10 @@ pub(super) fn check_files(
     can_copy: bool,
 ) -> Result<Checked<DiskStorage>, StartError> {
     disk::check(storage, report, params).map_err(|unknown| {
+        if let Some((_, fault)) = unknown.iter().find(|(_, fault)| fault.is_transient()) {
+            let dir = options.dir.display();
+            return StartError::failure(format!("cannot read {dir}/{fault}; fix that, and start again"));
+        }
         // Without the mark, each copy would keep the node's own file, and the next start would refuse it again.
         for (file, _) in unknown.iter().filter(|_| can_copy) {
             let _ = idem_wal::results::marks::set(storage, file.id);

@@ -66,9 +66,10 @@ pub(super) fn print_summary(
         "Next: the server can start, but the affected keys can get IOERR. They are not acquired again before their deadline.\n\
          To get their results back, copy the damaged files from another node, or restore a backup."
             .to_owned()
-    } else if report
-        .reasons()
-        .any(|reason| reason.location.as_ref().is_some_and(|at| at.dir == Dir::Results))
+    } else if report.row == Row::F
+        && report
+            .reasons()
+            .any(|reason| reason.location.as_ref().is_some_and(|at| at.dir == Dir::Results))
     {
         format!(
             "Next: copy these files from another node or a backup. Otherwise accept the loss of their keys:\n  {}",

@@ -30,14 +30,15 @@ pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
     });
     let unknown = inspect(source, &files, Params::new([0; 16])).unknown;
     for (file, reason) in unknown.iter().filter(|_| !source.has_removed_snapshot(start)) {
+        let row = if reason.is_transient() { Row::I } else { Row::F };
         let finding = Finding::reason(
-            Row::F,
+            row,
             format!("neither this file nor an index has its keys ({reason})"),
         );
         report
             .findings
             .insert(0, finding.at(Dir::Results, &file.id.name(), 0));
-        (report.row, report.verdict) = (Row::F, Row::F.into());
+        (report.row, report.verdict) = (row, row.into());
     }
 }
 
