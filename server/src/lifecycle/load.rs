@@ -83,22 +83,28 @@ pub(super) struct Recovered {
 }
 
 /// An open log and its data.
-pub(super) struct Loaded<Files = (Results<DiskStorage>, Inventory)> {
+pub(super) struct OpenLog {
     pub(super) storage: DiskStorage,
     pub(super) node: Node,
     pub(super) opened: Opened<DiskStorage>,
     pub(super) clock: Clock,
     pub(super) records: u64,
-    pub(super) files: Files,
 }
 
+/// A node that can serve.
+pub(super) type Loaded = (OpenLog, (Results<DiskStorage>, Inventory));
+
 /// An open log whose result files are not open yet, with the records that are not applied yet.
-pub(super) type Behind = Loaded<(Checked<DiskStorage>, Range<Lsn>)>;
+pub(super) struct Behind {
+    log: OpenLog,
+    files: Checked<DiskStorage>,
+    rest: Range<Lsn>,
+}
 
 impl Behind {
     /// Whether [`Loader::catch_up`] can take long.
     pub(super) fn has_work(&self) -> bool {
-        !self.files.1.is_empty() || self.node.catalog().listed().len() > 0
+        !self.rest.is_empty() || self.log.node.catalog().listed().len() > 0
     }
 }
 
@@ -339,16 +345,8 @@ impl Loader {
 
     /// Truncates a torn tail, and on a primary begins a new epoch.
     pub(super) fn open(&self, recovered: Recovered) -> Result<Behind, StartError> {
-        let Recovered {
-            storage,
-            rebuild,
-            report,
-            files,
-        } = recovered;
-        let (node, rest) = (
-            rebuild.node,
-            rebuild.stopped_at.unwrap_or(report.end_lsn)..report.end_lsn,
-        );
+        let (storage, report, files) = (recovered.storage, recovered.report, recovered.files);
+        let rest = recovered.rebuild.stopped_at.unwrap_or(report.end_lsn)..report.end_lsn;
         let (records, clock) = (report.records, start_clock(&report));
         let params = open_params(clock.now(), self.options.wal_segment_bytes);
         let opened = recovery::open(&storage, report, params).map_err(|error| {
@@ -360,26 +358,20 @@ impl Loader {
         for note in &opened.notes {
             tracing::info!("{note}");
         }
-        Ok(Loaded {
+        let log = OpenLog {
             storage,
-            node,
+            node: recovered.rebuild.node,
             opened,
             clock,
             records,
-            files: (files, rest),
-        })
+        };
+        Ok(Behind { log, files, rest })
     }
 
     /// Opens the result files, and applies the records that [`Loader::recover`] has left.
     pub(super) fn catch_up(&self, behind: Behind) -> Result<Loaded, StartError> {
-        let Loaded {
-            storage,
-            mut node,
-            opened,
-            clock,
-            records,
-            files: (mut checked, rest),
-        } = behind;
+        let (mut log, mut checked) = (behind.log, behind.files);
+        let (node, opened) = (&mut log.node, &log.opened);
         let (dir, limit_bytes) = (self.options.dir.display(), self.options.result_limit_bytes());
         let failed =
             |error: &dyn Display| StartError::failure(format!("cannot load the results in {dir}: {error}"));
@@ -388,24 +380,16 @@ impl Loader {
         if role != Role::ClusterNode {
             checked.make_room(opened.log_time);
         }
-        let mut replay = checked.open(&mut node).map_err(|error| failed(&error))?;
-        catch_up::run(&storage, &mut node, &mut replay, rest, limit_bytes).map_err(|error| failed(&error))?;
-        let files = replay
-            .finish(&mut node, limit_bytes)
+        let mut replay = checked.open(node).map_err(|error| failed(&error))?;
+        catch_up::run(&log.storage, node, &mut replay, behind.rest, limit_bytes)
             .map_err(|error| failed(&error))?;
+        let files = replay.finish(node, limit_bytes).map_err(|error| failed(&error))?;
         // The snapshot does not show the databases of the items in its files.
         let used = (0..=u8::MAX)
             .rfind(|db| node.keyspace().len(*db) > 0)
             .map_or(0, |db| u16::from(db) + 1);
         recover::check_databases(used, Some(role), &self.options)?;
-        Ok(Loaded {
-            storage,
-            node,
-            opened,
-            clock,
-            records,
-            files,
-        })
+        Ok((log, files))
     }
 }
 

@@ -11,7 +11,7 @@ use idem_transport::NodeAddress;
 use tokio::sync::oneshot;
 
 use super::error::StartError;
-use super::load::{Loaded, Loader, Recovery, node_config};
+use super::load::{Loaded, Loader, OpenLog, Recovery, node_config};
 use super::ready::Ready;
 use super::sockets::Addresses;
 use super::{copy, shutdown};
@@ -118,14 +118,14 @@ impl Process {
         loaded: Loaded,
         began: Instant,
     ) -> Result<Ready, StartError> {
-        let Loaded {
+        let (log, (results, found)) = loaded;
+        let OpenLog {
             storage,
             mut node,
             opened,
             clock,
-            files: (results, found),
             records,
-        } = loaded;
+        } = log;
         node.open(opened.end_lsn, opened.log_time, opened.epoch);
         let shared = core_loop.shared();
         let mut core = shared.core.borrow_mut();

@@ -21,10 +21,11 @@ pub struct Snapshots {
     /// The ids of the clients that wait for the scheduled snapshot.
     next_savers: Vec<u64>,
     last_saved_seconds: u64,
-    last_failed: bool,
-    last_took: Option<Duration>,
-    count: u64,
-    records_at_last: u64,
+    pub(crate) last_failed: bool,
+    pub(crate) last_took: Option<Duration>,
+    pub(crate) count: u64,
+    /// The records that this process had written when the last successful snapshot began.
+    pub(crate) records_at_last: u64,
     records_at_start: u64,
 }
 
@@ -54,26 +55,6 @@ impl Snapshots {
     /// The time of the last successful snapshot in Unix seconds. Before the first one, this is the server's start time.
     pub fn last_saved_seconds(&self) -> u64 {
         self.last_saved_seconds
-    }
-
-    /// Whether the last snapshot failed.
-    pub fn last_failed(&self) -> bool {
-        self.last_failed
-    }
-
-    /// The duration of the last snapshot.
-    pub fn last_took(&self) -> Option<Duration> {
-        self.last_took
-    }
-
-    /// The number of records that this process had written when the last successful snapshot began.
-    pub fn records_at_last(&self) -> u64 {
-        self.records_at_last
-    }
-
-    /// Snapshots written by this process.
-    pub fn count(&self) -> u64 {
-        self.count
     }
 
     /// Starts a snapshot, or schedules one if another is running. `saver` is a client that waits for the result.

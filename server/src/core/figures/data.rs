@@ -50,8 +50,8 @@ pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
     let status = |failed| if failed { "err" } else { "ok" };
     let seconds = |time: Option<Duration>| time.map_or(-1, |time| i128::from(time.as_secs()));
     let ahead = Duration::from_millis(state.clock.ahead_ms());
-    let took = snapshots.last_took();
-    let changes = stats.records().saturating_sub(snapshots.records_at_last());
+    let took = snapshots.last_took;
+    let changes = stats.records().saturating_sub(snapshots.records_at_last);
     page.field("loading", u8::from(state.phase.is_loading()));
     page.field("async_loading", 0);
     page.field_as("clock_ahead_ms", ahead, |ahead| ahead.as_millis())
@@ -73,13 +73,13 @@ pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
     page.field_as("rdb_bgsave_in_progress", snapshots.is_running(), u8::from)
         .gauge("idem_snapshot_running", "1 while a snapshot is being written.");
     page.field("rdb_last_save_time", snapshots.last_saved_seconds());
-    page.field_as("rdb_last_bgsave_status", snapshots.last_failed(), status)
+    page.field_as("rdb_last_bgsave_status", snapshots.last_failed, status)
         .gauge("idem_snapshot_failed", "1 if the last snapshot failed.");
     page.field("rdb_last_bgsave_time_sec", seconds(took));
     page.value(took.unwrap_or_default())
         .gauge("idem_snapshot_duration_seconds", "Duration of the last snapshot.");
     page.field("rdb_current_bgsave_time_sec", seconds(snapshots.running_for()));
-    page.field("rdb_saves", snapshots.count())
+    page.field("rdb_saves", snapshots.count)
         .counter("idem_snapshots_total", "Snapshots written.");
     page.field("aof_enabled", 1);
     page.field("aof_rewrite_in_progress", 0);
