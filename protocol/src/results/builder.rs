@@ -14,6 +14,9 @@ const BLOCK_ITEM_BYTES: u64 = 256 << 10;
 /// The builder emits a write once it has this many bytes.
 const WRITE_BYTES: usize = 256 << 10;
 
+/// Each full block of 128 keys is a write of its own.
+const KEY_WRITE_BYTES: usize = 3 << 10;
+
 /// A file before its Seal. It keeps the keys in memory, and passes the items on.
 #[derive(Default)]
 pub struct FileBuilder {
@@ -85,7 +88,7 @@ impl FileBuilder {
         if self.filled.0 == 0 {
             // The blocks of a file have similar lengths.
             let length = self.blocks.last().map_or(0, Vec::len);
-            self.blocks.push(Vec::with_capacity(length));
+            self.blocks.push(Vec::with_capacity(length + length / 16 + 4));
         }
         let block = self.blocks.last_mut().expect("a block is open");
         let before = block.len();
@@ -105,11 +108,16 @@ impl FileBuilder {
             counts.extend(bucket.get().to_le_bytes());
             counts.extend(count.to_le_bytes());
         }
-        for (number, block) in (0..).zip(std::mem::take(&mut self.blocks).into_iter().chain([counts])) {
+        for (number, mut block) in (0..).zip(std::mem::take(&mut self.blocks).into_iter().chain([counts])) {
             directory.extend(self.end().to_le_bytes());
-            self.pending.extend_from_slice(&block);
-            self.pending.extend(block_crc(id, number, &block));
-            self.emit_above(WRITE_BYTES, ops);
+            block.extend(block_crc(id, number, &block));
+            // Copying all keys into new memory would pause the clients.
+            if self.pending.is_empty() {
+                self.pending = block;
+            } else {
+                self.pending.extend(block);
+            }
+            self.emit_above(KEY_WRITE_BYTES, ops);
         }
         directory.extend(self.end().to_le_bytes());
         self.pending.extend(directory);
