@@ -10,7 +10,7 @@ use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
 use idem_transport::Stream;
-use idem_wal::reader::{LogTail, snapshot};
+use idem_wal::reader::LogTail;
 use idem_wal::results;
 use idem_wal::retention::{Pin, Pins};
 use idem_wal::storage::durable::{list_lsns, read_exact_or_end};

@@ -1,6 +1,6 @@
 //! The entries of an index in one range of hashes. Their filter and their fences stay in memory.
 
-use crate::fault::{Fault, narrow};
+use crate::fault::Fault;
 use crate::filter::Filter;
 use crate::pages::{PAYLOAD_BYTES, PageWriter, Pages};
 use idem_protocol::cursor::{Cursor, Short};

@@ -1,12 +1,10 @@
 //! Drives scrubbing, and gets intact result files from the other nodes.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use idem_protocol::results::{FileId, ListedFile};
-use idem_replica::sender::SourceRole;
+use idem_protocol::results::ListedFile;
 use idem_replica::{LinkError, LinkEvent, repair};
-use idem_store::{Event as StoreEvent, Space};
+use idem_store::Event as StoreEvent;
 use idem_transport::{Address, Dialer};
 use idem_wal::results::marks;
 use idem_wal::scrub::{Finding, Plan};

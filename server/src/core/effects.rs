@@ -1,13 +1,13 @@
 //! Drives the role state machine: passes it events, and performs its effects.
 
-use idem_store::{Event as StoreEvent, Space};
+use idem_store::Event as StoreEvent;
 use idem_wal::scrub::DataFile;
 use std::time::Instant;
 
 use idem_cluster::failover::{LogState, Timeouts};
 use idem_cluster::register::VoterChange;
 use idem_cluster::role::{Effect, Event as RoleEvent, Inputs, Level, LinkId, Terms};
-use idem_engine::{Log, NotReplicated, Reservation};
+use idem_engine::NotReplicated;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, Epoch};
 use idem_raft::Consensus;
@@ -15,7 +15,6 @@ use idem_replica::sender::{Source, SourceRole};
 use idem_replica::{Address, Inbox, LinkError, LinkEvent, NodeList, Progress, history};
 use idem_transport::Stream;
 use idem_wal::housekeeping::Task;
-use idem_wal::recovery::epoch_start_bytes;
 use idem_wal::thread::Policy;
 
 use super::discovery;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use idem_cluster::role::RoleMachine;
 use idem_engine::Node;
 use idem_protocol::shard::{Hint, MoveId, ShardId, ShardNode};
-use idem_protocol::{ClusterId, Lsn, NodeId};
+use idem_protocol::{ClusterId, NodeId};
 use idem_shard::{Effect, Inputs, Peer, Shard};
 use idem_transport::{NodeAddress, Stream};
 use tokio::sync::Notify;

@@ -1,6 +1,5 @@
 //! The start steps that concern a replica's copy in `next/` and its old records in `diverged/`.
 
-use idem_store::{Space, Store};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

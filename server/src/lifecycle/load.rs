@@ -31,6 +31,7 @@ use crate::core::shards::NEEDS_OPTION;
 use crate::core::{Backend, Core, State};
 use crate::os::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
 use crate::os::entropy::{open_params, random};
+use crate::os::exit::Exit;
 use crate::replication::PeerPort;
 
 /// The owner of the data directory. It moves to the loading thread for each step.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use idem_engine::{Log, Node, Reservation};
 use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
-use idem_protocol::wal::epoch_start_bytes;
+use idem_wal::recovery::epoch_start_bytes;
 
 use super::Store;
 use crate::log::StoreLog;

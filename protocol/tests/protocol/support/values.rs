@@ -153,7 +153,6 @@ pub(crate) fn snapshots() -> Vec<(&'static str, SnapshotFile)> {
     let at = |lsn, time, db, item| (Lsn::new(lsn), UnixMs::new(time), db, item);
     let full = SnapshotFile {
         header: SnapshotHeader {
-            lists_files: false,
             cluster: cluster(),
             start_lsn: Lsn::new(5000),
         },
@@ -178,7 +177,6 @@ pub(crate) fn snapshots() -> Vec<(&'static str, SnapshotFile)> {
     };
     let empty = SnapshotFile {
         header: SnapshotHeader {
-            lists_files: false,
             cluster: cluster(),
             start_lsn: Lsn::ZERO,
         },

@@ -2,11 +2,8 @@
 
 use idem_cluster::failover::LogState;
 use idem_cluster::role::{Effect, Event, Inputs, LinkId};
-use idem_engine::{Log, Reservation};
 use idem_protocol::Epoch;
 use idem_replica::Progress;
-use idem_store::Space;
-use idem_wal::recovery::epoch_start_bytes;
 
 use super::log::DiskResult;
 use super::receiver::Receiver;

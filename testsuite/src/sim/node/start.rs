@@ -16,7 +16,7 @@ use crate::sim::rule::Rule;
 /// The live files whose keys a start does not know.
 #[derive(Debug, thiserror::Error)]
 #[error("the start is refused: {0:?}")]
-pub(in crate::sim) struct Refused(pub(in crate::sim) Vec<(ListedFile, String)>);
+pub(in crate::sim) struct Refused(pub(in crate::sim) Vec<(ListedFile, idem_results::Fault)>);
 
 /// Opens `disk` in the order of the server. The node is a replica.
 pub(in crate::sim) fn open(

@@ -12,7 +12,7 @@ use idem_protocol::Lsn;
 use idem_protocol::results::{Answer, Budget, ListedFile, Read};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_results::{Reader, Results};
-use idem_store::{Effect, Event, Found, Inputs, Job, Space, Store, disk};
+use idem_store::{Effect, Event, Inputs, Inventory, Job, Space, Store, disk};
 use idem_wal::WriteError;
 use idem_wal::housekeeping::{Housekeeper, HousekeepingParams, Task, TaskEvent};
 use idem_wal::scrub::DataFile;
@@ -69,7 +69,7 @@ impl Workers {
         machine: usize,
         log: &SimLog,
         results: Results<SimStorage>,
-        found: Found,
+        found: Inventory,
     ) -> Workers {
         let params = HousekeepingParams {
             keep_bytes: env.mix.store.settings[machine].wal_keep_bytes,
