@@ -81,7 +81,7 @@ impl Census {
             pass.tally.began_ms = now_ms;
             pass
         });
-        let pace = keyspace.total_len().div_ceil(PASS_MS_MAX).max(ENTRIES_PER_MS_MIN);
+        let pace = keyspace.table_len().div_ceil(PASS_MS_MAX).max(ENTRIES_PER_MS_MIN);
         let due = pace.saturating_mul(now_ms.abs_diff(pass.tally.began_ms) + TICK_MS);
         let end = due.min(pass.examined + STEP_ENTRIES);
         while pass.examined < end {

@@ -234,9 +234,9 @@ impl Keyspace {
             .all(|(_, database)| database.idem_records() == database.len())
     }
 
-    /// The sum of [`Keyspace::len`] over all databases.
-    pub(crate) fn total_len(&self) -> u64 {
-        self.existing().map(|(_, database)| database.len()).sum::<u64>() - self.residents() + self.items()
+    /// The entries in memory, in all databases.
+    pub(crate) fn table_len(&self) -> u64 {
+        self.existing().map(|(_, database)| database.len()).sum()
     }
 
     /// The milliseconds from `now` to the average deadline of a database, or 0. Expired entries lower it until they are freed.

@@ -62,7 +62,7 @@ impl Keyspace {
     /// The number of foreign keys in all databases.
     pub fn foreign_len(&self) -> u64 {
         if self.is_shard {
-            self.total_len() - self.owned_len(0)
+            self.table_len() - self.residents() + self.items() - self.owned_len(0)
         } else {
             0
         }
