@@ -7,9 +7,9 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
 /// The number of concurrent reads. Each needs a thread and a file descriptor.
-const READERS_MAX: usize = 8;
+const READERS_MAX: usize = 16;
 
-/// The readers' nice value, relative to the process. All readers together then weigh about as much as one other thread.
+/// The readers' nice value, relative to the process. All readers together then weigh less than two other threads.
 const NICER: i32 = 10;
 
 /// A caller passes at most this many loads at a time, so that a long MGET shares the readers with other commands.
