@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use idem_testsuite::nodes::{Node, options, outrun_the_log, receive, send, write_kib};
+use idem_testsuite::process::Idemd;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
@@ -220,7 +221,7 @@ fn a_damaged_list_of_files_loses_no_result() {
     }
     node.stop();
     let snapshot = files::snapshots(&node.data).pop().unwrap();
-    files::flip(&snapshot, snapshot.metadata().unwrap().len() - 20);
+    files::flip(&snapshot, 80);
     node.start();
     assert_replays(&node, 0..200);
 }
@@ -286,4 +287,25 @@ fn a_file_that_cannot_be_opened_at_a_start_is_not_lost() {
     let replica = Node::replica(node.address, all_on_disk());
     replica.promote();
     assert_replays(&replica, 0..100);
+}
+
+#[test]
+fn a_file_without_an_index_that_cannot_be_opened_stops_the_start_without_a_loss() {
+    let mut node = Node::primary(all_on_disk());
+    let file = node.data.join(fill_file(&node, 0..10));
+    outrun_the_log(&node);
+    node.stop();
+    let backup = node.dir.path().join("backup");
+    fs::rename(&file, &backup).unwrap();
+    std::os::unix::fs::symlink(&file, &file).unwrap();
+    fs::remove_dir_all(node.data.join("index")).unwrap();
+    let failure = Idemd::try_start(&node.data, &node.options).unwrap_err();
+    assert!(
+        failure.code() == 1 && !failure.stderr.contains("accept the loss"),
+        "{failure:?}"
+    );
+    assert_eq!(walctl::verify(&node.data).letter(), "I");
+    fs::rename(&backup, &file).unwrap();
+    node.start();
+    assert_replays(&node, 0..10);
 }

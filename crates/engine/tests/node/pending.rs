@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use idem_engine::{Abandoned, Durability};
+use idem_protocol::Deadline;
 use idem_protocol::resp::value::Value;
+use idem_protocol::results::{Bucket, ListedFile};
+use idem_protocol::snapshot::SnapshotItem;
 use proptest::prelude::*;
 
 use crate::support::{World, check, check_in, seeded};
@@ -154,6 +157,25 @@ fn a_pass_is_spread_over_many_ticks_and_a_resolved_record_leaves_the_count_at_on
         run_for(&mut world, 100);
     }
     assert_eq!(world.node.abandoned(), Abandoned::default());
+}
+
+#[test]
+fn the_records_in_files_do_not_speed_up_a_pass() {
+    let mut world = world();
+    fill(&mut world, 0..100_000);
+    world.line("IDEM held BEGIN f o 600000 HOLD 1");
+    let file = ListedFile {
+        last_deadline: Deadline::NONE,
+        ..ListedFile::default()
+    };
+    world
+        .node
+        .recover_item(world.node.appended(), world.now(), 0, &SnapshotItem::File(file));
+    world
+        .node
+        .catalog_mut()
+        .set_counts(file.id, &vec![(Bucket::of(0, b""), u32::MAX)]);
+    assert!(run_for(&mut world, 100) < 10);
 }
 
 #[test]
