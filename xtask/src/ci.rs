@@ -13,7 +13,9 @@ use crate::package;
 pub(crate) enum Tier {
     /// For every push.
     Quick,
-    /// For nightly runs.
+    /// Like quick, but the servers keep no result in memory and take snapshots all the time.
+    Tiny,
+    /// For nightly runs. It includes tiny.
     Long,
 }
 
@@ -38,6 +40,14 @@ const LONG: &[(&str, &str)] = &[
 pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
     if tier == Tier::Quick {
         return run_script(".ci/run", |command| command);
+    }
+    run_script(".ci/run", |command| {
+        command
+            .env("IDEM_TEST_CONFIG", workspace().join("testsuite/tiny-spans.toml"))
+            .env("NEXTEST_PROFILE", "tiny")
+    })?;
+    if tier == Tier::Tiny {
+        return Ok(());
     }
     let unset = || {
         LONG.iter()

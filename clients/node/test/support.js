@@ -58,6 +58,7 @@ export class Server {
   /** By default the server does not sync. Its replies still survive SIGKILL, and a busy disk causes no timeouts. */
   async start(options = ["--appendfsync", "everysec"]) {
     const args = ["--dir", this.#dir, "--bind", this.host, "--port", this.port, "--wal-segment-bytes", "1mb", ...options];
+    if (process.env.IDEM_TEST_CONFIG && !args.includes("--config")) args.push("--config", process.env.IDEM_TEST_CONFIG);
     const child = (this.process = spawn(process.env.IDEMD, args, { stdio: ["ignore", "pipe", "pipe"] }));
     children.push(child);
     const log = buffer(child.stderr);

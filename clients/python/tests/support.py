@@ -74,6 +74,8 @@ class Server:
         )
         self._command = [os.environ["IDEMD"], "--dir", directory, "--port", str(self.port), *options]
         self._command += ["--wal-segment-bytes", "8mb", "--log-level", "error"]
+        if (config := os.environ.get("IDEM_TEST_CONFIG")) and "--config" not in options:
+            self._command += ["--config", config]
         self.start()
 
     def start(self):

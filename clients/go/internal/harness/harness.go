@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -144,6 +145,9 @@ func Spawn(t *testing.T, address, program string, args ...string) *Process {
 func Node(t *testing.T, args ...string) *Process {
 	dir, address := Must(os.MkdirTemp(os.Getenv("IDEM_TEST_DATA"), "idemd-go-")), Address()
 	t.Cleanup(func() { os.RemoveAll(dir) })
+	if file := os.Getenv("IDEM_TEST_CONFIG"); file != "" && !slices.Contains(args, "--config") {
+		args = append([]string{"--config=" + file}, args...)
+	}
 	return Spawn(t, address, "idemd", append([]string{"--dir", dir, "--bind", Host, "--port", Port(address), "--wal-segment-bytes", "1mb"}, args...)...)
 }
 
@@ -184,7 +188,7 @@ func (p *Process) Ask(args ...any) string { return p.AskWithin(Patience, args...
 // AskWithin is like Ask, with a limit for each reply.
 func (p *Process) AskWithin(limit time.Duration, args ...any) string {
 	options := &redis.Options{Addr: p.Address, Protocol: 2, MaxRetries: -1, DialTimeout: Patience, ReadTimeout: limit}
-	if strings.Contains(fmt.Sprint(p.args), "--config") {
+	if slices.Contains(p.args, "--config") {
 		options.Username, options.Password = "tester", "tester"
 	}
 	client := redis.NewClient(options)

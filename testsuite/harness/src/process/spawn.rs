@@ -219,6 +219,11 @@ impl IdemdOptions {
                 command.args([flag, value]);
             }
         }
+        if let Some(file) = std::env::var_os("IDEM_TEST_CONFIG")
+            && !self.args.iter().any(|arg| arg == "--config")
+        {
+            command.arg("--config").arg(file);
+        }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command
     }

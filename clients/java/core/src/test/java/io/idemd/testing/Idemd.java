@@ -179,6 +179,9 @@ public final class Idemd implements AutoCloseable {
             List<String> command = new ArrayList<>(List.of(program().toString(), "--dir", directory + "/" + port));
             Collections.addAll(command, "--bind", HOST, "--port", "" + port, "--wal-segment-bytes", "1mb");
             command.addAll(options);
+            if (System.getenv("IDEM_TEST_CONFIG") != null && !options.contains("--config")) {
+                Collections.addAll(command, "--config", System.getenv("IDEM_TEST_CONFIG"));
+            }
             if (options.contains("--tls-cert-file")) {
                 Collections.addAll(command, "--tls-port", "" + (port + 1000));
             }
