@@ -44,6 +44,8 @@ pub struct Stop {
 pub struct IdemdRound {
     /// The stops, smallest first.
     pub stops: Vec<Stop>,
+    /// The rate after the fill, divided by that of a server with a hundredth of the records.
+    pub decline: f64,
     /// The time from the start of the process until it is ready, after SIGKILL.
     pub start: Duration,
     /// The resident memory after that start.

@@ -33,18 +33,21 @@ pub(super) fn measure(testbed: &Testbed, options: &Options) -> Result<IdemdRound
         .through(kill_with_parent())
         .start_timeout(TIMEOUT)
         .option("result-memory-bytes", limit_bytes.to_string());
-    let start = || pin::on_server_core(testbed.cores, || Server::start_with(&dir, &flags));
+    let start = |dir: &Path| pin::on_server_core(testbed.cores, || Server::start_with(dir, &flags));
 
     let device = Device::watch(&testbed.root);
-    let server = start()?;
+    let server = start(&dir)?;
     let stops = fill(&server, &dir, &device, options, limit_bytes)?;
+    let small = start(&dir.with_extension("small"))?;
+    let (decline, operations) = compare_sizes([&server, &small], options)?;
+    small.kill_and_remove()?;
     let peak_bytes = number(&server, "used_memory_rss_peak")?;
     server.kill();
-    let server = start()?;
+    let server = start(&dir)?;
     let resident_bytes = server.resident_bytes()?;
     eprintln!("idemd started in {:.1?}", server.startup_time);
     settle(&server, options)?;
-    let (replay_rate, bystander_p99) = replay(&server, &dir, options)?;
+    let (replay_rate, bystander_p99) = replay(&server, &dir, options, operations)?;
 
     let replica_flags = flags.clone().option("replicaof", server.address().to_string());
     let replica = Server::start_with(&dir.with_extension("replica"), &replica_flags)?;
@@ -54,6 +57,7 @@ pub(super) fn measure(testbed: &Testbed, options: &Options) -> Result<IdemdRound
     }
     let round = IdemdRound {
         stops,
+        decline,
         start: server.startup_time,
         resident_bytes,
         peak_bytes,
@@ -169,13 +173,42 @@ fn fill(
     Ok(stops)
 }
 
+/// Alternates between the full server and one with about a hundredth of its records. The first and the last stop are too
+/// far apart, because the speed of a shared machine changes. Returns the median ratio, and the full server's operations.
+fn compare_sizes(servers: [&Server; 2], options: &Options) -> Result<(f64, u64), Failure> {
+    let (count, mut done, mut ratios) = (
+        options.operations.div_ceil(350),
+        [options.operations, 0],
+        [0.0; 7],
+    );
+    for ratio in &mut ratios {
+        let mut rates = [0.0; 2];
+        for ((server, done), measured) in servers.iter().zip(&mut done).zip(&mut rates) {
+            let mut connections = connect(server, options)?;
+            connections.complete_each_begin();
+            *measured = rate(&run(&mut connections, Phase::Begin, Numbers::From(*done), count)?);
+            *done += count;
+            // Both servers share a core.
+            settle(server, options)?;
+        }
+        *ratio = rates[0] / rates[1];
+    }
+    ratios.sort_by(f64::total_cmp);
+    Ok((ratios[ratios.len() / 2], done[0]))
+}
+
 /// Returns the rate of replays from disk, and the latencies of another client.
-fn replay(server: &Server, dir: &Path, options: &Options) -> Result<(f64, [Duration; 3]), Failure> {
-    let (mut connections, mut first) = (connect(server, options)?, options.operations);
-    let count = (options.operations / SAMPLE_EVERY).clamp(1, REPLAYS_MAX);
+fn replay(
+    server: &Server,
+    dir: &Path,
+    options: &Options,
+    operations: u64,
+) -> Result<(f64, [Duration; 3]), Failure> {
+    let (mut connections, mut first) = (connect(server, options)?, operations);
+    let count = (operations / SAMPLE_EVERY).clamp(1, REPLAYS_MAX);
     // The newest results are in memory, and the older half is on disk.
     let newest = Numbers::Cycle {
-        first: options.operations - 1,
+        first: operations - 1,
         count: 1,
     };
     let ((), alone) = beside_bystander(server, &mut first, || {
@@ -186,7 +219,7 @@ fn replay(server: &Server, dir: &Path, options: &Options) -> Result<(f64, [Durat
         run(&mut connections, Phase::Replay, newest, count)
     })?;
     evict(dir)?;
-    let older = Numbers::Scattered(options.operations.div_ceil(2));
+    let older = Numbers::Scattered(operations.div_ceil(2));
     let (cold, beside_disk) = beside_bystander(server, &mut first, || {
         run(&mut connections, Phase::Replay, older, count)
     })?;

@@ -119,6 +119,9 @@ fn after_the_fill(rounds: &[Capacity]) -> String {
         row("peak resident memory during the fill, MB", 0, &|round| {
             Some(to_f64(round.idemd.peak_bytes) / 1e6)
         }),
+        row("rate ÷ that with a hundredth of the records", 2, &|round| {
+            Some(round.idemd.decline)
+        }),
         row("start after SIGKILL, seconds", 1, &|round| {
             Some(round.idemd.start.as_secs_f64())
         }),
@@ -190,7 +193,7 @@ pub(super) fn targets(rounds: &[Capacity]) -> Vec<Target> {
             &|round| round.idemd.start.as_secs_f64(),
         ),
         large("rate at 100 million ÷ at one million", true, 0.8, &|round| {
-            last(round).fill.rate / round.idemd.stops[0].fill.rate
+            round.idemd.decline
         }),
         judge(
             "longest pause beyond the slowest sync, ms",
