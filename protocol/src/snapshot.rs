@@ -31,6 +31,7 @@ pub const TRAILER_PREFIX_BYTES: usize = 8;
 const FILE_OPCODE: u8 = 65;
 const TOMBSTONE_OPCODE: u8 = 66;
 const HIDDEN_OPCODE: u8 = 67;
+
 /// The header of a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotHeader {

@@ -1,7 +1,7 @@
 //! A binary fuse filter in which a flipped bit cannot cause a miss.
 //!
 //! xorf builds the filter. A key is present if three cells XOR to its fingerprint. Each cell gives one of its 16 bits to
-//! parity, so intact cells XOR to an even number of bits. xorf's own lookup does not reveal that sum.
+//! odd parity, which also exposes zeroed memory. xorf's own lookup does not reveal the cells.
 
 use idem_protocol::cursor::{Cursor, Short};
 use xorf::BinaryFuse16;
@@ -23,7 +23,7 @@ impl Filter {
         let built = BinaryFuse16::try_from(hashes).ok()?;
         let (shape, mut cells) = (built.descriptor, built.fingerprints);
         for cell in &mut cells {
-            *cell ^= u16::from(is_odd(*cell)) << 15;
+            *cell ^= u16::from(!is_odd(*cell)) << 15;
         }
         let shapes = [[
             shape.seed,
@@ -35,10 +35,10 @@ impl Filter {
 
     pub(crate) fn may_contain(&self, hash: u64) -> bool {
         self.sum(hash)
-            .is_none_or(|(sum, print)| is_odd(sum) || (sum ^ print) & FINGERPRINT_MASK == 0)
+            .is_none_or(|(sum, print)| (sum ^ print) & FINGERPRINT_MASK == 0)
     }
 
-    /// The XOR of a key's cells, and the key's fingerprint.
+    /// The XOR of a key's cells, and the key's fingerprint. `None` if the filter is damaged.
     #[expect(clippy::cast_possible_truncation, reason = "the fingerprint is the low bits")]
     fn sum(&self, hash: u64) -> Option<(u16, u16)> {
         let [seed, segment, starts] = Some(self.shapes[0]).filter(|shape| *shape == self.shapes[1])?;
@@ -54,6 +54,7 @@ impl Filter {
         let cell = |number: u64, bits: u64| {
             self.cells
                 .get((first.wrapping_add(segment.wrapping_mul(number)) ^ bits & mask) as usize)
+                .filter(|cell| is_odd(**cell))
         };
         Some((
             cell(0, 0)? ^ cell(1, mixed >> 18)? ^ cell(2, mixed)?,
@@ -94,6 +95,15 @@ fn is_odd(bits: u16) -> bool {
 #[cfg(test)]
 mod tests {
     use super::Filter;
+
+    #[test]
+    fn overwritten_memory_causes_no_miss() {
+        for fill in [0, u16::MAX] {
+            let mut filter = Filter::build(&Vec::from_iter(0..1000)).unwrap();
+            filter.cells[100..700].fill(fill);
+            assert!((0..1000).all(|hash| filter.may_contain(hash)));
+        }
+    }
 
     #[test]
     fn few_absent_keys_pass() {

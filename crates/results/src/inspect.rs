@@ -25,7 +25,7 @@ pub fn inspect<S: Storage>(storage: &S, live: &[ListedFile], mut params: Params)
     let (mut unknown, mut faults, mut indexes) = (Vec::new(), Vec::new(), Vec::new());
     let mut unindexed: BTreeSet<ListedFile> = live.iter().copied().collect();
     let names = storage.list(Dir::Index).unwrap_or_else(|error| {
-        faults.push(Fault::Transient(format!("cannot list index/: {error}")));
+        faults.push(Fault::Transient(format!("index/: {error}")));
         Vec::new()
     });
     // A merge has a higher number than its inputs, so inputs that a crash has left are not loaded.
@@ -45,6 +45,8 @@ pub fn inspect<S: Storage>(storage: &S, live: &[ListedFile], mut params: Params)
             Err(fault) => faults.push(fault),
         }
     }
+    // An index that failed to open may still have the keys of a damaged file.
+    let transient = faults.iter().find(|fault| fault.is_transient()).cloned();
     for listed in live {
         let needs_keys = unindexed.contains(listed);
         let checked = ResultFile::open(storage, listed).and_then(|mut file| {
@@ -55,7 +57,7 @@ pub fn inspect<S: Storage>(storage: &S, live: &[ListedFile], mut params: Params)
             Ok(())
         });
         if let Err(fault) = checked {
-            unknown.extend(needs_keys.then(|| (*listed, fault.clone())));
+            unknown.extend(needs_keys.then(|| (*listed, transient.as_ref().unwrap_or(&fault).clone())));
             faults.push(fault);
         }
     }

@@ -94,6 +94,15 @@ impl Part {
         let entries = at + 16..count.saturating_mul(16).saturating_add(at + 16);
         let summary = pages.read(entries.end, length)?;
         let mut part = Part::decode(&mut Cursor::new(&summary)).map_err(|_| pages.fault(at))?;
+        // Some known hashes detect a filter from a build with another layout.
+        if !part
+            .fences
+            .iter()
+            .take(8)
+            .all(|hash| part.filter.may_contain(*hash))
+        {
+            return Err(pages.fault(at));
+        }
         part.end = entries.end + length.next_multiple_of(16);
         (part.entries, part.crc) = (entries, crc32fast::hash(&summary));
         Ok(part)

@@ -68,6 +68,7 @@ impl Compaction {
     }
 
     pub(crate) fn note_repair(&mut self, id: FileId) {
+        self.damaged.remove(&id);
         self.lost.remove(&id);
         self.failed.remove(&id);
     }

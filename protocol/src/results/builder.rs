@@ -14,7 +14,7 @@ const BLOCK_ITEM_BYTES: u64 = 256 << 10;
 /// The builder emits a write once it has this many bytes.
 const WRITE_BYTES: usize = 256 << 10;
 
-/// Each full block of 128 keys is a write of its own.
+/// The same limit for key blocks. A block of 128 keys exceeds it, so it needs no copy.
 const KEY_WRITE_BYTES: usize = 3 << 10;
 
 /// A file before its Seal. It keeps the keys in memory, and passes the items on.

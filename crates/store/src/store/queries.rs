@@ -22,7 +22,7 @@ impl Store {
         self.space
     }
 
-    /// Whether the node can take neither a received record of this length nor an EpochStart. The call can request a spare.
+    /// Whether the node lacks room for a received record of this length, or for an EpochStart. The call can request a spare.
     pub fn is_full(&self, log: &mut StoreLog, record_bytes: Option<u64>) -> bool {
         let bytes = record_bytes.unwrap_or(0).max(epoch_start_bytes());
         self.stops_reading || (log.is_failing() && log.reserve_essential(bytes) != Reservation::Granted)

@@ -67,6 +67,8 @@ impl<S: Storage> SnapshotWriter<S> {
     }
 
     /// Appends whole records, encoded as in the log. After an error the caller must drop the writer.
+    ///
+    /// File items must come first. Their files must be synced before the publication.
     pub fn items(&mut self, records: &[u8]) -> Result<(), WriteError> {
         self.put(records).map_err(WriteError::Retry)?;
         if self.offset - self.synced >= SYNC_EVERY_BYTES {

@@ -29,8 +29,9 @@ pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
             .is_err()
     });
     let unknown = inspect(source, &files, Params::new([0; 16])).unknown;
+    let is_transient = unknown.iter().any(|(_, fault)| fault.is_transient());
+    let row = if is_transient { Row::I } else { Row::F };
     for (file, reason) in unknown.iter().filter(|_| !source.has_removed_snapshot(start)) {
-        let row = if reason.is_transient() { Row::I } else { Row::F };
         let finding = Finding::reason(
             row,
             format!("neither this file nor an index has its keys ({reason})"),
