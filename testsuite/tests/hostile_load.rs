@@ -138,7 +138,9 @@ fn many_clients_that_never_read_stay_within_client_buffers_total() {
     }
     let grown = grown(&scenario, before);
     println!("unread-many: {} MiB peak growth", grown / MIB);
-    assert!(grown < LIMIT + 48 * MIB, "{grown} bytes");
+    // A result counts for its client only after its read. Up to 16 reads run at a time.
+    let reading = scenario.info("results_on_disk").min(1) * 16 * 5 * MIB;
+    assert!(grown < LIMIT + 48 * MIB + reading, "{grown} bytes");
     scenario.wait_for_log(&["client dropped", "client-buffers-total", "most memory"]);
     scenario.wait_for_disconnects(descriptors);
     scenario.finish();

@@ -153,7 +153,7 @@ impl<S: Storage> ResultFile<S> {
         is_expected: impl Fn(u8, &[u8]) -> bool,
     ) -> Result<Stored, Fault> {
         let offset = range.start;
-        let read = self.read(range).and_then(|bytes| {
+        let read = self.read(range).and_then(|mut bytes| {
             let (entry, item) = self.parse(offset, &bytes)?;
             if !is_expected(item.db, item.key) {
                 return Err(self.fault(offset, "the item differs from the index"));
@@ -162,7 +162,15 @@ impl<S: Storage> ResultFile<S> {
             if Place::new(item.position, item.time, item.deadline).class != self.listed.id.class {
                 self.identify()?;
             }
-            Ok(self.stored(&entry, Value::Bytes(item.value.to_vec())))
+            let mut stored = self.stored(&entry, Value::Bytes(Vec::new()));
+            // The value ends the item. A copy would double the memory of all running reads.
+            let (end, length) = (narrow(entry.item_bytes()), item.value.len());
+            bytes.truncate(end);
+            bytes.drain(..end - length);
+            if let Value::Bytes(value) = &mut stored.value {
+                *value = bytes;
+            }
+            Ok(stored)
         });
         if let Some(stored) = self.tolerate(read)? {
             return Ok(stored);
