@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use idem_protocol::results::{Answer, Budget, Read};
 use idem_results::Fault;
 use idem_store::Event as StoreEvent;
+use tokio::sync::oneshot;
 
 use super::shared::Shared;
 use crate::clients::{Client, Wait};
@@ -14,6 +15,9 @@ use crate::results::{READS_PER_TURN, spawn_read};
 /// A read that meets damage waits this long for the first repair. The client libraries give up after 2.5 s.
 const REPAIR_WAIT_MAX: Duration = Duration::from_secs(2);
 const REPAIR_POLL_EVERY: Duration = Duration::from_millis(10);
+
+/// A larger answer occupies its reader until the command thread takes it. `client-buffers-total` cannot see it before.
+const UNTAKEN_BYTES_MAX: usize = 16 << 10;
 
 /// Performs the reads that the client's next command needs, and then ends its [`Wait::Load`].
 pub(crate) async fn for_client(shared: Rc<Shared>, client: Rc<Client>) {
@@ -78,14 +82,21 @@ async fn attempt(
     mut budget: Budget,
 ) -> (Vec<(Read, Answer)>, Budget, Vec<Fault>) {
     let index = shared.core.borrow().state.index.clone().expect("the log is open");
-    let job = spawn_read(move || {
+    let ((report, job), (_taken, until_taken)) = (oneshot::channel(), oneshot::channel::<()>());
+    spawn_read(move || {
+        let before = budget;
         let mut faults = Vec::new();
         let answers = Vec::from_iter(
             reads
                 .iter()
                 .map(|read| index.read(read, &mut budget, &mut faults)),
         );
-        (reads.into_iter().zip(answers).collect(), budget, faults)
+        let _ = report.send((reads.into_iter().zip(answers).collect(), budget, faults));
+        if (before.value_bytes - budget.value_bytes) + (before.key_bytes - budget.key_bytes)
+            > UNTAKEN_BYTES_MAX
+        {
+            let _ = until_taken.blocking_recv();
+        }
     });
     job.await
         .expect("the pool never shuts down, and a panic ends the process")

@@ -4,7 +4,6 @@ use std::sync::LazyLock;
 
 use rustix::process::{getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Runtime};
-use tokio::task::JoinHandle;
 
 /// The number of concurrent reads. Each needs a thread and a file descriptor.
 const READERS_MAX: usize = 16;
@@ -32,6 +31,6 @@ fn yield_to_other_threads() {
 }
 
 /// Runs a blocking `job` on a reader's thread. Callers get their turns in order.
-pub(crate) fn spawn_read<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    POOL.spawn_blocking(job)
+pub(crate) fn spawn_read(job: impl FnOnce() + Send + 'static) {
+    POOL.spawn_blocking(job);
 }
