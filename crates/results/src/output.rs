@@ -2,7 +2,7 @@
 
 use crate::fault::read_up_to;
 use idem_wal::storage::durable::{sync_directory, sync_file, write_all_at};
-use idem_wal::storage::{Dir, Storage};
+use idem_wal::storage::{Dir, Storage, StorageFile};
 use idem_wal::{FatalError, WriteError};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -17,6 +17,7 @@ pub(crate) struct Output<S: Storage> {
     pub(crate) file: Arc<S::File>,
     pub(crate) bytes: u64,
     synced_bytes: u64,
+    evicted_bytes: u64,
 }
 
 /// Adds the path to an error, and keeps its kind.
@@ -50,6 +51,7 @@ impl<S: Storage> Output<S> {
             file,
             bytes: 0,
             synced_bytes: 0,
+            evicted_bytes: 0,
         })
     }
 
@@ -58,6 +60,13 @@ impl<S: Storage> Output<S> {
         write_all_at(&*self.file, self.bytes, bytes).map_err(|error| self.retry(&error))?;
         self.bytes += bytes.len() as u64;
         Ok(self.sync_above(SYNC_BYTES)?)
+    }
+
+    /// Drops the synced bytes from the page cache.
+    pub(crate) fn evict(&mut self) {
+        if std::mem::replace(&mut self.evicted_bytes, self.synced_bytes) < self.synced_bytes {
+            self.file.evict(self.synced_bytes);
+        }
     }
 
     fn sync_above(&mut self, dirty_bytes: u64) -> Result<(), FatalError> {

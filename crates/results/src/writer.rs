@@ -76,7 +76,7 @@ impl<S: Storage> Writer<S> {
         self.queue.iter().map(bytes).sum()
     }
 
-    /// Passes the durable files of each Seal to `sealed`. They are still open, because housekeeping can remove a dead file at once.
+    /// Passes the durable files of each Seal to `sealed`. They are still open, so their removal cannot make it fail.
     pub(crate) fn perform(
         &mut self,
         mut sealed: impl FnMut(Lsn, Vec<ResultFile<S>>) -> Result<(), WriteError>,
@@ -116,6 +116,8 @@ impl<S: Storage> Writer<S> {
             }
             self.queue.pop_front();
         }
+        // Few items are read again, and the table has the recent ones. In the page cache, they would displace the index.
+        self.open.values_mut().for_each(Output::evict);
         Ok(())
     }
 }

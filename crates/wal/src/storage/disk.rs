@@ -368,6 +368,10 @@ impl StorageFile for DiskFile {
         self.sync_failed.check()?;
         self.file.set_len(bytes)
     }
+
+    fn evict(&self, bytes: u64) {
+        let _ = rustix::fs::fadvise(&self.file, 0, bytes.try_into().ok(), rustix::fs::Advice::DontNeed);
+    }
 }
 
 #[cfg(test)]

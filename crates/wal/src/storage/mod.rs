@@ -132,4 +132,6 @@ pub trait StorageFile: Send + Sync + 'static {
     fn sync_data(&self) -> io::Result<()>;
     /// Truncates the file, or extends it with a hole. A hole reserves no space.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
+    /// Advises the page cache to drop the first `bytes` of the file.
+    fn evict(&self, _bytes: u64) {}
 }
