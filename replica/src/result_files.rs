@@ -9,7 +9,7 @@ use std::{fs, thread};
 use idem_protocol::Lsn;
 use idem_protocol::repl::Message;
 use idem_protocol::results::{FileId, ListedFile};
-use idem_results::ResultFile;
+use idem_results::has_keys;
 use idem_wal::WriteError::Retry;
 use idem_wal::results::{self, marks};
 use idem_wal::storage::durable::{sync_directory, sync_file};
@@ -129,6 +129,7 @@ impl Transfer<'_> {
                 self.next
                     .rename(Dir::Results, &results::incoming_name(id), &id.name())
                     .map_err(Retry)?;
+                // A start would refuse a live file whose keys are unreadable, so it counts as missing.
                 if !accepts_damage || has_keys(self.next, &lacking[&id]) {
                     lacking.remove(&id);
                 }
@@ -162,11 +163,6 @@ impl Transfer<'_> {
 
 fn is_usable(storage: &DiskStorage, file: &ListedFile) -> bool {
     results::are_present(storage, &[*file]) && !marks::is_set(storage, file.id)
-}
-
-/// A start would refuse a copy with a live file whose keys are unreadable, so such a file counts as missing.
-fn has_keys(storage: &DiskStorage, file: &ListedFile) -> bool {
-    ResultFile::open(storage, file).is_ok_and(|mut file| file.each_key(|_| ()).is_ok())
 }
 
 /// The file system serves concurrent syncs with one commit of its journal.

@@ -145,10 +145,7 @@ impl Server {
                 Event::SnapshotWritten(Ok(self.write_snapshot(start, cursor)?))
             }
             Effect::Read(read) => {
-                let mut budget = Budget {
-                    value_bytes: usize::MAX,
-                    key_bytes: 0,
-                };
+                let mut budget = Budget::UNLIMITED;
                 Event::Read(self.results.reader().read(&read, &mut budget, &mut Vec::new()))
             }
             Effect::Housekeep(Task::RemoveResults(ids)) if self.removes_early => {

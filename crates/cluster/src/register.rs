@@ -183,7 +183,7 @@ pub struct NodeStatus {
     pub import_limit: Option<Lsn>,
     /// It has met a history without its committed records. This only informs the operator.
     pub has_conflict: bool,
-    /// It replaces a damaged file, and its log must grow for that.
+    /// It waits for a Seal, to replace a damaged file or to start a snapshot.
     pub needs_seal: bool,
     /// The node has led or caught up since its start, so its clock and its log come from the cluster.
     pub has_caught_up: bool,

@@ -35,7 +35,7 @@ impl Digest {
     }
 }
 
-/// Digests the entries of the table that are live at `log_time`. Reads the whole table, so use it only in tools and tests.
+/// Digests the entries of the table that are live at `log_time`. Reads the whole table, so use it only in tests.
 ///
 /// The caller adds the visible, live items that the table lacks.
 pub fn digest(keyspace: &Keyspace, log_time: UnixMs) -> Digest {

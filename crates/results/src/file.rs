@@ -21,6 +21,11 @@ pub fn read_counts<S: Storage>(storage: &S, file: &ListedFile) -> Result<Counts,
     opened.counts(opened.locate(file.blocks)?)
 }
 
+/// Whether all keys of a file are readable.
+pub fn has_keys<S: Storage>(storage: &S, file: &ListedFile) -> bool {
+    ResultFile::open(storage, file).is_ok_and(|mut file| file.each_key(|_| ()).is_ok())
+}
+
 /// An open result file.
 pub struct ResultFile<S: Storage> {
     file: Arc<S::File>,
@@ -65,10 +70,7 @@ impl<S: Storage> ResultFile<S> {
         select: &Select,
         faults: &mut Vec<Fault>,
     ) -> Option<Vec<Stored>> {
-        let mut budget = Budget {
-            value_bytes: usize::MAX,
-            key_bytes: usize::MAX,
-        };
+        let mut budget = Budget::UNLIMITED;
         let mut answer = Answer::default();
         self.read_blocks(block..block + 1, select, &mut budget, &mut answer, faults);
         answer.doubts.is_empty().then_some(answer.items)

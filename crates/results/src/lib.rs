@@ -52,7 +52,7 @@ mod writer;
 mod tests;
 
 pub use fault::Fault;
-pub use file::{ResultFile, read_counts};
+pub use file::{ResultFile, has_keys, read_counts};
 pub use index::Params;
 pub use inspect::{Inspection, inspect};
 pub use reader::Reader;

@@ -14,8 +14,8 @@
 //! * Segments are removed only if this process has written or fully verified two snapshots that replace them.
 //! * A failed sync calls `fatal`, and no event follows.
 //!
-//! Spare creation is throttled so that it does not delay syncs of the log; see [`Housekeeping::set_urgent`]. The core
-//! loop decides when to create a spare or a snapshot.
+//! Spare creation is throttled so that it does not delay syncs of the log; see [`Housekeeping::set_urgent`]. The store
+//! decides when to create a spare or a snapshot.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -100,7 +100,7 @@ pub enum TaskEvent {
         /// The number of segments that retention then removed.
         removed_segments: usize,
     },
-    /// A snapshot could not be published. The core loop may start another one.
+    /// A snapshot could not be published. The store may start another one.
     SnapshotFailed {
         /// The start lsn of the snapshot.
         start: Lsn,

@@ -74,6 +74,14 @@ pub struct Budget {
     pub key_bytes: usize,
 }
 
+impl Budget {
+    /// For a read whose range bounds its size.
+    pub const UNLIMITED: Budget = Budget {
+        value_bytes: usize::MAX,
+        key_bytes: usize::MAX,
+    };
+}
+
 /// The answer to a [`Read`]. It knows nothing of tombstones, hidden ranges or the time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {

@@ -75,7 +75,7 @@ pub enum ClientLine {
     Http,
     /// A snapshot started or finished. A client can send `SAVE` in a loop.
     Snapshot,
-    /// A snapshot failed, or the removal of old files after it failed.
+    /// A snapshot failed.
     SnapshotFailed,
     /// A login failed.
     LoginFailed,

@@ -37,22 +37,11 @@ pub(crate) async fn for_client(shared: Rc<Shared>, client: Rc<Client>) {
 
 /// Performs the reads that the next step of a move needs.
 pub(super) async fn for_move(shared: &Shared) {
-    let wanted = || {
-        shared
-            .core
-            .borrow_mut()
-            .node
-            .move_loads()
-            .take_wanted(READS_PER_TURN)
-    };
+    let core = || shared.core.borrow_mut();
+    let wanted = || core().node.move_loads().take_wanted(READS_PER_TURN);
     while let Some((reads, budget)) = wanted() {
         let (answers, budget) = read(shared, reads, budget).await;
-        shared
-            .core
-            .borrow_mut()
-            .node
-            .move_loads()
-            .deliver(answers, budget);
+        core().node.move_loads().deliver(answers, budget);
     }
 }
 

@@ -188,7 +188,7 @@ impl Serving<'_> {
         self.state.clients.barrier_moved(self.node.barrier(time));
     }
 
-    /// Starts the work that any event can make due: replication, moves, the store and seals.
+    /// Starts the work that any event can make due: replication, moves, the store and seal frames.
     fn start_due_work(&mut self, now: Instant) {
         if self.state.role.needs_ticks() {
             self.tick_role();

@@ -110,13 +110,7 @@ impl Serving<'_> {
             self.backend.events.clone(),
         );
         spawn_read(move || {
-            let (mut budget, mut faults) = (
-                Budget {
-                    value_bytes: usize::MAX,
-                    key_bytes: 0,
-                },
-                Vec::new(),
-            );
+            let (mut budget, mut faults) = (Budget::UNLIMITED, Vec::new());
             let answer = StoreEvent::Read(index.read(&read, &mut budget, &mut faults));
             for event in faults.into_iter().map(StoreEvent::Fault).chain([answer]) {
                 // A send fails only after the run has ended.

@@ -133,7 +133,7 @@ impl Coordinator {
         self.peers.gone.insert(node, self.now);
     }
 
-    /// Whether another node waits for a new record.
+    /// Whether another node waits for a Seal.
     pub(crate) fn peer_needs_seal(&self) -> bool {
         let needs_seal = |node: &NodeId| {
             self.peers

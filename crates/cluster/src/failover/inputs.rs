@@ -40,7 +40,7 @@ pub struct LogState {
     pub lacks_space: bool,
     /// On a shard: the end of the log up to which the disk has room for an import.
     pub import_limit: Option<Lsn>,
-    /// The node replaces a damaged file, and the log must grow for that.
+    /// The node waits for a Seal, to replace a damaged file or to start a snapshot.
     pub needs_seal: bool,
     /// A replica could need records that are damaged on this disk.
     pub is_damaged: bool,

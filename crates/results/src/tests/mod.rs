@@ -11,10 +11,7 @@ use idem_wal::storage::Dir;
 use idem_wal::storage::sim::{SimDisk, SimStorage, SplitMix};
 use std::collections::BTreeMap;
 
-const UNLIMITED: Budget = Budget {
-    value_bytes: usize::MAX,
-    key_bytes: usize::MAX,
-};
+const UNLIMITED: Budget = Budget::UNLIMITED;
 
 #[derive(Clone, Default)]
 struct Model {

@@ -103,7 +103,7 @@ impl StoreLog {
     }
 
     /// Whether a used spare cannot be replaced. The log may still have room for many records.
-    pub(crate) fn lacks_space(&self) -> bool {
+    pub(crate) fn lacks_spare(&self) -> bool {
         self.wants_spare()
             .is_some_and(|bytes| self.spares.has_failed_up_to(bytes))
     }

@@ -246,7 +246,7 @@ impl Store {
         self.room_bytes = needs.room_bytes(self.free);
         self.space = if is_short || self.writing.failure.is_some() {
             Space::Short
-        } else if log.lacks_space() {
+        } else if log.lacks_spare() {
             Space::NoSpare
         } else if self.room_bytes == 0 {
             Space::Tight

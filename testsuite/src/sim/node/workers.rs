@@ -27,10 +27,7 @@ use crate::sim::env::{Actor, Env};
 /// A snapshot takes several steps, so that it is fuzzy.
 const SNAPSHOT_CHUNK_BYTES: usize = 1500;
 
-pub(in crate::sim) const UNLIMITED: Budget = Budget {
-    value_bytes: usize::MAX,
-    key_bytes: usize::MAX,
-};
+pub(in crate::sim) const UNLIMITED: Budget = Budget::UNLIMITED;
 
 pub(in crate::sim) type Index = Arc<Reader<SimStorage>>;
 

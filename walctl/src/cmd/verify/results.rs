@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use idem_cli::text::Escaped;
 use idem_protocol::results::{Item, ItemError, KeyEntry, ListedFile};
-use idem_results::{Params, ResultFile, inspect};
+use idem_results::{Params, ResultFile, has_keys, inspect};
 use idem_wal::recovery::{Finding, LogReport, Row};
 use idem_wal::results;
 use idem_wal::storage::{Dir, Storage};
@@ -23,11 +23,7 @@ pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
     };
     let (start, mut files) = (base.header.start_lsn, report.live_files());
     // The filters of all files would need too much memory.
-    files.retain(|file| {
-        ResultFile::open(source, file)
-            .and_then(|mut file| file.each_key(|_| ()))
-            .is_err()
-    });
+    files.retain(|file| !has_keys(source, file));
     let unknown = inspect(source, &files, Params::new([0; 16])).unknown;
     let is_transient = unknown.iter().any(|(_, fault)| fault.is_transient());
     let row = if is_transient { Row::I } else { Row::F };

@@ -188,7 +188,7 @@ impl<'a> Overview<'a> {
         self.topology.address_of(*member)
     }
 
-    /// Whether another node waits for a new record.
+    /// Whether another node waits for a Seal.
     pub fn peer_needs_seal(self) -> bool {
         self.coordinator.peer_needs_seal()
     }

@@ -156,10 +156,7 @@ impl Member {
                     range: (0, file.blocks),
                     select: Select::All,
                 };
-                let mut budget = Budget {
-                    value_bytes: usize::MAX,
-                    key_bytes: usize::MAX,
-                };
+                let mut budget = Budget::UNLIMITED;
                 let (items, catalog) = (
                     results
                         .owner
