@@ -53,12 +53,9 @@ impl Transfer<'_> {
         if self.receiver.is_behind(start) && !self.has_room(start, &lacking) {
             // The primary had all these files, so those that it does not list are dead.
             let old = DiskStorage::open(dir).map_err(Retry)?;
-            for id in results::list(&old).map_err(Retry)? {
-                if id.seal < start && !listed.contains_key(&id) {
-                    results::remove(&old, id).map_err(Retry)?;
-                    self.receiver.acknowledge();
-                }
-            }
+            let mut dead = results::list(&old).map_err(Retry)?;
+            dead.retain(|id| id.seal < start && !listed.contains_key(id));
+            results::discard(&old, dead.into_iter().inspect(|_| self.receiver.acknowledge()))?;
         }
         if !listed.is_empty() {
             // The second request shows whether the link or the primary's disk has caused a damage.

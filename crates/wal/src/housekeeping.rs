@@ -272,16 +272,8 @@ impl<S: Storage> Housekeeper<S> {
                 events(TaskEvent::ResultsRemoved(removed));
             }
             Task::DiscardResults(dead) => {
-                // A full replica's log does not end these files yet. Its start then needs their index.
-                if self.storage.list(Dir::Index).is_ok_and(|names| !names.is_empty()) {
-                    for dir in [Dir::Index, Dir::Root] {
-                        sync_directory(&self.storage, dir).map_err(|error| error.to_string())?;
-                    }
-                }
-                let is_gone = |id: &FileId| results::remove(&self.storage, *id).is_ok();
-                events(TaskEvent::ResultsRemoved(
-                    dead.into_iter().filter(is_gone).collect(),
-                ));
+                let gone = results::discard(&self.storage, dead).map_err(|error| error.to_string())?;
+                events(TaskEvent::ResultsRemoved(gone));
             }
             // After a failed write, the old floor is still true.
             Task::StoreCommitted(lsn) => {

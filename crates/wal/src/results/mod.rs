@@ -17,7 +17,7 @@ use idem_protocol::results::{Checksum, FileId, ListedFile};
 use idem_protocol::wal::snapshot_name;
 use rustix::io::Errno;
 
-use crate::error::WriteError;
+use crate::error::{FatalError, WriteError};
 use crate::reader::{SnapshotProblem, snapshot};
 use crate::storage::durable::{list_lsns, read_exact_or_end, sync_directory};
 use crate::storage::{Dir, Storage, StorageFile};
@@ -86,6 +86,21 @@ pub fn remove<S: Storage>(storage: &S, id: FileId) -> io::Result<()> {
         _ => marks::clear(storage, id),
     }
     Ok(())
+}
+
+/// Removes dead files although snapshots list them, and returns those that are gone.
+pub fn discard<S: Storage>(
+    storage: &S,
+    dead: impl IntoIterator<Item = FileId>,
+) -> Result<Vec<FileId>, FatalError> {
+    // A replica's log may not end these files yet. Its start then needs their index.
+    if storage.list(Dir::Index).is_ok_and(|names| !names.is_empty()) {
+        sync_directory(storage, Dir::Index)?;
+        sync_directory(storage, Dir::Root)?;
+    }
+    Ok(Vec::from_iter(
+        dead.into_iter().filter(|id| remove(storage, *id).is_ok()),
+    ))
 }
 
 /// The files in `results/`. Other names are ignored.
