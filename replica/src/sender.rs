@@ -57,9 +57,8 @@ pub struct Source {
     pub snapshot: Option<Lsn>,
     /// The pins that its retention respects.
     pub pins: Pins,
-    /// The result files that this node has already asked its peers for. Any other damaged file makes a copy wait. The
-    /// replica would otherwise count as a member without an intact file. With `None`, no copy waits.
-    pub tried_repairs: Option<BTreeSet<FileId>>,
+    /// Damage in one of these result files makes a copy wait. The replica would otherwise become a member without an intact file.
+    pub repairable: BTreeSet<FileId>,
     /// Takes each result file that a copy finds damaged or missing. The owner must ignore a dead file.
     pub on_damage: Box<dyn Fn(FileId) + Send>,
     /// The node's role on this link.
@@ -307,11 +306,7 @@ impl Sender<'_> {
         };
         (source.on_damage)(id);
         // A missing file may be dead. The replica learns that from the log.
-        let is_untried = source
-            .tried_repairs
-            .as_ref()
-            .is_some_and(|tried| !tried.contains(&id));
-        if is_untried && error.kind() != io::ErrorKind::NotFound {
+        if source.repairable.contains(&id) && error.kind() != io::ErrorKind::NotFound {
             return Err(self.link.fail(LinkError::DamagedResults(id)));
         }
         Ok(())

@@ -62,7 +62,7 @@ struct Primary {
     log: LocalLog,
     files: Vec<ListedFile>,
     snapshot: Option<Lsn>,
-    tried_repairs: Option<BTreeSet<FileId>>,
+    repairable: BTreeSet<FileId>,
     reported: Arc<Mutex<Vec<FileId>>>,
 }
 
@@ -77,7 +77,7 @@ impl Primary {
             dir,
             files: Vec::new(),
             snapshot: None,
-            tried_repairs: None,
+            repairable: BTreeSet::new(),
             reported: Arc::default(),
         };
         primary.seal(files);
@@ -151,7 +151,7 @@ impl Primary {
             hello: self.log.observer_hello(),
             snapshot: self.snapshot,
             pins: Default::default(),
-            tried_repairs: self.tried_repairs.clone(),
+            repairable: self.repairable.clone(),
             on_damage: Box::new(move |id| reported.lock().unwrap().push(id)),
             role: SourceRole::Primary,
             clock: Box::new(UnixMs::default),
@@ -230,7 +230,7 @@ fn a_copy_fails_until_each_missing_file_is_dead_and_keeps_what_it_has_received()
     let (mut primary, dir) = (Primary::new(1), tempdir().unwrap());
     primary.copy(&dir).unwrap();
     primary.seal(3);
-    primary.tried_repairs = Some(BTreeSet::new());
+    primary.repairable = primary.files.iter().map(|file| file.id).collect();
     let [own, expiring, dropped, received] = primary.files[..].try_into().unwrap();
     for file in [expiring, dropped] {
         fs::remove_file(path(&primary.dir, &file)).unwrap();
@@ -254,10 +254,11 @@ fn a_damaged_file_is_copied_and_marked_only_after_the_primary_has_tried_a_repair
     let (mut primary, dir) = (Primary::new(2), tempdir().unwrap());
     let file = primary.files[0];
     damage(&primary.dir, &file);
-    primary.tried_repairs = Some(BTreeSet::new());
+    primary.repairable = primary.files.iter().map(|file| file.id).collect();
     primary.copy(&dir).unwrap_err();
-    for tried in [Some([file.id].into()), None] {
-        primary.tried_repairs = tried;
+    primary.repairable.remove(&file.id);
+    // The second copy finds the marked file of the first.
+    for _ in 0..2 {
         primary.copy(&dir).unwrap();
         assert!(
             marks::list(&storage(&dir)) == [file.id] && results::are_present(&storage(&dir), &primary.files)

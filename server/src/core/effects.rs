@@ -229,11 +229,10 @@ impl Serving<'_> {
             hello,
             snapshot: self.state.store.newest_snapshot(),
             pins: self.backend.pins.clone(),
-            tried_repairs: self
-                .state
-                .store
-                .tried_repairs()
-                .filter(|_| role == SourceRole::ClusterPrimary),
+            repairable: match role {
+                SourceRole::ClusterPrimary => self.state.store.repairable_files(self.node),
+                _ => [].into(),
+            },
             role,
             // A send fails only after the run has ended.
             on_damage: Box::new(move |id| {

@@ -38,13 +38,14 @@ impl Store {
         self.space == Space::Ample || (self.damaged_files() > 0 && !self.lacks_space())
     }
 
-    /// The damaged files that a member may copy as they are. `None` means all, because a full disk can stop their repair.
-    pub fn tried_repairs(&self) -> Option<BTreeSet<FileId>> {
-        let tried = self
-            .repairs
-            .files()
-            .filter_map(|(id, has_failed)| has_failed.then_some(id));
-        (self.space < Space::Short).then(|| tried.collect())
+    /// The files that a member must copy intact: all live ones, until their repair has failed or a full disk can stop it.
+    pub fn repairable_files(&self, node: &Node) -> BTreeSet<FileId> {
+        let live = node.catalog().listed().filter(|_| self.space < Space::Short);
+        let mut files = BTreeSet::from_iter(live.map(|file| file.id));
+        for (id, _) in self.repairs.files().filter(|(_, has_failed)| *has_failed) {
+            files.remove(&id);
+        }
+        files
     }
 
     /// The end of the log up to which an import fitted at the last tick.
