@@ -18,6 +18,8 @@ const PART_BYTES_MAX: usize = 512 << 10;
 const PARTITIONS_MAX: usize = 4;
 /// The key blocks that one batch reads.
 const BLOCKS_MAX: u64 = 4;
+/// The files that one batch examines. Each has a count per slot.
+const FILES_MAX: usize = 32;
 
 /// Some keys for the target.
 #[derive(Debug, Default)]
@@ -235,7 +237,8 @@ impl Export {
     /// Adds the blocks that the caller has read since the last batch, and asks for the next ones.
     fn pass_files(&mut self, batch: &mut KeyBatch, keyspace: &Keyspace, loads: &Loads, now: UnixMs) {
         let catalog = keyspace.catalog();
-        while let Some(file) = self.files.get(self.next_block.0) {
+        let end = self.files.len().min(self.next_block.0 + FILES_MAX);
+        while let Some(file) = self.files[..end].get(self.next_block.0) {
             let (index, first) = self.next_block;
             if first >= file.blocks
                 || file.last_deadline.has_expired(now)
