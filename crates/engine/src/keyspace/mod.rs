@@ -295,6 +295,7 @@ impl Keyspace {
         databases.map(|database| database.used_bytes()).sum::<u64>()
             + self.lazy_free.bytes()
             + self.catalog.tombstones() * TOMBSTONE_BYTES
+            + self.catalog.scan_order.key_bytes
     }
 
     /// The part of [`Keyspace::memory_bytes`] that is queued for lazy freeing.
@@ -315,6 +316,7 @@ impl Keyspace {
         databases.map(|database| database.held_bytes()).sum::<u64>()
             + self.lazy_free.bytes()
             + self.catalog.tombstones() * TOMBSTONE_BYTES
+            + self.catalog.scan_order.key_bytes
     }
 
     /// The keyed 64-bit hash of a key, as the tables use it.

@@ -8,6 +8,9 @@ use std::sync::Arc;
 
 use idem_protocol::results::ListedFile;
 
+/// The memory of a returned key beside its bytes: its reference counts, and its entries in two B-trees.
+const KEY_OVERHEAD_BYTES: u64 = 112;
+
 #[derive(Debug, Default)]
 pub(crate) struct ScanOrder {
     next: u64,
@@ -16,6 +19,8 @@ pub(crate) struct ScanOrder {
     returned: BTreeMap<u64, (u8, Arc<[u8]>)>,
     numbers: BTreeMap<u8, BTreeMap<Arc<[u8]>, u64>>,
     prune_from: u64,
+    /// The memory of the returned keys.
+    pub(crate) key_bytes: u64,
 }
 
 impl ScanOrder {
@@ -35,6 +40,7 @@ impl ScanOrder {
 
     pub(crate) fn add_key(&mut self, db: u8, key: &[u8]) {
         self.remove_key(db, key);
+        self.key_bytes += KEY_OVERHEAD_BYTES + key.len() as u64;
         let key = Arc::<[u8]>::from(key);
         self.numbers
             .entry(db)
@@ -47,6 +53,7 @@ impl ScanOrder {
     pub(crate) fn remove_key(&mut self, db: u8, key: &[u8]) {
         if let Some(number) = self.numbers.get_mut(&db).and_then(|keys| keys.remove(key)) {
             self.returned.remove(&number);
+            self.key_bytes -= KEY_OVERHEAD_BYTES + key.len() as u64;
         }
     }
 
