@@ -97,16 +97,16 @@ pub fn check<S: Storage>(
 }
 
 impl<S: Storage> Checked<S> {
-    /// Removes the files that are dead at `time`, if the missing indexes may not fit. A record with that time must be synced and committed.
-    pub fn make_room(&mut self, time: UnixMs) {
+    /// Whether the missing indexes may not fit. The caller then removes the files whose death is committed, before it opens the log.
+    pub fn lacks_room(&self) -> bool {
         // An index is smaller than its files.
-        let needed = self
-            .inspection
-            .unindexed
-            .iter()
-            .map(|file| file.bytes + PAGE_BYTES)
-            .sum();
-        if measure(&self.storage).files < needed {
+        let files = self.inspection.unindexed.iter();
+        measure(&self.storage).files < files.map(|file| file.bytes + PAGE_BYTES).sum()
+    }
+
+    /// Removes the files that are dead at `time`, if the node still lacks room. A record with that time must be synced and committed.
+    pub fn make_room(&mut self, time: UnixMs) {
+        if self.lacks_room() {
             let is_live = |file: &ListedFile| !file.last_deadline.has_expired(time);
             self.live.retain(is_live);
             self.inspection.unindexed.retain(is_live);

@@ -350,12 +350,12 @@ impl Loader {
         let rest = recovered.rebuild.stopped_at.unwrap_or(report.end_lsn)..report.end_lsn;
         let (records, clock) = (report.records, start_clock(&report));
         let params = open_params(clock.now(), self.options.wal_segment_bytes);
-        let opened = recovery::open(&storage, report, params).map_err(|error| {
-            StartError::failure(format!(
-                "cannot open the log in {}: {error}",
-                self.options.dir.display()
-            ))
-        })?;
+        let dir = self.options.dir.display();
+        let failed = |error| StartError::failure(format!("cannot open the log in {dir}: {error}"));
+        if files.lacks_room() {
+            recovery::remove_dead_files(&storage, &report).map_err(failed)?;
+        }
+        let opened = recovery::open(&storage, report, params).map_err(failed)?;
         for note in &opened.notes {
             tracing::info!("{note}");
         }

@@ -159,7 +159,7 @@ pub(super) fn check_files(
         let message = format!(
             "refused: {} result files in {} have neither readable keys nor an index, \
              so their operations could run again{reasons}\n\
-             nothing was changed. Copy the files back from another node, or restore a backup. \
+             no data was changed. Copy the files back from another node, or restore a backup. \
              Only if neither exists, accept the loss:\n  {} --yes",
             unknown.len(),
             options.dir.display(),
