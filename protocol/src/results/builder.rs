@@ -30,6 +30,8 @@ pub struct FileBuilder {
     filled: (usize, u64),
     /// By bucket.
     counts: Vec<u32>,
+    /// The newest items, which `counts` lacks. Their cache misses overlap if they are counted together.
+    uncounted: Vec<Bucket>,
 }
 
 impl FileBuilder {
@@ -44,7 +46,8 @@ impl FileBuilder {
     }
 
     /// The present counts.
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&mut self) -> Counts {
+        self.count();
         // Most runs of a small file are empty.
         let runs = (0..)
             .step_by(64)
@@ -60,7 +63,14 @@ impl FileBuilder {
 
     /// Stops counting the items so far in these buckets.
     pub fn hide(&mut self, buckets: Range<usize>) {
+        self.count();
         self.counts.get_mut(buckets).unwrap_or_default().fill(0);
+    }
+
+    fn count(&mut self) {
+        for bucket in self.uncounted.drain(..) {
+            self.counts[usize::from(bucket.get())] += 1;
+        }
     }
 
     /// Appends an item, and returns its bucket. Positions must rise.
@@ -75,7 +85,7 @@ impl FileBuilder {
         item.encode(&mut self.pending);
         self.emit_above(WRITE_BYTES, ops);
         let bucket = Bucket::of(item.db, item.key);
-        self.counts[usize::from(bucket.get())] += 1;
+        self.uncounted.push(bucket);
         bucket
     }
 
@@ -97,6 +107,7 @@ impl FileBuilder {
         self.filled = (self.filled.0 + 1, self.filled.1 + entry.item_bytes());
         if Self::is_block_full(self.filled.0, self.filled.1) {
             self.filled = (0, 0);
+            self.count();
         }
     }
 

@@ -62,7 +62,7 @@ impl Catalog {
 
     #[cold]
     fn discard_drafts(&mut self, position: u64, time: UnixMs) {
-        for (_, draft) in self.drafts.extract_if(.., |_, draft| {
+        for (_, mut draft) in self.drafts.extract_if(.., |_, draft| {
             draft.builder.file().last_deadline.has_expired(time)
         }) {
             // A snapshot may already hide what this very record hides. The draft's counts do not know that yet.
@@ -119,7 +119,14 @@ impl Catalog {
     /// Applies the Seal record at `record`.
     pub(crate) fn seal(&mut self, record: Range<Lsn>, nonce: u64) {
         let (seal, mut sealed) = (record.start, Vec::new());
-        for (class, Draft { builder, tombstones }) in std::mem::take(&mut self.drafts) {
+        for (
+            class,
+            Draft {
+                mut builder,
+                tombstones,
+            },
+        ) in std::mem::take(&mut self.drafts)
+        {
             let counts = self.buckets.condense(&builder.counts());
             let listed = builder.finish(FileId { class, seal, nonce }, &mut self.ops);
             self.insert(listed, Some(counts), tombstones);
