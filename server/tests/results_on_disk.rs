@@ -220,6 +220,16 @@ fn check(disk: &SimDisk, acknowledged: &Acknowledged) -> Outcome {
     Ok(())
 }
 
+#[test]
+fn only_live_files_can_make_a_copy_wait() {
+    let mut server = Server::start(&SimDisk::with_page_bytes(512), false).unwrap();
+    server.complete("a", 5000).unwrap();
+    for (seconds, files) in [(2, 1), (5, 0)] {
+        server.work(seconds).unwrap();
+        assert_eq!(server.store.repairable_files(&server.node).len(), files);
+    }
+}
+
 /// Returns the first loss that any crash causes.
 fn first_loss(removes_early: bool) -> Option<String> {
     for operations in 0.. {

@@ -140,6 +140,41 @@ fn a_start_on_a_full_disk_removes_expired_files_before_it_builds_the_index() {
 }
 
 #[test]
+fn a_cluster_node_on_a_full_disk_removes_dead_files_before_it_builds_the_index() {
+    let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(all_on_disk()));
+    let Some(disk) = shrink_disk(&mut nodes[0], 32) else {
+        return;
+    };
+    let (mut cluster, data) = (Cluster::of(nodes).start(), disk.host_path().join("data"));
+    cluster.switch_to(0);
+    fill(&cluster[0], 10..400);
+    save_twice(&cluster[0]);
+    let dead = Vec::from_iter(
+        result_files(&data)
+            .into_iter()
+            .map(|path| (fs::read(&path).unwrap(), path)),
+    );
+    assert_eq!(cluster[0].ask("FLUSHALL"), "OK");
+    cluster[0].wait_for("result_files", "0");
+    fill(&cluster[0], 0..10);
+    save_twice(&cluster[0]);
+    cluster[0].ask("INCR committed");
+    cluster[0].stop();
+    // The dead files return, as after a power loss. A snapshot with an unreadable list could still need them.
+    dead.iter()
+        .for_each(|(bytes, path)| fs::write(path, bytes).unwrap());
+    let snapshots = fs::read_dir(data.join("snap"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    fs::write(snapshots.min().unwrap(), "damaged").unwrap();
+    fs::remove_dir_all(data.join("index")).unwrap();
+    disk.leave(0);
+    cluster[0].start();
+    cluster[0].wait_for("loading", "0");
+    assert_eq!(cluster[0].number("results_on_disk"), 10);
+}
+
+#[test]
 fn tombstones_do_not_fill_maxmemory() {
     let node = Node::primary(all_on_disk());
     fill_file(&node, 0..1200);

@@ -364,3 +364,16 @@ fn idem_max_ttl_ms_bounds_begin_but_not_once() {
     );
     assert!(world.line("ONCE b 604800001").text().contains("604800000"));
 }
+
+#[test]
+fn a_key_that_returns_from_a_file_counts_twice_until_it_is_gone() {
+    let (mut world, key) = (stored(), "k".repeat(500));
+    complete(&mut world, &key, 5000, "result");
+    world.store();
+    let lines = ["SET _ v", "DEL _", "SET _ v", "DEL _"];
+    let [returned, deleted, plain, _] = lines.map(|line| {
+        world.serve(&line.replace('_', &key));
+        world.node.keyspace().memory_bytes()
+    });
+    assert!(returned > plain + 500 && deleted < plain);
+}

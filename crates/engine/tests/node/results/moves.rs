@@ -290,3 +290,17 @@ fn an_import_hides_the_items_that_its_slots_had_before() {
     shards.hand_over();
     shards.check();
 }
+
+#[test]
+fn a_move_skips_many_files_in_several_steps() {
+    let mut shards = Shards::new(0);
+    for (n, tag) in std::iter::repeat_n("g", 70).chain(["a"]).enumerate() {
+        shards.run(tag, &format!("SET {{{tag}}}{n} {} PX 9000", packed("r")));
+        shards.primary(0).store();
+    }
+    shards.begin();
+    shards.copy();
+    assert!(shards.primary(0).node.export_backlog().unwrap().position < u64::MAX / 4 * 3);
+    shards.hand_over();
+    shards.check();
+}
