@@ -11,5 +11,6 @@ mod lifecycle;
 mod many_files;
 mod sabotage;
 mod space;
+mod space_of_replicas;
 pub(crate) mod support;
 mod tools;
