@@ -2,7 +2,7 @@
 //!
 //! A hard link needs no space, and leaves the old log complete. Neither log can remove a file of the other one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fs, thread};
 
@@ -23,6 +23,8 @@ use crate::receiver::Receiver;
 /// Small files share one round trip, and are synced together. A batch ends with the file that reaches either limit.
 pub(crate) const BATCH_FILES: usize = 32;
 const BATCH_BYTES: u64 = 1 << 20;
+/// An entry of the index, and its share of the filter.
+const INDEX_BYTES_PER_ITEM: u64 = 20;
 
 type Files = BTreeMap<FileId, ListedFile>;
 
@@ -50,17 +52,25 @@ impl Transfer<'_> {
         // No scrub marks the files of an old log.
         let is_readable = |old: &DiskStorage, file: &ListedFile| is_usable(old, file) && has_keys(old, file);
         install::diverged_logs(dir).for_each(|old| self.link(&old, &mut lacking, is_readable));
-        if self.receiver.is_behind(start) && !self.has_room(start, &lacking) {
+        // The start on the new log fails unless it can index the files that the old log lacks.
+        let old = DiskStorage::open(dir).map_err(Retry)?;
+        let own = BTreeSet::from_iter(results::list(&old).map_err(Retry)?);
+        let new = listed.values().filter(|file| !own.contains(&file.id));
+        let index_bytes = new
+            .map(|file| file.items)
+            .fold(0, u64::saturating_add)
+            .saturating_mul(INDEX_BYTES_PER_ITEM);
+        if self.receiver.is_behind(start) && !self.has_room(start, &lacking, index_bytes) {
             // The primary had all these files, so those that it does not list are dead.
-            let old = DiskStorage::open(dir).map_err(Retry)?;
-            let mut dead = results::list(&old).map_err(Retry)?;
-            dead.retain(|id| id.seal < start && !listed.contains_key(id));
-            results::discard(&old, dead.into_iter().inspect(|_| self.receiver.acknowledge()))?;
+            let dead = own
+                .into_iter()
+                .filter(|id| id.seal < start && !listed.contains_key(id));
+            results::discard(&old, dead.inspect(|_| self.receiver.acknowledge()))?;
         }
         if !listed.is_empty() {
             // The second request shows whether the link or the primary's disk has caused a damage.
-            self.fetch_all(&mut lacking, false)?;
-            self.fetch_all(&mut lacking, true)?;
+            self.fetch_all(&mut lacking, index_bytes, false)?;
+            self.fetch_all(&mut lacking, index_bytes, true)?;
             sync_directory(self.next, Dir::Results)?;
             self.receiver.send(&Message::WantFile(None));
         }
@@ -92,14 +102,22 @@ impl Transfer<'_> {
     }
 
     /// The estimate is generous: a segment can end half empty, and the old log may still create a spare.
-    fn has_room(&self, start: Lsn, lacking: &Files) -> bool {
+    fn has_room(&self, start: Lsn, lacking: &Files, index_bytes: u64) -> bool {
         let log_bytes = self.receiver.primary().durable.get() - start.get();
-        let needed = lacking.values().map(|file| file.bytes).chain([2 * log_bytes]);
+        let needed = lacking
+            .values()
+            .map(|file| file.bytes)
+            .chain([2 * log_bytes, index_bytes]);
         let needed = needed.fold(3 * self.segment_bytes, u64::saturating_add);
         self.next.available_bytes().is_ok_and(|free| free >= needed)
     }
 
-    fn fetch_all(&mut self, lacking: &mut Files, accepts_damage: bool) -> Result<(), LinkError> {
+    fn fetch_all(
+        &mut self,
+        lacking: &mut Files,
+        index_bytes: u64,
+        accepts_damage: bool,
+    ) -> Result<(), LinkError> {
         let mut wanted = lacking.clone().into_values().peekable();
         while wanted.peek().is_some() {
             let (mut batch, mut bytes) = (Vec::new(), 0_u64);
@@ -108,7 +126,11 @@ impl Transfer<'_> {
                 batch.push(file);
             }
             // The files outlive a failed attempt, so they must not take the last space of the running server.
-            if self.next.available_bytes().map_err(Retry)? < bytes.saturating_add(self.segment_bytes) {
+            if self.next.available_bytes().map_err(Retry)?
+                < bytes
+                    .saturating_add(index_bytes)
+                    .saturating_add(self.segment_bytes)
+            {
                 return Err(Retry(rustix::io::Errno::NOSPC.into()).into());
             }
             batch

@@ -3,7 +3,7 @@
 use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::env::{is_long, quick_or_long};
 use idem_testsuite::files;
-use idem_testsuite::nodes::{Node, outrun_the_log, stop_and_compare, write_kib};
+use idem_testsuite::nodes::{Node, outrun_the_log, receive, stop_and_compare, write_kib};
 use idem_testsuite::process::Daemon;
 use idem_testsuite::process::Idemd;
 use idem_testsuite::process::namespace::SmallDisk;
@@ -243,4 +243,40 @@ fn the_result_files_of_a_diverged_log_yield_to_a_short_disk() {
     assert!(!result_files(&old).is_empty());
     disk.leave(10 << 20);
     wait_until("the old result files are gone", || result_files(&old).is_empty());
+}
+
+#[test]
+fn a_copy_needs_the_space_of_its_index() {
+    let primary = Node::primary(
+        all_on_disk()
+            .option("result-memory-bytes", "0")
+            .option("snapshot-wal-bytes", "1gb"),
+    );
+    let (mut client, items) = (primary.client(), 200_000);
+    for chunk in Vec::from_iter(0..items).chunks(1000) {
+        let operation = |n| format!("IDEM {n} BEGIN f o {HOUR_MS}\nIDEM {n} COMPLETE f o r\n");
+        client
+            .send_raw(String::from_iter(chunk.iter().map(operation)).as_bytes())
+            .unwrap();
+        receive(&mut client, 2 * chunk.len());
+    }
+    save_twice(&primary);
+    let mut replica = Node::new(
+        "replica",
+        all_on_disk().option("replicaof", primary.address.to_string()),
+    );
+    let Some(disk) = shrink_disk(&mut replica, 64) else {
+        return;
+    };
+    disk.leave(primary.number("results_on_disk_bytes") + (4 << 20));
+    let process = Idemd::start_without_waiting(&replica.data, &replica.options);
+    process.logged("No space left");
+    assert!(
+        result_files(&disk.host_path().join("data")).is_empty(),
+        "a start cannot index the installed files"
+    );
+    drop(process);
+    disk.remove_filler();
+    replica.start();
+    replica.wait_for("results_on_disk", &items.to_string());
 }
