@@ -148,7 +148,7 @@ impl Compaction {
             if !item.deadline.has_expired(time)
                 && turn.node.catalog().is_visible(item.db, &item.key, item.place)
             {
-                let may_write = has_room && !turn.node.waits_for_files(true);
+                let may_write = has_room && !turn.node.compaction_waits();
                 match &item.value {
                     Value::Bytes(value)
                         if may_write && turn.node.append_again(item, value, time, turn.log) =>

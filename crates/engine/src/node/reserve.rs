@@ -48,6 +48,11 @@ impl Node {
         matches!(self.admission, Admission::WaitFrom(bytes) if self.keyspace.resident_bytes() >> u8::from(!is_new_data) >= bytes)
     }
 
+    /// Whether a compaction must wait. It stops at half of the clients' limit, because SCAN's order holds its keys a second time.
+    pub fn compaction_waits(&self) -> bool {
+        matches!(self.admission, Admission::WaitFrom(bytes) if self.keyspace.resident_bytes() >= bytes / 2)
+    }
+
     /// Checks whether a write may proceed. Returns the error reply if it must be refused.
     #[inline]
     pub(super) fn check_write(
