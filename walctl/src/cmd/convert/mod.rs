@@ -87,10 +87,10 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             "the log is damaged; first repair it with walctl restore of version 0.1.0",
         );
     };
-    if log.pending_rewind().is_some() || args.old.join("next/control").exists() {
+    if report.end_lsn.get() == 0 || log.pending_rewind().is_some() || args.old.join("next/control").exists() {
         return refuse(
             Exit::Failed,
-            "this node was replacing its log; convert the last primary instead",
+            "this node has no log, or was replacing it; convert the last primary instead",
         );
     }
     let spill = File::create_new(scratch.join("spill")).context(scratch.display())?;
