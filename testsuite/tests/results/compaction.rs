@@ -158,7 +158,12 @@ fn a_cluster_node_on_a_full_disk_removes_dead_files_before_it_builds_the_index()
     cluster[0].wait_for("result_files", "0");
     fill(&cluster[0], 0..10);
     save_twice(&cluster[0]);
-    cluster[0].ask("INCR committed");
+    let end = cluster[0].number("wal_lsn");
+    wait_until("the control file knows that the snapshots are committed", || {
+        cluster[0].ask("INCR n");
+        let control = fs::read(data.join("control")).unwrap();
+        idem_protocol::control::Control::decode(&control).is_ok_and(|control| control.committed.get() >= end)
+    });
     cluster[0].stop();
     // The dead files return, as after a power loss. A snapshot with an unreadable list could still need them.
     dead.iter()
