@@ -234,6 +234,14 @@ groups:
           summary: "{{ $labels.instance }} has a problem with its disk."
           description: Read cluster_health in INFO, and fix the disk.
 
+      - alert: IdemSlowNode
+        expr: max by (job, address) (max_over_time(idem_cluster_node_slow[1m])) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.address }} is slower than the other nodes of {{ $labels.job }}."
+          description: Check its disk and its network. For a node in another region, set member-lag-ms 0 on all nodes.
+
       - alert: IdemSlowCommits
         expr: avg_over_time(idem_cluster_ack_delay_seconds[2m]) > 0.2
         for: 5m

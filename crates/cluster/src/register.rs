@@ -144,6 +144,8 @@ pub enum Problem {
     LacksSpace,
     /// The node repairs a file. If that is a part of its log, it may be unable to serve a replica.
     Damaged,
+    /// The syncs of this primary are behind the acks of all other members by `member-lag-ms`.
+    Slow,
 }
 
 impl Problem {
@@ -156,12 +158,13 @@ impl Problem {
             Problem::Leaving => "stopping",
             Problem::LacksSpace => "full",
             Problem::Damaged => "damaged",
+            Problem::Slow => "slow",
         }
     }
 
     /// Whether the node can still sync and acknowledge records.
     pub(crate) fn allows_writes(self) -> bool {
-        matches!(self, Problem::LacksSpace | Problem::Damaged)
+        matches!(self, Problem::LacksSpace | Problem::Damaged | Problem::Slow)
     }
 }
 
@@ -233,6 +236,21 @@ impl Topology {
     /// The address of a voter.
     pub fn address_of(&self, node: NodeId) -> Option<Address> {
         Some(self.voter(node)?.address.clone())
+    }
+
+    /// The register, for the log.
+    pub(crate) fn describe(&self) -> String {
+        let Register {
+            version,
+            epoch,
+            minimum,
+            ..
+        } = self.register;
+        let primary = self.name(self.register.primary);
+        let members = Vec::from_iter(self.register.members.iter().map(|node| self.name(*node))).join(" ");
+        format!(
+            "register version {version}: epoch {epoch}, primary {primary}, members {members} (minimum {minimum})"
+        )
     }
 
     /// The address of a voter, or the id of any other node.

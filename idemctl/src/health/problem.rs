@@ -34,6 +34,7 @@ pub(crate) enum Kind {
     Forming,
     Full,
     Lagging,
+    Late,
     Loading,
     Maxclients,
     Memory,

@@ -231,7 +231,11 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
             "Correct ADDR, or restart the node with the right cluster-name.",
         )];
     }
-    let mut problems = Vec::from_iter(of_state(node, info, arguments));
+    let (removal, state) = (of_removal(node, survey), of_state(node, info, arguments));
+    // A removed node with a working link is not catching up.
+    let is_waiting = removal.is_some() && info.get("master_link_error").is_none();
+    let mut problems = Vec::from_iter(state.filter(|state| !(is_waiting && state.kind == Kind::Syncing)));
+    problems.extend(removal);
     problems.extend(info.get("cluster_health").and_then(of_health));
     problems.extend(of_link(info));
     problems.extend(after_restart(info));
@@ -248,6 +252,28 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
         problem.severity = if info.is_serving() { Critical } else { Warning };
     }
     problems
+}
+
+/// The reason why the primary keeps a running node out of the members. The node reports any other reason itself.
+fn of_removal(node: &Node, survey: &Survey) -> Option<Problem> {
+    let (&(_, primary), address) = (survey.primaries().first()?, &node.voter.as_ref()?.address);
+    let mut removed = primary.get("cluster_removed_nodes")?.split(',');
+    let (kind, cause, next) = match removed
+        .find_map(|entry| entry.strip_prefix(address)?.strip_prefix('='))?
+    {
+        "slow" => (
+            Kind::Slow,
+            "The primary has removed this node from the members, because its acks were behind by member-lag-ms.",
+            "Check its disk and its network. It rejoins after it has kept up for member-rejoin-ms, doubled for each earlier removal. For a node in another region, set member-lag-ms 0 on all nodes.",
+        ),
+        "late" => (
+            Kind::Late,
+            "The primary has removed this node from the members, because it was late by member-timeout-ms.",
+            "Look for pauses of its machine, disk or network. It rejoins after it has kept up for member-rejoin-ms, doubled for each earlier removal.",
+        ),
+        _ => return None,
+    };
+    Some(problem(Warning, kind, cause, next))
 }
 
 /// The problem that `cluster_state` names.

@@ -26,6 +26,11 @@ pub(super) fn of_health(health: &str) -> Option<Problem> {
             "The node has found a damaged file, and tries to replace it.",
             "Do not restart it or replace another node meanwhile. If it lasts, follow \"A file is damaged\" in runbook.md.",
         ),
+        "slow" => (
+            Kind::Slow,
+            "The primary's syncs are slower than the acks of all other members.",
+            "Check its disk. A healthy member becomes the primary.",
+        ),
         "full" => (
             Kind::Full,
             "The disk lacks space for new operations.",

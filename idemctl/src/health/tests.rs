@@ -117,6 +117,28 @@ fn cases() -> Vec<(String, Status)> {
         ),
         ("paused", on_primary("cluster_state:paused")),
         (
+            "removed-as-slow",
+            status(
+                CLUSTER,
+                &[
+                    &format!("{WITHOUT_C} cluster_removed_nodes:c:1=slow"),
+                    "",
+                    "cluster_state:syncing",
+                ],
+            ),
+        ),
+        (
+            "removed-as-late",
+            status(
+                CLUSTER,
+                &[
+                    &format!("{WITHOUT_C} cluster_removed_nodes:c:1=late"),
+                    "",
+                    "cluster_state:syncing",
+                ],
+            ),
+        ),
+        (
             "syncing",
             status(CLUSTER, &[WITHOUT_C, "", "cluster_state:syncing"]),
         ),

@@ -29,7 +29,12 @@ const DATA_OPTIONS: [&str; 12] = [
     "timeout",
 ];
 /// These must agree within one cluster.
-const VOTER_OPTIONS: [&str; 2] = ["failover-timeout-ms", "member-timeout-ms"];
+const VOTER_OPTIONS: [&str; 4] = [
+    "failover-timeout-ms",
+    "member-lag-ms",
+    "member-rejoin-ms",
+    "member-timeout-ms",
+];
 
 pub(super) fn page(context: &Context<'_>) -> Page {
     let (mut page, state) = (Page::for_info(), &*context.state);

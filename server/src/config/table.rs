@@ -132,12 +132,20 @@ options! {
         => witness: bool as Switch;
 
     /// The primary of a cluster removes a member that is late by this many milliseconds (200 to 600000)
-    "member-timeout-ms" "MS", default "1000", MUTABLE
+    "member-timeout-ms" "MS", default "600", MUTABLE
         => member_timeout_ms: u64 as CLUSTER_TIMEOUT_MS;
 
     /// A member replaces a primary that is silent for this many milliseconds; must be above member-timeout-ms
-    "failover-timeout-ms" "MS", default "2000", MUTABLE
+    "failover-timeout-ms" "MS", default "900", MUTABLE
         => failover_timeout_ms: u64 as CLUSTER_TIMEOUT_MS;
+
+    /// The primary removes a member whose acks stay this many milliseconds behind the other nodes (at most 600000); 0 turns this off
+    "member-lag-ms" "MS", default "25", MUTABLE
+        => member_lag_ms: u64 as Number(0, 600_000);
+
+    /// A slow or late node must keep up for this many milliseconds before it is a member again (at most 600000); each removal doubles the time
+    "member-rejoin-ms" "MS", default "10000", MUTABLE
+        => member_rejoin_ms: u64 as Number(0, 600_000);
 
     /// TCP port for TLS, or off; 0 picks a free port and prints it in the ready line
     "tls-port" "PORT", default "off", IMMUTABLE

@@ -86,7 +86,12 @@ impl Serving<'_> {
             log_time: node.log_time(),
             barrier: node.barrier(time),
             inbox_bytes: self.backend.links.inbox().map_or(0, Inbox::bytes),
-            timeouts: Timeouts::from_millis(options.member_timeout_ms, options.failover_timeout_ms),
+            timeouts: Timeouts::from_millis(
+                options.member_timeout_ms,
+                options.failover_timeout_ms,
+                options.member_lag_ms,
+                options.member_rejoin_ms,
+            ),
         }
     }
 

@@ -10,6 +10,7 @@ use super::election::Election;
 use super::health::Health;
 use super::inputs::{LogState, Timeouts};
 use super::peers::Peers;
+use super::probe::Removal;
 use super::rules::Rules;
 use super::supervisor::{Service, Supervisor, SwitchoverError};
 use crate::register::{NodeStatus, Problem, Register, Voter, minimum_members};
@@ -283,14 +284,14 @@ impl Coordinator {
     pub(crate) fn members_lack_space(&self) -> bool {
         self.supervisor.as_ref().is_some_and(|supervisor| {
             let members = || supervisor.members_in_reach(&self.rules);
-            let lacking = members().filter(|node| self.lacks_space(*node)).count();
+            let lacking = members().filter(|node| supervisor.lacks_space(*node)).count();
             lacking > 0 && members().count() - lacking < self.rules.minimum()
         })
     }
 
-    fn lacks_space(&self, node: NodeId) -> bool {
-        self.status_of(node)
-            .is_some_and(|(status, age)| status.lacks_space && age < self.timeouts.failover)
+    /// On the primary: the reason why `node` is not a member, or `Slow` for a slow member.
+    pub fn verdict(&self, node: NodeId) -> Option<Removal> {
+        self.supervisor.as_ref()?.verdict(node, &self.rules)
     }
 
     /// Begins to move the primary to `target`, or to the most current member, and returns that node. The switchover has
@@ -308,6 +309,10 @@ impl Coordinator {
         self.now += time.saturating_sub(self.ticked_at).min(GAP_MAX);
         self.ticked_at = self.ticked_at.max(time);
         let old = std::mem::replace(&mut self.log, log);
+        self.health.is_slow = self
+            .supervisor
+            .as_ref()
+            .is_some_and(|supervisor| supervisor.pace.is_slow(self.now));
         self.health.tick(old, log, self.now, self.timeouts.member);
         if let Some(supervisor) = &mut self.supervisor {
             supervisor.timeouts = self.timeouts;
@@ -324,16 +329,8 @@ impl Coordinator {
         if self.now < self.propose_at || !self.is_data_node(self.rules.id()) {
             return None;
         }
-        let proposal = match &self.supervisor {
-            Some(supervisor) => {
-                let lacking = self
-                    .data_nodes
-                    .iter()
-                    .copied()
-                    .filter(|node| self.lacks_space(*node))
-                    .collect();
-                supervisor.proposal(&mut self.rules, &self.data_nodes, &lacking, log, self.minimum)?
-            }
+        let proposal = match &mut self.supervisor {
+            Some(supervisor) => supervisor.proposal(&mut self.rules, &self.data_nodes, log, self.minimum)?,
             None if self.rules.is_primary() => return None,
             None => {
                 let own = self.status();

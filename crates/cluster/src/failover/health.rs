@@ -11,6 +11,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct Health {
     pub(super) is_leaving: bool,
+    pub(super) is_slow: bool,
     /// The most severe problem at the last tick.
     pub(super) problem: Option<Problem>,
     /// The time for which the log has waited for the disk.
@@ -32,6 +33,7 @@ impl Health {
             (self.is_leaving, Problem::Leaving),
             (log.lacks_space, Problem::LacksSpace),
             (log.is_damaged, Problem::Damaged),
+            (self.is_slow, Problem::Slow),
         ];
         self.problem = problems
             .into_iter()

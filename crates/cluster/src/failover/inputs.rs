@@ -11,14 +11,20 @@ pub struct Timeouts {
     pub member: Duration,
     /// `failover-timeout-ms`: a member replaces a primary that is silent for this time.
     pub failover: Duration,
+    /// `member-lag-ms`: an ack is late if it is this far behind the other nodes. Zero turns the comparison off.
+    pub lag: Duration,
+    /// `member-rejoin-ms`: a slow or late node must keep up for this time after its first removal.
+    pub rejoin: Duration,
 }
 
 impl Timeouts {
-    /// Takes the values of the two options.
-    pub const fn from_millis(member: u64, failover: u64) -> Timeouts {
+    /// Takes the values of the four options.
+    pub const fn from_millis(member: u64, failover: u64, lag: u64, rejoin: u64) -> Timeouts {
         Timeouts {
             member: Duration::from_millis(member),
             failover: Duration::from_millis(failover),
+            lag: Duration::from_millis(lag),
+            rejoin: Duration::from_millis(rejoin),
         }
     }
 }

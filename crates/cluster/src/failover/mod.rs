@@ -14,13 +14,16 @@ mod coordinator;
 mod election;
 mod health;
 mod inputs;
+mod pace;
 mod peers;
+mod probe;
 mod recopy;
 mod rules;
 mod supervisor;
 
 pub use coordinator::{Coordinator, TICK_EVERY};
 pub use inputs::{LogState, Timeouts};
+pub use probe::Removal;
 pub use recopy::Recopy;
 pub use rules::{Fault, Rules};
 pub use supervisor::{Service, SwitchoverError};

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use idem_protocol::NodeId;
 
-use crate::register::NodeStatus;
+use super::probe::Removal;
+use crate::register::{NodeStatus, Problem};
 
 /// A node counts as absent after five missed status reports.
 const STATUS_AGE_MAX: Duration = Duration::from_millis(500);
@@ -25,8 +26,12 @@ impl Peers {
         (now - *at <= STATUS_AGE_MAX && !self.gone.contains_key(&node)).then_some(*status)
     }
 
-    /// Whether `node` is known not to acknowledge, so that waiting for a timeout would gain nothing.
-    pub(super) fn has_failed(&self, node: NodeId, now: Duration) -> bool {
-        self.gone.contains_key(&node) || self.current(node, now).is_some_and(|status| !status.can_write())
+    /// Why `node` is known not to acknowledge, so that waiting for a timeout would gain nothing.
+    pub(super) fn failure(&self, node: NodeId, now: Duration) -> Option<Removal> {
+        match self.current(node, now) {
+            Some(status) if status.problem == Some(Problem::Stalled) => Some(Removal::Late),
+            Some(status) => (!status.can_write()).then_some(Removal::Failed),
+            None => self.gone.contains_key(&node).then_some(Removal::Failed),
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The timed decisions of a primary: read indexes, late and new members, and switchovers.
+//! The timed decisions of a primary: read indexes, late, slow and new members, and switchovers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,7 +8,9 @@ use idem_replica::Progress;
 use idem_replica::feeder::HEARTBEAT_EVERY;
 
 use super::inputs::{LogState, Timeouts};
+use super::pace::Pace;
 use super::peers::Peers;
+use super::probe::{Probe, Removal};
 use super::rules::Rules;
 use crate::register::{Problem, Register};
 
@@ -46,18 +48,6 @@ pub enum SwitchoverError {
     NoTarget,
 }
 
-/// Measures a replica's delay: the primary notes its own position and waits until the replica acknowledges it.
-#[derive(Debug)]
-struct Probe {
-    target: Progress,
-    began: Duration,
-    /// The duration of the previous measurement.
-    last_delay: Duration,
-    is_disconnected: bool,
-    /// The node is known not to acknowledge.
-    has_failed: bool,
-}
-
 /// A move of the primary. Commands pause meanwhile, and the register changes once the members have every record.
 #[derive(Clone, Copy, Debug)]
 struct Switchover {
@@ -76,6 +66,8 @@ pub(super) struct Supervisor {
     /// The primary sends no heartbeats and runs no commands until this time.
     resigned_until: Duration,
     probes: BTreeMap<NodeId, Probe>,
+    /// The local syncs, compared with the slowest other member.
+    pub(super) pace: Pace,
     /// The newest read index that has begun.
     pub(super) read_index: u64,
     heartbeat_at: Duration,
@@ -84,8 +76,7 @@ pub(super) struct Supervisor {
     switchover: Option<Switchover>,
     /// The earliest time for the next switchover that a problem causes.
     handover_at: Duration,
-    /// This node is about to stop acknowledging, so a switchover also removes it.
-    is_failing: bool,
+    problem: Option<Problem>,
 }
 
 impl Supervisor {
@@ -96,12 +87,13 @@ impl Supervisor {
             disk_delay: Duration::ZERO,
             resigned_until: now,
             probes: BTreeMap::new(),
+            pace: Pace::default(),
             read_index: 1,
             heartbeat_at: now,
             required_read_index: 0,
             switchover: None,
             handover_at: now,
-            is_failing: false,
+            problem: None,
         }
     }
 
@@ -152,32 +144,33 @@ impl Supervisor {
         };
         self.probes.retain(|known, _| nodes().any(|node| node == *known));
         for node in nodes() {
-            self.probes.entry(node).or_insert(Probe {
-                target: head,
-                began: now,
-                last_delay: Duration::MAX,
-                is_disconnected: false,
-                has_failed: false,
-            });
+            self.probes.entry(node).or_insert_with(|| Probe::new(head, now));
         }
         let mut own = Progress {
             lsn: log.synced,
             ..head
         };
+        let (timeouts, members) = (self.timeouts, &rules.register().members);
+        let acks = members
+            .iter()
+            .filter(|node| **node != rules.id())
+            .map(|node| rules.acknowledged(*node));
+        let [slowest, fastest] = [Progress::lowest, Progress::highest]
+            .map(|choose| acks.clone().reduce(choose).unwrap_or_default());
+        self.pace.observe(head, own, slowest, now, timeouts.lag);
         for (node, probe) in &mut self.probes {
             let acknowledged = rules.acknowledged(*node);
-            if acknowledged.covers(probe.target) {
-                (probe.target, probe.last_delay, probe.began) = (head, now - probe.began, now);
-            }
-            // Under steady load, a slightly slower node never has all committed records. Replies therefore wait for a
-            // node that is close, which lets it join.
-            let is_close = probe.last_delay.max(now - probe.began) < self.timeouts.member / 4;
-            if is_close
-                && !probe.is_disconnected
-                && !probe.has_failed
-                && !rules.register().members.contains(node)
+            probe.pace.observe(head, acknowledged, fastest, now, timeouts.lag);
+            probe.tick(head, acknowledged, members.contains(node), now, timeouts);
+        }
+        // Under steady load, a slightly slower node never has all committed records. Replies therefore wait for a
+        // node that is close, which lets it join.
+        for (node, probe) in &self.probes {
+            if !members.contains(node)
+                && probe.is_close(now, timeouts)
+                && self.may_join(*node, rules, data_nodes)
             {
-                own.lsn = own.lsn.min(acknowledged.lsn);
+                own.lsn = own.lsn.min(rules.acknowledged(*node).lsn);
             }
         }
         rules.acknowledge(rules.id(), own);
@@ -189,9 +182,13 @@ impl Supervisor {
         for (node, probe) in &mut self.probes {
             // The primary's own link must be closed too. A firewall can reject only the other one.
             let is_alive = peers.gone.contains_key(node) && rules.acknowledged(*node).read_index > 0;
-            probe.has_failed = peers.has_failed(*node, now) && !is_alive;
+            probe.failure = peers.failure(*node, now).filter(|_| !is_alive);
+            probe.lacks_space = peers
+                .reports
+                .get(node)
+                .is_some_and(|(status, at)| status.lacks_space && now - *at < self.timeouts.failover);
         }
-        self.is_failing = problem.is_some_and(|problem| !problem.allows_writes());
+        self.problem = problem;
         let Some(problem) = problem.filter(|_| self.switchover.is_none() && now >= self.handover_at) else {
             return;
         };
@@ -235,7 +232,7 @@ impl Supervisor {
     fn delay(&self, node: NodeId) -> Duration {
         self.probes
             .get(&node)
-            .map_or(Duration::ZERO, |probe| self.now - probe.began)
+            .map_or(Duration::ZERO, |probe| probe.delay(self.now))
     }
 
     pub(super) fn ack_delay(&self, rules: &Rules) -> Duration {
@@ -244,19 +241,54 @@ impl Supervisor {
             .members
             .iter()
             .filter_map(|node| self.probes.get(node));
-        let delays = probes.flat_map(|probe| [probe.last_delay, self.now - probe.began]);
-        delays
-            .filter(|delay| *delay < Duration::MAX)
-            .max()
-            .unwrap_or_default()
+        let delays = probes.map(|probe| probe.delay(self.now).max(probe.last_delay.unwrap_or_default()));
+        delays.max().unwrap_or_default()
+    }
+
+    /// The reason why `node` is not a member, or `Slow` for a slow member.
+    pub(super) fn verdict(&self, node: NodeId, rules: &Rules) -> Option<Removal> {
+        let probe = self.probes.get(&node)?;
+        let removal = probe
+            .removal
+            .filter(|_| !rules.register().members.contains(&node));
+        probe.pace.is_slow(self.now).then_some(Removal::Slow).or(removal)
+    }
+
+    pub(super) fn lacks_space(&self, node: NodeId) -> bool {
+        self.probes.get(&node).is_some_and(|probe| probe.lacks_space)
+    }
+
+    /// Whether the other members suffice. Only those with space and a delay below `delay_max` count.
+    fn can_spare(
+        &self,
+        node: NodeId,
+        delay_max: Duration,
+        rules: &Rules,
+        data_nodes: &BTreeSet<NodeId>,
+    ) -> bool {
+        let counts = |other: &NodeId| {
+            *other != node
+                && data_nodes.contains(other)
+                && self.delay(*other) < delay_max
+                && !self.lacks_space(*other)
+        };
+        // With a witness, the minimum is 1, but an unhealthy primary needs a successor.
+        let floor = rules
+            .removal_floor()
+            .max(1 + usize::from(self.problem.is_some() && !self.lacks_space(node)));
+        self.members_in_reach(rules).filter(counts).count() >= floor
+    }
+
+    fn may_join(&self, node: NodeId, rules: &Rules, data_nodes: &BTreeSet<NodeId>) -> bool {
+        let must_wait = self.probes[&node].must_wait(self.now, self.timeouts);
+        self.is_in_reach(node)
+            && !(must_wait && self.can_spare(node, self.timeouts.member, rules, data_nodes))
     }
 
     fn is_in_reach(&self, node: NodeId) -> bool {
-        self.delay(node) < self.timeouts.member
-            && self
-                .probes
-                .get(&node)
-                .is_none_or(|probe| !probe.is_disconnected && !probe.has_failed)
+        self.probes
+            .get(&node)
+            .is_none_or(|probe| probe.is_in_reach(self.now, self.timeouts))
     }
 
     pub(super) fn members_in_reach(&self, rules: &Rules) -> impl Iterator<Item = NodeId> {
@@ -313,13 +345,12 @@ impl Supervisor {
         Ok(target)
     }
 
-    /// The most urgent change of the register. `minimum` is the value that fits the present voters. The `lacking` nodes
-    /// are short of disk space.
+    /// The most urgent change of the register. `minimum` is the value that fits the present voters.
     pub(super) fn proposal(
-        &self,
+        &mut self,
         rules: &mut Rules,
         data_nodes: &BTreeSet<NodeId>,
-        lacking: &BTreeSet<NodeId>,
+
         log: LogState,
         minimum: usize,
     ) -> Option<Register> {
@@ -332,7 +363,11 @@ impl Supervisor {
                 read_index: self.required_read_index,
             };
             if rules.committed().covers(end) || forced_at.is_some_and(|at| self.now >= at) {
-                return rules.propose_primary(target, self.is_failing);
+                // A node that is about to stop acknowledging also leaves the members.
+                return rules.propose_primary(
+                    target,
+                    self.problem.is_some_and(|problem| !problem.allows_writes()),
+                );
             }
         }
         // A stalled primary must not remove the member that will replace it.
@@ -343,37 +378,45 @@ impl Supervisor {
         if let Some(node) = joining {
             return rules.propose_addition(node);
         }
+        for &node in self.probes.keys() {
+            if !rules.register().members.contains(&node) {
+                if self.may_join(node, rules, data_nodes)
+                    && let Some(change) = rules.propose_addition(node)
+                {
+                    return Some(change);
+                }
+            } else if let Some(reason) = self.reason_to_remove(node, rules, data_nodes)
+                && let Some(change) = rules.propose_removal(node)
+            {
+                self.probes.get_mut(&node)?.removal = Some(reason);
+                return Some(change);
+            }
+        }
+        let register = rules.register();
+        (minimum != register.minimum && register.members.len() >= minimum).then(|| Register {
+            minimum,
+            ..register.successor()
+        })
+    }
+
+    fn reason_to_remove(
+        &self,
+        node: NodeId,
+        rules: &Rules,
+        data_nodes: &BTreeSet<NodeId>,
+    ) -> Option<Removal> {
         // A removal that releases no reply would only leave fewer candidates for a failover. A primary that is cut
         // off sees its members become late shortly after one another, so the remaining ones must be far from late.
-        let is_prompt =
-            |node: &NodeId| data_nodes.contains(node) && self.delay(*node) < self.timeouts.member / 2;
-        let removal_helps = self.members_in_reach(rules).filter(is_prompt).count() >= rules.removal_floor();
-        // A member that lacks space still acknowledges, so the others must be enough without all such members.
-        let has_space = |node: &NodeId| is_prompt(node) && !lacking.contains(node);
-        let can_spare = self.members_in_reach(rules).filter(has_space).count() >= rules.removal_floor();
+        let (probe, prompt) = (&self.probes[&node], self.timeouts.member / 2);
+        let is_prompt = |other: &NodeId| data_nodes.contains(other) && self.delay(*other) < prompt;
+        let is_late = probe.delay(self.now) >= self.timeouts.member;
         // A node that is no longer a voter will never acknowledge again.
-        let is_lost = |node| {
-            self.probes[&node].has_failed
-                || self.delay(node) >= self.timeouts.member
-                || !data_nodes.contains(&node)
-        };
-        let change = self
-            .probes
-            .keys()
-            .find_map(|&node| match rules.register().members.contains(&node) {
-                true if removal_helps && is_lost(node) => rules.propose_removal(node),
-                true if can_spare && lacking.contains(&node) => rules.propose_removal(node),
-                false if self.is_in_reach(node) && !(can_spare && lacking.contains(&node)) => {
-                    rules.propose_addition(node)
-                }
-                _ => None,
-            });
-        let register = rules.register();
-        change.or_else(|| {
-            (minimum != register.minimum && register.members.len() >= minimum).then(|| Register {
-                minimum,
-                ..register.successor()
-            })
-        })
+        if is_late || probe.failure.is_some() || !data_nodes.contains(&node) {
+            let helps = self.members_in_reach(rules).filter(is_prompt).count() >= rules.removal_floor();
+            return helps.then_some(probe.failure.unwrap_or(Removal::Late));
+        }
+        let slow = probe.pace.is_slow(self.now).then_some(Removal::Slow);
+        slow.or(probe.lacks_space.then_some(Removal::Full))
+            .filter(|_| self.can_spare(node, prompt, rules, data_nodes))
     }
 }

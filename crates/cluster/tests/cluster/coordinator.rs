@@ -37,10 +37,7 @@ fn voter(id: NodeId) -> Voter {
 
 impl Node {
     fn new(primary: NodeId, members: &[NodeId], has_restarted: bool) -> Node {
-        let timeouts = Timeouts {
-            member: Duration::from_millis(MEMBER_MS),
-            failover: Duration::from_millis(FAILOVER_MS),
-        };
+        let timeouts = Timeouts::from_millis(MEMBER_MS, FAILOVER_MS, 0, 0);
         let mut coordinator = Coordinator::new(Rules::new(A, 0), timeouts);
         if !has_restarted {
             coordinator.caught_up();

@@ -182,7 +182,7 @@ fn every_sequence_keeps_the_stored_role_the_links_and_the_engine_consistent() {
         let steps = (0..LENGTH).map(|place| STEPS[number / STEPS.len().pow(place) % STEPS.len()]);
         let run = || {
             let mut driver = Driver::default();
-            driver.inputs.timeouts = Timeouts::from_millis(1000, 2000);
+            driver.inputs.timeouts = Timeouts::from_millis(1000, 2000, 0, 0);
             steps.clone().for_each(|step| driver.take(step));
         };
         assert!(

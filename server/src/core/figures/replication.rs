@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use idem_cluster::role::{ClusterState, LinkState, NodeState, Overview, RoleMachine, Upstream};
+use idem_cluster::failover::Removal;
+use idem_cluster::register::{Problem, Register};
+use idem_cluster::role::{ClusterState, LinkState, NodeRow, NodeState, Overview, RoleMachine, Upstream};
 use idem_engine::Node;
 use idem_protocol::Lsn;
 use idem_replica::Address;
@@ -207,6 +209,27 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
         "On the primary: the time that the slowest member takes to acknowledge.",
     );
     page.field("cluster_waits_for_member", u8::from(overview.waits_for_member()));
+    verdicts(page, &rows, register);
+}
+
+fn verdicts(page: &mut Page, rows: &[NodeRow], register: &Register) {
+    let metric = Metric::gauge(
+        "idem_cluster_node_slow",
+        "1 for a node that the primary finds slow, or has removed as slow.",
+    );
+    let (mut slow, mut removed) = (Vec::new(), Vec::new());
+    for row in rows {
+        let is_slow = row.verdict == Some(Removal::Slow)
+            || row
+                .status
+                .is_some_and(|status| status.problem == Some(Problem::Slow));
+        page.value(is_slow).series(metric.by("address"), &row.address);
+        slow.extend(is_slow.then(|| row.address.to_string()));
+        let reason = row.verdict.filter(|_| !register.members.contains(&row.id));
+        removed.extend(reason.map(|reason| format!("{}={}", row.address, reason.name())));
+    }
+    page.field("cluster_slow_nodes", slow.join(","));
+    page.field("cluster_removed_nodes", removed.join(","));
 }
 
 #[cfg(test)]

@@ -22,7 +22,6 @@ pub(super) mod workers;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::time::Duration;
 
 use idem_cluster::failover::{TICK_EVERY, Timeouts};
 use idem_cluster::register::{NodeStatus, Register};
@@ -51,10 +50,7 @@ pub(super) const TICK_MS: u64 = TICK_EVERY.subsec_millis() as u64;
 const TIMER_MS: u64 = 100;
 
 /// The server's defaults.
-const TIMEOUTS: Timeouts = Timeouts {
-    member: Duration::from_secs(1),
-    failover: Duration::from_secs(2),
-};
+const TIMEOUTS: Timeouts = Timeouts::from_millis(600, 900, 25, 10_000);
 
 /// The reason for a restart inside the process.
 pub(super) enum Restart {

@@ -150,24 +150,20 @@ impl ClusterNode {
         let Topology { register, voters, .. } = &self.topology;
         self.was_voter |= self.topology.voter(local.id).is_some();
         if old.register != *register {
-            let members: Vec<String> = register
-                .members
-                .iter()
-                .map(|node| self.topology.name(*node))
-                .collect();
-            let text = format!(
-                "register version {}: epoch {}, primary {}, members {} (minimum {})",
-                register.version,
-                register.epoch,
-                self.topology.name(register.primary),
-                members.join(" "),
-                register.minimum
-            );
-            local.log(Level::Info, text);
+            local.log(Level::Info, self.topology.describe());
         }
         let have_voters_changed = old.voters != *voters;
         if self.coordinator.learn(register, voters) {
             self.enter_epoch(downstream, local);
+        }
+        for node in old.register.members.difference(&self.topology.register.members) {
+            if let Some(reason) = self.coordinator.verdict(*node) {
+                let name = self.topology.name(*node);
+                local.log(
+                    Level::Warn,
+                    format!("the primary has removed the member {name}: {}", reason.name()),
+                );
+            }
         }
         // Only a hello carries the addresses of the voters to an external replica.
         downstream.close("the voters have changed", local, |link| match link.peer {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use idem_protocol::{Lsn, NodeId};
 use idem_replica::Address;
 
-use crate::failover::{Coordinator, Service};
+use crate::failover::{Coordinator, Removal, Service};
 use crate::register::{NodeStatus, Topology, Voter};
 
 /// The state of one node.
@@ -109,6 +109,8 @@ pub struct NodeRow {
     pub durable: Lsn,
     /// `None` if the node has not reported since this node's start.
     pub silent_for: Option<Duration>,
+    /// On the primary: the reason why the node is not a member, or `Slow` for a slow member.
+    pub verdict: Option<Removal>,
 }
 
 /// A cluster node's knowledge of its cluster.
@@ -312,6 +314,7 @@ impl<'a> Overview<'a> {
             status,
             durable: status.unwrap_or_default().durable.max(acknowledged),
             silent_for,
+            verdict: self.coordinator.verdict(id),
         }
     }
 }

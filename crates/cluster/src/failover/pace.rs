@@ -1,0 +1,97 @@
+//! Compares the acks of one node with those of faster nodes.
+
+use std::time::Duration;
+
+use idem_replica::Progress;
+
+/// A node is slow once most of its acks have been late for this long.
+const SLOW_AFTER: Duration = Duration::from_secs(1);
+/// The late acks must also outnumber the others by this many, so that one long stall is not enough.
+const EXCESS_MIN: u32 = 3;
+/// This many prompt acks clear any history.
+const EXCESS_MAX: u32 = 8;
+/// A verdict lasts this long without a further late ack.
+const VERDICT_LASTS: Duration = Duration::from_secs(2);
+
+/// Records and heartbeats count apart. A slow disk answers heartbeats promptly, and they would outnumber its syncs.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    records: Lane,
+    heartbeats: Lane,
+    /// The time of the last ack that showed the node to be slow.
+    pub(super) slow_at: Option<Duration>,
+}
+
+impl Pace {
+    /// `sent` is the primary's position, `own` the node's ack, and `rival` the ack to compare it with. A `lag` of zero finds no late ack.
+    pub(super) fn observe(
+        &mut self,
+        sent: Progress,
+        own: Progress,
+        rival: Progress,
+        now: Duration,
+        lag: Duration,
+    ) {
+        let positions = [sent, own, rival];
+        if self.records.observe(positions.map(|at| at.lsn.get()), now, lag)
+            | self
+                .heartbeats
+                .observe(positions.map(|at| at.read_index), now, lag)
+        {
+            self.slow_at = Some(now);
+        }
+    }
+
+    pub(super) fn is_slow(&self, now: Duration) -> bool {
+        self.slow_at.is_some_and(|at| now - at < VERDICT_LASTS)
+    }
+}
+
+/// Times one ack at a time.
+#[derive(Debug, Default)]
+struct Lane {
+    sent: u64,
+    sample: Option<Sample>,
+    /// The late acks minus the prompt ones, since `since`.
+    excess: u32,
+    since: Duration,
+}
+
+#[derive(Debug)]
+struct Sample {
+    position: u64,
+    sent_at: Duration,
+    rival_at: Option<Duration>,
+}
+
+impl Lane {
+    /// Returns true for an ack that shows the node to be slow.
+    fn observe(&mut self, [sent, own, rival]: [u64; 3], now: Duration, lag: Duration) -> bool {
+        let mut is_slow = false;
+        if let Some(sample) = self.sample.take_if(|sample| own >= sample.position) {
+            // The rival's own time is added. Of two equally slow disks, one can be a whole sync behind the other.
+            let is_late = |rival_at| !lag.is_zero() && now - rival_at > lag + (rival_at - sample.sent_at);
+            if sample.rival_at.is_some_and(is_late) {
+                if self.excess == 0 {
+                    self.since = sample.sent_at;
+                }
+                self.excess = EXCESS_MAX.min(self.excess + 1);
+                is_slow = self.excess >= EXCESS_MIN && now - self.since >= SLOW_AFTER;
+            } else {
+                self.excess = self.excess.saturating_sub(1);
+            }
+        }
+        // A sample begins only with a new position. The rival's time for an older one is unknown.
+        if std::mem::replace(&mut self.sent, sent) < sent {
+            self.sample.get_or_insert(Sample {
+                position: sent,
+                sent_at: now,
+                rival_at: None,
+            });
+        }
+        if let Some(sample) = self.sample.as_mut().filter(|sample| rival >= sample.position) {
+            sample.rival_at.get_or_insert(now);
+        }
+        is_slow
+    }
+}

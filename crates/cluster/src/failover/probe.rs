@@ -1,0 +1,117 @@
+//! A primary's knowledge of one replica: its delay, and whether it may be a member.
+
+use std::time::Duration;
+
+use idem_replica::Progress;
+
+use super::inputs::Timeouts;
+use super::pace::Pace;
+
+const REJOIN_MAX: Duration = Duration::from_mins(10);
+/// Earlier removals are forgotten after this long as a member.
+const FORGET_AFTER: Duration = Duration::from_hours(1);
+
+/// The reason why the primary removes a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removal {
+    /// Most of its acks were behind the fastest replica's by `member-lag-ms`.
+    Slow,
+    /// An ack or its disk was late by `member-timeout-ms`.
+    Late,
+    /// Its process has ended or shuts down, or its disk rejects writes.
+    Failed,
+    /// Its disk lacks space.
+    Full,
+}
+
+impl Removal {
+    /// The name in INFO and in the log.
+    pub fn name(self) -> &'static str {
+        match self {
+            Removal::Slow => "slow",
+            Removal::Late => "late",
+            Removal::Failed => "failed",
+            Removal::Full => "full",
+        }
+    }
+}
+
+/// To measure the delay, the primary notes its own position and waits until the replica acknowledges it.
+#[derive(Debug, Default)]
+pub(super) struct Probe {
+    target: Progress,
+    began: Duration,
+    /// The duration of the previous measurement.
+    pub(super) last_delay: Option<Duration>,
+    pub(super) is_disconnected: bool,
+    /// The node is known not to acknowledge.
+    pub(super) failure: Option<Removal>,
+    pub(super) lacks_space: bool,
+    pub(super) pace: Pace,
+    /// The reason of the last proposal to remove the node.
+    pub(super) removal: Option<Removal>,
+    removals: u32,
+    member_since: Option<Duration>,
+    keeps_up_since: Duration,
+}
+
+impl Probe {
+    pub(super) fn new(head: Progress, now: Duration) -> Probe {
+        Probe {
+            target: head,
+            began: now,
+            ..Probe::default()
+        }
+    }
+
+    pub(super) fn tick(
+        &mut self,
+        head: Progress,
+        acknowledged: Progress,
+        is_member: bool,
+        now: Duration,
+        timeouts: Timeouts,
+    ) {
+        if acknowledged.covers(self.target) {
+            (self.target, self.last_delay, self.began) = (head, Some(now - self.began), now);
+        }
+        if is_member {
+            self.member_since.get_or_insert(now);
+        } else if let Some(since) = self.member_since.take() {
+            self.removals = if now - since < FORGET_AFTER {
+                self.removals.saturating_add(1)
+            } else {
+                1
+            };
+        }
+        if is_member || !self.is_in_reach(now, timeouts) || self.pace.slow_at == Some(now) {
+            self.keeps_up_since = now;
+        }
+    }
+
+    /// The time for which the node has owed an ack.
+    pub(super) fn delay(&self, now: Duration) -> Duration {
+        now - self.began
+    }
+
+    pub(super) fn is_in_reach(&self, now: Duration, timeouts: Timeouts) -> bool {
+        self.delay(now) < timeouts.member && !self.is_disconnected && self.failure.is_none()
+    }
+
+    /// Whether replies can afford to wait for this node, so that it can join.
+    pub(super) fn is_close(&self, now: Duration, timeouts: Timeouts) -> bool {
+        let is_short = |last: Duration| last.max(self.delay(now)) < timeouts.member / 2;
+        self.last_delay.is_some_and(is_short) && self.is_in_reach(now, timeouts)
+    }
+
+    /// Whether the node stays out unless it is needed. Only a removal that has delayed replies causes a wait.
+    pub(super) fn must_wait(&self, now: Duration, timeouts: Timeouts) -> bool {
+        let wait = timeouts
+            .rejoin
+            .saturating_mul(2_u32.saturating_pow(self.removals.saturating_sub(1)));
+        let has_delayed = matches!(self.removal, Some(Removal::Slow | Removal::Late));
+        self.lacks_space
+            || self.pace.is_slow(now)
+            || (has_delayed && now - self.keeps_up_since < wait.min(REJOIN_MAX))
+    }
+}
