@@ -1,5 +1,7 @@
 //! The timed decisions of a primary: read indexes, late, slow and new members, and switchovers.
 
+mod proposals;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -12,7 +14,7 @@ use super::pace::Pace;
 use super::peers::Peers;
 use super::probe::{Probe, Removal};
 use super::rules::Rules;
-use crate::register::{Problem, Register};
+use crate::register::Problem;
 
 /// The primary abandons a switchover after this time, so that commands pause for less than a second. An unhealthy
 /// primary changes the register then, and waits as long again for that.
@@ -258,33 +260,6 @@ impl Supervisor {
         self.probes.get(&node).is_some_and(|probe| probe.lacks_space)
     }
 
-    /// Whether the other members suffice. Only those with space and a delay below `delay_max` count.
-    fn can_spare(
-        &self,
-        node: NodeId,
-        delay_max: Duration,
-        rules: &Rules,
-        data_nodes: &BTreeSet<NodeId>,
-    ) -> bool {
-        let counts = |other: &NodeId| {
-            *other != node
-                && data_nodes.contains(other)
-                && self.delay(*other) < delay_max
-                && !self.lacks_space(*other)
-        };
-        // With a witness, the minimum is 1, but an unhealthy primary needs a successor.
-        let floor = rules
-            .removal_floor()
-            .max(1 + usize::from(self.problem.is_some() && !self.lacks_space(node)));
-        self.members_in_reach(rules).filter(counts).count() >= floor
-    }
-
-    fn may_join(&self, node: NodeId, rules: &Rules, data_nodes: &BTreeSet<NodeId>) -> bool {
-        let must_wait = self.probes[&node].must_wait(self.now, self.timeouts);
-        self.is_in_reach(node)
-            && !(must_wait && self.can_spare(node, self.timeouts.member, rules, data_nodes))
-    }
-
     fn is_in_reach(&self, node: NodeId) -> bool {
         self.probes
             .get(&node)
@@ -343,80 +318,5 @@ impl Supervisor {
             abandoned_at: self.now + SWITCHOVER_MAX,
         });
         Ok(target)
-    }
-
-    /// The most urgent change of the register. `minimum` is the value that fits the present voters.
-    pub(super) fn proposal(
-        &mut self,
-        rules: &mut Rules,
-        data_nodes: &BTreeSet<NodeId>,
-
-        log: LogState,
-        minimum: usize,
-    ) -> Option<Register> {
-        if let Some(Switchover {
-            target, forced_at, ..
-        }) = self.switchover
-        {
-            let end = Progress {
-                lsn: log.appended,
-                read_index: self.required_read_index,
-            };
-            if rules.committed().covers(end) || forced_at.is_some_and(|at| self.now >= at) {
-                // A node that is about to stop acknowledging also leaves the members.
-                return rules.propose_primary(
-                    target,
-                    self.problem.is_some_and(|problem| !problem.allows_writes()),
-                );
-            }
-        }
-        // A stalled primary must not remove the member that will replace it.
-        if self.is_stalled() {
-            return None;
-        }
-        let joining = rules.joining().next();
-        if let Some(node) = joining {
-            return rules.propose_addition(node);
-        }
-        for &node in self.probes.keys() {
-            if !rules.register().members.contains(&node) {
-                if self.may_join(node, rules, data_nodes)
-                    && let Some(change) = rules.propose_addition(node)
-                {
-                    return Some(change);
-                }
-            } else if let Some(reason) = self.reason_to_remove(node, rules, data_nodes)
-                && let Some(change) = rules.propose_removal(node)
-            {
-                self.probes.get_mut(&node)?.removal = Some(reason);
-                return Some(change);
-            }
-        }
-        let register = rules.register();
-        (minimum != register.minimum && register.members.len() >= minimum).then(|| Register {
-            minimum,
-            ..register.successor()
-        })
-    }
-
-    fn reason_to_remove(
-        &self,
-        node: NodeId,
-        rules: &Rules,
-        data_nodes: &BTreeSet<NodeId>,
-    ) -> Option<Removal> {
-        // A removal that releases no reply would only leave fewer candidates for a failover. A primary that is cut
-        // off sees its members become late shortly after one another, so the remaining ones must be far from late.
-        let (probe, prompt) = (&self.probes[&node], self.timeouts.member / 2);
-        let is_prompt = |other: &NodeId| data_nodes.contains(other) && self.delay(*other) < prompt;
-        let is_late = probe.delay(self.now) >= self.timeouts.member;
-        // A node that is no longer a voter will never acknowledge again.
-        if is_late || probe.failure.is_some() || !data_nodes.contains(&node) {
-            let helps = self.members_in_reach(rules).filter(is_prompt).count() >= rules.removal_floor();
-            return helps.then_some(probe.failure.unwrap_or(Removal::Late));
-        }
-        let slow = probe.pace.is_slow(self.now).then_some(Removal::Slow);
-        slow.or(probe.lacks_space.then_some(Removal::Full))
-            .filter(|_| self.can_spare(node, prompt, rules, data_nodes))
     }
 }
