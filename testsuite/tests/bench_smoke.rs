@@ -74,6 +74,16 @@ fn the_part_capacity_runs_beside_postgresql() {
     }
 }
 
+#[test]
+fn the_part_replicated_runs_beside_postgresql() {
+    let (report, progress) = quick_run("replicated");
+    assert!(report.contains("| idemd, cluster of three"), "{report}");
+    if progress.contains("PostgreSQL is not measured") {
+        return require::skip("replicated", &progress);
+    }
+    assert!(report.contains("| PostgreSQL, ANY 1"), "{report}");
+}
+
 /// `cargo xtask bench --help` prints the saved text, because building the benchmark takes minutes.
 #[test]
 fn the_saved_help_text_is_current() {

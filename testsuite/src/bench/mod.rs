@@ -1,5 +1,5 @@
-//! The benchmark: runs the same workload on idemd and on `redis-server`, alternating within one run. The part
-//! [`capacity`] compares idemd with PostgreSQL instead.
+//! The benchmark: runs the same workload on idemd and on `redis-server`, alternating within one run. The parts
+//! [`capacity`] and [`cluster::replicated`] compare idemd with PostgreSQL instead.
 //!
 //! # Vocabulary
 //!
@@ -37,6 +37,7 @@ pub mod million;
 pub mod only;
 mod options;
 pub mod pin;
+mod postgres;
 pub mod rates;
 pub mod replication;
 pub mod report;
@@ -125,6 +126,11 @@ pub fn run(
         }
         if options.only.names("capacity") {
             results.capacities.push(capacity::round(testbed, options, round)?);
+        }
+        if options.only.names("replicated") {
+            results
+                .costs
+                .extend(cluster::replicated::round(testbed, options, round)?);
         }
         after_round(&results)?;
     }

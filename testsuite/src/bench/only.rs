@@ -8,7 +8,7 @@ use super::wire::Phase;
 use crate::process::Policy;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 23] = [
+const WORDS: [(&str, Kind); 24] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
@@ -20,6 +20,7 @@ const WORDS: [(&str, Kind); 23] = [
     ("clients", Kind::Part),
     ("libraries", Kind::Part),
     ("capacity", Kind::Part),
+    ("replicated", Kind::Part),
     ("outages", Kind::Part),
     ("abandoned", Kind::Part),
     ("always", Kind::Policy),
@@ -67,7 +68,7 @@ impl Filter {
         self.has(Kind::Part, word)
     }
 
-    /// Whether the filter has this word. Only then do `capacity`, `abandoned`, `outages`, `clients` and `libraries` run. They need gigabytes of disk,
+    /// Whether the filter has this word. Only then do `capacity`, `replicated`, `abandoned`, `outages`, `clients` and `libraries` run. They need gigabytes of disk,
     /// mounts, and other languages.
     pub fn names(&self, word: &str) -> bool {
         self.0.contains(&word)
@@ -78,7 +79,7 @@ impl Filter {
         self.has(Kind::Policy, policy.word())
     }
 
-    /// Whether `rates` and `cluster` run with this shape.
+    /// Whether `rates`, `cluster` and `replicated` run with this shape.
     pub fn shape(&self, shape: Shape) -> bool {
         self.has(Kind::Connections, &format!("c{}", shape.connections))
             && self.has(Kind::Depth, &format!("d{}", shape.depth))

@@ -148,6 +148,43 @@ impl MachineCpu {
     }
 }
 
+/// CPU time of a process and of its children, both running and exited. A child that exits meanwhile may be missed.
+pub(super) fn cpu_with_children(pid: u32) -> Result<Duration, Failure> {
+    let pid = pid.to_string();
+    let ticks = |stat: String| {
+        let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+        if stat.split(' ').next()? != pid && *fields.get(1)? != pid {
+            return None;
+        }
+        // The fields are utime, stime, cutime and cstime.
+        fields
+            .get(11..15)?
+            .iter()
+            .map(|field| field.parse::<u32>().ok())
+            .sum::<Option<u32>>()
+    };
+    Ok(TICK
+        * read_in_each("/proc", "stat")?
+            .into_iter()
+            .filter_map(ticks)
+            .sum::<u32>())
+}
+
+/// The voluntary and involuntary context switches of all existing threads of a process.
+pub(super) fn context_switches(pid: u32) -> Result<u64, Failure> {
+    let text = read_in_each(&format!("/proc/{pid}/task"), "status")?.concat();
+    let count = |line: &str| line.split_once("ctxt_switches:")?.1.trim().parse::<u64>().ok();
+    Ok(text.lines().filter_map(count).sum())
+}
+
+/// Reads `file` in each subdirectory that has it.
+fn read_in_each(dir: &str, file: &str) -> Result<Vec<String>, Failure> {
+    let entries = std::fs::read_dir(dir).map_err(Failure::io(dir))?;
+    Ok(entries
+        .filter_map(|entry| std::fs::read_to_string(entry.ok()?.path().join(file)).ok())
+        .collect())
+}
+
 /// Resident bytes of a process.
 pub fn resident_bytes(pid: u32) -> Result<u64, Failure> {
     let path = format!("/proc/{pid}/status");

@@ -5,6 +5,7 @@ use super::capacity::Capacity;
 use super::cluster::callers::CallerGap;
 use super::cluster::gaps::Gap;
 use super::cluster::rates::Rate;
+use super::cluster::replicated::Cost;
 use super::gateway::Proxying;
 use super::latency::Latency;
 use super::libraries::LibraryRates;
@@ -38,6 +39,8 @@ pub struct Results {
     pub proxyings: Vec<Proxying>,
     /// Part `capacity`.
     pub capacities: Vec<Capacity>,
+    /// Part `replicated`.
+    pub costs: Vec<Cost>,
     /// Part `abandoned`, by size.
     pub searches: Vec<Search>,
     /// Part `shards`: moves.

@@ -21,6 +21,7 @@ const EXAMPLES: &str = "\
 Examples:
   cargo xtask bench                                        the parts that need no special set-up
   cargo xtask bench --only capacity                        results on disk, beside PostgreSQL
+  cargo xtask bench --only replicated                      one node and three, beside PostgreSQL
   cargo xtask bench --only abandoned --operations 10000000 idemctl among ten million records
   cargo xtask bench --only rates,always,c50 --rounds 7     the phases with 50 connections
   cargo xtask bench --load begin --conns 50 --depth 16 --seconds 10 --addr 127.0.0.1:6379
@@ -45,7 +46,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, abandoned, outages; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, outages; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -106,7 +107,7 @@ fn main() -> ExitCode {
 }
 
 fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
-    if !["capacity", "abandoned", "libraries"]
+    if !["capacity", "replicated", "abandoned", "libraries"]
         .iter()
         .any(|part| flags.only.names(part))
     {

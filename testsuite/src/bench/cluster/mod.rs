@@ -1,4 +1,4 @@
-//! Measures the price of a cluster ([`rates`]) and its interruptions ([`gaps`]).
+//! Measures the price of a cluster ([`rates`], [`replicated`]) and its interruptions ([`gaps`]).
 //!
 //! For the rates, the first primary has the server's core. The other nodes share the generator's core, and all use the same disk.
 
@@ -6,3 +6,4 @@ pub mod callers;
 pub mod gaps;
 mod nodes;
 pub mod rates;
+pub mod replicated;

@@ -26,12 +26,12 @@ impl Nodes {
     /// Starts the nodes with these extra options. Node 0 becomes the primary.
     pub(super) fn start(
         testbed: &Testbed,
-        options: &Options,
+        node: IdemdOptions,
         extra: &[(&str, &str)],
     ) -> Result<Nodes, Failure> {
         let ports = [(); 6].map(|()| reserve_port());
         let addresses = [0, 1, 2].map(|node| format!("{}@{}", ports[node].1, ports[3 + node].1.port()));
-        let mut shared = node_options(testbed, options).option("cluster-nodes", addresses.join(","));
+        let mut shared = node.option("cluster-nodes", addresses.join(","));
         for (name, value) in extra {
             shared = shared.option(name, value);
         }
@@ -92,7 +92,7 @@ pub(super) fn node_options(testbed: &Testbed, options: &Options) -> IdemdOptions
     }
 }
 
-fn poll<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> Result<T, Failure> {
+pub(super) fn poll<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> Result<T, Failure> {
     let begun = Instant::now();
     while begun.elapsed() < TIMEOUT {
         if let Some(found) = find() {

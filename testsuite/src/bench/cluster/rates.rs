@@ -19,7 +19,8 @@ use crate::process::Policy;
 pub const SHAPES: [Shape; 3] = [Shape::new(1, 1), Shape::new(50, 1), Shape::new(50, 16)];
 
 /// The removal of a slow member would improve the result, and a failover would end the run.
-const LONG_TIMEOUTS: [(&str, &str); 2] = [("member-timeout-ms", "20000"), ("failover-timeout-ms", "40000")];
+pub(super) const LONG_TIMEOUTS: [(&str, &str); 2] =
+    [("member-timeout-ms", "20000"), ("failover-timeout-ms", "40000")];
 
 /// The completed records that the phase `replay` cycles through.
 const REPLAY_KEYS: u64 = 20_000;
@@ -157,7 +158,7 @@ fn start(testbed: &Testbed, options: &Options, setup: Setup) -> Result<Vec<Serve
             ]
         }
         Setup::Cluster => {
-            let nodes = Nodes::start(testbed, options, &LONG_TIMEOUTS)?;
+            let nodes = Nodes::start(testbed, node, &LONG_TIMEOUTS)?;
             nodes.wait_for_members()?;
             nodes.servers
         }

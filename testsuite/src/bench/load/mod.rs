@@ -149,6 +149,7 @@ pub struct Connections {
     result_bytes: usize,
     /// The phase that follows each batch, with the same operations.
     follow_up: Option<Phase>,
+    joins_latencies: bool,
 }
 
 struct Connection {
@@ -223,6 +224,7 @@ impl Connections {
             trailer: Trailer::default(),
             result_bytes: RESULT_BYTES,
             follow_up: None,
+            joins_latencies: false,
         })
     }
 
@@ -234,6 +236,11 @@ impl Connections {
     /// Follows each batch of later runs with its COMPLETEs. An operation counts once, but both latencies are recorded.
     pub fn complete_each_begin(&mut self) {
         self.follow_up = Some(Phase::Complete);
+    }
+
+    /// Records one latency for each operation of later runs, from its first request to its last reply.
+    pub(super) fn join_latencies(&mut self) {
+        self.joins_latencies = true;
     }
 
     /// Limits the average rate of later runs. Their latencies then include the generator's sleeps.
@@ -319,6 +326,7 @@ struct RunState<'a> {
     /// The requests and replies of an operation, in their order.
     steps: Vec<(Template, Checker)>,
     trailer: Trailer,
+    joins_latencies: bool,
     batch: Vec<u8>,
     sent: u64,
     answered: u64,
@@ -342,6 +350,7 @@ impl<'a> RunState<'a> {
                 .map(step)
                 .collect(),
             trailer: connections.trailer,
+            joins_latencies: connections.joins_latencies,
             batch: Vec::new(),
             sent: 0,
             answered: 0,
@@ -379,7 +388,9 @@ impl<'a> RunState<'a> {
             .replies
             .resize(expected + self.trailer.reply.len() + 1, 0);
         (connection.filled, connection.checked) = (0, 0);
-        connection.sent = Instant::now();
+        if step == 0 || !self.joins_latencies {
+            connection.sent = Instant::now();
+        }
         connection
             .stream
             .write_all(&self.batch)
@@ -428,6 +439,9 @@ impl<'a> RunState<'a> {
         let took = now.duration_since(connection.sent).as_nanos();
         let took = u64::try_from(took).unwrap_or(u64::MAX).clamp(1, LATENCY_NS_MAX);
         self.answered += if connection.step == 0 { done } else { 0 };
+        if self.joins_latencies && connection.step + 1 < self.steps.len() {
+            return Ok(());
+        }
         self.latency
             .record_n(took, done)
             .map_err(|error| Failure::new(format!("recording a latency: {error}")))

@@ -8,6 +8,7 @@ mod libraries;
 mod numbers;
 mod parts;
 pub mod phases;
+mod replicated;
 mod replication;
 mod shards;
 mod table;
@@ -50,6 +51,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         libraries::render(&results.libraries),
         gateway::render(&results.proxyings),
         capacity::render(&results.capacities),
+        replicated::render(&results.costs),
         abandoned::render(&results.searches),
         shards::render(&results.moves, &results.instructions),
     ]

@@ -62,6 +62,10 @@ pub fn all(results: &Results) -> Vec<Target> {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::capacity::targets(&results.capacities));
     }
+    if !results.costs.is_empty() {
+        targets.retain(|target| target.ok.is_some());
+        targets.extend(super::replicated::targets(&results.costs));
+    }
     if let Some(largest) = results.searches.last() {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::abandoned::targets(largest));
