@@ -303,9 +303,8 @@ impl Coordinator {
             .begin_switchover(&self.rules, &self.peers, target)
     }
 
-    /// Advances to `time`, the monotonic time since the start. Returns a proposal for the register, which may get lost.
-    #[must_use]
-    pub fn tick(&mut self, time: Duration, log: LogState) -> Option<Register> {
+    /// The part of a tick that commits records and times the acks.
+    pub(crate) fn measure(&mut self, time: Duration, log: LogState) {
         self.now += time.saturating_sub(self.ticked_at).min(GAP_MAX);
         self.ticked_at = self.ticked_at.max(time);
         let old = std::mem::replace(&mut self.log, log);
@@ -323,6 +322,14 @@ impl Coordinator {
                 self.now,
                 self.health.disk_delay,
             );
+        }
+    }
+
+    /// Advances to `time`, the monotonic time since the start. Returns a proposal for the register, which may get lost.
+    #[must_use]
+    pub fn tick(&mut self, time: Duration, log: LogState) -> Option<Register> {
+        self.measure(time, log);
+        if let Some(supervisor) = &mut self.supervisor {
             supervisor.react(&self.rules, &self.peers, self.health.problem, log);
         }
         self.election.has_committed |= self.known_committed() > Lsn::ZERO;

@@ -110,6 +110,14 @@ impl RoleMachine {
     /// Takes one event. The driver then performs the effects.
     pub fn handle(&mut self, event: Event, inputs: Inputs) {
         self.local.inputs = inputs;
+        if let Role::ClusterNode(node) = &mut self.role
+            && !matches!(
+                event,
+                Event::Tick | Event::Link(_, LinkEvent::Acknowledged(_) | LinkEvent::Heartbeat(_))
+            )
+        {
+            node.decided_at = None;
+        }
         match event {
             Event::Tick => self.tick(),
             Event::Incoming { link, peer } => self.accept(link, peer),

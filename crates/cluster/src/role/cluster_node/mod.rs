@@ -5,11 +5,12 @@ mod floor;
 mod links;
 mod overview;
 mod primary;
+mod tick;
 
 use std::time::Duration;
 
 use idem_protocol::control::{self, Control};
-use idem_protocol::{Epoch, Lsn, NodeId};
+use idem_protocol::{Epoch, NodeId};
 use idem_replica::{Address, NodeList};
 
 pub use self::admission::{Access, Admission};
@@ -19,7 +20,7 @@ use super::announcer::Announcer;
 use super::changes::PendingChanges;
 use super::control_change::ControlChange;
 use super::downstream::{Downstream, Peer};
-use super::effect::{Effect, Level, Stranding, Terms};
+use super::effect::{Effect, Level, Terms};
 use super::event::Event;
 use super::local::Local;
 use super::upstream::{LinkState, Upstream};
@@ -61,6 +62,8 @@ pub(super) struct ClusterNode {
     /// The register has version 0 until the node belongs to a cluster.
     topology: Topology,
     started: Duration,
+    /// The time of the last whole tick. An event that may need a decision clears it.
+    pub(super) decided_at: Option<Duration>,
     /// A peer has reached this process at its address. A running copy of a member must not acknowledge in its name.
     is_reachable: bool,
     /// The node has been a voter since this start.
@@ -89,6 +92,7 @@ impl ClusterNode {
             coordinator: Coordinator::new(rules, Timeouts::default()),
             topology: Topology::default(),
             started: now,
+            decided_at: None,
             is_reachable: false,
             was_voter: false,
             may_be_outdated: control
@@ -202,87 +206,6 @@ impl ClusterNode {
             local.emit(Effect::Store(ControlChange::Epoch(local.newest_epoch)));
         }
         local.newest_epoch.number >= number
-    }
-
-    pub(super) fn tick(&mut self, downstream: &mut Downstream, local: &mut Local) {
-        if let ClusterRole::Conflict = self.role {
-            self.changes.check(&self.topology, None, local);
-            return self.announce(None, local);
-        }
-        self.coordinator.set_timeouts(local.inputs.timeouts);
-        let can_act = self.store_epoch(local) && !local.is_closing;
-        let is_receiving = self.upstream().is_some_and(|link| link.state() == LinkState::Up);
-        self.coordinator.set_receiving(is_receiving);
-        let is_prefix = is_receiving || self.service().is_some();
-        let committed = if is_prefix {
-            self.coordinator.known_committed()
-        } else {
-            Lsn::ZERO
-        };
-        self.floor.tick(committed, local);
-        if can_act && matches!(self.role, ClusterRole::Idle | ClusterRole::Follower(_)) {
-            self.follow(local);
-        }
-        let proposal = self.coordinator.tick(local.since(self.started), local.inputs.log);
-        if !local.is_closing {
-            local.emit(Effect::Publish(self.overview(local).status()));
-            if let Some(proposal) = proposal {
-                local.emit(Effect::Propose(proposal));
-            }
-            self.log_condition(local);
-        }
-        match self.role {
-            ClusterRole::Primary(service) => self.lead(service, downstream, local),
-            ClusterRole::Elected if can_act => local.emit(Effect::AppendEpochStart {
-                number: self.coordinator.rules().epoch(),
-                awaits_members: true,
-            }),
-            _ => {}
-        }
-        self.update_write_limit(local);
-        let primary = self.overview(local).living_primary().map(|voter| voter.id);
-        self.changes.check(&self.topology, primary, local);
-        self.announce(primary, local);
-    }
-
-    fn announce(&mut self, living_primary: Option<NodeId>, local: &mut Local) {
-        self.announcer
-            .check(&self.topology, living_primary.is_some(), local);
-        let is_serving = self.overview(local).is_serving();
-        if std::mem::replace(&mut self.announcer.is_serving, is_serving) != is_serving {
-            self.drop_stranded_clients(Stranding::ServingChanged, local);
-        }
-    }
-
-    fn log_condition(&mut self, local: &mut Local) {
-        let (problem, lacks_proof) = (self.coordinator.status().problem, self.coordinator.lacks_proof());
-        let old = std::mem::replace(&mut self.logged, (problem, lacks_proof));
-        match problem {
-            Some(Problem::Leaving) => {}
-            _ if problem == old.0 => {}
-            Some(problem) => local.emit(Effect::LogLink(
-                Level::Warn,
-                format!("this node is unhealthy: its disk is {}", problem.name()),
-            )),
-            None => local.emit(Effect::LogLink(
-                Level::Info,
-                "the disk of this node works again".to_owned(),
-            )),
-        }
-        if lacks_proof && !old.1 {
-            let others = self
-                .topology
-                .register
-                .members
-                .iter()
-                .filter(|node| **node != local.id);
-            let names = Vec::from_iter(others.map(|node| self.topology.name(*node))).join(" or ");
-            let text = format!(
-                "this member has restarted, so its log may lack acknowledged writes. It waits for {names} before it becomes \
-                 the primary. If no other member can return, FAILOVER FORCE ends the wait and can lose writes"
-            );
-            local.emit(Effect::LogLink(Level::Warn, text));
-        }
     }
 
     /// Keeps a link to the register's primary, and tells the coordinator whether that primary is alive.

@@ -1,0 +1,116 @@
+//! The work of a cluster node after each event.
+
+use idem_protocol::{Lsn, NodeId};
+
+use super::{ClusterNode, ClusterRole};
+use crate::failover::{Service, TICK_EVERY};
+use crate::register::Problem;
+use crate::role::downstream::Downstream;
+use crate::role::effect::{Effect, Level, Stranding};
+use crate::role::local::Local;
+use crate::role::upstream::LinkState;
+
+impl ClusterNode {
+    /// Each write causes several ticks. While only the log and the acks move, most ticks just pass those on.
+    pub(in crate::role) fn tick(&mut self, downstream: &mut Downstream, local: &mut Local) {
+        let is_quiet =
+            !local.is_closing && self.decided_at.is_some_and(|at| local.since(at) < TICK_EVERY / 2);
+        match &mut self.role {
+            ClusterRole::Primary(Service::Open) if is_quiet => {
+                self.coordinator
+                    .measure(local.since(self.started), local.inputs.log);
+                self.lead(Service::Open, downstream, local);
+            }
+            ClusterRole::Follower(upstream)
+                if is_quiet && upstream.state() == LinkState::Up && !self.may_be_outdated =>
+            {
+                upstream.tick(local)
+            }
+            _ => {
+                self.decided_at = Some(local.inputs.now);
+                self.decide(downstream, local);
+            }
+        }
+    }
+
+    fn decide(&mut self, downstream: &mut Downstream, local: &mut Local) {
+        if let ClusterRole::Conflict = self.role {
+            self.changes.check(&self.topology, None, local);
+            return self.announce(None, local);
+        }
+        self.coordinator.set_timeouts(local.inputs.timeouts);
+        let can_act = self.store_epoch(local) && !local.is_closing;
+        let is_receiving = self.upstream().is_some_and(|link| link.state() == LinkState::Up);
+        self.coordinator.set_receiving(is_receiving);
+        let is_prefix = is_receiving || self.service().is_some();
+        let committed = if is_prefix {
+            self.coordinator.known_committed()
+        } else {
+            Lsn::ZERO
+        };
+        self.floor.tick(committed, local);
+        if can_act && matches!(self.role, ClusterRole::Idle | ClusterRole::Follower(_)) {
+            self.follow(local);
+        }
+        let proposal = self.coordinator.tick(local.since(self.started), local.inputs.log);
+        if !local.is_closing {
+            local.emit(Effect::Publish(self.overview(local).status()));
+            if let Some(proposal) = proposal {
+                local.emit(Effect::Propose(proposal));
+            }
+            self.log_condition(local);
+        }
+        match self.role {
+            ClusterRole::Primary(service) => self.lead(service, downstream, local),
+            ClusterRole::Elected if can_act => local.emit(Effect::AppendEpochStart {
+                number: self.coordinator.rules().epoch(),
+                awaits_members: true,
+            }),
+            _ => {}
+        }
+        self.update_write_limit(local);
+        let primary = self.overview(local).living_primary().map(|voter| voter.id);
+        self.changes.check(&self.topology, primary, local);
+        self.announce(primary, local);
+    }
+
+    fn announce(&mut self, living_primary: Option<NodeId>, local: &mut Local) {
+        self.announcer
+            .check(&self.topology, living_primary.is_some(), local);
+        let is_serving = self.overview(local).is_serving();
+        if std::mem::replace(&mut self.announcer.is_serving, is_serving) != is_serving {
+            self.drop_stranded_clients(Stranding::ServingChanged, local);
+        }
+    }
+
+    fn log_condition(&mut self, local: &mut Local) {
+        let (problem, lacks_proof) = (self.coordinator.status().problem, self.coordinator.lacks_proof());
+        let old = std::mem::replace(&mut self.logged, (problem, lacks_proof));
+        match problem {
+            Some(Problem::Leaving) => {}
+            _ if problem == old.0 => {}
+            Some(problem) => local.emit(Effect::LogLink(
+                Level::Warn,
+                format!("this node is unhealthy: its disk is {}", problem.name()),
+            )),
+            None => local.emit(Effect::LogLink(
+                Level::Info,
+                "the disk of this node works again".to_owned(),
+            )),
+        }
+        if lacks_proof && !old.1 {
+            let others = self
+                .topology
+                .register
+                .members
+                .iter()
+                .filter(|node| **node != local.id);
+            let names = Vec::from_iter(others.map(|node| self.topology.name(*node))).join(" or ");
+            let text = format!(
+                "this member has restarted, so its log may lack acknowledged writes. It waits for {names} before it becomes \
+                 the primary. If no other member can return, FAILOVER FORCE ends the wait and can lose writes"
+            );
+            local.emit(Effect::LogLink(Level::Warn, text));
+        }
+    }
+}
