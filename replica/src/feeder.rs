@@ -17,6 +17,9 @@ pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
 /// The primary drops a replica that makes no progress for this long.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The size of one message. It bounds the work that the replica does between two client commands.
+pub(crate) const CHUNK_BYTES: usize = 128 << 10;
+
 /// The stream to one replica.
 #[derive(Debug)]
 pub struct Feeder {
@@ -41,6 +44,10 @@ impl Feeder {
             heartbeat_at: now,
             progress_at: now,
         }
+    }
+
+    pub(crate) fn sent(&self) -> Lsn {
+        self.sent
     }
 
     /// Wraps the next bytes of the log, at most 1 MiB.

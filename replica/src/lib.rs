@@ -7,7 +7,8 @@
 //! ```
 //!
 //! [`feeder`], [`follower`] and [`history`] hold the rules and do no I/O. [`sender`] and [`receiver`] drive
-//! them on one thread per link, because reading the log and writing a copy block on the disk.
+//! them on one thread per link, because reading the log and writing a copy block on the disk. The server takes over a link that needs
+//! no disk: a streaming [`receiver`], and a [`direct`] sender of a cluster.
 //!
 //! # Invariants
 //!
@@ -15,7 +16,7 @@
 //!   Only the nodes of a cluster receive records earlier, because the barrier waits for them.
 //! * A replica continues only if its log is a prefix of the primary's log. Both sides check this.
 //! * The follower passes on only whole records with a valid CRC, layout, lsn and time.
-//! * The log on disk is the only buffer. A slow replica costs the primary one frame and one message of memory.
+//! * A slow replica reads from the log on disk. It costs the primary one frame and one message of memory.
 //! * A copy is committed only if it has every result file that is live at its end.
 //! * After a full resync, an old log that has more than the copy moves to `diverged/`.
 //!
@@ -25,6 +26,8 @@
 
 #![forbid(unsafe_code)]
 
+mod cursor;
+pub mod direct;
 mod error;
 mod event;
 pub mod feeder;
@@ -47,7 +50,7 @@ pub use event::LinkEvent;
 pub use follower::Fence;
 pub use idem_transport::Address;
 pub use inbox::Inbox;
-pub use link::LinkHandle;
+pub use link::{Link, LinkHandle};
 pub use node_list::NodeList;
 pub use progress::Progress;
 pub use reconnect::reconnect_delay;

@@ -1,7 +1,7 @@
 //! The socket of a link. One thread polls it together with an eventfd, through which the link's owner wakes the thread.
 
 use std::io::{self, Write};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -92,12 +92,20 @@ impl LinkHandle {
 }
 
 /// A non-blocking socket with its two buffers.
-pub(crate) struct Link {
+pub struct Link {
+    /// Input may have arrived. An owner that polls the socket itself sets this.
+    pub is_readable: bool,
     stream: Stream,
     pub(crate) handle: LinkHandle,
     input: Vec<u8>,
     consumed: usize,
     output: Vec<u8>,
+}
+
+impl AsFd for Link {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.stream.as_fd()
+    }
 }
 
 impl Link {
@@ -106,6 +114,7 @@ impl Link {
         stream.socket().set_nonblocking(true)?;
         stream.socket().set_nodelay(true)?;
         Ok(Link {
+            is_readable: false,
             stream,
             handle,
             input,
@@ -211,6 +220,24 @@ impl Link {
             return Err(LinkError::Stopped);
         }
         Ok((is_buffered || !(socket - PollFlags::OUT).is_empty()) && self.read()?)
+    }
+
+    /// Whether output waits for room in the socket.
+    pub fn has_output(&self) -> bool {
+        !self.output.is_empty()
+    }
+
+    /// Reads without a wait, if the link is readable. Returns true if input arrived.
+    pub(crate) fn read_ready(&mut self) -> io::Result<bool> {
+        let before = self.input().len();
+        while self.is_readable && self.input().len() - before < READ_BYTES {
+            match self.read() {
+                // The caller first handles the input. The next read fails again.
+                Err(_) if self.input().len() > before => break,
+                result => self.is_readable = result?,
+            }
+        }
+        Ok(self.input().len() > before)
     }
 
     fn read(&mut self) -> io::Result<bool> {

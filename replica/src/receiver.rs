@@ -1,4 +1,4 @@
-//! Connects a [`Follower`] to a primary. All calls block.
+//! Connects a [`Follower`] to a primary. Calls block, unless their description says otherwise.
 
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,8 @@ pub(crate) const SYNC_EVERY_BYTES: u64 = 64 << 20;
 
 /// The receiving end of a link. Its owner reports the synced lsn through the [`LinkHandle`].
 pub struct Receiver {
-    link: Link,
+    /// The socket.
+    pub link: Link,
     follower: Follower,
     /// The stream goes into a new copy, so the handle's position does not apply.
     is_copying: bool,
@@ -76,19 +77,41 @@ impl Receiver {
     /// Waits for the next step, and sends acks meanwhile.
     pub fn next_step(&mut self) -> Result<Step, LinkError> {
         loop {
-            let mut input = self.link.input();
-            let step = self.follower.receive(&mut input);
-            self.link.consume(self.link.input().len() - input.len());
-            match step {
-                Ok(Some(step)) => {
-                    self.is_copying |= matches!(step, Step::FullResync(_));
-                    self.acknowledge();
-                    return Ok(step);
-                }
-                Ok(None) => self.wait()?,
-                Err(error) => return Err(self.link.fail(error)),
+            if let Some(step) = self.buffered_step()? {
+                self.is_copying |= matches!(step, Step::FullResync(_));
+                self.acknowledge();
+                return Ok(step);
             }
+            self.wait()?;
         }
+    }
+
+    fn buffered_step(&mut self) -> Result<Option<Step>, LinkError> {
+        let mut input = self.link.input();
+        let step = self.follower.receive(&mut input);
+        self.link.consume(self.link.input().len() - input.len());
+        step.map_err(|error| self.link.fail(error))
+    }
+
+    /// After [`Step::Continue`]: passes the steps that have arrived to `take`, and does not block.
+    pub fn take_steps(&mut self, mut take: impl FnMut(Step)) -> Result<(), LinkError> {
+        // A broken socket is read to its end, which reports the failure.
+        let (is_overdue, is_broken) = (self.heard_at.elapsed() >= TIMEOUT, self.link.flush().is_err());
+        self.link.is_readable |= is_overdue || is_broken;
+        let is_alive = if self.has_room() || is_broken {
+            self.link.read_ready()
+        } else {
+            Ok(true)
+        };
+        while let Some(step) = self.buffered_step()? {
+            take(step);
+        }
+        self.check_silence(is_alive?, is_overdue)
+    }
+
+    /// Whether the receiver reads further input.
+    pub fn has_room(&self) -> bool {
+        self.is_copying || self.follower.end() <= self.link.handle.position().plus(UNSYNCED_BYTES_MAX)
     }
 
     /// Writes the `size` bytes that the last step has announced into a new file. The caller syncs it.
@@ -121,8 +144,8 @@ impl Receiver {
         self.heard_at = Instant::now();
     }
 
-    /// Sends an ack if one is due. Long work between two steps must call this, or the primary times out.
-    pub(crate) fn acknowledge(&mut self) {
+    /// Sends an ack if one is due, and does not block. Long work between two steps must call this, or the primary times out.
+    pub fn acknowledge(&mut self) {
         let durable = if self.is_copying {
             Lsn::ZERO
         } else {
@@ -162,11 +185,15 @@ impl Receiver {
 
     fn wait(&mut self) -> Result<(), LinkError> {
         self.acknowledge();
-        let read =
-            self.is_copying || self.follower.end() <= self.link.handle.position().plus(UNSYNCED_BYTES_MAX);
+        let read = self.has_room();
         // Checked before the poll, so that a process that was suspended first reads what has arrived.
         let is_overdue = self.heard_at.elapsed() >= TIMEOUT;
-        if self.link.wait(read, HEARTBEAT_EVERY)? || !read {
+        let is_alive = self.link.wait(read, HEARTBEAT_EVERY)? || !read;
+        self.check_silence(is_alive, is_overdue)
+    }
+
+    fn check_silence(&mut self, is_alive: bool, is_overdue: bool) -> Result<(), LinkError> {
+        if is_alive {
             self.heard_at = Instant::now();
         } else if is_overdue {
             return Err(LinkError::timeout("the primary sent no data for 10 seconds"));

@@ -17,9 +17,11 @@ use idem_wal::storage::durable::{list_lsns, read_exact_or_end};
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use crate::Address;
+use crate::cursor::Cursor;
+use crate::direct::DirectSender;
 use crate::error::LinkError;
 use crate::event::LinkEvent;
-use crate::feeder::{Feeder, HEARTBEAT_EVERY};
+use crate::feeder::{CHUNK_BYTES, Feeder, HEARTBEAT_EVERY};
 use crate::history::{Relation, compare, newest_epoch};
 use crate::link::{Link, LinkHandle, Refusal};
 use crate::repair;
@@ -27,8 +29,8 @@ use crate::result_files::BATCH_FILES;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The size of one message. It bounds the work that the replica does between two client commands.
-const CHUNK_BYTES: usize = 128 << 10;
+/// A link that has returned to its thread stays there this long. Each return reads up to one segment.
+const LEND_AFTER: Duration = Duration::from_secs(1);
 
 /// A pin may always hold this much new log, however small the copy is.
 const PINNED_BYTES_MIN: u64 = 1 << 30;
@@ -68,12 +70,15 @@ pub struct Source {
 }
 
 /// Serves a connection after `IDEMREPL 1` or the peer handshake. `input` holds the bytes after that. Blocks until the link ends.
+///
+/// A cluster's primary passes a current link to `lend`. That returns it when it needs the disk, or `None` if it has ended.
 pub fn serve(
     stream: Stream,
     input: Vec<u8>,
     source: &Source,
     handle: LinkHandle,
     events: &dyn Fn(LinkEvent),
+    lend: &dyn Fn(DirectSender) -> Option<DirectSender>,
 ) -> Result<Infallible, LinkError> {
     let peer = stream.socket().peer_addr()?.ip().to_canonical();
     let mut link = Link::new(stream, input, handle)?;
@@ -120,7 +125,7 @@ pub fn serve(
             .snapshot
             .map_or(Ok(()), |start| sender.send_snapshot(start))?;
     }
-    sender.send_log(tail)
+    sender.send_log(tail, lend)
 }
 
 /// Pins the snapshot, its result files and the log after it.
@@ -347,9 +352,13 @@ impl Sender<'_> {
         }
     }
 
-    fn send_log(&mut self, mut tail: LogTail<DiskStorage>) -> Result<Infallible, LinkError> {
+    fn send_log(
+        mut self,
+        tail: LogTail<DiskStorage>,
+        lend: &dyn Fn(DirectSender) -> Option<DirectSender>,
+    ) -> Result<Infallible, LinkError> {
         self.link.queue(&Message::Continue { lsn: tail.lsn() });
-        let mut chunk = Vec::new();
+        let (mut cursor, mut chunk, mut lend_at) = (Cursor::Open(Box::new(tail)), Vec::new(), Duration::ZERO);
         loop {
             let (now, time, read_index) = (
                 self.began.elapsed(),
@@ -369,20 +378,45 @@ impl Sender<'_> {
                 self.link.queue(&heartbeat);
             }
             chunk.clear();
-            let read = tail.read(self.link.handle.position(), CHUNK_BYTES, &mut chunk);
-            self.move_pin(tail.lsn());
+            let read = cursor.read(
+                &self.source.storage,
+                self.feeder.sent()..self.link.handle.position(),
+                &mut chunk,
+            );
             if !chunk.is_empty() {
                 self.link.queue(&self.feeder.data(&chunk));
             }
+            let sent = self.feeder.sent();
+            self.move_pin(sent);
             self.drain()?;
             read.map_err(|error| match error.kind() {
                 // Retention has removed the segment that the replica needs next. The log is not damaged.
-                io::ErrorKind::NotFound => self.link.fail(LinkError::FellBehind(tail.lsn())),
+                io::ErrorKind::NotFound => self.link.fail(LinkError::FellBehind(sent)),
                 _ => unreadable(&mut self.link, &error),
             })?;
+            let is_current =
+                sent == self.link.handle.position() && self.pin.is_none() && self.joined.is_none();
+            if self.source.role == SourceRole::ClusterPrimary
+                && is_current
+                && now >= lend_at
+                && self.backup_goal.is_none()
+            {
+                let direct = DirectSender {
+                    link: self.link,
+                    feeder: self.feeder,
+                    began: self.began,
+                    boundary: sent,
+                };
+                // An open segment would keep its space after its removal.
+                drop(cursor);
+                let direct = lend(direct).ok_or(LinkError::Stopped)?;
+                (self.link, self.feeder, cursor) =
+                    (direct.link, direct.feeder, Cursor::Closed(direct.boundary));
+                lend_at = self.began.elapsed() + LEND_AFTER;
+                continue;
+            }
             // `drain` may have consumed the owner's wake-up.
-            let is_behind =
-                tail.lsn() < self.link.handle.position() || read_index < self.link.handle.read_index();
+            let is_behind = sent < self.link.handle.position() || read_index < self.link.handle.read_index();
             self.wait(if is_behind { Duration::ZERO } else { idle })?;
         }
     }

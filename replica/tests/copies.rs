@@ -161,7 +161,7 @@ impl Primary {
             assert_eq!(BufReader::new(&socket).lines().nth(4).unwrap().unwrap(), "1");
             socket.write_all(b"+OK\r\n").unwrap();
             handle.advance(source.hello.durable);
-            sender::serve(socket.into(), Vec::new(), &source, handle, &|_| {})
+            sender::serve(socket.into(), Vec::new(), &source, handle, &|_| {}, &Some)
         });
         (address, Dialer::default())
     }

@@ -1,13 +1,15 @@
 //! Submits commit groups to the wal thread, using two alternating buffers.
 //!
 //! While the wal thread writes and syncs one group, the next one collects in the batch. A group has no minimum size: it
-//! contains whatever arrived during the last sync.
+//! contains whatever arrived during the last sync. In a cluster, each group costs three syncs and four messages. A busy primary
+//! therefore also collects until the members have acknowledged the last group.
 //!
 //! A *seal* is a frame without records that proves that the last group was synced. See [`Commit::seal_if_due`].
 
 use std::time::{Duration, Instant};
 
 use idem_protocol::lsn::Lsn;
+use idem_wal::batch::Group;
 use idem_wal::thread::{Job, Policy, WalThread};
 
 use idem_store::StoreLog;
@@ -17,6 +19,13 @@ const SEAL_AFTER: Duration = Duration::from_millis(100);
 
 /// Maximum capacity of a reused buffer, so that one huge value does not pin its memory.
 const BUFFER_KEPT_MAX: usize = 9 << 20;
+
+/// Only a group of this size delays the next one. With few clients, the wait costs more than it saves.
+const BUSY_RECORDS: u32 = 8;
+/// A group of this size is worth its syncs and messages.
+const HELD_RECORDS_MAX: u32 = 32;
+/// Distant members must not limit the primary to one group per round trip.
+const HOLD_MAX: Duration = Duration::from_millis(1);
 
 /// The core's handle to the wal thread.
 pub(super) struct Commit {
@@ -31,6 +40,8 @@ pub(super) struct Commit {
     seal_follows: bool,
     /// The time of the next seal. New records postpone it.
     seal_at: Option<Instant>,
+    /// The end of the last group, if it had at least [`BUSY_RECORDS`].
+    busy_group_end: Option<Lsn>,
     closing: bool,
     closed: Option<Result<(), String>>,
 }
@@ -45,6 +56,7 @@ impl Commit {
             buffer: Vec::new(),
             seal_follows: false,
             seal_at: None,
+            busy_group_end: None,
             closing: false,
             closed: None,
         }
@@ -53,6 +65,14 @@ impl Commit {
     /// Whether the wal thread can accept a group.
     pub(super) fn is_free(&self) -> bool {
         self.in_flight == 0 && !self.closing
+    }
+
+    /// The time up to which an open group of `records` waits, unless `barrier` first reaches the last group.
+    pub(super) fn held_until(&self, records: u32, barrier: impl FnOnce() -> Lsn) -> Option<Instant> {
+        let end = self
+            .busy_group_end
+            .filter(|_| self.is_free() && records < HELD_RECORDS_MAX)?;
+        (barrier() < end).then(|| self.submitted_at + HOLD_MAX)
     }
 
     /// The age of the groups or the seal in flight, or zero.
@@ -64,8 +84,13 @@ impl Commit {
     }
 
     /// Submits the closed groups and then the open one. Under `always`, one sync covers them all. Returns false if
-    /// there is no group or the thread is busy.
-    pub(super) fn submit(&mut self, log: &mut StoreLog, now: Instant) -> bool {
+    /// there is no group or the thread is busy. `inspect` gets each group before the thread does.
+    pub(super) fn submit(
+        &mut self,
+        log: &mut StoreLog,
+        now: Instant,
+        mut inspect: impl FnMut(&Group),
+    ) -> bool {
         if !self.is_free() || !log.has_group() {
             return false;
         }
@@ -80,6 +105,8 @@ impl Commit {
                 self.seal_follows = true;
             }
             self.in_flight += 1;
+            inspect(&group);
+            self.busy_group_end = (group.count >= BUSY_RECORDS).then_some(group.end);
             self.wal.send(Job::Group(group));
         }
         true

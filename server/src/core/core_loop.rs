@@ -1,7 +1,9 @@
 //! The core loop: handles one event at a time and decides when to submit the open commit group.
 
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 use idem_wal::storage::DiskStorage;
@@ -99,6 +101,7 @@ impl CoreLoop {
             () = self.timer.as_mut() => Event::Timer,
             Some(event) = self.events.recv() => event,
             () = self.shared.work.notified() => Event::Work,
+            () = poll_fn(|context| self.shared.core.borrow_mut().poll_links(context)) => Event::Work,
         };
         let is_timer = matches!(event, Event::Timer);
         if is_timer {
@@ -106,11 +109,13 @@ impl CoreLoop {
         }
         let is_signal = matches!(event, Event::Signal);
         let is_second_signal = is_signal && self.is_shutting_down();
-        let (can_submit, is_tick_due) = {
+        let (can_submit, has_more) = {
             let core = &mut *self.shared.core.borrow_mut();
             if is_signal {
                 core.state.shutdown.begin(false);
             }
+            // Another event may have won the selection. The next turn registers the waker again.
+            let _ = core.poll_links(&mut Context::from_waker(Waker::noop()));
             core.handle(event);
             while let Ok(event) = self.events.try_recv() {
                 core.handle(event);
@@ -131,10 +136,15 @@ impl CoreLoop {
             }
             (
                 core.can_submit(),
-                core.timers.is_tick_due(Instant::now()) || core.state.store.is_busy(),
+                core.timers.is_tick_due(Instant::now())
+                    || core.state.store.is_busy()
+                    || core
+                        .backend
+                        .as_ref()
+                        .is_some_and(|backend| backend.links.has_input()),
             )
         };
-        if is_tick_due {
+        if has_more {
             tokio::task::yield_now().await;
         }
         if can_submit {

@@ -45,6 +45,9 @@ impl Serving<'_> {
             self.drive(ended(link, error));
         }
         self.drive(RoleEvent::Tick);
+        self.backend
+            .links
+            .send(self.node.written(), self.state.clock.now());
     }
 
     pub(super) fn perform_effects(&mut self) {
@@ -73,7 +76,7 @@ impl Serving<'_> {
             log: LogState {
                 epoch: node.epoch().number,
                 appended: node.appended(),
-                written: node.written(),
+                written: node.written().max(self.backend.links.backlog.end()),
                 synced: node.synced(),
                 is_full,
                 lacks_space: store.lacks_space(),
@@ -182,10 +185,9 @@ impl Serving<'_> {
 
     /// A replica syncs every group, so that its acks do not depend on `appendfsync`.
     pub(super) fn update_sync_policy(&mut self) {
-        let policy = match (self.node.is_replica(), self.state.role.is_cluster_node()) {
-            (true, _) => Policy::Always,
-            (false, true) => Policy::Pipelined,
-            (false, false) => sync_policy(self.state.config.options().appendfsync),
+        let policy = match self.node.is_replica() {
+            true => Policy::Always,
+            false => sync_policy(self.state.config.options().appendfsync),
         };
         self.backend.commit.set_policy(policy);
     }

@@ -12,7 +12,7 @@
 //!
 //! * One thread owns the core. It is never borrowed across an await.
 //! * Only the [`Node`] appends records, and it applies them in the same call.
-//! * The core never writes to a socket. A connection sends a reply once [`Node::barrier`] reaches its lsn.
+//! * The core never writes to a client's socket. A connection sends a reply once [`Node::barrier`] reaches its lsn.
 //! * Until the log is open, the node is empty, and the [`Phase`] keeps commands away from it.
 
 mod action;
@@ -39,6 +39,7 @@ mod state;
 mod store;
 mod timers;
 
+use std::task::{Context, Poll};
 use std::time::Instant;
 
 use idem_cluster::role::Event as RoleEvent;
@@ -146,10 +147,12 @@ impl Core {
             .as_ref()
             .and_then(|backend| backend.commit.deadline());
         if self.state.store.is_busy() {
-            now
-        } else {
-            self.timers.next(seal_at, now)
+            return now;
         }
+        // A connection that opens a held group does not wake the core, so the timer is set beforehand.
+        let hold = self.held_until().filter(|at| *at > now || self.log.has_group());
+        hold.into_iter()
+            .fold(self.timers.next(seal_at, now), Instant::min)
     }
 
     /// Whether a group is waiting and the wal thread can accept it.
@@ -159,6 +162,28 @@ impl Core {
                 .backend
                 .as_ref()
                 .is_some_and(|backend| backend.commit.is_free())
+            && self.held_until().is_none_or(|at| at <= Instant::now())
+    }
+
+    /// The time up to which the open group waits for the members' acks.
+    fn held_until(&self) -> Option<Instant> {
+        let backend = self
+            .backend
+            .as_ref()
+            .filter(|_| self.state.role.is_cluster_node())?;
+        let barrier = || self.node.barrier(self.state.clock.now());
+        backend.commit.held_until(self.log.batch.open_records(), barrier)
+    }
+
+    fn poll_links(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        match self
+            .backend
+            .as_mut()
+            .is_some_and(|backend| backend.links.is_ready(context))
+        {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        }
     }
 
     fn end_pause(&mut self) {

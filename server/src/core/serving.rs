@@ -191,6 +191,18 @@ impl Serving<'_> {
     /// Starts the work that any event can make due: replication, moves, the store and seal frames.
     fn start_due_work(&mut self, now: Instant) {
         if self.state.role.needs_ticks() {
+            for (index, (link, report)) in self.backend.links.read().into_iter().enumerate() {
+                // Several acks or records share one tick.
+                if index > 0
+                    && !matches!(
+                        report,
+                        Report::Records(_) | Report::Event(LinkEvent::Acknowledged(_))
+                    )
+                {
+                    self.tick_role();
+                }
+                self.link_event(link, report);
+            }
             self.tick_role();
         }
         self.advance_shard();
@@ -224,8 +236,22 @@ impl Serving<'_> {
 
     /// Submits the waiting groups and wakes the clients that wait for the log.
     pub(super) fn submit(&mut self) {
-        if self.backend.commit.submit(self.log, Instant::now()) {
+        let (links, leads) = (
+            &mut self.backend.links,
+            self.state.role.is_cluster_node() && !self.node.is_replica(),
+        );
+        // The members have the longer way, so they get a group before the local disk does.
+        let send = |group: &_| {
+            if leads {
+                links.backlog.push(group);
+                links.send(self.node.written(), self.state.clock.now());
+            }
+        };
+        if self.backend.commit.submit(self.log, Instant::now(), send) {
             self.state.clients.waits.wake(Wait::LogSpace);
+            if leads {
+                self.tick_role();
+            }
         }
     }
 

@@ -1,11 +1,14 @@
 //! The open links of a node. Each link has a thread, because reading the log and writing a copy block on the disk.
+//! A link that needs no disk becomes [`Direct`].
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
+use std::task::Context;
 
 use idem_cluster::role::LinkId;
-use idem_protocol::{Epoch, Lsn};
+use idem_protocol::{Epoch, Lsn, UnixMs};
+use idem_replica::direct::Backlog;
 use idem_replica::first_copy::{Copied, CopyParams};
 use idem_replica::follower::Follower;
 use idem_replica::sender::{self, Source};
@@ -13,6 +16,7 @@ use idem_replica::{Inbox, LinkError, LinkEvent, LinkHandle, Progress};
 use idem_transport::Stream;
 use idem_wal::storage::DiskStorage;
 
+use super::direct::{Direct, End};
 use super::receiver::{self, Report};
 use crate::os::exit::end_at_once;
 
@@ -28,7 +32,10 @@ struct Outgoing {
 
 pub(crate) struct Links {
     report: Reporter,
-    threads: BTreeMap<LinkId, LinkHandle>,
+    /// Each open link, and the position that the state machine has given it.
+    threads: BTreeMap<LinkId, (LinkHandle, Progress)>,
+    direct: BTreeMap<LinkId, Direct>,
+    pub(crate) backlog: Backlog,
     /// The user that opened each link on a client port.
     users: BTreeMap<LinkId, String>,
     /// Incoming links that the state machine has not answered, with the bytes after `IDEMREPL`.
@@ -43,6 +50,8 @@ impl Links {
         Links {
             report: Arc::new(report),
             threads: BTreeMap::new(),
+            direct: BTreeMap::new(),
+            backlog: Backlog::default(),
             users: BTreeMap::new(),
             unanswered: BTreeMap::new(),
             outgoing: None,
@@ -60,9 +69,19 @@ impl Links {
     pub(crate) fn serve(&mut self, link: LinkId, source: Source) -> io::Result<()> {
         let (stream, input) = self.unanswered.remove(&link).expect("the link has just arrived");
         self.spawn(link, move |handle, report| {
-            let Err(error) = sender::serve(stream, input, &source, handle, &|event| {
-                report(Report::Event(event))
-            });
+            let lend = |sender| {
+                let (back, returned) = mpsc::channel();
+                report(Report::Direct(End::Sending(Box::new(sender), back)));
+                returned.recv().ok()
+            };
+            let Err(error) = sender::serve(
+                stream,
+                input,
+                &source,
+                handle,
+                &|event| report(Report::Event(event)),
+                &lend,
+            );
             Err(error)
         })
     }
@@ -93,7 +112,7 @@ impl Links {
         body: impl FnOnce(LinkHandle, &dyn Fn(Report)) -> Result<Report, LinkError> + Send + 'static,
     ) -> io::Result<()> {
         let (handle, reporter) = (LinkHandle::new()?, Arc::clone(&self.report));
-        self.threads.insert(link, handle.clone());
+        self.threads.insert(link, (handle.clone(), Progress::default()));
         std::thread::Builder::new()
             .name("link".to_owned())
             .spawn(move || {
@@ -107,15 +126,50 @@ impl Links {
         Ok(())
     }
 
-    pub(crate) fn advance(&self, link: LinkId, position: Progress) {
-        if let Some(handle) = self.threads.get(&link) {
-            handle.advance(position.lsn);
+    /// Takes effect with the next [`Links::send`].
+    pub(crate) fn advance(&mut self, link: LinkId, position: Progress) {
+        self.threads.entry(link).and_modify(|(_, old)| *old = position);
+    }
+
+    /// Sends the records, heartbeats and acks that are due. A thread can read only the `written` log.
+    pub(crate) fn send(&mut self, written: Lsn, time: UnixMs) {
+        for (handle, position) in self.threads.values() {
+            handle.advance(position.lsn.min(written));
             handle.send_read_index(position.read_index);
         }
+        let behind = self
+            .direct
+            .extract_if(.., |_, direct| !direct.send(&self.backlog, time));
+        behind.for_each(|(_, direct)| direct.return_to_thread());
+    }
+
+    /// Whether a direct link can make progress. Otherwise the task is woken when one can.
+    pub(crate) fn is_ready(&mut self, context: &mut Context<'_>) -> bool {
+        self.direct
+            .values_mut()
+            .fold(false, |any, direct| direct.is_ready(context) | any)
+    }
+
+    /// Whether the last [`Links::read`] has left input in a socket.
+    pub(crate) fn has_input(&self) -> bool {
+        self.direct.values().any(Direct::has_input)
+    }
+
+    /// Reads the direct links. The caller passes each report to [`Links::receive`].
+    pub(crate) fn read(&mut self) -> Vec<(LinkId, Report)> {
+        let mut reports = Vec::new();
+        self.direct.retain(|link, direct| {
+            let result = direct.receive(|report| reports.push((*link, report)));
+            result
+                .map_err(|error| reports.push((*link, Report::Event(LinkEvent::Ended(error)))))
+                .is_ok()
+        });
+        reports
     }
 
     pub(crate) fn close(&mut self, link: LinkId) {
-        self.threads.remove(&link).inspect(LinkHandle::stop);
+        self.threads.remove(&link).inspect(|(handle, _)| handle.stop());
+        self.direct.remove(&link);
         self.users.remove(&link);
         self.unanswered.remove(&link);
         self.outgoing.take_if(|outgoing| outgoing.link == link);
@@ -133,7 +187,11 @@ impl Links {
                 outgoing.copy = Some(copy);
                 return Some(LinkEvent::Copied);
             }
-            (_, None) => {}
+            (Report::Direct(end), _) if self.threads.contains_key(&link) => match Direct::new(end) {
+                Ok(direct) => _ = self.direct.insert(link, direct),
+                Err(error) => return Some(LinkEvent::Ended(error.into())),
+            },
+            (Report::Direct(_), _) | (_, None) => {}
         }
         None
     }
@@ -190,7 +248,7 @@ impl Links {
     ///
     /// This does not join the threads. One may wait seconds for a TLS handshake, and it holds no data of the run.
     pub(crate) fn join(self) {
-        self.threads.values().for_each(LinkHandle::stop);
+        self.threads.values().for_each(|(handle, _)| handle.stop());
         drop(self.copy_lock.lock());
     }
 }

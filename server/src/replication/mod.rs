@@ -1,12 +1,14 @@
 //! The threads, sockets and files that perform the effects of [`idem_cluster::role`]. Nothing here decides anything.
 //!
 //! ```text
-//! primary:  Effect::Advance ─▶ sender thread ══▶ … ack ══▶ Report ─▶ the state machine
-//! replica:  receiver thread ─▶ Report ─▶ inbox ─▶ Node::replicate ─▶ wal thread ─▶ Effect::Advance ─▶ ack
+//! primary:  group ─▶ backlog ─▶ direct link ══▶ … ack ══▶ Report ─▶ the state machine
+//!           Effect::Advance ─▶ sender thread, for any replica but a current cluster node
+//! replica:  direct link ─▶ Report ─▶ inbox ─▶ Node::replicate ─▶ wal thread ─▶ Effect::Advance ─▶ ack
 //! ```
 
 mod address;
 mod control;
+mod direct;
 mod links;
 mod peer_port;
 mod receiver;

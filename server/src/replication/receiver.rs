@@ -1,10 +1,8 @@
 //! The thread of a replica's link to its primary.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::Instant;
 
 use idem_protocol::{Lsn, UnixMs};
-use idem_replica::feeder::HEARTBEAT_EVERY;
 use idem_replica::first_copy::{self, Copied, CopyParams};
 use idem_replica::follower::{Follower, Step};
 use idem_replica::install::{self, Keep};
@@ -13,6 +11,7 @@ use idem_replica::{Address, LinkError, LinkEvent, LinkHandle, NodeList};
 use idem_transport::Dialer;
 use idem_wal::storage::DiskStorage;
 
+use super::direct::End;
 use crate::config::Options;
 use crate::os::clock::wall_time;
 use crate::os::entropy::open_params;
@@ -25,6 +24,8 @@ pub(crate) enum Report {
     Records(Vec<u8>),
     /// The finished copy. This is the link's last report.
     Copied(Box<Copied>),
+    /// The core loop takes the socket.
+    Direct(End),
 }
 
 pub(crate) fn copy_params(primary: &Address, dialer: &Dialer, options: &Options) -> CopyParams {
@@ -39,7 +40,7 @@ pub(crate) fn copy_params(primary: &Address, dialer: &Dialer, options: &Options)
     }
 }
 
-/// Follows the primary until the link fails or has made a full copy.
+/// Runs the handshake, and a full copy if one is needed.
 pub(super) fn receive(
     follower: Follower,
     params: CopyParams,
@@ -49,32 +50,21 @@ pub(super) fn receive(
     report: &dyn Fn(Report),
 ) -> Result<Report, LinkError> {
     let mut receiver = Receiver::connect(&params.primary, &params.dialer, follower, handle.clone())?;
-    let mut report_time_at = Instant::now();
-    let reason = loop {
-        report(match receiver.next_step()? {
-            Step::Continue(_) => {
-                // An earlier link may have begun a copy. Its removal only frees space, so an error does not matter.
-                if let Ok(_writing) = copy_lock.try_lock() {
-                    let _ = install::discard_incomplete(&storage.current_path(), Keep::Nothing);
-                }
-                // A failover of the followed cluster must not wait for a name.
-                NodeList::of(receiver.primary())
-                    .iter()
-                    .for_each(|node| params.dialer.prepare(node));
-                Report::Event(LinkEvent::following(receiver.primary()))
+    let reason = match receiver.next_step()? {
+        Step::Continue(_) => {
+            // An earlier link may have begun a copy. Its removal only frees space, so an error does not matter.
+            if let Ok(_writing) = copy_lock.try_lock() {
+                let _ = install::discard_incomplete(&storage.current_path(), Keep::Nothing);
             }
-            Step::Records(records) => Report::Records(records),
-            // Only records have backpressure, so a flood of heartbeats must not reach the event queue.
-            Step::Time(_) if Instant::now() < report_time_at => continue,
-            Step::Time(time) => {
-                report_time_at = Instant::now() + HEARTBEAT_EVERY / 2;
-                Report::Event(LinkEvent::Heartbeat(time))
-            }
-            Step::FullResync(reason) => break reason,
-            Step::Snapshot { .. } | Step::ResultFile { .. } | Step::FileData(_) => {
-                unreachable!("files follow only a full resync")
-            }
-        });
+            // A failover of the followed cluster must not wait for a name.
+            NodeList::of(receiver.primary())
+                .iter()
+                .for_each(|node| params.dialer.prepare(node));
+            report(Report::Event(LinkEvent::following(receiver.primary())));
+            return Ok(Report::Direct(End::Receiving(Box::new(receiver))));
+        }
+        Step::FullResync(reason) => reason,
+        _ => unreachable!("no other step follows the hello"),
     };
     report(Report::Event(LinkEvent::Copying(reason)));
     let _writing = copy_lock.lock().unwrap_or_else(PoisonError::into_inner);

@@ -9,8 +9,6 @@ use crate::batch::Group;
 pub enum Policy {
     /// Before every progress report.
     Always,
-    /// Like `Always`, with another report before the sync. A cluster's primary sends the records while it syncs.
-    Pipelined,
     /// At most 500 ms after a write.
     Everysec,
 }

@@ -167,12 +167,8 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
     fn written(&mut self, group: Group, events: &dyn Fn(WalEvent)) -> Result<(), String> {
         let sync_usec = match self.policy {
             // The next group is already queued. Its sync covers this one, and replies wait for it.
-            Policy::Always | Policy::Pipelined if group.followed => None,
+            Policy::Always if group.followed => None,
             Policy::Always => Some(self.timed_sync()?),
-            Policy::Pipelined => {
-                self.report(None, events);
-                Some(self.timed_sync()?)
-            }
             Policy::Everysec => {
                 self.writer
                     .check_still_linked()
@@ -193,12 +189,6 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
 
     fn sync(&mut self, events: &dyn Fn(WalEvent)) -> Result<(), String> {
         let sync_usec = Some(self.timed_sync()?);
-        self.report(sync_usec, events);
-        Ok(())
-    }
-
-    /// Reports the positions without finishing a group.
-    fn report(&self, sync_usec: Option<u64>, events: &dyn Fn(WalEvent)) {
         let (written, synced) = (self.writer.written(), self.writer.synced());
         events(WalEvent::Progress {
             written,
@@ -207,6 +197,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
             sync_usec,
             records: 0,
         });
+        Ok(())
     }
 
     fn timed_sync(&mut self) -> Result<u64, String> {
@@ -235,9 +226,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         }
         if since.is_none() {
             // Earlier groups may have deferred their sync to this one.
-            if matches!(self.policy, Policy::Always | Policy::Pipelined)
-                && self.writer.synced() < self.writer.written()
-            {
+            if self.policy == Policy::Always && self.writer.synced() < self.writer.written() {
                 self.sync(events)?;
             }
             events(WalEvent::Stalled {

@@ -188,7 +188,7 @@ fn a_policy_change_syncs_earlier_writes_and_applies_to_later_ones() {
         fixture.events();
         fixture.submit(Job::Policy(second)).unwrap();
         let synced = match first {
-            Policy::Always | Policy::Pipelined => vec![],
+            Policy::Always => vec![],
             Policy::Everysec => vec![format!("sync {RECORD} {RECORD}")],
         };
         assert_eq!(fixture.events(), synced, "{first:?} {second:?}");
@@ -200,7 +200,7 @@ fn a_policy_change_syncs_earlier_writes_and_applies_to_later_ones() {
         fixture.at(10_000).unwrap();
         let expected = match second {
             Policy::Everysec => vec![format!("sync {written} {written}")],
-            Policy::Always | Policy::Pipelined => vec![],
+            Policy::Always => vec![],
         };
         assert_eq!(fixture.events(), expected, "{first:?} {second:?}");
     }
@@ -293,7 +293,7 @@ fn after_a_failed_sync_there_is_no_event() {
         fixture.events();
         fixture.disk.fail_sync_at(1, 3);
         let result = match policy {
-            Policy::Always | Policy::Pipelined => fixture.write(),
+            Policy::Always => fixture.write(),
             Policy::Everysec => fixture.at(500),
         };
         assert!(result.unwrap_err().contains("sync of wal/"), "{policy:?}");

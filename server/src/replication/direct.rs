@@ -1,0 +1,120 @@
+//! A link that the core loop serves itself. It needs no disk, and each change of threads would delay every reply.
+
+use std::os::fd::AsFd;
+use std::sync::mpsc::Sender;
+use std::task::Context;
+use std::{fmt, io};
+
+use idem_protocol::UnixMs;
+use idem_replica::direct::{Backlog, DirectSender};
+use idem_replica::follower::Step;
+use idem_replica::receiver::Receiver;
+use idem_replica::{Link, LinkError, LinkEvent};
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+
+use super::receiver::Report;
+
+/// This node's end of a link after the handshake.
+pub(crate) enum End {
+    /// The link's thread waits on the channel until the sender returns or is dropped.
+    Sending(Box<DirectSender>, Sender<DirectSender>),
+    Receiving(Box<Receiver>),
+}
+
+impl fmt::Debug for End {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("End")
+    }
+}
+
+impl End {
+    fn link(&mut self) -> &mut Link {
+        match self {
+            End::Sending(sender, _) => &mut sender.link,
+            End::Receiving(receiver) => &mut receiver.link,
+        }
+    }
+}
+
+pub(super) struct Direct {
+    /// A duplicate, which only reports readiness.
+    socket: TcpStream,
+    end: End,
+}
+
+impl Direct {
+    pub(super) fn new(mut end: End) -> io::Result<Direct> {
+        // TLS may hold input that the socket no longer shows.
+        end.link().is_readable = true;
+        Ok(Direct {
+            socket: TcpStream::from_std(end.link().as_fd().try_clone_to_owned()?.into())?,
+            end,
+        })
+    }
+
+    /// Whether [`Direct::receive`] or [`Direct::send`] can make progress. Otherwise the task is woken when they can.
+    pub(super) fn is_ready(&mut self, context: &mut Context<'_>) -> bool {
+        let link = self.end.link();
+        let clear = |interest| {
+            drop(
+                self.socket
+                    .try_io(interest, || Err::<(), _>(io::ErrorKind::WouldBlock.into())),
+            )
+        };
+        if self.socket.poll_read_ready(context).is_ready() {
+            clear(Interest::READABLE);
+            link.is_readable = true;
+        }
+        if link.has_output() && self.socket.poll_write_ready(context).is_ready() {
+            clear(Interest::WRITABLE);
+            return true;
+        }
+        self.has_input()
+    }
+
+    pub(super) fn has_input(&self) -> bool {
+        match &self.end {
+            End::Sending(sender, _) => sender.link.is_readable,
+            End::Receiving(receiver) => receiver.link.is_readable && receiver.has_room(),
+        }
+    }
+
+    /// Reads a bounded amount of input.
+    pub(super) fn receive(&mut self, mut report: impl FnMut(Report)) -> Result<(), LinkError> {
+        match &mut self.end {
+            End::Sending(sender, _) => {
+                sender
+                    .receive()?
+                    .map(|ack| Report::Event(LinkEvent::Acknowledged(ack)))
+                    .into_iter()
+                    .for_each(report);
+                Ok(())
+            }
+            End::Receiving(receiver) => receiver.take_steps(|step| match step {
+                Step::Records(records) => report(Report::Records(records)),
+                Step::Time(time) => report(Report::Event(LinkEvent::Heartbeat(time))),
+                _ => unreachable!("a stream has no other steps"),
+            }),
+        }
+    }
+
+    /// Sends all that is due. Returns false if the link must return to its thread.
+    pub(super) fn send(&mut self, backlog: &Backlog, time: UnixMs) -> bool {
+        match &mut self.end {
+            // The thread meets the error again, and reports it.
+            End::Sending(sender, _) => sender.send(backlog, time).unwrap_or(false),
+            End::Receiving(receiver) => {
+                receiver.acknowledge();
+                true
+            }
+        }
+    }
+
+    pub(super) fn return_to_thread(self) {
+        if let End::Sending(sender, thread) = self.end {
+            // The thread cannot end while it waits.
+            let _ = thread.send(*sender);
+        }
+    }
+}
