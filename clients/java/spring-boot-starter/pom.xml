@@ -5,7 +5,7 @@
   <parent>
     <groupId>io.idemd</groupId>
     <artifactId>idemd-parent</artifactId>
-    <version>0.1.0</version>
+    <version>0.2.0</version>
   </parent>
   <artifactId>idemd-spring-boot-starter</artifactId>
   <description>@Idempotent for Spring Boot 3.5 and 4</description>
