@@ -6,6 +6,8 @@
   <artifactId>idemd-parent</artifactId>
   <version>0.2.0</version>
   <packaging>pom</packaging>
+  <name>idemd-parent</name>
+  <url>${repository.url}</url>
   <description>The Java libraries for idemd</description>
   <licenses>
     <license>
@@ -15,6 +17,16 @@
       <name>Apache-2.0</name>
     </license>
   </licenses>
+  <developers>
+    <developer>
+      <name>The idemd authors</name>
+      <url>${repository.url}</url>
+    </developer>
+  </developers>
+  <scm child.scm.url.inherit.append.path="false" child.scm.connection.inherit.append.path="false">
+    <url>${repository.url}</url>
+    <connection>scm:git:${repository.url}</connection>
+  </scm>
 
   <modules>
     <module>core</module>
@@ -24,6 +36,7 @@
   </modules>
 
   <properties>
+    <repository.url>https://idemd.example/idemd</repository.url>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <maven.compiler.release>17</maven.compiler.release>
     <maven.compiler.parameters>true</maven.compiler.parameters>
@@ -101,6 +114,44 @@
   </build>
 
   <profiles>
+    <!-- `cargo xtask package` uses this profile. Maven Central requires sources and javadoc. -->
+    <profile>
+      <id>release</id>
+      <build>
+        <plugins>
+          <plugin>
+            <artifactId>maven-source-plugin</artifactId>
+            <version>3.4.0</version>
+            <executions>
+              <execution>
+                <goals>
+                  <goal>jar-no-fork</goal>
+                </goals>
+              </execution>
+            </executions>
+          </plugin>
+          <plugin>
+            <artifactId>maven-javadoc-plugin</artifactId>
+            <version>3.12.0</version>
+            <configuration>
+              <!-- The compiler has already run doclint. -->
+              <doclint>none</doclint>
+            </configuration>
+            <executions>
+              <execution>
+                <goals>
+                  <goal>jar</goal>
+                </goals>
+              </execution>
+            </executions>
+          </plugin>
+          <plugin>
+            <artifactId>maven-deploy-plugin</artifactId>
+            <version>3.1.4</version>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
     <profile>
       <id>boot3</id>
       <properties>

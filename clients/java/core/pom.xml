@@ -8,6 +8,8 @@
     <version>0.2.0</version>
   </parent>
   <artifactId>idemd-core</artifactId>
+  <name>idemd-core</name>
+  <url>${repository.url}</url>
   <description>Runs work once per key, with idemd as the store</description>
 
   <dependencies>

@@ -8,6 +8,8 @@
     <version>0.2.0</version>
   </parent>
   <artifactId>idemd-spring-boot-starter</artifactId>
+  <name>idemd-spring-boot-starter</name>
+  <url>${repository.url}</url>
   <description>@Idempotent for Spring Boot 3.5 and 4</description>
 
   <dependencyManagement>
