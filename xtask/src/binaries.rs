@@ -62,6 +62,17 @@ pub(crate) fn build<const N: usize>(
     Ok(names.map(|name| found[name].clone()))
 }
 
+/// Runs `command` in the root folder, and returns its output.
+pub(crate) fn stdout_of(command: &mut Command) -> Result<String, Failure> {
+    let program = command.get_program().display().to_string();
+    let output = command.current_dir(workspace()).stderr(Stdio::inherit()).output();
+    let output = output.map_err(Failure::io(format!("starting {program}")))?;
+    if !output.status.success() {
+        return Err(Failure::new(format!("{program} failed: {}", output.status)));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
 /// The name and path of each executable in cargo's JSON messages.
 fn executables(messages: &str) -> BTreeMap<String, PathBuf> {
     let objects = messages

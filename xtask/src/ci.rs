@@ -61,6 +61,9 @@ pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
         command.arg(programs).envs(unset())
     })?;
     let artifacts = package::run(&package::Options::default())?;
+    run_script("packaging/check/clients", |command| {
+        command.arg(package::OUT).arg(&idemd)
+    })?;
     run_script("packaging/check/run", |command| {
         command.args(artifacts).envs(unset())
     })

@@ -27,7 +27,7 @@ const EXAMPLES: &str = "\
 Examples:
   cargo xtask demo
   cargo xtask bench --only rates,always
-  cargo xtask package --only deb
+  cargo xtask package --only deb,python
   cargo xtask tidy
   cargo xtask ci
   IDEM_KILL_CYCLES=1000 cargo xtask ci long";
@@ -59,10 +59,14 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
-    /// Build the Debian package and an archive with static binaries into target/package.
+    /// Build every artifact of a release, with checksums, into target/package.
     Package(package::Options),
-    /// Check for import circles, violations of the server's floors, dead links and unused dependencies.
-    Tidy,
+    /// Check for import circles, violations of the server's floors, dead links, unused dependencies and differing versions.
+    Tidy {
+        /// First copy the version and the published names from Cargo.toml into the other files.
+        #[arg(long)]
+        fix: bool,
+    },
     /// Run the checks of continuous integration.
     Ci {
         /// `quick` takes minutes. `long` adds hundreds of kill cycles and thousands of crash histories.
@@ -77,7 +81,8 @@ fn main() -> ExitCode {
         Some(Task::Bench { arguments }) => bench::run(&arguments),
         Some(Task::Conformance { arguments }) => conformance::run(&arguments),
         Some(Task::Package(options)) => package::run(&options).map(drop),
-        Some(Task::Tidy) => tidy::run(),
+        Some(Task::Tidy { fix: false }) => tidy::run(),
+        Some(Task::Tidy { fix: true }) => tidy::fix().and_then(|()| tidy::run()),
         Some(Task::Ci { tier }) => ci::run(tier),
         None => Cli::command()
             .print_help()

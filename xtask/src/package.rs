@@ -1,20 +1,35 @@
-//! `cargo xtask package`: builds the Debian package and the static archive into `target/package`.
+//! `cargo xtask package`: builds every artifact of a release, with checksums, into `target/package`.
 
+use std::collections::BTreeSet;
 use std::env::consts::ARCH;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use clap::{Args, ValueEnum};
 
-use crate::binaries::{build, workspace};
+use crate::binaries::{build, stdout_of, workspace};
 use crate::failure::Failure;
+use crate::tidy;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const PROGRAMS: [&str; 4] = ["idemd", "walctl", "idem-gateway", "idemctl"];
 
+/// The quick parts come first, so that their failures waste no release build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Artifact {
+enum Part {
+    /// The Helm chart. Needs helm.
+    Helm,
+    /// The Go module, as a module proxy serves it. Needs zip.
+    Go,
+    /// The npm package. Needs npm.
+    Node,
+    /// The Rust clients and the crates that they depend on.
+    Crates,
+    /// The wheel and the sdist. Needs python3 with venv.
+    Python,
+    /// An unsigned bundle for Maven Central. Needs JDK 17, Maven and zip.
+    Java,
     /// The Debian package, linked with this machine's glibc. Needs cargo-deb and dpkg-dev.
     Deb,
     /// A tar archive with static binaries. Needs Rust's musl target and musl-gcc.
@@ -23,35 +38,64 @@ enum Artifact {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct Options {
-    /// Build one artifact instead of both.
-    #[arg(long, value_enum)]
-    only: Option<Artifact>,
+    /// Build only these parts. The other artifacts of this version remain.
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "PART,…")]
+    only: Vec<Part>,
     /// Package development builds, to try a change to the packaging.
     #[arg(long)]
     debug: bool,
 }
 
-/// Builds the artifacts. Prints and returns their paths.
+pub(crate) const OUT: &str = "target/package";
+
+/// Builds the artifacts, and prints their checksums. Returns the paths of the artifacts that contain programs.
 pub(crate) fn run(options: &Options) -> Result<Vec<PathBuf>, Failure> {
-    let out = workspace().join("target/package");
+    tidy::check_copies()?;
+    let out = workspace().join(OUT);
     fs::create_dir_all(&out).map_err(Failure::io(out.display()))?;
+    // This also removes SHA256SUMS, so a failed run leaves none.
+    for name in file_names(&out)? {
+        if options.only.is_empty() || !name.contains(VERSION) {
+            fs::remove_file(out.join(&name)).map_err(Failure::io(name))?;
+        }
+    }
     let scratch = tempfile::tempdir_in(&out).map_err(Failure::io(out.display()))?;
     let profile = if options.debug {
         "--profile=dev"
     } else {
         "--release"
     };
-    let mut artifacts = Vec::new();
-    if options.only != Some(Artifact::Static) {
-        artifacts.push(debian_package(profile, scratch.path(), &out)?);
+    let mut programs = Vec::new();
+    for part in Part::value_variants() {
+        match part {
+            _ if !options.only.is_empty() && !options.only.contains(part) => {}
+            Part::Deb => programs.push(debian_package(profile, scratch.path(), &out)?),
+            Part::Static => programs.push(static_archive(profile, scratch.path(), &out)?),
+            _ => {
+                let name = format!("{part:?}").to_lowercase();
+                let mut script = Command::new(workspace().join("packaging/build-part"));
+                stdout_of(script.args([&name, VERSION]).args([scratch.path(), &out]))?;
+            }
+        }
     }
-    if options.only != Some(Artifact::Deb) {
-        artifacts.push(static_archive(profile, scratch.path(), &out)?);
-    }
-    for artifact in &artifacts {
-        println!("{}", artifact.display());
-    }
-    Ok(artifacts)
+    let sums = stdout_of(
+        Command::new("env")
+            .args(["-C", OUT, "sha256sum"])
+            .args(file_names(&out)?),
+    )?;
+    fs::write(out.join("SHA256SUMS"), &sums).map_err(Failure::io("SHA256SUMS"))?;
+    print!("{OUT}/SHA256SUMS:\n{sums}");
+    Ok(programs)
+}
+
+fn file_names(dir: &Path) -> Result<BTreeSet<String>, Failure> {
+    let entries: Vec<_> = fs::read_dir(dir)
+        .and_then(Iterator::collect)
+        .map_err(Failure::io(dir.display()))?;
+    let files = entries.iter().filter(|entry| entry.path().is_file());
+    Ok(files
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .collect())
 }
 
 fn debian_package(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, Failure> {
@@ -139,14 +183,4 @@ fn require(tool: &str, install: &str) -> Result<(), Failure> {
         Ok(_) => Ok(()),
         Err(_) => Err(Failure::new(format!("{tool} is missing; run `{install}`"))),
     }
-}
-
-fn stdout_of(command: &mut Command) -> Result<String, Failure> {
-    let program = command.get_program().display().to_string();
-    let output = command.current_dir(workspace()).stderr(Stdio::inherit()).output();
-    let output = output.map_err(Failure::io(format!("starting {program}")))?;
-    if !output.status.success() {
-        return Err(Failure::new(format!("{program} failed: {}", output.status)));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

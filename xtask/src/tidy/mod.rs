@@ -3,6 +3,7 @@
 //! Each check is a function from the repository's files to findings. No check has a list of exceptions.
 
 mod circles;
+mod copies;
 mod dependencies;
 mod finding;
 mod floors;
@@ -11,7 +12,10 @@ mod links;
 mod repository;
 mod source;
 
-use crate::binaries::workspace;
+use std::fs;
+use std::process::Command;
+
+use crate::binaries::{stdout_of, workspace};
 use crate::failure::Failure;
 use repository::Repository;
 
@@ -28,7 +32,36 @@ pub(crate) fn run() -> Result<(), Failure> {
     }
     findings.extend(links::check(&repository));
     findings.extend(dependencies::check(&repository)?);
-    for finding in &findings {
+    findings.extend(copies::check(&repository)?);
+    report(&findings)
+}
+
+/// Runs only the check of the version and the published names.
+pub(crate) fn check_copies() -> Result<(), Failure> {
+    report(&copies::check(&Repository::read(&workspace())?)?)
+}
+
+/// Copies the version and the published names from Cargo.toml into the other files.
+pub(crate) fn fix() -> Result<(), Failure> {
+    let repository = Repository::read(&workspace())?;
+    let originals = copies::Originals::read(&repository)?;
+    let mut go_files = Vec::new();
+    for (file, text) in repository.files("") {
+        let wanted = originals.apply(file, text);
+        if wanted != text {
+            fs::write(workspace().join(file), wanted).map_err(Failure::io(file))?;
+            go_files.extend(file.ends_with(".go").then_some(file));
+        }
+    }
+    if !go_files.is_empty() {
+        // Another path can change the order of the imports.
+        stdout_of(Command::new("gofmt").arg("-w").args(go_files))?;
+    }
+    Ok(())
+}
+
+fn report(findings: &[finding::Finding]) -> Result<(), Failure> {
+    for finding in findings {
         println!("{finding}");
     }
     match findings.len() {

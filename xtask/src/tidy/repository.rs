@@ -9,7 +9,7 @@ use toml_edit::Document;
 
 use crate::failure::Failure;
 
-/// The text of each file by its path from the root. Only Rust, Markdown and TOML files have a text.
+/// The text of each file by its path from the root. Only the kinds of files that a check reads have a text.
 pub(super) struct Repository(BTreeMap<String, String>);
 
 impl Repository {
@@ -22,7 +22,7 @@ impl Repository {
         // Git still lists a deleted file until the deletion is staged.
         for path in paths.into_iter().filter(|path| root.join(path).is_file()) {
             let text = match path.rsplit('.').next() {
-                Some("rs" | "md" | "toml") => {
+                Some("rs" | "md" | "toml" | "go" | "mod" | "xml" | "json" | "yaml") => {
                     fs::read_to_string(root.join(&path)).map_err(Failure::io(&path))?
                 }
                 _ => String::new(),
