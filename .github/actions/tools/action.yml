@@ -1,0 +1,22 @@
+name: Tools
+description: Installs the tools that the Rust image lacks, and that `.ci/run` cannot take from Debian 12.
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      run: |
+        git config --global --add safe.directory "$PWD"
+        # rust-toolchain.toml would select the newest Rust instead of the image's.
+        echo "RUSTUP_TOOLCHAIN=$RUST_VERSION" >>"$GITHUB_ENV"
+        apt-get update
+        apt-get install -y --no-install-recommends python3-pip python3-venv
+    - uses: actions/setup-go@v6
+      with:
+        go-version-file: clients/go/go.mod
+        cache-dependency-path: clients/go/go.sum
+    - uses: actions/setup-node@v6
+      with:
+        node-version: 20
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
