@@ -147,7 +147,7 @@ func TestClusterWithTLSAndIdentity(t *testing.T) {
 	for _, address := range addresses {
 		urls = append(urls, "rediss://"+address)
 		nodes[address] = h.Node(t, "--config", config, "--tls-port", h.Port(address), "--cluster-nodes", strings.Join(addresses, ","),
-			"--member-timeout-ms", "50000", "--failover-timeout-ms", "60000")
+			"--member-timeout-ms", "50000", "--failover-timeout-ms", "60000", "--member-lag-ms", "0")
 	}
 	store := h.Must(OpenCluster("idem", urls, options...))
 	e := connected(t, store, WithRetryFor(h.Patience))

@@ -90,8 +90,10 @@ fn a_lost_primary_is_replaced_at_another_address_under_load() {
 /// `IDEM_PREVIOUS_IDEMD` names the server of the previous release. The restart is then an upgrade.
 #[test]
 fn a_rolling_restart_loses_nothing() {
-    let previous = std::env::var_os("IDEM_PREVIOUS_IDEMD").unwrap_or_else(|| binaries::idemd().into());
-    let mut cluster = Cluster::three(&quick().binary(previous));
+    // The previous release may lack an option that the harness adds.
+    let previous =
+        std::env::var_os("IDEM_PREVIOUS_IDEMD").map(|path| quick().default_timeouts().binary(path));
+    let mut cluster = Cluster::three(&previous.unwrap_or_else(quick));
     let writers = Writers::start(&cluster);
     for index in 0..3 {
         // The last primary gets SIGTERM without a switchover.

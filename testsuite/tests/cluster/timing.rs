@@ -22,8 +22,15 @@ fn gap_after(writers: &Writers, fault: impl FnOnce()) -> Duration {
 /// Runs the outage with its target from the benchmark.
 #[track_caller]
 fn check(outage: Outage) {
+    // The limit leaves room for a debug build, but not for a timeout that the outage must not need.
+    let (options, margin_ms) = match outage {
+        Outage::PausedPrimary | Outage::IsolatedPrimary | Outage::PausedReplica => {
+            (options().default_timeouts().option("member-rejoin-ms", "0"), 400)
+        }
+        _ => (options(), 200),
+    };
     let stage = Stage {
-        options: options(),
+        options,
         dir: None,
         flood: if is_long() { 900 } else { 100 },
         compares_directories: true,
@@ -33,13 +40,16 @@ fn check(outage: Outage) {
         .find(|(known, ..)| *known == outage)
         .unwrap();
     let mut turns = 0..;
-    // The limit leaves room for a debug build, but not for a timeout that the outage must not need.
-    assert_within(label, Duration::from_millis(u64::from(limit_ms) + 200), || {
-        stage.run(outage, turns.next().unwrap()).unwrap_or_else(|reason| {
-            skip(label, &reason);
-            Duration::ZERO
-        })
-    });
+    assert_within(
+        label,
+        Duration::from_millis(u64::from(limit_ms) + margin_ms),
+        || {
+            stage.run(outage, turns.next().unwrap()).unwrap_or_else(|reason| {
+                skip(label, &reason);
+                Duration::ZERO
+            })
+        },
+    );
 }
 
 macro_rules! outages {

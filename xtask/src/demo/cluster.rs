@@ -155,6 +155,8 @@ impl<'a> Cluster<'a> {
             "9000",
             "--failover-timeout-ms",
             "10000",
+            "--member-lag-ms",
+            "0",
         ];
         Server::start(
             self.idemd,

@@ -302,7 +302,7 @@ fn a_primary_with_a_stalled_disk_stops_its_heartbeats_and_removes_no_member() {
 
 #[test]
 fn a_slower_node_joins_under_steady_load_and_a_distant_one_delays_no_reply() {
-    for (lag_ms, joins) in [(1, true), (200, true), (400, false)] {
+    for (lag_ms, joins) in [(1, true), (400, true), (600, false)] {
         let mut node = Node::primary(&[A, B]);
         assert_eq!(node.run(1000, |node| node.acks(&[B])), None);
         node.append(1000);

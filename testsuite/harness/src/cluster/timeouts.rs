@@ -14,7 +14,7 @@ pub struct Timeouts {
 }
 
 impl Timeouts {
-    /// Shorter than the defaults, for a test that waits for a failover but does not measure it.
+    /// For a test that waits for a failover but does not measure it.
     pub const QUICK: Timeouts = Timeouts {
         member_ms: 500,
         failover_ms: 900,

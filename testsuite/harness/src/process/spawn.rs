@@ -55,6 +55,7 @@ pub struct IdemdOptions {
     /// Segments have 8 MiB unless the test configures them. Otherwise each start would zero-fill 192 MiB.
     has_small_segments: bool,
     is_spilling: bool,
+    has_default_timeouts: bool,
     start_timeout: Duration,
 }
 
@@ -80,6 +81,7 @@ impl IdemdOptions {
             login: None,
             has_small_segments: false,
             is_spilling: false,
+            has_default_timeouts: false,
             start_timeout: START_TIMEOUT,
         }
     }
@@ -130,6 +132,13 @@ impl IdemdOptions {
     #[must_use]
     pub fn spilling(mut self) -> Self {
         self.is_spilling = true;
+        self
+    }
+
+    /// Keeps the server's own failure detection. Otherwise a cluster node tolerates a busy machine, and rejoins at once.
+    #[must_use]
+    pub fn default_timeouts(mut self) -> Self {
+        self.has_default_timeouts = true;
         self
     }
 
@@ -211,11 +220,18 @@ impl IdemdOptions {
             .arg("--dir")
             .arg(dir)
             .args(&self.args);
+        let is_tolerant = !self.has_default_timeouts && self.args.iter().any(|arg| arg == "--cluster-nodes");
         for (is_wanted, flag, value) in [
             (self.has_small_segments, "--wal-segment-bytes", "8mb"),
             (self.is_spilling, "--result-memory-bytes", "1"),
+            (is_tolerant, "--member-timeout-ms", "1000"),
+            (is_tolerant, "--failover-timeout-ms", "2000"),
+            (is_tolerant, "--member-lag-ms", "0"),
+            (is_tolerant, "--member-rejoin-ms", "0"),
         ] {
-            if is_wanted && !self.args.iter().any(|arg| arg == flag || arg == "--config") {
+            // The tests' configuration files set sizes, but no timeouts.
+            let sets_it = |arg: &OsString| arg == flag || (arg == "--config" && flag.ends_with("-bytes"));
+            if is_wanted && !self.args.iter().any(sets_it) {
                 command.args([flag, value]);
             }
         }

@@ -19,8 +19,11 @@ use crate::process::Policy;
 pub const SHAPES: [Shape; 3] = [Shape::new(1, 1), Shape::new(50, 1), Shape::new(50, 16)];
 
 /// The removal of a slow member would improve the result, and a failover would end the run.
-pub(super) const LONG_TIMEOUTS: [(&str, &str); 2] =
-    [("member-timeout-ms", "20000"), ("failover-timeout-ms", "40000")];
+pub(super) const LONG_TIMEOUTS: [(&str, &str); 3] = [
+    ("member-timeout-ms", "20000"),
+    ("failover-timeout-ms", "40000"),
+    ("member-lag-ms", "0"),
+];
 
 /// The completed records that the phase `replay` cycles through.
 const REPLAY_KEYS: u64 = 20_000;

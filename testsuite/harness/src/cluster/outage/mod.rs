@@ -1,4 +1,4 @@
-//! One fault on one node of a new cluster with the default timeouts. The tests and the benchmark run the same trials.
+//! One fault on one node of a new cluster. The tests and the benchmark run the same trials.
 //!
 //! A trial measures the longest time without a write. It then lifts the fault, waits until the cluster has healed by
 //! itself, and checks every reply of the writers.
@@ -77,11 +77,11 @@ impl Outage {
     pub const ALL: [(Outage, &str, u32); 20] = [
         (Outage::Switchover, "FAILOVER", 1000),
         (Outage::KilledPrimary, "kill -9 of the primary", 700),
-        (Outage::PausedPrimary, "SIGSTOP of the primary", 2200),
-        (Outage::IsolatedPrimary, "a primary that is cut off", 2200),
+        (Outage::PausedPrimary, "SIGSTOP of the primary", 1000),
+        (Outage::IsolatedPrimary, "a primary that is cut off", 1000),
         (Outage::StoppedReplica, "SIGTERM of a replica", 500),
         (Outage::KilledReplica, "kill -9 of a replica", 500),
-        (Outage::PausedReplica, "SIGSTOP of a replica", 1250),
+        (Outage::PausedReplica, "SIGSTOP of a replica", 850),
         (Outage::BadBit(FileKind::Segment), "a bad bit in the primary's segment", 3000),
         (Outage::BadBit(FileKind::Snapshot), "a bad bit in the primary's snapshot", 3000),
         (Outage::BadBit(FileKind::Results), "a bad bit in the primary's result file", 3000),

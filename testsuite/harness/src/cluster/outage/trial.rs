@@ -146,6 +146,8 @@ impl Stage {
                     Some("ok" | "recovering")
                 )
             });
+            // The gap is measured, so a removed node need not wait.
+            node.try_ask("CONFIG SET member-lag-ms 0 member-rejoin-ms 0");
         }
         cluster.settle();
         writers.advance();

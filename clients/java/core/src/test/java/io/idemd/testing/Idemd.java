@@ -67,6 +67,7 @@ public final class Idemd implements AutoCloseable {
             Collections.addAll(node.options, "--cluster-nodes", addresses);
             // A stall of the machine must not remove a member just before a test kills the primary.
             Collections.addAll(node.options, "--member-timeout-ms", "5000", "--failover-timeout-ms", "10000");
+            Collections.addAll(node.options, "--member-lag-ms", "0", "--member-rejoin-ms", "0");
             Collections.addAll(node.options, options);
             node.launch();
         }
