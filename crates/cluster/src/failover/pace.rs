@@ -89,7 +89,11 @@ impl Lane {
                 rival_at: None,
             });
         }
-        if let Some(sample) = self.sample.as_mut().filter(|sample| rival >= sample.position) {
+        // An ack can arrive in the tick that begins its sample. The wait for the next tick is not the node's delay.
+        if let Some(sample) = &mut self.sample
+            && own < sample.position
+            && rival >= sample.position
+        {
             sample.rival_at.get_or_insert(now);
         }
         is_slow

@@ -3,3 +3,4 @@
 mod coordinator;
 mod model;
 mod role;
+mod slow;

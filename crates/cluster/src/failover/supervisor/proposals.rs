@@ -18,7 +18,6 @@ impl Supervisor {
         &mut self,
         rules: &mut Rules,
         data_nodes: &BTreeSet<NodeId>,
-
         log: LogState,
         minimum: usize,
     ) -> Option<Register> {
@@ -38,8 +37,8 @@ impl Supervisor {
                 );
             }
         }
-        // A stalled primary must not remove the member that will replace it.
-        if self.is_stalled() {
+        // A stalled primary must not remove the member that will replace it. Without such a member, it must add one.
+        if self.is_stalled() && rules.register().members.len() > 1 {
             return None;
         }
         let joining = rules.joining().next();
