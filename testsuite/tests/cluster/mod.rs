@@ -6,6 +6,7 @@
 mod commands;
 mod crashes;
 mod damage;
+mod direct;
 mod disks;
 mod external_replicas;
 mod libraries;
