@@ -31,7 +31,7 @@ fn status(base: &str, nodes: &[&str]) -> Status {
     };
     let voters = names
         .clone()
-        .filter(|(_, fields)| !base.is_empty() && !fields.contains("removed"))
+        .filter(|(_, fields)| !base.is_empty() && !fields.contains("state:removed"))
         .map(|(name, fields)| Voter {
             id: name.to_owned(),
             address: format!("{name}:1"),
