@@ -7,7 +7,7 @@ use std::process::Command;
 use clap::ValueEnum;
 use idem_testsuite::env::quick_or_long;
 use idem_testsuite::rng;
-use idem_testsuite::sim::{Coverage, Delays, Rule, Run};
+use idem_testsuite::sim::{Coverage, Delays, EAGER, Rule, Run};
 
 /// The search after a known seed that no longer fails. It varies the seed's upper half, which keeps the kinds of faults.
 const SEARCH_SEEDS: u64 = 3000;
@@ -32,8 +32,9 @@ repeat with: {run}"
     coverage
 }
 
+/// Two of five seeds are eager.
 fn seeds_from(first: u64, count: u64) -> impl Iterator<Item = u64> {
-    (0..count).map(move |offset| first.wrapping_add(offset))
+    (0..count).map(move |offset| first.wrapping_add(offset) | if offset % 5 < 3 { 0 } else { EAGER })
 }
 
 /// The first digits of the commit's hash. Without git, the number comes from the version.
@@ -90,6 +91,7 @@ fn no_seed_breaks_an_invariant() {
         coverage.truncations,
         coverage.copies,
         coverage.wipes,
+        coverage.slow_removals,
         coverage.old_copies,
         coverage.remounts,
         coverage.recopies,
@@ -153,7 +155,8 @@ fn the_same_seed_gives_the_same_trace() {
 /// A seed that is known to fail without `rule`, and the invariant that it breaks.
 fn known_failure(rule: Rule) -> (u64, &'static str) {
     const LOSS: &str = "acked_is_durable";
-    match rule {
+    let (seed, invariant) = match rule {
+        Rule::WaitBeforeRejoin => return (6, "no_member_loop"),
         Rule::AckAfterSync => (0, LOSS),
         Rule::Fence => (0xde_0000_05cd, LOSS),
         Rule::StoreEpoch => (0x1b_0000_17ad, "epochs_never_fork_silently"),
@@ -161,7 +164,7 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
         Rule::WaitUntilRemoved => (0x3_0000_0001, LOSS),
         Rule::WaitBeforeAdded => (0xc_0000_003b, LOSS),
         Rule::JoinWithEpochStart => (5, LOSS),
-        Rule::CompareVersions => (0x9_0000_003c, LOSS),
+        Rule::CompareVersions => (0x17_0000_003c, LOSS),
         Rule::RememberAddition => (0x1_0000_003c, LOSS),
         Rule::PromoteMembers => (0x1_0000_0019, LOSS),
         Rule::KeepMembers => (0x3_0000_0003, "liveness"),
@@ -177,7 +180,8 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
         Rule::IndexBeforeRelease => (0x4_0000_0001, "reply_reveals_only_durable"),
         Rule::LogTombstone => (0x1_0000_0000, "state_equals_replay"),
         Rule::KeepLiveFiles => (0, "state_equals_replay"),
-    }
+    };
+    (seed | EAGER, invariant)
 }
 
 #[test]
@@ -204,7 +208,8 @@ fn each_rule_is_necessary() {
             // The line bypasses the output capture, because the test passes.
             let _ = writeln!(
                 std::io::stderr(),
-                "to save time, set the known seed of {rule:?} to {seed:#x}"
+                "to save time, set the known seed of {rule:?} to {:#x}",
+                seed & !EAGER
             );
         }
     }

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::fmt;
 use std::time::Duration;
 
+use idem_cluster::failover::Timeouts;
 use idem_cluster::register::Topology;
 use idem_protocol::UnixMs;
 use idem_wal::storage::sim::{SimDisk, SimStorage};
 
-use super::mix::{MACHINES, Mix};
+use super::mix::{DEFAULT_TIMEOUTS, EAGER, EAGER_TIMEOUTS, MACHINES, Mix, Slowness};
 use super::network::{Network, Packet, Plane};
 use super::rule::Rule;
 use crate::rng::Rng;
@@ -73,6 +74,8 @@ pub struct Coverage {
     pub remounts: u64,
     /// Copies that replaced an unreadable log.
     pub recopies: u64,
+    /// Members that a primary has removed as slow.
+    pub slow_removals: u64,
     /// Lost disks.
     pub wipes: u64,
     /// Runs that needed FAILOVER FORCE, because the only surviving member had restarted.
@@ -104,6 +107,9 @@ pub(super) struct Env<'a> {
     /// The cluster's index, if it is a shard.
     pub(super) shard: Option<usize>,
     pub(super) network: Network,
+    pub(super) timeouts: Timeouts,
+    pub(super) slow_disks: [Slowness; MACHINES],
+    pub(super) slow_links: [Slowness; MACHINES],
     /// All committed states of Raft, oldest first. Voter `n` runs on machine `n`.
     pub(super) topologies: Vec<Topology>,
     /// For the bytes of each snapshot, the log before its start. Only the invariants use that log.
@@ -136,6 +142,8 @@ impl<'a> Env<'a> {
     ) -> Self {
         let mut rng = Rng::new(seed % (1 << 32)).part(shard.unwrap_or(0) as u64);
         let mut mix = Mix::draw(&mut rng);
+        let is_eager = seed & EAGER != 0;
+        mix.has_slow_nodes = !is_eager && seed % (1 << 32) % 3 == 1;
         mix.has_jobs = seed % 4 == 2;
         mix.request_gap_ms /= if mix.has_jobs { 2 } else { 1 };
         if seed % 16 == 7 && shard.is_none() {
@@ -152,6 +160,13 @@ impl<'a> Env<'a> {
             without,
             shard,
             network: Network::default(),
+            timeouts: if is_eager {
+                EAGER_TIMEOUTS
+            } else {
+                DEFAULT_TIMEOUTS
+            },
+            slow_disks: Default::default(),
+            slow_links: Default::default(),
             topologies: Vec::new(),
             replaced_logs: BTreeMap::new(),
             originals: SimDisk::new(),
@@ -159,7 +174,7 @@ impl<'a> Env<'a> {
             damaged_bytes: BTreeSet::new(),
             doubt: None,
             served_disks: Default::default(),
-            variation: seed >> 32,
+            variation: (seed & !EAGER) >> 32,
             coverage,
             stepped_back_ms: [0; MACHINES],
             trace,
@@ -247,8 +262,11 @@ impl<'a> Env<'a> {
             .slow_until
             .saturating_sub(self.now)
             .clamp(self.mix.latency_ms, 1000);
-        let at =
-            (self.now + self.rng.between(1, longest)).max(channel.packets.back().map_or(0, |(at, _)| *at));
+        let added = self.slow_links[from]
+            .added_ms(self.now)
+            .max(self.slow_links[to].added_ms(self.now));
+        let at = (self.now + added + self.rng.between(1, longest))
+            .max(channel.packets.back().map_or(0, |(at, _)| *at));
         channel.packets.push_back((at, packet));
         self.agenda.push(Reverse((at, Actor::Machine(to))));
     }

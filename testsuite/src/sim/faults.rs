@@ -6,7 +6,7 @@ use super::disks;
 use super::env::{Actor, Env};
 use super::invariants::liveness;
 use super::machine::Machine;
-use super::mix::{HEALED_AT, MACHINES, name};
+use super::mix::{HEALED_AT, MACHINES, Slowness, name};
 use super::network::{Packet, Plane};
 use super::node::{Process, Shutdown};
 
@@ -44,6 +44,11 @@ pub(super) enum Fault {
     Deaf,
     RestartDeaf,
     SlowNetwork,
+    SlowDisk,
+    SlowLink,
+    AllDisksSlow,
+    AllLinksSlow,
+    RepeatedPauses,
     /// Every name leads to a dead address, and the target dies. The other nodes keep their Raft links.
     DeadAddresses,
     ResetLink,
@@ -85,6 +90,15 @@ const TEMPORARY: [Fault; 14] = [
     Fault::ResetLink,
     Fault::Switchover,
     Fault::Shutdown,
+];
+
+/// These faults last four times as long as the others.
+const SLOW: [Fault; 5] = [
+    Fault::SlowDisk,
+    Fault::SlowLink,
+    Fault::AllDisksSlow,
+    Fault::AllLinksSlow,
+    Fault::RepeatedPauses,
 ];
 
 /// Faults that are dangerous together: a replaced primary that continues, a lost disk among few members, members that
@@ -150,11 +164,15 @@ impl Faults {
                 env.rng.pick(&TEMPORARY)
             }
         };
-        let kinds = if env.rng.chance(60) {
+        let mut kinds = if env.rng.chance(60) {
             env.rng.pick(&THEMES).to_vec()
         } else {
             (0..env.rng.between(2, 12)).map(|_| draw(env)).collect()
         };
+        if env.mix.has_slow_nodes {
+            kinds.truncate(env.rng.index(4));
+            kinds.extend([Fault::SlowDisk, Fault::SlowLink, env.rng.pick(&SLOW)]);
+        }
         Faults {
             kinds,
             is_wipe_due: false,
@@ -224,7 +242,8 @@ impl Faults {
         } else {
             env.rng.pick(&[(1, 200), (800, 1600), (1800, 4000)])
         };
-        let until = HEALED_AT.min(env.now + env.rng.between(low, high));
+        let factor = if SLOW.contains(&fault) { 4 } else { 1 };
+        let until = HEALED_AT.min(env.now + factor * env.rng.between(low, high));
         inject(env, machines, fault, target, until);
         if env.rng.chance(env.mix.noise.damage_percent) {
             let target = if env.rng.chance(60) {
@@ -288,6 +307,10 @@ fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usi
     ));
     let routes = [(target, peer), (peer, target), (third, target), (target, third)];
     let (machine, both) = (&mut machines[target], [Plane::Data, Plane::Control]);
+    let mut slowness = || Slowness {
+        delay_ms: env.rng.pick(&[30, 100, 200]),
+        until,
+    };
     match fault {
         Fault::Kill => machine.kill(env, until),
         Fault::Restart => machine.kill(env, 0),
@@ -339,6 +362,11 @@ fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usi
                 env.network.channel(env.rng.pick(&both), from, to).slow_until = until;
             }
         }
+        Fault::SlowDisk => env.slow_disks[target] = slowness(),
+        Fault::SlowLink => env.slow_links[target] = slowness(),
+        Fault::AllDisksSlow => env.slow_disks.fill(slowness()),
+        Fault::AllLinksSlow => env.slow_links.fill(slowness()),
+        Fault::RepeatedPauses => machine.flaps_until = until,
         Fault::DeadAddresses => {
             machine.kill(env, 0);
             env.network.drops_connects_until = until;

@@ -34,6 +34,8 @@ pub(super) struct Machine {
     pub(super) topology_index: usize,
     pub(super) down_until: u64,
     pub(super) paused_until: u64,
+    /// The machine pauses for 1.2 s of every 2 s.
+    pub(super) flaps_until: u64,
     pub(super) stalled_until: u64,
     pub(super) full_until: u64,
     pub(super) damaged_until: u64,
@@ -66,6 +68,7 @@ impl Machine {
             topology_index: 0,
             down_until: 0,
             paused_until: 0,
+            flaps_until: 0,
             stalled_until: 0,
             full_until: 0,
             damaged_until: 0,
@@ -103,6 +106,9 @@ impl Machine {
     pub(super) fn step(&mut self, env: &mut Env<'_>) -> DiskResult {
         if env.now >= self.tick_at {
             self.tick_at = env.wake_in(Actor::Machine(self.index), TICK_MS, TICK_MS);
+        }
+        if env.now < self.flaps_until && env.now % 2000 < 1200 {
+            self.paused_until = self.paused_until.max(env.now + TICK_MS + 1);
         }
         if env.now < self.paused_until {
             return Ok(());

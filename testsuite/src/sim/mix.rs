@@ -1,5 +1,6 @@
 //! The character of one run, drawn from its seed.
 
+use idem_cluster::failover::Timeouts;
 use idem_protocol::NodeId;
 use idem_replica::Address;
 use idem_store::Settings;
@@ -11,6 +12,26 @@ pub(super) const MACHINES: usize = 3;
 
 /// All random faults end by this time.
 pub(super) const HEALED_AT: u64 = 15_000;
+
+/// The server's defaults.
+pub(super) const DEFAULT_TIMEOUTS: Timeouts = Timeouts::from_millis(600, 900, 25, 10_000);
+
+/// In a seed with this bit, no node is slow and removed nodes rejoin at once. Their frequent changes test the safety rules harder.
+pub const EAGER: u64 = 1 << 63;
+pub(super) const EAGER_TIMEOUTS: Timeouts = Timeouts::from_millis(1000, 2000, 0, 0);
+
+/// A constant delay of a disk or a link.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Slowness {
+    pub(super) delay_ms: u64,
+    pub(super) until: u64,
+}
+
+impl Slowness {
+    pub(super) fn added_ms(self, now: u64) -> u64 {
+        if now < self.until { self.delay_ms } else { 0 }
+    }
+}
 
 /// The name of a node in the trace: its machine as a letter, and the number of disks that the machine has lost.
 pub(super) fn name(node: NodeId) -> String {
@@ -36,6 +57,8 @@ pub(super) struct Mix {
     pub(super) has_witness: bool,
     /// Half of the requests belong to jobs. The seed decides, so that the other seeds keep their known failures.
     pub(super) has_jobs: bool,
+    /// The faults include slow disks, slow links and repeated pauses.
+    pub(super) has_slow_nodes: bool,
     pub(super) page_bytes: usize,
     pub(super) store: StoreMix,
     /// The longest durations without a fault.
@@ -107,6 +130,7 @@ impl Mix {
         Mix {
             has_witness,
             has_jobs: false,
+            has_slow_nodes: false,
             page_bytes,
             store,
             latency_ms: rng.pick(&[1, 5, 25]),

@@ -16,6 +16,8 @@
 //!
 //! In every sixteenth seed, large results fill small disks. In a third of the seeds, faults damage result files and indexes.
 //!
+//! The nodes have the server's default timeouts, and every third seed has slow disks and links. [`EAGER`] seeds are the exception.
+//!
 //! A run with shards has two such clusters. `deployment` describes it. [`Single`] runs a primary outside a cluster.
 //!
 //! # Real code
@@ -66,6 +68,7 @@ pub use delays::Delays;
 pub use env::Coverage;
 use env::Env;
 pub use invariants::Violation;
+pub use mix::EAGER;
 pub use rule::Rule;
 pub use single::Single;
 

@@ -45,6 +45,8 @@ pub enum Rule {
     CompareFailovers,
     /// A node discards a whole copy from a replaced primary.
     DiscardOldCopy,
+    /// A slow or late node waits for `member-rejoin-ms`.
+    WaitBeforeRejoin,
     /// A source runs no command for its slots while it sends the last keys.
     PauseSlots,
     /// A target translates deadlines to its own clock.

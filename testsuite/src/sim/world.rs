@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::time::Duration;
 
 use idem_cluster::register::{Register, Topology, Voter};
 use idem_cluster::role::Change;
@@ -78,7 +79,11 @@ impl<'a> World<'a> {
         let has_small_disks = self.env.mix.store.capacities.is_some();
         (callers.clients.has_short_keys, callers.clients.fills_disks) = (has_small_disks, has_small_disks);
         self.run_until(callers, HEALED_AT, |_, _| false)?;
+        let timeouts = self.env.timeouts;
         self.heal();
+        if self.env.mix.has_slow_nodes {
+            self.env.timeouts.rejoin = timeouts.rejoin;
+        }
         if has_small_disks {
             (callers.clients.fills_disks, self.env.mix.request_gap_ms) = (false, 300);
         }
@@ -87,6 +92,9 @@ impl<'a> World<'a> {
         };
         self.run_until(callers, liveness::BACK_OFF_MS, |world, _| !world.backs_off())?;
         let has_recovered = self.run_until(callers, self.env.now + liveness::RECOVERY_MS, is_recovered)?
+            || (callers.clients.acquired_sent_at > HEALED_AT
+                && liveness::delays_rejoin(&self.machines)
+                && self.run_until(callers, self.env.now + liveness::REJOIN_MS, is_recovered)?)
             || (self.force_failover()
                 && self.run_until(callers, self.env.now + liveness::RECOVERY_MS, is_recovered)?);
         liveness::require(
@@ -99,6 +107,7 @@ impl<'a> World<'a> {
             return Ok(());
         }
 
+        self.env.timeouts.rejoin = Duration::ZERO;
         self.calm_down(callers)?;
         callers.clients.only_writes = true;
         // A node counts as unhealthy for ten seconds after a fault of its disk.
@@ -112,6 +121,7 @@ impl<'a> World<'a> {
             world.machines.iter().all(is_healthy)
         })?;
         self.run_until(callers, self.env.now + liveness::SETTLE_MS, |_, _| false)?;
+        self.env.timeouts = timeouts;
         let (fault, began) = (inject_lasting(&mut self.env, &mut self.machines), self.env.now);
         let limit_ms = super::faults::outage_limit_ms(fault);
         let has_written = self.run_until(callers, began + limit_ms, |_, clients| {
@@ -149,6 +159,8 @@ impl<'a> World<'a> {
     pub(super) fn heal(&mut self) {
         self.env.note(format_args!("all faults have ended"));
         self.env.mix.noise = Noise::default();
+        // Some mixes have a disk that is always slow. Simulated waits are expensive, so only seeds with slow nodes keep them.
+        (self.env.timeouts.lag, self.env.timeouts.rejoin) = Default::default();
         self.machines
             .iter()
             .for_each(|machine| machine.disk.crash_after(u64::MAX));
@@ -248,11 +260,13 @@ impl<'a> World<'a> {
                 state_equals_replay::in_memory(env, machine),
             )?;
         }
-        if let Some(proposal) = self.machines[index]
-            .process
-            .as_mut()
-            .and_then(|process| process.proposal.take())
+        if let Some(process) = &mut self.machines[index].process
+            && let Some(proposal) = process.proposal.take()
         {
+            named(
+                "no_member_loop",
+                self.checker.rejoins.check(env, process.overview(), &proposal),
+            )?;
             self.raft.propose(env, &self.machines, index, proposal);
         }
         let machine = &mut self.machines[index];

@@ -2,6 +2,7 @@
 //!
 //! A cluster that never replies satisfies all other checks.
 
+use idem_cluster::failover::Removal;
 use idem_cluster::register::Topology;
 
 use super::Violation;
@@ -12,6 +13,9 @@ pub(in crate::sim) const RECOVERY_MS: u64 = 10_000;
 
 /// The limit for [`backs_off`].
 pub(in crate::sim) const BACK_OFF_MS: u64 = 300_000;
+
+/// The limit for [`delays_rejoin`].
+pub(in crate::sim) const REJOIN_MS: u64 = 600_000;
 
 /// Only a write that is sent this long after the faults counts. An earlier one could precede their last effects.
 pub(in crate::sim) const SETTLE_MS: u64 = 300;
@@ -49,6 +53,14 @@ pub(in crate::sim) fn needs_force(topology: &Topology, machines: &[Machine]) -> 
 pub(in crate::sim) fn backs_off(topology: &Topology, machines: &[Machine]) -> bool {
     only_survivor(topology, machines).is_some_and(|index| machines[index].id != topology.register.primary)
         && needs_force(topology, machines).is_none()
+}
+
+/// Whether a primary keeps a node out of the members because it was slow or late.
+pub(in crate::sim) fn delays_rejoin(machines: &[Machine]) -> bool {
+    let primaries = machines.iter().filter_map(Machine::primary);
+    primaries
+        .flat_map(|primary| primary.overview().rows())
+        .any(|row| matches!(row.verdict, Some(Removal::Slow | Removal::Late)))
 }
 
 fn only_survivor(topology: &Topology, machines: &[Machine]) -> Option<usize> {

@@ -8,6 +8,7 @@ pub(super) mod files_settle;
 pub(super) mod liveness;
 mod log_order;
 pub(super) mod no_doubt_without_damage;
+mod no_member_loop;
 mod no_stale_read;
 mod nothing_lost_on_failover;
 pub(super) mod one_owner;
@@ -51,6 +52,7 @@ pub(super) fn named(invariant: &'static str, result: Result<(), String>) -> Resu
 
 #[derive(Default)]
 pub(super) struct Checker {
+    pub(super) rejoins: no_member_loop::Rejoins,
     revealed: revealed::Revealed,
     records: epochs_never_fork_silently::Records,
     /// The checked part of each running process's log.

@@ -7,8 +7,9 @@ use idem_replica::Progress;
 
 use super::log::DiskResult;
 use super::receiver::Receiver;
-use super::{Process, Restart, TIMEOUTS};
+use super::{Process, Restart};
 use crate::sim::env::Env;
+use crate::sim::rule::Rule;
 
 impl Process {
     /// Passes `event` to the state machine, and performs all effects.
@@ -30,6 +31,10 @@ impl Process {
             self.receiver.as_ref().and_then(Receiver::next_record_bytes),
         );
         let is_full = store.is_full(&mut self.log.tail, next);
+        let mut timeouts = env.timeouts;
+        if env.lacks(Rule::WaitBeforeRejoin) {
+            timeouts.rejoin = std::time::Duration::ZERO;
+        }
         let (engine, time) = (&self.engine, self.time(env));
         Inputs {
             now: env.boot_time(),
@@ -54,7 +59,7 @@ impl Process {
                 .receiver
                 .as_ref()
                 .map_or(0, |receiver| receiver.inbox_bytes()),
-            timeouts: TIMEOUTS,
+            timeouts,
         }
     }
 

@@ -23,7 +23,7 @@ pub(super) mod workers;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
-use idem_cluster::failover::{TICK_EVERY, Timeouts};
+use idem_cluster::failover::TICK_EVERY;
 use idem_cluster::register::{NodeStatus, Register};
 use idem_cluster::role::{Change, ClusterSettings, Event, LinkId, Overview, RoleMachine};
 use idem_engine::Node;
@@ -48,9 +48,6 @@ pub(super) const TICK_MS: u64 = TICK_EVERY.subsec_millis() as u64;
 
 /// The interval of status reports, expiry and seals.
 const TIMER_MS: u64 = 100;
-
-/// The server's defaults.
-const TIMEOUTS: Timeouts = Timeouts::from_millis(600, 900, 25, 10_000);
 
 /// The reason for a restart inside the process.
 pub(super) enum Restart {
@@ -200,12 +197,15 @@ impl Process {
             self.timer(env)?;
         }
         if self.disk_at.is_none() && self.log.has_work() {
-            let longest = if self.log.writer.is_dirty() {
-                env.mix.sync_ms[self.machine]
+            let (added, longest) = if self.log.writer.is_dirty() {
+                (
+                    env.slow_disks[self.machine].added_ms(env.now),
+                    env.mix.sync_ms[self.machine],
+                )
             } else {
-                1
+                (0, 1)
             };
-            self.disk_at = Some(env.wake_in(Actor::Machine(self.machine), 1, longest));
+            self.disk_at = Some(env.wake_in(Actor::Machine(self.machine), added + 1, added + longest));
         }
         self.report_copy(env)
     }

@@ -1,0 +1,64 @@
+//! A primary does not remove and add a slow or late node in a loop. Each round would delay replies, but lose nothing.
+//!
+//! A loop is the second early addition of a node in one epoch, by a primary that does not need the node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use idem_cluster::failover::Removal;
+use idem_cluster::register::Register;
+use idem_cluster::role::{ClusterState, NodeRow, Overview};
+use idem_protocol::NodeId;
+
+use crate::sim::env::Env;
+use crate::sim::mix::name;
+
+/// By epoch and node.
+#[derive(Default)]
+pub(in crate::sim) struct Rejoins(BTreeMap<(u64, NodeId), History>);
+
+#[derive(Default)]
+struct History {
+    removed_at: Option<Duration>,
+    early_additions: u32,
+}
+
+impl Rejoins {
+    /// Checks a proposal as it leaves its `sender`.
+    pub(in crate::sim) fn check(
+        &mut self,
+        env: &mut Env<'_>,
+        sender: Overview<'_>,
+        new: &Register,
+    ) -> Result<(), String> {
+        let (old, rows, now) = (&sender.topology().register, sender.rows(), env.boot_time());
+        if (new.epoch, new.version) != (old.epoch, old.version + 1) {
+            return Ok(());
+        }
+        let is_fit = |row: &&NodeRow| {
+            old.members.contains(&row.id) && row.status.is_none_or(|status| status.problem.is_none())
+        };
+        let is_needed =
+            sender.state() != ClusterState::Ok || rows.iter().filter(is_fit).count() < old.members.len();
+        let changed = &old.members ^ &new.members;
+        for row in rows.iter().filter(|row| changed.contains(&row.id)) {
+            let history = self.0.entry((old.epoch, row.id)).or_default();
+            if old.members.contains(&row.id) {
+                let is_first = history.removed_at.replace(now).is_none();
+                env.coverage.slow_removals += u64::from(is_first && row.verdict == Some(Removal::Slow));
+            } else if let Some(at) = history.removed_at.take() {
+                let has_delayed = matches!(row.verdict, Some(Removal::Slow | Removal::Late));
+                history.early_additions +=
+                    u32::from(has_delayed && !is_needed && now - at < env.timeouts.rejoin);
+                if history.early_additions > 1 {
+                    return Err(format!(
+                        "{} returns again, {:?} after its removal",
+                        name(row.id),
+                        now - at
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}
