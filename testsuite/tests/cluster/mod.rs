@@ -18,6 +18,7 @@ mod rejoining;
 mod restarts;
 mod rules;
 mod sentinel_writers;
+mod slow;
 mod start;
 mod support;
 mod timing;

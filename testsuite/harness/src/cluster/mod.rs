@@ -17,6 +17,7 @@ mod lan;
 mod network;
 pub mod outage;
 mod scripted;
+mod slow;
 mod timeouts;
 mod writers;
 
@@ -24,6 +25,7 @@ pub use deployment::{Cluster, WITNESS};
 pub use lan::Lan;
 pub use network::{Network, Traffic};
 pub use scripted::Failover;
+pub use slow::Downtime;
 pub use timeouts::Timeouts;
 
 pub use crate::env::is_long;

@@ -5,7 +5,8 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
+use std::time::{Duration, Instant};
 
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
 use idem_transport::PEER_MAGIC;
@@ -42,6 +43,8 @@ struct Shared {
 struct State {
     /// The source, the target and the kind of the bytes that do not pass.
     cuts: Vec<(usize, usize, Traffic)>,
+    /// By node. A link has the larger delay of its two ends.
+    delays: [Duration; 3],
     is_dropped: bool,
 }
 
@@ -111,6 +114,11 @@ impl Network {
         }
     }
 
+    /// Delays all bytes between `node` and the other nodes, in each direction. The bandwidth stays the same.
+    pub fn delay(&self, node: usize, delay: Duration) {
+        self.shared.lock().delays[node] = delay;
+    }
+
     /// Removes the cuts that were made with `traffic`.
     pub fn heal_only(&self, traffic: Traffic) {
         self.shared.lock().cuts.retain(|(_, _, kind)| *kind != traffic);
@@ -177,12 +185,13 @@ impl Link {
     }
 
     fn forward(&self, is_from_caller: bool) {
-        let (mut source, mut target) = if is_from_caller {
+        let (mut source, target) = if is_from_caller {
             (&self.caller, &self.callee)
         } else {
             (&self.callee, &self.caller)
         };
         let (mut buffer, mut prefix) = ([0; 16 << 10], Vec::new());
+        let mut queue = None;
         loop {
             let count = source.read(&mut buffer).unwrap_or(0);
             if is_from_caller && self.identity.get().is_none() && prefix.len() < PREFIX_BYTES_MAX {
@@ -190,8 +199,17 @@ impl Link {
                 find_hello(&prefix).inspect(|hello| self.identify(hello));
             }
             self.wait_while_cut(is_from_caller);
-            if count == 0 || target.write_all(&buffer[..count]).is_err() {
-                let _ = target.shutdown(Shutdown::Write);
+            let (delays, bytes) = (self.shared.lock().delays, &buffer[..count]);
+            let delay = self.identity.get().map_or(Duration::ZERO, |(caller, _)| {
+                delays[*caller].max(delays[self.callee_index])
+            });
+            let is_open = if delay.is_zero() && queue.is_none() {
+                deliver(target, bytes)
+            } else {
+                let queue = queue.get_or_insert_with(|| delivery_queue(target));
+                queue.send((Instant::now() + delay, bytes.to_vec())).is_ok()
+            };
+            if count == 0 || !is_open {
                 return;
             }
         }
@@ -229,6 +247,28 @@ impl Link {
         };
         drop(self.shared.changed.wait_while(self.shared.lock(), is_cut));
     }
+}
+
+/// An empty slice ends the stream. Returns whether the stream is still open.
+fn deliver(mut target: &TcpStream, bytes: &[u8]) -> bool {
+    let is_open = !bytes.is_empty() && target.write_all(bytes).is_ok();
+    if !is_open {
+        let _ = target.shutdown(Shutdown::Write);
+    }
+    is_open
+}
+
+/// Starts a thread that delivers each chunk at its time.
+fn delivery_queue(target: &TcpStream) -> mpsc::Sender<(Instant, Vec<u8>)> {
+    let (sender, chunks) = mpsc::channel::<(Instant, Vec<u8>)>();
+    let target = target.try_clone().expect("a descriptor is free");
+    std::thread::spawn(move || {
+        chunks.iter().all(|(at, bytes)| {
+            std::thread::sleep(at.saturating_duration_since(Instant::now()));
+            deliver(&target, &bytes)
+        })
+    });
+    sender
 }
 
 /// The hello in the first bytes of a connection, if it is complete.

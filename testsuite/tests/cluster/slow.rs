@@ -1,0 +1,202 @@
+//! The primary removes a slow member, and no other one. The benchmark's part `slow` measures the times.
+//!
+//! `IDEM_LONG=1` uses the server's defaults. Otherwise the limits and the delays are larger, so that a busy machine passes.
+
+use std::process::Command;
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use idem_harness::progress::Progress;
+use idem_testsuite::cluster::{Cluster, Downtime, Timeouts, Writers, is_long};
+use idem_testsuite::env::quick_or_long;
+use idem_testsuite::nodes::{Node, options, text};
+use idem_testsuite::process::strace::Strace;
+use idem_testsuite::process::{IdemdOptions, binaries, program};
+use idem_testsuite::require::skip;
+use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::wait_until;
+
+use crate::cluster::support::{REMOVALS_ONLY, patient, proxied, wait_for_log};
+
+fn watchful() -> IdemdOptions {
+    quick_or_long(
+        patient()
+            .option("member-lag-ms", "150")
+            .option("member-rejoin-ms", "500"),
+        options().default_timeouts(),
+    )
+}
+
+fn delay() -> Duration {
+    Duration::from_millis(quick_or_long(400, 200))
+}
+
+/// Waits until INFO, the log and `idemctl status` give the reason for the removal of the node at `address`.
+#[track_caller]
+fn wait_for_removal(primary: &Node, address: std::net::SocketAddr, reason: &str) {
+    primary.wait_for("cluster_removed_nodes", &format!("{address}={reason}"));
+    wait_for_log(primary, &format!("removed the member {address}: {reason}"));
+    let words = if reason == "slow" {
+        primary.wait_for("cluster_slow_nodes", &address.to_string());
+        "behind by member-lag-ms"
+    } else {
+        "late by member-timeout-ms"
+    };
+    wait_until("status gives the reason", || {
+        let mut status = Command::new(binaries::idemctl());
+        status.args(["status", &primary.address.to_string(), "--json"]);
+        program::run(&mut status, b"").stdout.contains(words)
+    });
+}
+
+/// Asserts that the register stays the same while `fault` and its result last. Three clients write at different paces.
+#[track_caller]
+fn assert_no_change<T>(cluster: &Cluster, fault: impl FnOnce() -> T) {
+    let primary = &cluster[cluster.primary()];
+    let (version, _fault) = (primary.number("cluster_version"), fault());
+    let end = Instant::now() + Duration::from_secs(quick_or_long(2, 60));
+    scope(|threads| {
+        for pause_ms in [0, 70, 150] {
+            threads.spawn(move || {
+                while Instant::now() < end {
+                    assert_eq!(primary.ask("SET k v"), "OK");
+                    sleep(Duration::from_millis(pause_ms));
+                }
+            });
+        }
+    });
+    assert_eq!(primary.number("cluster_version"), version);
+}
+
+#[test]
+fn a_primary_with_slow_syncs_switches_over_is_removed_and_rejoins() {
+    if !Strace::available() {
+        return skip("cluster-slow-syncs", "strace is not available");
+    }
+    let cluster = Cluster::three(&watchful());
+    let (writers, slow) = (Writers::start(&cluster), cluster.primary());
+    let fault = cluster.delay_syncs(slow, delay());
+    let primary = &cluster[cluster.successor_of(slow)];
+    wait_for_removal(primary, cluster[slow].address, "slow");
+    writers.advance();
+    writers.stop().check(&mut primary.client());
+    fault.detach();
+    primary.wait_for("cluster_removed_nodes", "");
+    cluster.wait_until_whole();
+}
+
+#[test]
+fn a_replica_behind_a_slow_link_is_a_member_only_without_the_comparison() {
+    let (cluster, network) = proxied(&watchful());
+    let primary = cluster.primary();
+    let [slow, _] = cluster.others(primary);
+    network.delay(slow, delay() / 2);
+    wait_for_removal(&cluster[primary], network.addresses()[slow], "slow");
+    assert_eq!(cluster[primary].ask("SET k v"), "OK");
+    assert_eq!(cluster[primary].ask("CONFIG SET member-lag-ms 0"), "OK");
+    cluster.wait_until_whole();
+}
+
+#[test]
+fn a_replica_that_keeps_pausing_stays_out_until_it_is_needed() {
+    let mut cluster = Cluster::three(&quick_or_long(
+        patient().option("member-rejoin-ms", "600000"),
+        watchful(),
+    ));
+    let primary = cluster.primary();
+    let [late, other] = cluster.others(primary);
+    cluster.pause(late);
+    if !is_long() {
+        REMOVALS_ONLY.set_on(&cluster[primary]);
+    }
+    cluster.wait_for_members(2);
+    if !is_long() {
+        cluster.set_timeouts(Timeouts::PATIENT);
+    }
+    let version = cluster[primary].number("cluster_version");
+    cluster.flap(late, Downtime::Paused, quick_or_long(1, 30));
+    wait_for_removal(&cluster[primary], cluster[late].address, "late");
+    assert_eq!(cluster[primary].number("cluster_version"), version);
+    cluster[other].kill();
+    cluster[primary].wait_for(
+        "cluster_removed_nodes",
+        &format!("{}=failed", cluster[other].address),
+    );
+    assert_eq!(cluster[primary].ask("SET k v"), "OK");
+}
+
+#[test]
+fn equally_slow_disks_remove_no_member() {
+    if !Strace::available() {
+        return skip("cluster-equal-syncs", "strace is not available");
+    }
+    let cluster = Cluster::three(&watchful());
+    assert_no_change(&cluster, || {
+        [0, 1, 2].map(|node| cluster.delay_syncs(node, Duration::from_millis(200)))
+    });
+}
+
+#[test]
+fn equally_slow_links_remove_no_member() {
+    let (cluster, network) = proxied(&watchful());
+    let delay = Duration::from_millis(quick_or_long(90, 30));
+    assert_no_change(&cluster, || (0..3).for_each(|node| network.delay(node, delay)));
+}
+
+/// Completes operations with results of 1 KiB. They expire after a minute, which bounds the disk space.
+fn write_without_pause(primary: &Node, writer: usize, progress: &Progress) {
+    let (mut client, result) = (primary.client(), "r".repeat(1024));
+    for key in (0_u64..).take_while(|_| progress.is_running()) {
+        client.ask(&format!("IDEM {writer}:{key} BEGIN f o 60000"));
+        assert_eq!(
+            text(&client.ask(&format!("IDEM {writer}:{key} COMPLETE f o {result}"))),
+            ":1"
+        );
+        progress.add_one();
+    }
+}
+
+#[test]
+fn full_load_with_snapshots_and_merges_removes_no_member() {
+    let options = quick_or_long(watchful(), IdemdOptions::default().default_timeouts())
+        .option("result-memory-bytes", quick_or_long("16kb", "8mb"))
+        .option("snapshot-wal-bytes", quick_or_long("256kb", "64mb"))
+        .option("wal-keep-bytes", "256mb");
+    let mut nodes = Cluster::nodes(&options);
+    for node in nodes.iter_mut().filter(|_| is_long()) {
+        node.dir = TestDir::new("full-load", 1);
+        node.data = node.dir.data();
+    }
+    let cluster = Cluster::of(nodes).start();
+    let (primary, progress) = (&cluster[cluster.primary()], &Progress::default());
+    let (version, began) = (primary.number("cluster_version"), Instant::now());
+    let seconds = idem_testsuite::env::number("IDEM_LOAD_SECONDS", quick_or_long(2, 600));
+    let (mut indexes, mut has_merged) = (0, false);
+    let mut observe = || {
+        assert_eq!(
+            primary.number("cluster_version"),
+            version,
+            "after {:?}",
+            began.elapsed()
+        );
+        let new = primary.number("index_files");
+        has_merged |= new < std::mem::replace(&mut indexes, new);
+        has_merged && primary.number("rdb_saves") > 0
+    };
+    scope(|threads| {
+        let _running = progress.stop_on_drop();
+        for writer in 0..quick_or_long(2, 50) {
+            threads.spawn(move || write_without_pause(primary, writer, progress));
+        }
+        while began.elapsed().as_secs() < seconds {
+            observe();
+            sleep(Duration::from_millis(100));
+        }
+        wait_until("the primary has merged indexes and taken a snapshot", observe);
+    });
+    println!(
+        "{} operations, {} snapshots",
+        progress.count(),
+        primary.number("rdb_saves")
+    );
+}
