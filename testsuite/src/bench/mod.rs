@@ -66,6 +66,9 @@ pub fn run(
     if options.only.names("outages") {
         results.write_gaps = cluster::gaps::measure(testbed, options);
     }
+    if options.only.names("slow") {
+        results.slow_costs = cluster::slow::measure(testbed);
+    }
     if options.only.names("clients") {
         results.caller_gaps = cluster::callers::measure(testbed, options);
     }

@@ -6,6 +6,7 @@ use super::cluster::callers::CallerGap;
 use super::cluster::gaps::Gap;
 use super::cluster::rates::Rate;
 use super::cluster::replicated::Cost;
+use super::cluster::slow::SlowCost;
 use super::gateway::Proxying;
 use super::latency::Latency;
 use super::libraries::LibraryRates;
@@ -31,6 +32,8 @@ pub struct Results {
     pub cluster_rates: Vec<Rate>,
     /// Part `cluster`: interruptions.
     pub write_gaps: Vec<Gap>,
+    /// Part `slow`.
+    pub slow_costs: Vec<SlowCost>,
     /// Part `clients`.
     pub caller_gaps: Vec<CallerGap>,
     /// Part `libraries`.

@@ -46,7 +46,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, outages; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, outages, slow; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,

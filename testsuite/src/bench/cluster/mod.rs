@@ -7,3 +7,4 @@ pub mod gaps;
 mod nodes;
 pub mod rates;
 pub mod replicated;
+pub mod slow;

@@ -58,6 +58,13 @@ pub fn all(results: &Results) -> Vec<Target> {
             )
         }));
     }
+    if !results.slow_costs.is_empty() {
+        targets.retain(|target| target.ok.is_some());
+        targets.extend(results.slow_costs.iter().map(|cost| {
+            let measured = (format!("{:.2}", cost.value), cost.value <= cost.limit);
+            line(&cost.label, format!("at most {}", cost.limit), Some(measured))
+        }));
+    }
     if !results.capacities.is_empty() {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::capacity::targets(&results.capacities));
