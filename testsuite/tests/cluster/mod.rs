@@ -19,6 +19,7 @@ mod rejoining;
 mod restarts;
 mod rules;
 mod sentinel_writers;
+mod slow;
 mod start;
 mod support;
 mod timing;
