@@ -517,3 +517,13 @@ fn the_register_accepts_exactly_the_changes_that_keep_a_complete_log() {
         ..current.successor()
     }));
 }
+
+#[test]
+fn replies_outlast_a_removal_that_waits_for_a_raft_election() {
+    let mut node = Node::primary(&[A, B, C]);
+    node.write(&[A, B]);
+    for (duration_ms, service) in [(2 * FAILOVER_MS - 1, Service::Open), (1, Service::TimedOut)] {
+        (0..duration_ms).for_each(|_| _ = node.run(1, |node| node.acks(&[B])));
+        assert_eq!(node.coordinator.service(), Some(service));
+    }
+}

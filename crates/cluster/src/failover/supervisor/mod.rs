@@ -253,7 +253,7 @@ impl Supervisor {
         let removal = probe
             .removal
             .filter(|_| !rules.register().members.contains(&node));
-        probe.pace.is_slow(self.now).then_some(Removal::Slow).or(removal)
+        removal.or(probe.pace.is_slow(self.now).then_some(Removal::Slow))
     }
 
     pub(super) fn lacks_space(&self, node: NodeId) -> bool {
@@ -276,17 +276,17 @@ impl Supervisor {
     }
 
     pub(super) fn service(&self, rules: &Rules) -> Service {
+        let has_minimum = self.members_in_reach(rules).count() >= rules.minimum();
+        // The removal of a late member will release the replies. That takes longer if the member leads Raft.
+        let patience = self.timeouts.failover * (1 + u32::from(has_minimum));
         if self.now < self.resigned_until
-            || rules
-                .awaited()
-                .map(|node| self.delay(node))
-                .fold(self.disk_delay, Duration::max)
-                >= self.timeouts.failover
+            || self.disk_delay >= self.timeouts.failover
+            || rules.awaited().any(|node| self.delay(node) >= patience)
         {
             Service::TimedOut
         } else if self.switchover.is_some() {
             Service::Paused
-        } else if self.members_in_reach(rules).count() < rules.minimum() {
+        } else if !has_minimum {
             Service::Refusing
         } else {
             Service::Open
