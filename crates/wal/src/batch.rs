@@ -315,6 +315,7 @@ impl Batch {
             clock_only: self.clock_only,
             epochs: std::mem::take(&mut self.epochs),
             followed: false,
+            has_reader: false,
             placement,
         };
         let full = usize::try_from(frame).expect("the frame is in memory");

@@ -84,12 +84,12 @@ impl Commit {
     }
 
     /// Submits the closed groups and then the open one. Under `always`, one sync covers them all. Returns false if
-    /// there is no group or the thread is busy. `inspect` gets each group before the thread does.
+    /// there is no group or the thread is busy. `before_write` gets each group before the thread does.
     pub(super) fn submit(
         &mut self,
         log: &mut StoreLog,
         now: Instant,
-        mut inspect: impl FnMut(&Group),
+        mut before_write: impl FnMut(&mut Group),
     ) -> bool {
         if !self.is_free() || !log.has_group() {
             return false;
@@ -105,7 +105,7 @@ impl Commit {
                 self.seal_follows = true;
             }
             self.in_flight += 1;
-            inspect(&group);
+            before_write(&mut group);
             self.busy_group_end = (group.count >= BUSY_RECORDS).then_some(group.end);
             self.wal.send(Job::Group(group));
         }

@@ -76,7 +76,7 @@ impl Serving<'_> {
             log: LogState {
                 epoch: node.epoch().number,
                 appended: node.appended(),
-                written: node.written().max(self.backend.links.backlog.end()),
+                written: node.written().max(self.backend.links.group_end()),
                 synced: node.synced(),
                 is_full,
                 lacks_space: store.lacks_space(),

@@ -146,6 +146,21 @@ impl Serving<'_> {
         self.state.store.handle(StoreEvent::Housekept(event));
     }
 
+    fn read_links(&mut self) {
+        for (index, (link, report)) in self.backend.links.read().into_iter().enumerate() {
+            // Acks and records share one tick. A heartbeat or the link's end needs the earlier records applied.
+            if index > 0
+                && !matches!(
+                    report,
+                    Report::Records(_) | Report::Event(LinkEvent::Acknowledged(_))
+                )
+            {
+                self.tick_role();
+            }
+            self.link_event(link, report);
+        }
+    }
+
     fn link_event(&mut self, link: LinkId, report: Report) {
         if let Some(event) = self.backend.links.receive(link, report) {
             if let LinkEvent::BackedUp(at) = event {
@@ -191,18 +206,7 @@ impl Serving<'_> {
     /// Starts the work that any event can make due: replication, moves, the store and seal frames.
     fn start_due_work(&mut self, now: Instant) {
         if self.state.role.needs_ticks() {
-            for (index, (link, report)) in self.backend.links.read().into_iter().enumerate() {
-                // Several acks or records share one tick.
-                if index > 0
-                    && !matches!(
-                        report,
-                        Report::Records(_) | Report::Event(LinkEvent::Acknowledged(_))
-                    )
-                {
-                    self.tick_role();
-                }
-                self.link_event(link, report);
-            }
+            self.read_links();
             self.tick_role();
         }
         self.advance_shard();
@@ -241,10 +245,9 @@ impl Serving<'_> {
             self.state.role.is_cluster_node() && !self.node.is_replica(),
         );
         // The members have the longer way, so they get a group before the local disk does.
-        let send = |group: &_| {
+        let send = |group: &mut _| {
             if leads {
-                links.backlog.push(group);
-                links.send(self.node.written(), self.state.clock.now());
+                links.send_group(group, self.node.written(), self.state.clock.now());
             }
         };
         if self.backend.commit.submit(self.log, Instant::now(), send) {

@@ -14,6 +14,7 @@ use idem_replica::follower::Follower;
 use idem_replica::sender::{self, Source};
 use idem_replica::{Inbox, LinkError, LinkEvent, LinkHandle, Progress};
 use idem_transport::Stream;
+use idem_wal::batch::Group;
 use idem_wal::storage::DiskStorage;
 
 use super::direct::{Direct, End};
@@ -35,7 +36,7 @@ pub(crate) struct Links {
     /// Each open link, and the position that the state machine has given it.
     threads: BTreeMap<LinkId, (LinkHandle, Progress)>,
     direct: BTreeMap<LinkId, Direct>,
-    pub(crate) backlog: Backlog,
+    backlog: Backlog,
     /// The user that opened each link on a client port.
     users: BTreeMap<LinkId, String>,
     /// Incoming links that the state machine has not answered, with the bytes after `IDEMREPL`.
@@ -129,6 +130,19 @@ impl Links {
     /// Takes effect with the next [`Links::send`].
     pub(crate) fn advance(&mut self, link: LinkId, position: Progress) {
         self.threads.entry(link).and_modify(|(_, old)| *old = position);
+    }
+
+    /// Sends a group of a cluster's primary before its write.
+    pub(crate) fn send_group(&mut self, group: &mut Group, written: Lsn, time: UnixMs) {
+        self.backlog.push(group);
+        self.send(written, time);
+        let nodes = self.threads.len().saturating_sub(self.users.len());
+        group.has_reader = self.direct.len() < nodes;
+    }
+
+    /// The end of the last group that [`Links::send_group`] got.
+    pub(crate) fn group_end(&self) -> Lsn {
+        self.backlog.end()
     }
 
     /// Sends the records, heartbeats and acks that are due. A thread can read only the `written` log.

@@ -74,6 +74,8 @@ pub struct Group {
     pub epochs: Vec<HistoryEntry>,
     /// Another group is already queued after this one. A single sync after the last group covers both.
     pub followed: bool,
+    /// A link sends this group from the disk during its sync, so the wal thread also reports the write.
+    pub has_reader: bool,
     /// The segment that receives the frame.
     pub placement: Placement,
 }

@@ -168,7 +168,12 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         let sync_usec = match self.policy {
             // The next group is already queued. Its sync covers this one, and replies wait for it.
             Policy::Always if group.followed => None,
-            Policy::Always => Some(self.timed_sync()?),
+            Policy::Always => {
+                if group.has_reader {
+                    self.report(None, events);
+                }
+                Some(self.timed_sync()?)
+            }
             Policy::Everysec => {
                 self.writer
                     .check_still_linked()
@@ -189,6 +194,12 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
 
     fn sync(&mut self, events: &dyn Fn(WalEvent)) -> Result<(), String> {
         let sync_usec = Some(self.timed_sync()?);
+        self.report(sync_usec, events);
+        Ok(())
+    }
+
+    /// Reports the positions without finishing a group.
+    fn report(&self, sync_usec: Option<u64>, events: &dyn Fn(WalEvent)) {
         let (written, synced) = (self.writer.written(), self.writer.synced());
         events(WalEvent::Progress {
             written,
@@ -197,7 +208,6 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
             sync_usec,
             records: 0,
         });
-        Ok(())
     }
 
     fn timed_sync(&mut self) -> Result<u64, String> {
