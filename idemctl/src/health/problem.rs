@@ -14,7 +14,8 @@ pub(crate) enum Severity {
     Critical,
 }
 
-/// One stable word for each problem. For a cluster node, it is the `cluster_state` or `cluster_health` of INFO.
+/// One stable word for each problem. For a cluster node, it is the `cluster_state` or `cluster_health` of INFO,
+/// or the reason of its removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {

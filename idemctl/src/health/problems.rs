@@ -264,12 +264,12 @@ fn of_removal(node: &Node, survey: &Survey) -> Option<Problem> {
         "slow" => (
             Kind::Slow,
             "The primary has removed this node from the members, because its acks were behind by member-lag-ms.",
-            "Check its disk and its network. It rejoins after it has kept up for member-rejoin-ms, doubled for each earlier removal. For a node in another region, set member-lag-ms 0 on all nodes.",
+            "Check its disk and its network. It rejoins after it has kept up for member-rejoin-ms, doubled for each earlier removal. Stop no other node meanwhile. For a node in another region, set member-lag-ms 0 on all nodes.",
         ),
         "late" => (
             Kind::Late,
             "The primary has removed this node from the members, because it was late by member-timeout-ms.",
-            "Look for pauses of its machine, disk or network. It rejoins after it has kept up for member-rejoin-ms, doubled for each earlier removal.",
+            "Look for pauses of its machine, disk or network. It rejoins after it has kept up for member-rejoin-ms, doubled for each earlier removal. Stop no other node meanwhile.",
         ),
         _ => return None,
     };

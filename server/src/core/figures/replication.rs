@@ -215,7 +215,7 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
 fn verdicts(page: &mut Page, rows: &[NodeRow], register: &Register) {
     let metric = Metric::gauge(
         "idem_cluster_node_slow",
-        "1 for a node that the primary finds slow, or has removed as slow.",
+        "1 for a node that the primary finds slow, or a running node that it has removed as slow or late.",
     );
     let (mut slow, mut removed) = (Vec::new(), Vec::new());
     for row in rows {
@@ -223,7 +223,9 @@ fn verdicts(page: &mut Page, rows: &[NodeRow], register: &Register) {
             || row
                 .status
                 .is_some_and(|status| status.problem == Some(Problem::Slow));
-        page.value(is_slow).series(metric.by("address"), &row.address);
+        let flaps = row.verdict == Some(Removal::Late) && row.state != NodeState::Down;
+        page.value(is_slow || flaps)
+            .series(metric.by("address"), &row.address);
         slow.extend(is_slow.then(|| row.address.to_string()));
         let reason = row.verdict.filter(|_| !register.members.contains(&row.id));
         removed.extend(reason.map(|reason| format!("{}={}", row.address, reason.name())));
