@@ -257,7 +257,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
 /// The reason why the primary keeps a running node out of the members. The node reports any other reason itself.
 fn of_removal(node: &Node, survey: &Survey) -> Option<Problem> {
     let (&(_, primary), address) = (survey.primaries().first()?, &node.voter.as_ref()?.address);
-    let mut removed = primary.get("cluster_removed_nodes")?.split(',');
+    let mut removed = primary.get("cluster_former_members")?.split(',');
     let (kind, cause, next) = match removed
         .find_map(|entry| entry.strip_prefix(address)?.strip_prefix('='))?
     {

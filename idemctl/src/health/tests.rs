@@ -121,7 +121,7 @@ fn cases() -> Vec<(String, Status)> {
             status(
                 CLUSTER,
                 &[
-                    &format!("{WITHOUT_C} cluster_removed_nodes:c:1=slow"),
+                    &format!("{WITHOUT_C} cluster_former_members:c:1=slow"),
                     "",
                     "cluster_state:syncing",
                 ],
@@ -132,7 +132,7 @@ fn cases() -> Vec<(String, Status)> {
             status(
                 CLUSTER,
                 &[
-                    &format!("{WITHOUT_C} cluster_removed_nodes:c:1=late"),
+                    &format!("{WITHOUT_C} cluster_former_members:c:1=late"),
                     "",
                     "cluster_state:syncing",
                 ],

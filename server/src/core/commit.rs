@@ -23,9 +23,9 @@ const BUFFER_KEPT_MAX: usize = 9 << 20;
 /// Only a group of this size delays the next one. With few clients, the wait costs more than it saves.
 const BUSY_RECORDS: u32 = 8;
 /// A group of this size is worth its syncs and messages.
-const HELD_RECORDS_MAX: u32 = 32;
+const DELAYED_RECORDS_MAX: u32 = 32;
 /// Distant members must not limit the primary to one group per round trip.
-const HOLD_MAX: Duration = Duration::from_millis(1);
+const COMMIT_DELAY_MAX: Duration = Duration::from_millis(1);
 
 /// The core's handle to the wal thread.
 pub(super) struct Commit {
@@ -68,11 +68,11 @@ impl Commit {
     }
 
     /// The time up to which an open group of `records` waits, unless `barrier` first reaches the last group.
-    pub(super) fn held_until(&self, records: u32, barrier: impl FnOnce() -> Lsn) -> Option<Instant> {
+    pub(super) fn delayed_until(&self, records: u32, barrier: impl FnOnce() -> Lsn) -> Option<Instant> {
         let end = self
             .busy_group_end
-            .filter(|_| self.is_free() && records < HELD_RECORDS_MAX)?;
-        (barrier() < end).then(|| self.submitted_at + HOLD_MAX)
+            .filter(|_| self.is_free() && records < DELAYED_RECORDS_MAX)?;
+        (barrier() < end).then(|| self.submitted_at + COMMIT_DELAY_MAX)
     }
 
     /// The age of the groups or the seal in flight, or zero.

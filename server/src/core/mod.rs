@@ -149,9 +149,12 @@ impl Core {
         if self.state.store.is_busy() {
             return now;
         }
-        // A connection that opens a held group does not wake the core, so the timer is set beforehand.
-        let hold = self.held_until().filter(|at| *at > now || self.log.has_group());
-        hold.into_iter()
+        // A connection that opens a delayed group does not wake the core, so the timer is set beforehand.
+        let delay = self
+            .delayed_until()
+            .filter(|at| *at > now || self.log.has_group());
+        delay
+            .into_iter()
             .fold(self.timers.next(seal_at, now), Instant::min)
     }
 
@@ -162,24 +165,26 @@ impl Core {
                 .backend
                 .as_ref()
                 .is_some_and(|backend| backend.commit.is_free())
-            && self.held_until().is_none_or(|at| at <= Instant::now())
+            && self.delayed_until().is_none_or(|at| at <= Instant::now())
     }
 
     /// The time up to which the open group waits for the members' acks.
-    fn held_until(&self) -> Option<Instant> {
+    fn delayed_until(&self) -> Option<Instant> {
         let backend = self
             .backend
             .as_ref()
             .filter(|_| self.state.role.is_cluster_node())?;
         let barrier = || self.node.barrier(self.state.clock.now());
-        backend.commit.held_until(self.log.batch.open_records(), barrier)
+        backend
+            .commit
+            .delayed_until(self.log.batch.open_records(), barrier)
     }
 
     fn poll_links(&mut self, context: &mut Context<'_>) -> Poll<()> {
         match self
             .backend
             .as_mut()
-            .is_some_and(|backend| backend.links.is_ready(context))
+            .is_some_and(|backend| backend.links.poll_ready(context))
         {
             true => Poll::Ready(()),
             false => Poll::Pending,

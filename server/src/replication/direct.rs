@@ -37,24 +37,24 @@ impl End {
     }
 }
 
-pub(super) struct Direct {
+pub(super) struct DirectLink {
     /// A duplicate, which only reports readiness.
     socket: TcpStream,
     end: End,
 }
 
-impl Direct {
-    pub(super) fn new(mut end: End) -> io::Result<Direct> {
+impl DirectLink {
+    pub(super) fn new(mut end: End) -> io::Result<DirectLink> {
         // TLS may hold input that the socket no longer shows.
         end.link().is_readable = true;
-        Ok(Direct {
+        Ok(DirectLink {
             socket: TcpStream::from_std(end.link().as_fd().try_clone_to_owned()?.into())?,
             end,
         })
     }
 
-    /// Whether [`Direct::receive`] or [`Direct::send`] can make progress. Otherwise the task is woken when they can.
-    pub(super) fn is_ready(&mut self, context: &mut Context<'_>) -> bool {
+    /// Whether [`DirectLink::receive`] or [`DirectLink::send`] can make progress. Otherwise the task is woken when they can.
+    pub(super) fn poll_ready(&mut self, context: &mut Context<'_>) -> bool {
         let link = self.end.link();
         let clear = |interest| {
             drop(

@@ -1,5 +1,5 @@
 //! The open links of a node. Each link has a thread, because reading the log and writing a copy block on the disk.
-//! A link that needs no disk becomes [`Direct`].
+//! A link that needs no disk becomes [`DirectLink`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +17,7 @@ use idem_transport::Stream;
 use idem_wal::batch::Group;
 use idem_wal::storage::DiskStorage;
 
-use super::direct::{Direct, End};
+use super::direct::{DirectLink, End};
 use super::receiver::{self, Report};
 use crate::os::exit::end_at_once;
 
@@ -34,8 +34,8 @@ struct Outgoing {
 pub(crate) struct Links {
     report: Reporter,
     /// Each open link, and the position that the state machine has given it.
-    threads: BTreeMap<LinkId, (LinkHandle, Progress)>,
-    direct: BTreeMap<LinkId, Direct>,
+    open: BTreeMap<LinkId, (LinkHandle, Progress)>,
+    direct: BTreeMap<LinkId, DirectLink>,
     backlog: Backlog,
     /// The user that opened each link on a client port.
     users: BTreeMap<LinkId, String>,
@@ -50,7 +50,7 @@ impl Links {
     pub(crate) fn new(report: impl Fn(LinkId, Report) + Send + Sync + 'static) -> Links {
         Links {
             report: Arc::new(report),
-            threads: BTreeMap::new(),
+            open: BTreeMap::new(),
             direct: BTreeMap::new(),
             backlog: Backlog::default(),
             users: BTreeMap::new(),
@@ -113,7 +113,7 @@ impl Links {
         body: impl FnOnce(LinkHandle, &dyn Fn(Report)) -> Result<Report, LinkError> + Send + 'static,
     ) -> io::Result<()> {
         let (handle, reporter) = (LinkHandle::new()?, Arc::clone(&self.report));
-        self.threads.insert(link, (handle.clone(), Progress::default()));
+        self.open.insert(link, (handle.clone(), Progress::default()));
         std::thread::Builder::new()
             .name("link".to_owned())
             .spawn(move || {
@@ -129,14 +129,14 @@ impl Links {
 
     /// Takes effect with the next [`Links::send`].
     pub(crate) fn advance(&mut self, link: LinkId, position: Progress) {
-        self.threads.entry(link).and_modify(|(_, old)| *old = position);
+        self.open.entry(link).and_modify(|(_, old)| *old = position);
     }
 
     /// Sends a group of a cluster's primary before its write.
     pub(crate) fn send_group(&mut self, group: &mut Group, written: Lsn, time: UnixMs) {
         self.backlog.push(group);
         self.send(written, time);
-        let nodes = self.threads.len().saturating_sub(self.users.len());
+        let nodes = self.open.len().saturating_sub(self.users.len());
         group.has_reader = self.direct.len() < nodes;
     }
 
@@ -147,7 +147,7 @@ impl Links {
 
     /// Sends the records, heartbeats and acks that are due. A thread can read only the `written` log.
     pub(crate) fn send(&mut self, written: Lsn, time: UnixMs) {
-        for (handle, position) in self.threads.values() {
+        for (handle, position) in self.open.values() {
             handle.advance(position.lsn.min(written));
             handle.send_read_index(position.read_index);
         }
@@ -158,15 +158,15 @@ impl Links {
     }
 
     /// Whether a direct link can make progress. Otherwise the task is woken when one can.
-    pub(crate) fn is_ready(&mut self, context: &mut Context<'_>) -> bool {
+    pub(crate) fn poll_ready(&mut self, context: &mut Context<'_>) -> bool {
         self.direct
             .values_mut()
-            .fold(false, |any, direct| direct.is_ready(context) | any)
+            .fold(false, |any, direct| direct.poll_ready(context) | any)
     }
 
     /// Whether the last [`Links::read`] has left input in a socket.
     pub(crate) fn has_input(&self) -> bool {
-        self.direct.values().any(Direct::has_input)
+        self.direct.values().any(DirectLink::has_input)
     }
 
     /// Reads the direct links. The caller passes each report to [`Links::receive`].
@@ -182,7 +182,7 @@ impl Links {
     }
 
     pub(crate) fn close(&mut self, link: LinkId) {
-        self.threads.remove(&link).inspect(|(handle, _)| handle.stop());
+        self.open.remove(&link).inspect(|(handle, _)| handle.stop());
         self.direct.remove(&link);
         self.users.remove(&link);
         self.unanswered.remove(&link);
@@ -201,7 +201,7 @@ impl Links {
                 outgoing.copy = Some(copy);
                 return Some(LinkEvent::Copied);
             }
-            (Report::Direct(end), _) if self.threads.contains_key(&link) => match Direct::new(end) {
+            (Report::Direct(end), _) if self.open.contains_key(&link) => match DirectLink::new(end) {
                 Ok(direct) => _ = self.direct.insert(link, direct),
                 Err(error) => return Some(LinkEvent::Ended(error.into())),
             },
@@ -212,7 +212,7 @@ impl Links {
 
     /// Whether another node has opened `link`.
     pub(crate) fn is_incoming(&self, link: LinkId) -> bool {
-        self.threads.contains_key(&link)
+        self.open.contains_key(&link)
             && self
                 .outgoing
                 .as_ref()
@@ -251,7 +251,7 @@ impl Links {
     /// The links that no user has opened. On a cluster node, these are the links between peer ports.
     pub(crate) fn without_user(&self) -> Vec<LinkId> {
         Vec::from_iter(
-            self.threads
+            self.open
                 .keys()
                 .copied()
                 .filter(|link| !self.users.contains_key(link)),
@@ -262,7 +262,7 @@ impl Links {
     ///
     /// This does not join the threads. One may wait seconds for a TLS handshake, and it holds no data of the run.
     pub(crate) fn join(self) {
-        self.threads.values().for_each(|(handle, _)| handle.stop());
+        self.open.values().for_each(|(handle, _)| handle.stop());
         drop(self.copy_lock.lock());
     }
 }

@@ -34,7 +34,7 @@ fn delay() -> Duration {
 /// Waits until INFO, the log and `idemctl status` give the reason for the removal of the node at `address`.
 #[track_caller]
 fn wait_for_removal(primary: &Node, address: std::net::SocketAddr, reason: &str) {
-    primary.wait_for("cluster_removed_nodes", &format!("{address}={reason}"));
+    primary.wait_for("cluster_former_members", &format!("{address}={reason}"));
     wait_for_log(primary, &format!("removed the member {address}: {reason}"));
     let words = if reason == "slow" {
         primary.wait_for("cluster_slow_nodes", &address.to_string());
@@ -81,7 +81,7 @@ fn a_primary_with_slow_syncs_switches_over_is_removed_and_rejoins() {
     writers.advance();
     writers.stop().check(&mut primary.client());
     fault.detach();
-    primary.wait_for("cluster_removed_nodes", "");
+    primary.wait_for("cluster_former_members", "");
     cluster.wait_until_whole();
 }
 
@@ -119,7 +119,7 @@ fn a_replica_that_keeps_pausing_stays_out_until_it_is_needed() {
     assert_eq!(cluster[primary].number("cluster_version"), version);
     cluster[other].kill();
     cluster[primary].wait_for(
-        "cluster_removed_nodes",
+        "cluster_former_members",
         &format!("{}=failed", cluster[other].address),
     );
     assert_eq!(cluster[primary].ask("SET k v"), "OK");

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use idem_replica::Progress;
 
-/// A node is slow once most of its acks have been late for this long.
+/// A node is slow once most of its acks have been behind for this long.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
-/// The late acks must also outnumber the others by this many, so that one long stall is not enough.
+/// The lagging acks must also outnumber the others by this many, so that one long stall is not enough.
 const EXCESS_MIN: u32 = 3;
 /// This many prompt acks clear any history.
 const EXCESS_MAX: u32 = 8;
-/// A verdict lasts this long without a further late ack.
+/// A verdict lasts this long without a further lagging ack.
 const VERDICT_LASTS: Duration = Duration::from_secs(2);
 
 /// Records and heartbeats count apart. A slow disk answers heartbeats promptly, and they would outnumber its syncs.
@@ -23,7 +23,7 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// `sent` is the primary's position, `own` the node's ack, and `rival` the ack to compare it with. A `lag` of zero finds no late ack.
+    /// `sent` is the primary's position, `own` the node's ack, and `rival` the ack to compare it with. A `lag` of zero finds no lagging ack.
     pub(super) fn observe(
         &mut self,
         sent: Progress,
@@ -52,7 +52,7 @@ impl Pace {
 struct Lane {
     sent: u64,
     sample: Option<Sample>,
-    /// The late acks minus the prompt ones, since `since`.
+    /// The lagging acks minus the prompt ones, since `since`.
     excess: u32,
     since: Duration,
 }
@@ -70,8 +70,8 @@ impl Lane {
         let mut is_slow = false;
         if let Some(sample) = self.sample.take_if(|sample| own >= sample.position) {
             // The rival's own time is added. Of two equally slow disks, one can be a whole sync behind the other.
-            let is_late = |rival_at| !lag.is_zero() && now - rival_at > lag + (rival_at - sample.sent_at);
-            if sample.rival_at.is_some_and(is_late) {
+            let is_behind = |rival_at| !lag.is_zero() && now - rival_at > lag + (rival_at - sample.sent_at);
+            if sample.rival_at.is_some_and(is_behind) {
                 if self.excess == 0 {
                     self.since = sample.sent_at;
                 }

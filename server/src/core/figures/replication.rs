@@ -231,7 +231,7 @@ fn verdicts(page: &mut Page, rows: &[NodeRow], register: &Register) {
         removed.extend(reason.map(|reason| format!("{}={}", row.address, reason.name())));
     }
     page.field("cluster_slow_nodes", slow.join(","));
-    page.field("cluster_removed_nodes", removed.join(","));
+    page.field("cluster_former_members", removed.join(","));
 }
 
 #[cfg(test)]
