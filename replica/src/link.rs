@@ -1,4 +1,5 @@
 //! The socket of a link. One thread polls it together with an eventfd, through which the link's owner wakes the thread.
+//! The owner can also take the socket, and poll it itself.
 
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};

@@ -1,4 +1,4 @@
-//! The open links of a node. Each link has a thread, because reading the log and writing a copy block on the disk.
+//! The open links of a node. Each link begins on a thread, because reading the log and writing a copy block on the disk.
 //! A link that needs no disk becomes [`DirectLink`].
 
 use std::collections::BTreeMap;

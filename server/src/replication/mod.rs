@@ -1,4 +1,4 @@
-//! The threads, sockets and files that perform the effects of [`idem_cluster::role`]. Nothing here decides anything.
+//! The threads, sockets and files that perform the effects of [`idem_cluster::role`].
 //!
 //! ```text
 //! primary:  group ─▶ backlog ─▶ direct link ══▶ … ack ══▶ Report ─▶ the state machine

@@ -16,7 +16,7 @@ use crate::config::Options;
 use crate::os::clock::wall_time;
 use crate::os::entropy::open_params;
 
-/// A message from the thread of a link.
+/// A message from a link.
 #[derive(Debug)]
 pub(crate) enum Report {
     Event(LinkEvent),

@@ -11,7 +11,7 @@ pub struct Timeouts {
     pub member: Duration,
     /// `failover-timeout-ms`: a member replaces a primary that is silent for this time.
     pub failover: Duration,
-    /// `member-lag-ms`: an ack is late if it is this far behind the other nodes. Zero turns the comparison off.
+    /// `member-lag-ms`: an ack lags if it takes twice as long as the fastest one, plus this. Zero turns the comparison off.
     pub lag: Duration,
     /// `member-rejoin-ms`: a slow or late node must keep up for this time after its first removal.
     pub rejoin: Duration,

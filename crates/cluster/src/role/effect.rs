@@ -61,6 +61,7 @@ pub enum Effect {
         cluster: Option<(NodeList, ClusterId)>,
     },
     /// Let a link to a replica send up to this position, or let the link to the primary acknowledge it.
+    /// A data node of a cluster may get any record, so the driver can send to it earlier.
     Advance(LinkId, Progress),
     /// Close a link, and discard its waiting records or its copy. It must send no further ack.
     Close(LinkId),

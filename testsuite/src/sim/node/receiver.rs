@@ -1,4 +1,4 @@
-//! The state of the link thread of a replica.
+//! The state of the link of a replica.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The link thread of a replica: the real `Follower` on a simulated connection.
+//! The link of a replica: the real `Follower` on a simulated connection.
 
 use std::io;
 use std::time::Duration;
