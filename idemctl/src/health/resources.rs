@@ -18,7 +18,7 @@ pub(super) fn of_health(health: &str) -> Option<Problem> {
     let (kind, cause, next) = match health {
         "recovering" => (
             Kind::Recovering,
-            "A problem of this node has ended less than ten seconds ago.",
+            "A problem of this node has ended a short time ago.",
             "Wait. Its log names the problem.",
         ),
         "damaged" => (

@@ -145,7 +145,7 @@ impl Coordinator {
     }
 
     /// On the primary: the time that the slowest member takes to acknowledge.
-    pub(crate) fn ack_delay(&self) -> Duration {
+    pub fn ack_delay(&self) -> Duration {
         self.supervisor
             .as_ref()
             .map_or(Duration::ZERO, |supervisor| supervisor.ack_delay(&self.rules))

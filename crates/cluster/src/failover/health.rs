@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::backoff::Backoff;
 use super::inputs::LogState;
 use crate::register::Problem;
 
@@ -18,6 +19,8 @@ pub(super) struct Health {
     pub(super) disk_delay: Duration,
     disk_progress_at: Duration,
     healthy_at: Duration,
+    /// A load that follows the primary makes each node slow in turn. The role must not rotate all the time.
+    slow_periods: Backoff,
 }
 
 impl Health {
@@ -38,8 +41,16 @@ impl Health {
         self.problem = problems
             .into_iter()
             .find_map(|(holds, problem)| holds.then_some(problem));
+        if self.is_slow && self.is_healthy(now) {
+            self.slow_periods.count(now - self.healthy_at);
+        }
         if self.problem.is_some() {
-            self.healthy_at = now + RECOVERY_TIME;
+            let wait = if self.is_slow {
+                self.slow_periods.wait(RECOVERY_TIME)
+            } else {
+                RECOVERY_TIME
+            };
+            self.healthy_at = self.healthy_at.max(now + wait);
         }
     }
 

@@ -10,6 +10,7 @@
 //!
 //! [`Rules`] has no clock, so a wrong timeout costs only availability. An exhaustive search checks it.
 
+mod backoff;
 mod coordinator;
 mod election;
 mod health;

@@ -42,6 +42,16 @@ impl Pace {
         }
     }
 
+    /// The time that the node has needed for a recent record, or zero.
+    pub(super) fn record_delay(&self, now: Duration) -> Duration {
+        let (sent_at, acked_at) = self.records.last;
+        if now - acked_at < VERDICT_LASTS {
+            acked_at - sent_at
+        } else {
+            Duration::ZERO
+        }
+    }
+
     pub(super) fn is_slow(&self, now: Duration) -> bool {
         self.slow_at.is_some_and(|at| now - at < VERDICT_LASTS)
     }
@@ -52,6 +62,8 @@ impl Pace {
 struct Lane {
     sent: u64,
     sample: Option<Sample>,
+    /// The start and the end of the last sample.
+    last: (Duration, Duration),
     /// The lagging acks minus the prompt ones, since `since`.
     excess: u32,
     since: Duration,
@@ -69,6 +81,7 @@ impl Lane {
     fn observe(&mut self, [sent, own, rival]: [u64; 3], now: Duration, lag: Duration) -> bool {
         let mut is_slow = false;
         if let Some(sample) = self.sample.take_if(|sample| own >= sample.position) {
+            self.last = (sample.sent_at, now);
             // The rival's own time is added. Of two equally slow disks, one can be a whole sync behind the other.
             let is_behind = |rival_at| !lag.is_zero() && now - rival_at > lag + (rival_at - sample.sent_at);
             if sample.rival_at.is_some_and(is_behind) {

@@ -4,12 +4,9 @@ use std::time::Duration;
 
 use idem_replica::Progress;
 
+use super::backoff::Backoff;
 use super::inputs::Timeouts;
 use super::pace::Pace;
-
-const REJOIN_MAX: Duration = Duration::from_mins(10);
-/// Earlier removals are forgotten after this long as a member.
-const FORGET_AFTER: Duration = Duration::from_hours(1);
 
 /// The reason why the primary removes a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +47,7 @@ pub(super) struct Probe {
     pub(super) pace: Pace,
     /// The reason of the last proposal to remove the node.
     pub(super) removal: Option<Removal>,
-    removals: u32,
+    removals: Backoff,
     member_since: Option<Duration>,
     keeps_up_since: Duration,
 }
@@ -78,11 +75,7 @@ impl Probe {
         if is_member {
             self.member_since.get_or_insert(now);
         } else if let Some(since) = self.member_since.take() {
-            self.removals = if now - since < FORGET_AFTER {
-                self.removals.saturating_add(1)
-            } else {
-                1
-            };
+            self.removals.count(now - since);
         }
         if is_member || !self.is_in_reach(now, timeouts) || self.pace.slow_at == Some(now) {
             self.keeps_up_since = now;
@@ -105,13 +98,14 @@ impl Probe {
     }
 
     /// Whether the node stays out unless it is needed. Only a removal that has delayed replies causes a wait.
-    pub(super) fn must_wait(&self, now: Duration, timeouts: Timeouts) -> bool {
-        let wait = timeouts
-            .rejoin
-            .saturating_mul(2_u32.saturating_pow(self.removals.saturating_sub(1)));
+    /// A node that `is_wanted` can replace a slow member, so its earlier removals do not count.
+    pub(super) fn must_wait(&self, is_wanted: bool, now: Duration, timeouts: Timeouts) -> bool {
+        let wait = if is_wanted {
+            timeouts.rejoin
+        } else {
+            self.removals.wait(timeouts.rejoin)
+        };
         let has_delayed = matches!(self.removal, Some(Removal::Slow | Removal::Late));
-        self.lacks_space
-            || self.pace.is_slow(now)
-            || (has_delayed && now - self.keeps_up_since < wait.min(REJOIN_MAX))
+        self.lacks_space || self.pace.is_slow(now) || (has_delayed && now - self.keeps_up_since < wait)
     }
 }

@@ -321,19 +321,19 @@ fn a_witness_is_no_rival_for_the_only_replica() {
 }
 
 #[test]
-fn with_a_witness_a_late_replica_waits() {
+fn with_a_witness_the_only_replica_rejoins_at_once() {
     let mut cluster = Cluster::new(2, 25);
     cluster.make_late(B);
-    cluster.expect(Change::Added(B), 10_000, 10_700);
+    cluster.expect(Change::Added(B), 0, 700);
 }
 
 #[test]
-fn with_a_witness_a_stalled_primary_ends_the_wait_of_its_successor() {
+fn with_a_witness_a_stalled_primary_adds_its_successor() {
     let mut cluster = Cluster::new(2, 25);
     cluster.make_late(B);
-    cluster.stays(2000);
+    cluster.pause(B, 2000);
     cluster.pause(A, 10 * MINUTE_MS);
-    cluster.expect(Change::Added(B), 600, 700);
+    cluster.expect(Change::Added(B), 2000, 2100);
     cluster.expect(Change::Switchover, 0, 100);
 }
 
@@ -352,5 +352,56 @@ fn equally_slow_nodes_change_nothing_in_any_phase() {
                 cluster.stays(10_000);
             }
         }
+    }
+}
+
+#[test]
+fn a_node_that_can_replace_a_slow_member_waits_only_ten_seconds() {
+    let mut cluster = Cluster::three();
+    cluster.make_late(C);
+    cluster.expect(Change::Added(C), 10_000, 10_700);
+    cluster.stays(1000);
+    cluster.make_late(C);
+    cluster.machines[B].sync_ms = 200;
+    cluster.expect(Change::Added(C), 10_000, 10_700);
+    cluster.expect(Change::Removed(B, Removal::Slow), 0, 500);
+    cluster.stays(MINUTE_MS);
+}
+
+#[test]
+fn a_primary_that_is_slow_again_stays_unhealthy_for_longer() {
+    let mut cluster = Cluster::three();
+    for wait_ms in [10_000, 20_000, 40_000] {
+        cluster.machines[A].sync_ms = 200;
+        cluster.expect(Change::Switchover, 1000, 2500);
+        cluster.machines[A].sync_ms = 0;
+        let began_ms = cluster.now_ms;
+        while !cluster.coordinator.status().is_healthy {
+            cluster.coordinator.receive_heartbeat();
+            cluster.step();
+        }
+        assert_eq!(cluster.now_ms - began_ms, wait_ms);
+        let back = cluster
+            .coordinator
+            .rules()
+            .propose_primary(IDS[A], false)
+            .unwrap();
+        assert!(cluster.coordinator.learn(&back, &cluster.voters));
+        cluster.coordinator.begin_epoch(cluster.end);
+    }
+}
+
+#[test]
+fn the_ack_delay_shows_the_whole_wait_for_two_slow_disks() {
+    let mut cluster = Cluster::three();
+    (
+        cluster.write_every_ms,
+        cluster.machines[B].sync_ms,
+        cluster.machines[C].sync_ms,
+    ) = (500, 300, 300);
+    cluster.stays(1000);
+    for _ in 0..100 {
+        cluster.stays(35);
+        assert_eq!(cluster.coordinator.ack_delay().as_millis(), 300);
     }
 }

@@ -38,8 +38,8 @@ impl Rejoins {
         let is_fit = |row: &&NodeRow| {
             old.members.contains(&row.id) && row.status.is_none_or(|status| status.problem.is_none())
         };
-        let is_needed =
-            sender.state() != ClusterState::Ok || rows.iter().filter(is_fit).count() < old.members.len();
+        let is_needed = sender.state() != ClusterState::Ok
+            || rows.iter().filter(is_fit).count() < old.members.len().max(2);
         let changed = &old.members ^ &new.members;
         for row in rows.iter().filter(|row| changed.contains(&row.id)) {
             let history = self.0.entry((old.epoch, row.id)).or_default();

@@ -157,8 +157,12 @@ impl Supervisor {
             .iter()
             .filter(|node| **node != rules.id())
             .map(|node| rules.acknowledged(*node));
-        let [slowest, fastest] = [Progress::lowest, Progress::highest]
-            .map(|choose| acks.clone().reduce(choose).unwrap_or_default());
+        let slowest = acks.reduce(Progress::lowest).unwrap_or_default();
+        let fastest = self
+            .probes
+            .keys()
+            .map(|node| rules.acknowledged(*node))
+            .fold(slowest, Progress::highest);
         self.pace.observe(head, own, slowest, now, timeouts.lag);
         for (node, probe) in &mut self.probes {
             let acknowledged = rules.acknowledged(*node);
@@ -243,7 +247,12 @@ impl Supervisor {
             .members
             .iter()
             .filter_map(|node| self.probes.get(node));
-        let delays = probes.map(|probe| probe.delay(self.now).max(probe.last_delay.unwrap_or_default()));
+        let delays = probes.map(|probe| {
+            probe
+                .delay(self.now)
+                .max(probe.last_delay.unwrap_or_default())
+                .max(probe.pace.record_delay(self.now))
+        });
         delays.max().unwrap_or_default()
     }
 

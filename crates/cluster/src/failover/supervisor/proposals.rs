@@ -101,15 +101,19 @@ impl Supervisor {
                 && self.delay(*other) < delay_max
                 && !self.lacks_space(*other)
         };
-        // With a witness, the minimum is 1, but an unhealthy primary needs a successor.
+        // With a witness, the minimum is 1, but a lone primary has no successor and no second copy.
         let floor = rules
             .removal_floor()
-            .max(1 + usize::from(self.problem.is_some() && !self.lacks_space(node)));
+            .max(1 + usize::from(!self.lacks_space(node)));
         self.members_in_reach(rules).filter(counts).count() >= floor
     }
 
     pub(super) fn may_join(&self, node: NodeId, rules: &Rules, data_nodes: &BTreeSet<NodeId>) -> bool {
-        let must_wait = self.probes[&node].must_wait(self.now, self.timeouts);
+        let is_wanted = self
+            .probes
+            .iter()
+            .any(|(other, probe)| rules.register().members.contains(other) && probe.pace.is_slow(self.now));
+        let must_wait = self.probes[&node].must_wait(is_wanted, self.now, self.timeouts);
         self.is_in_reach(node)
             && !(must_wait && self.can_spare(node, self.timeouts.member, rules, data_nodes))
     }
