@@ -235,8 +235,11 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
     // A removed node with a working link is not catching up.
     let is_waiting = removal.is_some() && info.get("master_link_error").is_none();
     let mut problems = Vec::from_iter(state.filter(|state| !(is_waiting && state.kind == Kind::Syncing)));
+    let health = info
+        .get("cluster_health")
+        .filter(|health| removal.is_none() || *health != "recovering");
     problems.extend(removal);
-    problems.extend(info.get("cluster_health").and_then(of_health));
+    problems.extend(health.and_then(of_health));
     problems.extend(of_link(info));
     problems.extend(after_restart(info));
     for problem in of_resources(info, arguments) {
@@ -263,12 +266,12 @@ fn of_removal(node: &Node, survey: &Survey) -> Option<Problem> {
     {
         "slow" => (
             Kind::Slow,
-            "The primary has removed this node from the members, because its acks were behind by member-lag-ms.",
+            "Replies no longer wait for this node, because its acks were behind by member-lag-ms.",
             "Check its disk and its network. It rejoins after it has kept up for member-rejoin-ms, doubled for each earlier removal. Stop no other node meanwhile. For a node in another region, set member-lag-ms 0 on all nodes.",
         ),
         "late" => (
             Kind::Late,
-            "The primary has removed this node from the members, because it was late by member-timeout-ms.",
+            "Replies no longer wait for this node, because it was late by member-timeout-ms.",
             "Look for pauses of its machine, disk or network. It rejoins after it has kept up for member-rejoin-ms, doubled for each earlier removal. Stop no other node meanwhile.",
         ),
         _ => return None,

@@ -89,6 +89,8 @@ impl ClusterNode {
         match problem {
             Some(Problem::Leaving) => {}
             _ if problem == old.0 => {}
+            // Only a primary can tell whether its disk is slow.
+            None if old.0 == Some(Problem::Slow) && self.service().is_none() => {}
             Some(problem) => local.emit(Effect::LogLink(
                 Level::Warn,
                 format!("this node is unhealthy: its disk is {}", problem.name()),
