@@ -31,11 +31,12 @@ fn delay() -> Duration {
     Duration::from_millis(quick_or_long(400, 200))
 }
 
-/// Waits until INFO, the log and `idemctl status` give the reason for the removal of the node at `address`.
+/// Waits until INFO and `idemctl status` give the reason for the removal of the node at `address`.
 #[track_caller]
 fn wait_for_removal(primary: &Node, address: std::net::SocketAddr, reason: &str) {
     primary.wait_for("cluster_removed_nodes", &format!("{address}={reason}"));
-    wait_for_log(primary, &format!("removed the member {address}: {reason}"));
+    // A slow disk can first be late, at the start of an epoch. The log keeps that first reason.
+    wait_for_log(primary, &format!("removed the member {address}: "));
     let words = if reason == "slow" {
         primary.wait_for("cluster_slow_nodes", &address.to_string());
         "behind by member-lag-ms"
