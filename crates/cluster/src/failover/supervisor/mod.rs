@@ -262,7 +262,12 @@ impl Supervisor {
         let removal = probe
             .removal
             .filter(|_| !rules.register().members.contains(&node));
-        removal.or(probe.pace.is_slow(self.now).then_some(Removal::Slow))
+        // A slow disk can also miss a timeout.
+        let slow = probe.pace.is_slow(self.now).then_some(Removal::Slow);
+        removal
+            .filter(|reason| *reason != Removal::Late)
+            .or(slow)
+            .or(removal)
     }
 
     pub(super) fn lacks_space(&self, node: NodeId) -> bool {
@@ -285,9 +290,10 @@ impl Supervisor {
     }
 
     pub(super) fn service(&self, rules: &Rules) -> Service {
-        let has_minimum = self.members_in_reach(rules).count() >= rules.minimum();
+        let in_reach = self.members_in_reach(rules).count();
         // The removal of a late member will release the replies. That takes longer if the member leads Raft.
-        let patience = self.timeouts.failover * (1 + u32::from(has_minimum));
+        // A primary that hears no member may itself be cut off.
+        let patience = self.timeouts.failover * (1 + u32::from(in_reach > 1));
         if self.now < self.resigned_until
             || self.disk_delay >= self.timeouts.failover
             || rules.awaited().any(|node| self.delay(node) >= patience)
@@ -295,7 +301,7 @@ impl Supervisor {
             Service::TimedOut
         } else if self.switchover.is_some() {
             Service::Paused
-        } else if !has_minimum {
+        } else if in_reach < rules.minimum() {
             Service::Refusing
         } else {
             Service::Open
