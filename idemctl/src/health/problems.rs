@@ -242,7 +242,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
     problems.extend(health.and_then(of_health));
     problems.extend(of_link(info));
     problems.extend(after_restart(info));
-    for problem in of_resources(info, arguments) {
+    for problem in of_resources(info) {
         if !problems.iter().any(|known| known.kind == problem.kind) {
             problems.push(problem);
         }

@@ -61,7 +61,7 @@ pub(super) fn of_health(health: &str) -> Option<Problem> {
     Some(problem(Warning, kind, cause, next))
 }
 
-pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
+pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
     let wait_ms = info
         .number("wal_write_wait_ms")
         .max(info.number("wal_space_wait_ms"));
@@ -123,9 +123,9 @@ pub(super) fn of_resources(info: &Info, arguments: &str) -> Vec<Problem> {
             Notice,
             Kind::Slow,
             cause,
-            "Look for packet loss and slow disks. Fail over if the primary's link is the cause.",
+            "Check the replicas' disks, and look for packet loss. Fail over only if the primary's link is the cause.",
         );
-        problems.push(slow.with_command(format!("idemctl failover {arguments}")));
+        problems.push(slow);
     }
     // A node that has never fed a backup reports -1, which is no number here.
     let backup_age_ms = info.number("backup_age_ms");

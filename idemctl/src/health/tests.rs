@@ -190,6 +190,7 @@ fn cases() -> Vec<(String, Status)> {
         "stopping",
         "unwritable",
         "stalled",
+        "slow",
     ];
     let healths = healths.map(|health| (health, on_c(&format!("cluster_health:{health}"))));
     cases

@@ -46,7 +46,7 @@ fn check_cluster(state: ClusterState, is_outdated: bool) -> Result<(), &'static 
         // A damaged node still answers correctly, and it may be the primary.
         ClusterState::Ok | ClusterState::Damaged if !is_outdated => Ok(()),
         ClusterState::Ok | ClusterState::Damaged | ClusterState::Syncing => {
-            Err("syncing: this node has not caught up with the primary")
+            Err("syncing: this node has not caught up with the primary, or waits to rejoin")
         }
         ClusterState::Forming => Err("forming: this node does not belong to a cluster yet"),
         ClusterState::Electing => Err("electing: this node sees no primary"),
