@@ -1,41 +1,17 @@
 //! A link that the core loop serves itself. It needs no disk, and each change of threads would delay every reply.
 
+use std::io;
 use std::os::fd::AsFd;
-use std::sync::mpsc::Sender;
 use std::task::Context;
-use std::{fmt, io};
 
 use idem_protocol::UnixMs;
-use idem_replica::direct::{Backlog, DirectSender};
+use idem_replica::direct::Backlog;
 use idem_replica::follower::Step;
-use idem_replica::receiver::Receiver;
-use idem_replica::{Link, LinkError, LinkEvent};
+use idem_replica::{LinkError, LinkEvent};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-use super::receiver::Report;
-
-/// This node's end of a link after the handshake.
-pub(crate) enum End {
-    /// The link's thread waits on the channel until the sender returns or is dropped.
-    Sending(Box<DirectSender>, Sender<DirectSender>),
-    Receiving(Box<Receiver>),
-}
-
-impl fmt::Debug for End {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("End")
-    }
-}
-
-impl End {
-    fn link(&mut self) -> &mut Link {
-        match self {
-            End::Sending(sender, _) => &mut sender.link,
-            End::Receiving(receiver) => &mut receiver.link,
-        }
-    }
-}
+use super::report::{End, Report};
 
 pub(super) struct DirectLink {
     /// A duplicate, which only reports readiness.

@@ -17,8 +17,9 @@ use idem_transport::Stream;
 use idem_wal::batch::Group;
 use idem_wal::storage::DiskStorage;
 
-use super::direct::{DirectLink, End};
-use super::receiver::{self, Report};
+use super::direct::DirectLink;
+use super::receiver;
+use super::report::{End, Report};
 use crate::os::exit::end_at_once;
 
 /// Carries a report to the core loop, from any thread.

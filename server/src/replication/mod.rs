@@ -12,9 +12,11 @@ mod direct;
 mod links;
 mod peer_port;
 mod receiver;
+mod report;
 
 pub(crate) use address::{announced_address, is_own_address};
 pub use control::ControlStore;
 pub(crate) use links::Links;
 pub(crate) use peer_port::{PeerEvent, PeerPort};
-pub(crate) use receiver::{Report, copy_params};
+pub(crate) use receiver::copy_params;
+pub(crate) use report::Report;

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use idem_protocol::{Lsn, UnixMs};
-use idem_replica::first_copy::{self, Copied, CopyParams};
+use idem_replica::first_copy::{self, CopyParams};
 use idem_replica::follower::{Follower, Step};
 use idem_replica::install::{self, Keep};
 use idem_replica::receiver::Receiver;
@@ -11,22 +11,10 @@ use idem_replica::{Address, LinkError, LinkEvent, LinkHandle, NodeList};
 use idem_transport::Dialer;
 use idem_wal::storage::DiskStorage;
 
-use super::direct::End;
+use super::report::{End, Report};
 use crate::config::Options;
 use crate::os::clock::wall_time;
 use crate::os::entropy::open_params;
-
-/// A message from a link.
-#[derive(Debug)]
-pub(crate) enum Report {
-    Event(LinkEvent),
-    /// Whole records from the primary.
-    Records(Vec<u8>),
-    /// The finished copy. This is the link's last report.
-    Copied(Box<Copied>),
-    /// The core loop takes the socket.
-    Direct(End),
-}
 
 pub(crate) fn copy_params(primary: &Address, dialer: &Dialer, options: &Options) -> CopyParams {
     CopyParams {
