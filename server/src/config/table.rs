@@ -132,11 +132,11 @@ options! {
         => witness: bool as Switch;
 
     /// The primary of a cluster removes a member that is late by this many milliseconds (200 to 600000)
-    "member-timeout-ms" "MS", default "600", MUTABLE
+    "member-timeout-ms" "MS", default "1000", MUTABLE
         => member_timeout_ms: u64 as CLUSTER_TIMEOUT_MS;
 
     /// A member replaces a primary that is silent for this many milliseconds; must be above member-timeout-ms
-    "failover-timeout-ms" "MS", default "900", MUTABLE
+    "failover-timeout-ms" "MS", default "2000", MUTABLE
         => failover_timeout_ms: u64 as CLUSTER_TIMEOUT_MS;
 
     /// The primary removes a member whose acks stay this many milliseconds behind the other nodes (at most 600000); 0 turns this off

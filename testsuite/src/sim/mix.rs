@@ -13,8 +13,8 @@ pub(super) const MACHINES: usize = 3;
 /// All random faults end by this time.
 pub(super) const HEALED_AT: u64 = 15_000;
 
-/// The server's defaults.
-pub(super) const DEFAULT_TIMEOUTS: Timeouts = Timeouts::from_millis(600, 900, 25, 10_000);
+/// The guide's short timeouts, and the server's defaults for slow nodes.
+pub(super) const SHORT_TIMEOUTS: Timeouts = Timeouts::from_millis(600, 900, 25, 10_000);
 
 /// In a seed with this bit, no node is slow and removed nodes rejoin at once. Their frequent changes test the safety rules harder.
 pub const EAGER: u64 = 1 << 63;

@@ -16,7 +16,7 @@
 //!
 //! In every sixteenth seed, large results fill small disks. In a third of the seeds, faults damage result files and indexes.
 //!
-//! The nodes have the server's default timeouts, and every third seed has slow disks and links. [`EAGER`] seeds are the exception.
+//! The nodes have short timeouts, and every third seed has slow disks and links. [`EAGER`] seeds are the exception.
 //!
 //! A run with shards has two such clusters. `deployment` describes it. [`Single`] runs a primary outside a cluster.
 //!

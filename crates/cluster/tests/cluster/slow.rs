@@ -1,4 +1,4 @@
-//! A primary with the server's default timeouts, among modelled disks and links. The register accepts each proposal at once.
+//! A primary with short timeouts, among modelled disks and links. The register accepts each proposal at once.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -81,7 +81,7 @@ impl Outage {
         (Outage::IsolatedPrimary, "a primary that is cut off", 1000),
         (Outage::StoppedReplica, "SIGTERM of a replica", 500),
         (Outage::KilledReplica, "kill -9 of a replica", 500),
-        (Outage::PausedReplica, "SIGSTOP of a replica", 850),
+        (Outage::PausedReplica, "SIGSTOP of a replica", 1250),
         (Outage::BadBit(FileKind::Segment), "a bad bit in the primary's segment", 3000),
         (Outage::BadBit(FileKind::Snapshot), "a bad bit in the primary's snapshot", 3000),
         (Outage::BadBit(FileKind::Results), "a bad bit in the primary's result file", 3000),
