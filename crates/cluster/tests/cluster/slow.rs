@@ -405,3 +405,12 @@ fn the_ack_delay_shows_the_whole_wait_for_two_slow_disks() {
         assert_eq!(cluster.coordinator.ack_delay().as_millis(), 300);
     }
 }
+
+#[test]
+fn a_stall_of_a_shared_disk_removes_no_member() {
+    let mut cluster = Cluster::three();
+    for (index, duration_ms) in [(A, 700), (B, 710), (C, 800)] {
+        cluster.pause(index, duration_ms);
+    }
+    cluster.stays(MINUTE_MS);
+}

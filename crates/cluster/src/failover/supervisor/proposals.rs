@@ -80,7 +80,8 @@ impl Supervisor {
         // A node that is no longer a voter will never acknowledge again.
         if is_late || probe.failure.is_some() || !data_nodes.contains(&node) {
             let helps = self.members_in_reach(rules).filter(is_prompt).count() >= rules.removal_floor();
-            return helps.then_some(probe.failure.unwrap_or(Removal::Late));
+            let reason = probe.failure.unwrap_or(Removal::Late);
+            return (helps && (reason != Removal::Late || self.now >= self.grace_until)).then_some(reason);
         }
         let slow = probe.pace.is_slow(self.now).then_some(Removal::Slow);
         slow.or(probe.lacks_space.then_some(Removal::Full))
