@@ -199,8 +199,16 @@ pub(super) fn start(
         RaftFile::Own(identity) if has_role || identity.cluster.is_some() => Some(identity),
         _ => None,
     };
-    if stored.is_none() && loss.is_none() && options.cluster_nodes.is_empty() {
-        return reject_cluster_options(options).map(|()| Start::NoCluster);
+    if stored.is_none() && options.cluster_nodes.is_empty() {
+        // The node does not know its peer port, so it must not bind one.
+        return match loss {
+            Some(reason) => Err(StartError::usage(format!(
+                "{} belongs to a cluster node, but {reason}; nothing was changed. Start the node with --cluster-nodes \
+                 to join the cluster as a new node",
+                options.dir.display()
+            ))),
+            None => reject_cluster_options(options).map(|()| Start::NoCluster),
+        };
     }
     let prepared = Prepared::new(stored, links)?;
     let has_data = loss.is_none() && has_client_records(report);
@@ -267,19 +275,11 @@ fn start_empty(
     let (dir, old) = (storage.current_path(), report.control.as_ref());
     let loss = raft.loss(old);
     let must_join = loss.is_some() && (raft.may_have_cluster() || old.is_some_and(knows_of_cluster));
-    match &loss {
-        Some(reason) if options.cluster_nodes.is_empty() => {
-            return Err(StartError::usage(format!(
-                "{} belongs to a cluster node, but {reason}; nothing was changed. Start the node with --cluster-nodes \
-                 to join the cluster as a new node",
-                options.dir.display()
-            )));
-        }
-        Some(reason) if must_join => tracing::warn!(
+    if let Some(reason) = loss.as_ref().filter(|_| must_join) {
+        tracing::warn!(
             "this cluster node gets a new node id and an empty log, because {reason}. It waits to join the running \
              cluster. If the cluster is lost, `walctl restore` makes a new one from a member's log"
-        ),
-        _ => {}
+        );
     }
     // Epoch 1 preserves `must_join` across restarts, and fences no primary.
     let newest_epoch = Epoch {

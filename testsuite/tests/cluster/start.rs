@@ -159,7 +159,9 @@ fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
         "does not belong",
         "log is missing",
     ] {
-        let [index, _] = cluster.others(cluster.wait_until_whole());
+        let [index, other] = cluster.others(cluster.wait_until_whole());
+        // A peer port that is in use must not hide the reason.
+        let taken_port = cluster[other].peer_port.to_string();
         let node = &mut cluster[index];
         let (id, raft) = (node.info("cluster_node_id"), node.data.join("raft"));
         node.stop();
@@ -172,7 +174,12 @@ fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
                 fs::remove_dir_all(node.data.join("wal")).unwrap();
             }
         }
-        assert_refused(node, &without_cluster_flags(node), 2, reason);
+        assert_refused(
+            node,
+            &without_cluster_flags(node).option("peer-port", taken_port),
+            2,
+            reason,
+        );
         let kept = node.diverged().len();
         node.start();
         wait_for_log(node, reason);
