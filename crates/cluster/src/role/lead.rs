@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-/// Heartbeats that are closer together belong to one burst.
-const GAP_MIN: Duration = Duration::from_millis(25);
+/// The heartbeats within this time belong to one burst.
+const GAP_MIN: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default)]
 pub(super) struct Lead {
-    /// The arrival of the last heartbeat, and the lead in milliseconds that it has left.
+    /// The start of the last burst, and the lowest lead in milliseconds that it has left.
     last: Option<(Duration, u64)>,
 }
 
@@ -19,10 +19,17 @@ impl Lead {
     /// `is_fresh`, because no data precedes it.
     pub(super) fn correct(&mut self, primary_ms: u64, own_ms: u64, is_fresh: bool, now: Duration) -> u64 {
         let lead_ms = own_ms.saturating_sub(primary_ms);
-        let proven_ms = match self.last {
-            _ if is_fresh => lead_ms,
-            Some((at, last_ms)) if now >= at + GAP_MIN => lead_ms.min(last_ms),
-            _ => 0,
+        let (at, lowest_ms) = self
+            .last
+            .map_or((now, lead_ms), |(at, last_ms)| (at, lead_ms.min(last_ms)));
+        let proven_ms = if is_fresh {
+            lead_ms
+        } else if now >= at + GAP_MIN {
+            lowest_ms
+        } else {
+            // The burst keeps its start. Reads can cause heartbeats without any gap.
+            self.last = Some((at, lowest_ms));
+            return own_ms.max(primary_ms);
         };
         self.last = Some((now, lead_ms - proven_ms));
         own_ms.max(primary_ms) - proven_ms
@@ -50,6 +57,14 @@ mod tests {
     fn two_heartbeats_correct_any_lead() {
         for gain_ms in [0, 1, 180, 251, 3_600_000] {
             assert_eq!(offset_ms(gain_ms, &[(10_100, 10_100), (10_200, 10_200)]), 0);
+        }
+    }
+
+    #[test]
+    fn heartbeats_at_any_rate_correct_a_lead() {
+        for gap_ms in 1..=100 {
+            let heartbeats = (10_001..=10_300).step_by(gap_ms).map(|at_ms| (at_ms, at_ms));
+            assert_eq!(offset_ms(5000, &Vec::from_iter(heartbeats)), 0, "{gap_ms}");
         }
     }
 
