@@ -1,73 +1,42 @@
 //! Serves one link on the primary: the handshake, the snapshot and its result files if needed, and then the log from disk.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod handshake;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
 
-use idem_protocol::repl::{Hello, LinkKind, Message};
+use idem_protocol::Lsn;
+use idem_protocol::repl::{LinkKind, Message};
 use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::snapshot_name;
-use idem_protocol::{Lsn, UnixMs};
 use idem_transport::Stream;
 use idem_wal::reader::LogTail;
 use idem_wal::results;
-use idem_wal::retention::{Pin, Pins};
-use idem_wal::storage::durable::{list_lsns, read_exact_or_end};
+use idem_wal::retention::Pin;
+use idem_wal::storage::durable::read_exact_or_end;
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
+use self::handshake::{cannot_start, choose_start, exchange_hellos, pin_copy, unreadable};
 use crate::Address;
 use crate::cursor::Cursor;
 use crate::direct::DirectSender;
 use crate::error::LinkError;
 use crate::event::LinkEvent;
 use crate::feeder::{CHUNK_BYTES, Feeder, HEARTBEAT_EVERY};
-use crate::history::{Relation, compare, newest_epoch};
-use crate::link::{Link, LinkHandle, Refusal};
+use crate::history::newest_epoch;
+use crate::link::{Link, LinkHandle};
 use crate::repair;
 use crate::result_files::BATCH_FILES;
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+pub use self::handshake::{Source, SourceRole};
 
 /// A link that has returned to its thread stays there this long. Each return reads up to one segment.
 const LEND_AFTER: Duration = Duration::from_secs(1);
 
-/// A pin may always hold this much new log, however small the copy is.
-const PINNED_BYTES_MIN: u64 = 1 << 30;
-
 /// An observer acknowledges each sync. The owner gets at most one report per interval.
 const BACKUP_REPORT_EVERY: Duration = Duration::from_millis(250);
-
-/// The role of the node that accepted a link.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SourceRole {
-    /// A primary that does not wait for this replica. The sender times the heartbeats.
-    Primary,
-    /// A cluster's primary that serves one of its nodes. [`LinkHandle::send_read_index`] causes the heartbeats.
-    ClusterPrimary,
-    /// A replica, with its primary if that is known. The sender refuses the link.
-    Replica(Option<Address>),
-}
-
-/// The node that accepted a link.
-pub struct Source {
-    /// Its data directory.
-    pub storage: DiskStorage,
-    /// Its log when the link was accepted. The sender waits until the handle's position reaches `hello.durable`.
-    pub hello: Hello,
-    /// The start lsn of its newest valid snapshot.
-    pub snapshot: Option<Lsn>,
-    /// The pins that its retention respects.
-    pub pins: Pins,
-    /// Damage in one of these result files makes a copy wait. The replica would otherwise become a member without an intact file.
-    pub repairable: BTreeSet<FileId>,
-    /// Takes each result file that a copy finds damaged or missing. The owner must ignore a dead file.
-    pub on_damage: Box<dyn Fn(FileId) + Send>,
-    /// The node's role on this link.
-    pub role: SourceRole,
-    /// The server's clock.
-    pub clock: Box<dyn Fn() -> UnixMs + Send>,
-}
 
 /// Serves a connection after `IDEMREPL 1` or the peer handshake. `input` holds the bytes after that. Blocks until the link ends.
 ///
@@ -126,116 +95,6 @@ pub fn serve(
             .map_or(Ok(()), |start| sender.send_snapshot(start))?;
     }
     sender.send_log(tail, lend)
-}
-
-/// Pins the snapshot, its result files and the log after it.
-///
-/// If the log grows by more than the copy's size during the copy, the link is slower than the log. The replica could then
-/// never catch up, so the pin breaks.
-fn pin_copy(source: &Source) -> Pin {
-    let start = source.snapshot.unwrap_or(Lsn::ZERO);
-    let snapshot = source.storage.open(Dir::Snap, &snapshot_name(start));
-    let files = results::listed_by(&source.storage, start).unwrap_or_default();
-    let log_bytes = source.hello.durable.get().saturating_sub(start.get());
-    let snapshot_bytes = snapshot.and_then(|file| file.len()).unwrap_or(0);
-    let copy_bytes = log_bytes + snapshot_bytes + files.iter().map(|file| file.bytes).sum::<u64>();
-    source
-        .pins
-        .pin(start, log_bytes + copy_bytes.max(PINNED_BYTES_MIN))
-}
-
-fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError> {
-    let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
-    let wait = |link: &mut Link, read| {
-        if Instant::now() >= deadline {
-            return Err(LinkError::timeout("the handshake took more than 10 seconds"));
-        }
-        link.flush()?;
-        link.wait(read, HEARTBEAT_EVERY)
-    };
-    // A refusal must not wait: the log of an isolated primary may never be committed.
-    while !matches!(source.role, SourceRole::Replica(_)) && link.handle.position() < source.hello.durable {
-        wait(link, false)?;
-    }
-    link.queue(&Message::Hello(source.hello.clone()));
-    let replica = loop {
-        match link.next_message()? {
-            Some(Message::Hello(hello)) => break hello,
-            Some(_) => return Err(LinkError::unexpected_message()),
-            None => wait(link, true)?,
-        };
-    };
-    let mut primary_address = String::new();
-    let (code, text) = if replica.kind == LinkKind::Voter {
-        (
-            Refusal::Other,
-            "a link on the client port only reads; cluster nodes use the peer port".to_owned(),
-        )
-    } else if let SourceRole::Replica(Some(primary)) = &source.role {
-        primary_address = primary.to_string();
-        (
-            Refusal::NotPrimary,
-            format!("this node is a replica; connect to its primary {primary}"),
-        )
-    } else if source.role == SourceRole::Replica(None) {
-        (
-            Refusal::NotPrimary,
-            "this node knows no working primary".to_owned(),
-        )
-    } else if replica.format < source.hello.format {
-        (
-            Refusal::OlderFormat,
-            format!(
-                "the log has format {}; upgrade the replica first",
-                source.hello.format
-            ),
-        )
-    } else {
-        return Ok(replica);
-    };
-    link.refuse(code, text.clone(), primary_address);
-    Err(LinkError::Rejected(text))
-}
-
-/// Opens the log where the stream begins. Also returns the reason if the replica must resync.
-fn choose_start(replica: &Hello, source: &Source) -> io::Result<(LogTail<DiskStorage>, Option<String>)> {
-    let end = replica.durable;
-    let reason = match compare(replica, &source.hello) {
-        Relation::Empty => "the replica has no log".to_owned(),
-        Relation::OtherCluster => "the replica's log belongs to another cluster".to_owned(),
-        Relation::UnknownEpoch => format!("the primary's history lacks epoch {}", newest_epoch(replica)),
-        Relation::Ahead(shared) => {
-            format!("the primary lacks the replica's records from lsn {shared} to {end}")
-        }
-        Relation::Prefix => match LogTail::open(&source.storage, end) {
-            Ok((tail, crc)) if crc.is_none_or(|crc| crc == replica.durable_crc) => return Ok((tail, None)),
-            Ok(_) => format!("the records that end at lsn {end} differ"),
-            // An error of the operating system, such as a lack of descriptors, says nothing about the replica's log.
-            Err(error) if error.raw_os_error().is_some() => return Err(error),
-            Err(error) => format!("the primary cannot continue at lsn {end}: {error}"),
-        },
-    };
-    let (tail, _) = LogTail::open(&source.storage, source.snapshot.unwrap_or(Lsn::ZERO))?;
-    Ok((tail, Some(reason)))
-}
-
-/// Reports a failure to open the snapshot or its log. Retention may have removed both since the link was accepted, but
-/// only if a newer snapshot exists. The replica's next attempt gets that one.
-fn cannot_start(link: &mut Link, source: &Source, error: &io::Error) -> LinkError {
-    let newest = list_lsns(&source.storage, Dir::Snap).unwrap_or_default().pop();
-    if error.kind() != io::ErrorKind::NotFound || newest <= source.snapshot {
-        return unreadable(link, error);
-    }
-    let text = "the primary replaced its snapshot during the handshake; the replica must connect again";
-    link.refuse(Refusal::Other, text.to_owned(), String::new());
-    LinkError::Rejected(text.to_owned())
-}
-
-/// Reports a failed read to the replica too, so that its INFO shows the cause.
-fn unreadable(link: &mut Link, error: &io::Error) -> LinkError {
-    link.fail(LinkError::Disk(format!(
-        "the primary cannot read its data: {error}"
-    )))
 }
 
 struct Sender<'a> {
