@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use idem_protocol::wal::FRAME_HEADER_BYTES;
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::batch::Group;
+use idem_wal::batch::{GROUP_BYTES_MAX, Group};
 
 use crate::error::LinkError;
 use crate::feeder::{CHUNK_BYTES, Feeder};
@@ -16,8 +16,6 @@ use crate::progress::Progress;
 
 /// A group is dropped once this much log follows it.
 const BACKLOG_BYTES: u64 = 2 << 20;
-/// Copying a larger group would pause the clients, so the links read it from the disk.
-const GROUP_BYTES_MAX: u64 = 8 << 20;
 
 /// The records of the newest groups. The local disk may not have them yet.
 #[derive(Debug, Default)]
@@ -34,6 +32,7 @@ impl Backlog {
         };
         while self.groups.pop_front_if(is_old).is_some() {}
         let bytes = group.end.bytes_since(group.first);
+        // Copying an oversized group would pause the clients, so the links read it from the disk.
         if let (..=GROUP_BYTES_MAX, Ok(bytes)) = (bytes, usize::try_from(bytes)) {
             self.groups
                 .push_back((group.first, group.bytes[FRAME_HEADER_BYTES..][..bytes].to_vec()));

@@ -2,7 +2,7 @@
 //!
 //! A hard link needs no space, and leaves the old log complete. Neither log can remove a file of the other one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, thread};
 
@@ -54,7 +54,8 @@ impl Transfer<'_> {
         install::diverged_logs(dir).for_each(|old| self.link(&old, &mut lacking, is_readable));
         // The start on the new log fails unless it can index the files that the old log lacks.
         let old = DiskStorage::open(dir).map_err(Retry)?;
-        let own = BTreeSet::from_iter(results::list(&old).map_err(Retry)?);
+        // The copy may be the repair of an unreadable directory.
+        let own = results::list(&old).unwrap_or_default();
         let new = listed.values().filter(|file| !own.contains(&file.id));
         let index_bytes = new
             .map(|file| file.items)

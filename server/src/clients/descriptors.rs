@@ -16,7 +16,8 @@ const METRICS_DESCRIPTORS: usize = METRICS_CONNECTIONS_MAX + 8;
 pub(crate) const PEER_HANDSHAKES_MAX: usize = 16;
 
 /// The descriptors of those handshakes, their listener and their runtime, and the links between the voters.
-const PEER_DESCRIPTORS: usize = PEER_HANDSHAKES_MAX + 24;
+/// A direct link also duplicates its socket.
+const PEER_DESCRIPTORS: usize = PEER_HANDSHAKES_MAX + 28;
 
 /// The subscribers that a node of a shard serves: five nodes for each shard. It subscribes to fewer nodes.
 pub(crate) const SHARD_LINKS_MAX: usize = 5 * SHARDS_MAX;
