@@ -1,8 +1,7 @@
 //! Submits commit groups to the wal thread, using two alternating buffers.
 //!
 //! While the wal thread writes and syncs one group, the next one collects in the batch. A group has no minimum size: it
-//! contains whatever arrived during the last sync. In a cluster, each group costs three syncs and four messages. A busy primary
-//! therefore also collects until the members have acknowledged the last group.
+//! contains whatever arrived during the last sync. A cluster adds a [`CommitDelay`].
 //!
 //! A *seal* is a frame without records that proves that the last group was synced. See [`Commit::seal_if_due`].
 
@@ -12,6 +11,7 @@ use idem_protocol::lsn::Lsn;
 use idem_wal::batch::Group;
 use idem_wal::thread::{Job, Policy, WalThread};
 
+use super::commit_delay::CommitDelay;
 use idem_store::StoreLog;
 
 /// Idle time after the last record before a seal is written.
@@ -19,13 +19,6 @@ const SEAL_AFTER: Duration = Duration::from_millis(100);
 
 /// Maximum capacity of a reused buffer, so that one huge value does not pin its memory.
 const BUFFER_KEPT_MAX: usize = 9 << 20;
-
-/// Only a group of this size delays the next one. With few clients, the wait costs more than it saves.
-const BUSY_RECORDS: u32 = 8;
-/// A group of this size is worth its syncs and messages.
-const DELAYED_RECORDS_MAX: u32 = 32;
-/// Distant members must not limit the primary to one group per round trip.
-const COMMIT_DELAY_MAX: Duration = Duration::from_millis(1);
 
 /// The core's handle to the wal thread.
 pub(super) struct Commit {
@@ -40,8 +33,7 @@ pub(super) struct Commit {
     seal_follows: bool,
     /// The time of the next seal. New records postpone it.
     seal_at: Option<Instant>,
-    /// The end of the last group, if it had at least [`BUSY_RECORDS`].
-    busy_group_end: Option<Lsn>,
+    delay: Option<CommitDelay>,
     closing: bool,
     closed: Option<Result<(), String>>,
 }
@@ -56,7 +48,7 @@ impl Commit {
             buffer: Vec::new(),
             seal_follows: false,
             seal_at: None,
-            busy_group_end: None,
+            delay: None,
             closing: false,
             closed: None,
         }
@@ -67,12 +59,9 @@ impl Commit {
         self.in_flight == 0 && !self.closing
     }
 
-    /// The time up to which an open group of `records` waits, unless `barrier` first reaches the last group.
-    pub(super) fn delayed_until(&self, records: u32, barrier: impl FnOnce() -> Lsn) -> Option<Instant> {
-        let end = self
-            .busy_group_end
-            .filter(|_| self.is_free() && records < DELAYED_RECORDS_MAX)?;
-        (barrier() < end).then(|| self.submitted_at + COMMIT_DELAY_MAX)
+    /// The delay of the next group, once the wal thread could accept it.
+    pub(super) fn delay(&self) -> Option<CommitDelay> {
+        self.delay.filter(|_| self.is_free())
     }
 
     /// The age of the groups or the seal in flight, or zero.
@@ -106,7 +95,7 @@ impl Commit {
             }
             self.in_flight += 1;
             before_write(&mut group);
-            self.busy_group_end = (group.count >= BUSY_RECORDS).then_some(group.end);
+            self.delay = CommitDelay::after(group.count, group.end, now);
             self.wal.send(Job::Group(group));
         }
         true

@@ -18,6 +18,7 @@
 mod action;
 mod backend;
 mod commit;
+mod commit_delay;
 mod configure;
 mod core_loop;
 mod damage;
@@ -174,10 +175,11 @@ impl Core {
             .backend
             .as_ref()
             .filter(|_| self.state.role.is_cluster_node())?;
-        let barrier = || self.node.barrier(self.state.clock.now());
-        backend
-            .commit
-            .delayed_until(self.log.batch.open_records(), barrier)
+        let delay = backend.commit.delay()?;
+        delay.until(
+            self.log.batch.open_records(),
+            self.node.barrier(self.state.clock.now()),
+        )
     }
 
     fn poll_links(&mut self, context: &mut Context<'_>) -> Poll<()> {
