@@ -220,18 +220,21 @@ impl IdemdOptions {
             .arg("--dir")
             .arg(dir)
             .args(&self.args);
-        let is_tolerant = !self.has_default_timeouts && self.args.iter().any(|arg| arg == "--cluster-nodes");
+        let has = |flag: &str| self.args.iter().any(|arg| arg == flag);
+        let is_tolerant = !self.has_default_timeouts && has("--cluster-nodes");
+        // The tests' configuration files set sizes, but no timeouts.
+        let lacks_sizes = !has("--config");
         for (is_wanted, flag, value) in [
-            (self.has_small_segments, "--wal-segment-bytes", "8mb"),
-            (self.is_spilling, "--result-memory-bytes", "1"),
-            (is_tolerant, "--member-timeout-ms", "1000"),
-            (is_tolerant, "--failover-timeout-ms", "2000"),
+            (
+                self.has_small_segments && lacks_sizes,
+                "--wal-segment-bytes",
+                "8mb",
+            ),
+            (self.is_spilling && lacks_sizes, "--result-memory-bytes", "1"),
             (is_tolerant, "--member-lag-ms", "0"),
             (is_tolerant, "--member-rejoin-ms", "0"),
         ] {
-            // The tests' configuration files set sizes, but no timeouts.
-            let sets_it = |arg: &OsString| arg == flag || (arg == "--config" && flag.ends_with("-bytes"));
-            if is_wanted && !self.args.iter().any(sets_it) {
+            if is_wanted && !has(flag) {
                 command.args([flag, value]);
             }
         }

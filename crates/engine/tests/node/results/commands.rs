@@ -298,6 +298,16 @@ fn writes_wait_behind_slow_files_but_not_behind_a_full_disk() {
 }
 
 #[test]
+fn a_compaction_waits_for_slow_files_before_clients_do() {
+    let mut world = World::new(Durability::Always);
+    world.node.set_admission(Admission::WaitFrom(4000));
+    for (key, waits) in [("a", false), ("b", true), ("c", true)] {
+        assert_eq!(complete_large(&mut world, key, 1000), Ok(()));
+        assert_eq!(world.node.compaction_waits(), waits);
+    }
+}
+
+#[test]
 fn no_policy_evicts_a_completed_record() {
     for (_, policy) in EvictionPolicy::ALL {
         let mut world = stored();

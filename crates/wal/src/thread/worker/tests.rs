@@ -111,6 +111,20 @@ fn groups_queued_together_share_one_sync() {
 }
 
 #[test]
+fn a_reader_learns_of_a_write_before_its_sync() {
+    let mut fixture = Fixture::new(Policy::Always);
+    let Job::Group(mut group) = fixture.group() else {
+        unreachable!("a group was made")
+    };
+    group.has_reader = true;
+    fixture.submit(Job::Group(group)).unwrap();
+    assert_eq!(
+        fixture.events(),
+        [format!("sync {RECORD} 0"), format!("group {RECORD} {RECORD}")]
+    );
+}
+
+#[test]
 fn a_stall_syncs_the_groups_before_it() {
     let mut fixture = Fixture::new(Policy::Always);
     let (mut first, second) = (fixture.group(), fixture.group());
