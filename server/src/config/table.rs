@@ -139,7 +139,7 @@ options! {
     "failover-timeout-ms" "MS", default "2000", MUTABLE
         => failover_timeout_ms: u64 as CLUSTER_TIMEOUT_MS;
 
-    /// The primary removes a member whose acks stay this many milliseconds behind the other nodes (at most 600000); 0 turns this off
+    /// The primary removes a member whose acks take twice as long as the fastest ones, plus this many milliseconds (at most 600000); 0 turns this off
     "member-lag-ms" "MS", default "25", MUTABLE
         => member_lag_ms: u64 as Number(0, 600_000);
 
