@@ -130,6 +130,8 @@ pub fn minimum_members(voters: &[Voter]) -> usize {
 }
 
 /// A reason why a node should not be the primary, the most severe one first.
+///
+/// An older node drops the link on an unknown variant. A further problem therefore needs an optional field in [`NodeStatus`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Problem {
     /// The log is too damaged for a start, so the node waits for a copy.
