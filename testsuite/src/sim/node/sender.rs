@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use idem_protocol::repl::{self, Hello, Message};
+use idem_protocol::results::FileId;
 use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
 use idem_replica::feeder::Feeder;
@@ -36,6 +37,8 @@ pub(super) struct Sender {
     pub(super) stream: Option<(Feeder, LogTail<SimStorage>)>,
     /// Reported with the first ack.
     pub(super) joined: Option<LinkEvent>,
+    /// The result files that a copy has found missing. The store must repair them, or every attempt fails.
+    pub(super) missing: Vec<FileId>,
 }
 
 impl Sender {
@@ -71,8 +74,9 @@ impl Sender {
         if is_copying {
             let reason = format!("{relation:?}");
             repl::encode(&Message::FullResync { reason }, out);
-            self.snapshot
-                .map_or(Ok(()), |start| encode_files(storage, start, out))?;
+            self.missing = self
+                .snapshot
+                .map_or(Ok(Vec::new()), |start| encode_files(storage, start, out))?;
             lsn = self.snapshot.unwrap_or_default();
         }
         repl::encode(&Message::Continue { lsn }, out);
@@ -127,17 +131,21 @@ impl Sender {
 }
 
 /// Appends the snapshot at `start` and those of its result files that exist, as if the replica had asked for each.
-fn encode_files(storage: &SimStorage, start: Lsn, out: &mut Vec<u8>) -> DiskResult {
+/// Returns the other files.
+fn encode_files(storage: &SimStorage, start: Lsn, out: &mut Vec<u8>) -> DiskResult<Vec<FileId>> {
     let snapshot = read_file(storage, Dir::Snap, &snapshot_name(start))?;
     let size = snapshot.len() as u64;
     repl::encode(&Message::Snapshot { size, start }, out);
     out.extend(snapshot);
+    let mut missing = Vec::new();
     for file in results::listed_by(storage, start).map_err(|problem| problem.to_string())? {
         if let Ok(bytes) = read_file(storage, Dir::Results, &file.id.name()) {
             let (id, size) = (file.id, bytes.len() as u64);
             repl::encode(&Message::ResultFile { id, size }, out);
             out.extend(bytes);
+        } else {
+            missing.push(file.id);
         }
     }
-    Ok(())
+    Ok(missing)
 }

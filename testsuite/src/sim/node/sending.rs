@@ -35,6 +35,7 @@ impl Process {
             position: Progress::default(),
             stream: None,
             joined: None,
+            missing: Vec::new(),
         };
         self.senders.insert(link, sender);
         self.drive(env, Event::Incoming { link, peer })
@@ -62,6 +63,9 @@ impl Process {
                     overtaken.push(sender.connection)
                 }
                 result => result?,
+            }
+            for id in sender.missing.drain(..) {
+                self.workers.report_damage(id, "a copy lacks it".to_owned());
             }
         }
         if !overtaken.is_empty() {

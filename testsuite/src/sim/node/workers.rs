@@ -9,6 +9,7 @@ use std::sync::Arc;
 use idem_engine::snapshot::SnapshotCursor;
 use idem_engine::{Log, Node};
 use idem_protocol::Lsn;
+use idem_protocol::results::FileId;
 use idem_protocol::results::{Answer, Budget, ListedFile, Read};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_results::{Reader, Results};
@@ -269,11 +270,14 @@ impl Workers {
                 .filter(|file| file.id.seal <= node.catalog().indexed())
             {
                 if let Err(error) = files::check(&log.storage, &file) {
-                    self.store
-                        .handle(Event::Damaged(DataFile::Results(file.id), error.to_string()));
+                    self.report_damage(file.id, error.to_string());
                 }
             }
         }
+    }
+
+    pub(super) fn report_damage(&mut self, id: FileId, reason: String) {
+        self.store.handle(Event::Damaged(DataFile::Results(id), reason));
     }
 }
 
