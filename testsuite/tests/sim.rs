@@ -73,6 +73,12 @@ fn the_intact_product_passes_every_seed_of_a_known_failure() {
     }
 }
 
+/// In these seeds, a start skips its newest snapshot, and the next snapshot begins below that one.
+#[test]
+fn a_skipped_snapshot_keeps_no_dead_file() {
+    run_seeds([6896, 4549 | EAGER], false);
+}
+
 #[test]
 fn no_seed_breaks_an_invariant_of_two_shards() {
     let seeds = quick_or_long(16, 2000);

@@ -6,6 +6,7 @@ use idem_protocol::{Lsn, UnixMs};
 use idem_results::{Fault, Inspection, Params, Results, inspect, read_counts};
 use idem_wal::recovery::LogReport;
 use idem_wal::results::{self, marks};
+use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::{Dir, Storage};
 use idem_wal::{FatalError, WriteError};
 
@@ -84,6 +85,7 @@ pub fn check<S: Storage>(
             .snapshot
             .as_ref()
             .map(|base| (base.header.start_lsn, base.bytes)),
+        highest_snapshot: list_lsns(storage, Dir::Snap).unwrap_or_default().pop(),
         end: report.end_lsn,
         dead: Vec::new(),
         faults: std::mem::take(&mut inspection.faults),

@@ -44,6 +44,8 @@ pub(crate) struct Snapshots {
     older: Lsn,
     /// The snapshots with a new start that this run has published.
     pub(crate) count: u64,
+    /// A snapshot with an earlier start does not count. Retention would still keep the one that the start has skipped.
+    pub(crate) counts_from: Option<Lsn>,
     is_requested: bool,
     /// The snapshots that a shortage still asks for, and their expected size when it asked.
     owed: u8,
@@ -210,7 +212,7 @@ impl Snapshots {
         self.is_requested &= self.is_running();
         if let (Phase::Publishing(bytes), Ok(start)) = (std::mem::take(&mut self.phase), &result) {
             let before = self.newest.replace((*start, bytes)).map(|(before, _)| before);
-            let is_new = before < Some(*start);
+            let is_new = before < Some(*start) && self.counts_from <= Some(*start);
             self.older = before.filter(|_| is_new).unwrap_or(self.older);
             (self.count, self.owed) = (
                 self.count + u64::from(is_new),

@@ -41,6 +41,8 @@ const ASKED_SEAL_DELAY_PER_FILE: Duration = Duration::from_millis(2);
 pub struct Inventory {
     /// The start and the length of the loaded snapshot.
     pub snapshot: Option<(Lsn, u64)>,
+    /// The highest start of any snapshot. The server skips a snapshot whose result files are missing.
+    pub(crate) highest_snapshot: Option<Lsn>,
     pub(crate) end: Lsn,
     /// The dead files, with their lengths.
     pub(crate) dead: Vec<(FileId, u64)>,
@@ -85,6 +87,7 @@ impl Store {
             ..Store::default()
         };
         store.snapshots.newest = found.snapshot;
+        store.snapshots.counts_from = found.highest_snapshot;
         for (id, bytes) in found.dead {
             store.removal.add(id, bytes, found.end, &store.snapshots);
         }
