@@ -91,9 +91,14 @@ impl<'a> World<'a> {
             clients.acquired_sent_at > HEALED_AT + liveness::SETTLE_MS && world.is_complete()
         };
         self.run_until(callers, liveness::BACK_OFF_MS, |world, _| !world.backs_off())?;
-        let has_recovered = self.run_until(callers, self.env.now + liveness::RECOVERY_MS, is_recovered)?
+        let deadline = self.env.now + liveness::RECOVERY_MS;
+        let is_early = self.run_until(callers, deadline - liveness::SETTLE_MS, is_recovered)?;
+        // A wait can end just before the deadline, and the other nodes learn that later.
+        let was_waiting = liveness::delays_rejoin(&self.machines);
+        let has_recovered = is_early
+            || self.run_until(callers, deadline, is_recovered)?
             || (callers.clients.acquired_sent_at > HEALED_AT
-                && liveness::delays_rejoin(&self.machines)
+                && (was_waiting || liveness::delays_rejoin(&self.machines))
                 && self.run_until(callers, self.env.now + liveness::REJOIN_MS, is_recovered)?)
             || (self.force_failover()
                 && self.run_until(callers, self.env.now + liveness::RECOVERY_MS, is_recovered)?);
