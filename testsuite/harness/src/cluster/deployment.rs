@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::{Index, IndexMut};
-use std::time::Instant;
 
 use super::network::Network;
 use super::timeouts::Timeouts;
-use crate::nodes::{Node, assert_same_directories, contents};
+use crate::nodes::{Node, assert_same_contents, assert_same_directories};
 use crate::process::IdemdOptions;
-use crate::wait::{TIMEOUT, wait_until};
+use crate::wait::wait_until;
 use crate::walctl;
 
 /// The index of the witness in [`Cluster::with_witness`].
@@ -210,37 +209,15 @@ impl Cluster {
     pub fn stop_and_compare(&self) {
         let index = self.settle();
         let primary = &self[index];
-        let replicas = || {
-            (0..self.data_nodes)
-                .filter(|other| *other != index)
-                .map(|other| &self[other])
-        };
-        let (mut lsn, mut attempts, began) = (0, 0, Instant::now());
-        loop {
-            wait_until("the replicas have the primary's whole log", || {
-                lsn = primary.number("wal_lsn");
-                replicas().all(|replica| replica.number("wal_synced_lsn") == lsn)
-            });
-            let expected = contents(primary);
-            let is_equal = replicas().all(|replica| contents(replica) == expected);
-            // An expiry or an idle minute appends a Clock record, so a comparison counts only if the log did not grow.
-            if primary.number("wal_lsn") == lsn {
-                assert!(is_equal, "a replica serves other data at lsn {lsn}");
-                break;
-            }
-            // On a busy machine, one comparison can take longer than the timeout.
-            attempts += 1;
-            assert!(
-                attempts < 3 || began.elapsed() < TIMEOUT,
-                "the primary's log keeps growing"
-            );
-        }
+        let others = (0..self.data_nodes).filter(|other| *other != index);
+        let replicas = Vec::from_iter(others.map(|other| &self[other]));
+        let lsn = assert_same_contents(primary, &replicas);
         // The primary stops last, so that no other node begins an epoch.
         for other in self.others(index) {
             self[other].stop();
         }
         primary.stop();
-        for replica in replicas() {
+        for replica in replicas {
             let verdict = walctl::verify(&replica.data);
             assert_eq!(verdict.letter(), "A", "{verdict:?}");
             assert_same_directories(&primary.data, &replica.data, lsn);

@@ -7,6 +7,7 @@ mod node;
 mod replies;
 
 pub use clock::{seconds_ahead, with_shifted_clock};
+pub(crate) use compare::assert_same_contents;
 pub use compare::{assert_same_directories, contents, digest, stop_and_compare};
 pub use load::{Load, outrun_the_log, write_kib};
 pub use node::{Node, options, reserve_port};
