@@ -1,6 +1,7 @@
 //! The steps of each outage.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -98,6 +99,7 @@ impl Stage {
             let mut freeze = None;
             trial.measure(|_| freeze = Some(disk.freeze()));
         } else {
+            trial.unreadable = Some(trial.cluster[0].address);
             trial.measure(|_| disk.cut_power());
             // A failed sync has ended the process, unless a write has failed first.
             trial.cluster[0].server().sigkill();
@@ -137,6 +139,7 @@ impl Stage {
             cluster,
             writers,
             gap,
+            unreadable,
         } = trial;
         for node in &cluster.nodes {
             // A node needs ten more seconds without a problem to go from `recovering` to `ok`.
@@ -151,7 +154,13 @@ impl Stage {
         }
         cluster.settle();
         writers.advance();
-        writers.stop().check(&mut cluster[cluster.primary()].client());
+        let mut ledger = writers.stop();
+        if unreadable.is_some() {
+            ledger
+                .calls
+                .retain(|call| call.node != unreadable || !call.was_refused_with("IOERR"));
+        }
+        ledger.check(&mut cluster[cluster.primary()].client());
         if self.compares_directories {
             cluster.stop_and_compare();
         }
@@ -164,6 +173,8 @@ struct Trial {
     writers: Writers,
     cluster: Cluster,
     gap: Duration,
+    /// The fault keeps this node from reading results, so `IOERR` is its correct reply to a duplicate.
+    unreadable: Option<SocketAddr>,
 }
 
 impl Trial {
@@ -173,6 +184,7 @@ impl Trial {
             writers: Writers::start(&cluster),
             cluster,
             gap: Duration::ZERO,
+            unreadable: None,
         }
     }
 
@@ -193,6 +205,11 @@ impl Trial {
     fn run_on_plain_cluster(&mut self, outage: Outage, turn: usize) {
         let primary = self.cluster.primary();
         let replica = self.cluster.others(primary)[turn % 2];
+        self.unreadable = match outage {
+            Outage::BadBit(FileKind::Results) => Some(self.cluster[primary].address),
+            Outage::BadBitBeforeFailover(FileKind::Results) => Some(self.cluster[replica].address),
+            _ => None,
+        };
         match outage {
             Outage::Switchover => self.measure(|cluster| _ = cluster.move_primary()),
             Outage::KilledPrimary => self.measure(|cluster| cluster[primary].kill()),
