@@ -79,6 +79,12 @@ fn a_skipped_snapshot_keeps_no_dead_file() {
     run_seeds([6896, 4549 | EAGER], false);
 }
 
+/// In this seed, a compaction reads a damaged item, and the file's repair ends before the compaction does.
+#[test]
+fn a_compaction_starts_again_after_a_repair() {
+    run_seeds([419_588_411_121], false);
+}
+
 #[test]
 fn no_seed_breaks_an_invariant_of_two_shards() {
     let seeds = quick_or_long(16, 2000);

@@ -68,6 +68,8 @@ impl Compaction {
     }
 
     pub(crate) fn note_repair(&mut self, id: FileId) {
+        // The pass may have read the damaged copy. It would end by marking the file as lost, and no repair would follow.
+        self.pass.take_if(|pass| pass.file.id == id);
         self.damaged.remove(&id);
         self.lost.remove(&id);
         self.failed.remove(&id);
