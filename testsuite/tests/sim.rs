@@ -79,6 +79,12 @@ fn a_skipped_snapshot_keeps_no_dead_file() {
     run_seeds([6896, 4549 | EAGER], false);
 }
 
+/// In this seed, a disk stalls for six seconds during a snapshot. The pause before the next one lasts almost a minute.
+#[test]
+fn dead_files_are_removed_after_a_stalled_snapshot() {
+    run_seeds([198_302_621_191_559 | EAGER], false);
+}
+
 /// In this seed, a compaction reads a damaged item, and the file's repair ends before the compaction does.
 #[test]
 fn a_compaction_starts_again_after_a_repair() {
