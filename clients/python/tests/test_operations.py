@@ -1,11 +1,13 @@
 """What Python adds to operations: threads, tasks, cancellation, signatures and spans."""
 
 import asyncio
+import cProfile
 import inspect
 import pickle
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from dataclasses import dataclass
 from types import SimpleNamespace
 
@@ -111,6 +113,31 @@ def test_a_failed_gather_waits_for_its_running_step():
         asyncio.run(once.run_operation("k", lambda op: asyncio.gather(op.step("a", slow), op.step("b", refused))))
     store.advance(60)
     assert Executor(store, prefix="t:", resumable=True).run_operation("k", lambda op: op.step("a", never)) == 1
+
+
+@pytest.mark.parametrize("loses_hold", [False, True])
+def test_the_cost_of_a_step_does_not_grow_with_the_running_steps(loses_hold):
+    """Counts the function calls in the thread of the event loop, because a time would depend on the machine."""
+
+    def calls_per_step(steps):
+        store, all_running = MemoryStore(), asyncio.Barrier(steps)
+
+        async def effect():
+            is_first = await all_running.wait() == 0
+            if loses_hold and is_first:
+                store._records.clear()
+            elif loses_hold:
+                await asyncio.Event().wait()
+
+        def work(op):
+            return asyncio.gather(*(op.step(f"payee-{number}", effect) for number in range(steps)))
+
+        once = AsyncExecutor(store, prefix="t:", hold=PATIENCE, renew_for=600)
+        with cProfile.Profile() as profile, pytest.raises(idemd.HoldExpiredError) if loses_hold else nullcontext():
+            asyncio.run(once.run_operation("k", work))
+        return sum(each.callcount for each in profile.getstats()) / steps
+
+    assert calls_per_step(1000) < 2 * calls_per_step(50)
 
 
 def test_a_frozen_exception_passes_through():

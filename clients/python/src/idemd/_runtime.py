@@ -125,35 +125,21 @@ class Asyncio:
         await asyncio.sleep(seconds)
 
     async def call(self, function: Callable[[], Any], hold: Hold | None = None) -> Any:
-        task, loop = asyncio.current_task(), asyncio.get_running_loop()
+        task = asyncio.current_task()
         # A step in the task of its operation needs no second cancellation.
-        if hold is None or task in hold.watchers:
+        if hold is None or hold.watchdog.watches(task):
             return await _awaited(function())
-        timeout, timer = asyncio.timeout(None), None
-
-        def watch() -> None:
-            # A timer can be slightly early, so the hold decides.
-            nonlocal timer
-            if timer:
-                timer.cancel()
-            if left := hold.left():
-                timer = loop.call_later(left, watch)
-            elif not timeout.expired():
-                timeout.reschedule(0)
-
+        timeout = asyncio.timeout(None)
         try:
             async with timeout:
-                hold.watchers[task] = watch
-                watch()
+                hold.watchdog.add(task, timeout)
                 return await _awaited(function())
         except TimeoutError as error:
             if timeout.expired():
                 raise hold.error() from error
             raise
         finally:
-            hold.watchers.pop(task, None)
-            if timer:
-                timer.cancel()
+            hold.watchdog.remove(task)
 
     def spawn(self, job: Job) -> Callable[[], object]:
         return asyncio.create_task(job(asyncio.sleep)).cancel
