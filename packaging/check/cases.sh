@@ -144,7 +144,7 @@ cluster() {
     on 1 "$(block users)"
     for n in 2 3; do cp "$work"/1/root/{users.acl,cluster.secret} "$work/$n/root/"; done
     for n in 1 2 3; do on $n "$(block addresses); SELF=10.0.0.$n; $(block node)"; done
-    on 1 "$(block addresses; block connect; block drill)" | tee "$work/drill.log"
+    on 1 "$(block addresses; block connect; block horizon; block drill)" | tee "$work/drill.log"
     prints receipt cat "$work/drill.log"
     prints "10.0.0.1:6380 is the primary of epoch" cat "$work/drill.log"
     for n in 2 3 1; do

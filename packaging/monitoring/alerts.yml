@@ -55,8 +55,16 @@ groups:
         expr: min by (job) (idem_abandoned_time_left_seconds) < 3600
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} has an abandoned operation that can run again in {{ $value | humanizeDuration }}."
+          summary: "{{ $labels.job }} has an abandoned operation without KEEP, which can run again in {{ $value | humanizeDuration }}."
           description: Resolve it now, or gain time with `idemctl resolve ADDR --user operator --prefix '' --keep 1d`.
+
+      # A restart resets the counter, and a restore is a restart. `increase` can miss the doubts before the first scrape.
+      - alert: IdemOperationsInDoubt
+        expr: max by (job) (increase(idem_begins_in_doubt_total[10m]) > 0 or (idem_begins_in_doubt_total > 0 and idem_uptime_seconds < 600))
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} gets operations whose records may have expired or been lost."
+          description: Run `idemctl horizon ADDR --user operator`, and follow "After a restore" in runbook.md.
 
       # Records that expire during a downtime are counted before the first scrape, so `increase` can miss them.
       - alert: IdemPendingOperationsExpired

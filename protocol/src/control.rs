@@ -17,12 +17,14 @@
 //! | … | epoch history, as in a snapshot trailer |
 //! | 8, 8, 8 | start lsn of the newest snapshot, first lsn of the newest segment, clean mark; 2^64 − 1 = none |
 //! | 1, string | pending change (0 = none) and its details |
-//! | 8 | committed floor of a cluster node; absent if it is 0 |
+//! | 8 | committed floor of a cluster node; format 3 omits it if it is 0 |
+//! | 1, 1 | cause of a horizon that is due (0 = none), and whether replies precede syncs; not in format 3 |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
 
 use crate::cursor::{Cursor, put_epoch, put_string, u32_at};
+use crate::horizon::HorizonCause;
 use crate::snapshot::{put_history, read_history};
-use crate::wal::{BodyError, FORMAT_VERSION, HeaderError};
+use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, OLDEST_FORMAT};
 use crate::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId};
 
 /// The first eight bytes of each copy.
@@ -76,6 +78,11 @@ pub struct Control {
     pub pending_detail: String,
     /// A cluster node knows that its log is committed up to here.
     pub committed: Lsn,
+    /// The log may have lost records, so the next EpochStart must set the horizon. The cause is stored before the node
+    /// can become a primary, and cleared after that record is synced. No crash can therefore skip the horizon.
+    pub horizon_due: Option<HorizonCause>,
+    /// The present run uses or has used `appendfsync everysec`. Without a clean mark, it may have lost replied writes.
+    pub replies_before_sync: bool,
 }
 
 /// One of the two copies in the file.
@@ -139,9 +146,9 @@ impl ControlCopy {
         put_lsn(&mut body, control.clean_end);
         body.push(control.pending_change);
         put_string(&mut body, control.pending_detail.as_bytes());
-        if control.committed > Lsn::ZERO {
-            body.extend_from_slice(&control.committed.get().to_le_bytes());
-        }
+        body.extend_from_slice(&control.committed.get().to_le_bytes());
+        body.push(HorizonCause::encode(control.horizon_due));
+        body.push(control.replies_before_sync.into());
 
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
@@ -165,15 +172,17 @@ impl ControlCopy {
             return Err(HeaderError::Damaged);
         }
         match u32_at(slot, 8) {
-            FORMAT_VERSION => Self::decode_body(&checked[PREFIX_BYTES..]).map_err(|_| HeaderError::Damaged),
+            format @ OLDEST_FORMAT..=FORMAT_VERSION => {
+                Self::decode_body(format, &checked[PREFIX_BYTES..]).map_err(|_| HeaderError::Damaged)
+            }
             other => Err(HeaderError::of_format(other)),
         }
     }
 
-    fn decode_body(body: &[u8]) -> Result<Self, BodyError> {
+    fn decode_body(format: u32, body: &[u8]) -> Result<Self, BodyError> {
         let mut cursor = Cursor::new(body);
         let sequence = cursor.u64()?;
-        let control = Control {
+        let mut control = Control {
             node: cursor.node()?,
             cluster: ClusterId(cursor.array()?),
             role: match cursor.u8()? {
@@ -191,8 +200,18 @@ impl ControlCopy {
             clean_end: read_lsn(&mut cursor)?,
             pending_change: cursor.u8()?,
             pending_detail: read_text(&mut cursor)?,
-            committed: read_floor(&mut cursor)?,
+            ..Control::default()
         };
+        if format == OLDEST_FORMAT {
+            control.committed = read_optional_floor(&mut cursor)?;
+        } else {
+            control.committed = cursor.lsn()?;
+            control.horizon_due = HorizonCause::decode(cursor.u8()?)?;
+            control.replies_before_sync = match cursor.u8()? {
+                flag @ (0 | 1) => flag == 1,
+                other => return Err(BodyError::Reason(other)),
+            };
+        }
         if cursor.is_at_end() {
             Ok(ControlCopy { sequence, control })
         } else {
@@ -210,7 +229,7 @@ fn read_lsn(cursor: &mut Cursor<'_>) -> Result<Option<Lsn>, BodyError> {
     Ok((lsn != Lsn::MAX).then_some(lsn))
 }
 
-fn read_floor(cursor: &mut Cursor<'_>) -> Result<Lsn, BodyError> {
+fn read_optional_floor(cursor: &mut Cursor<'_>) -> Result<Lsn, BodyError> {
     if cursor.is_at_end() {
         return Ok(Lsn::ZERO);
     }

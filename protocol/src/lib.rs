@@ -7,6 +7,7 @@
 //! * **frame**: one group commit on disk, a header followed by whole records ([`wal::FrameHeader`]).
 //! * **segment**: one log file. Its header identifies the previous segment ([`wal::SegmentHeader`]).
 //! * **IDEM record**: the packed string stored under an idempotency key ([`idem::IdemRecord`]).
+//! * **horizon**: the time before which the log may be incomplete ([`horizon::Horizon`]).
 //! * **epoch**: the term of one primary, `(number, nonce)` ([`Epoch`]).
 //!
 //! # Invariants
@@ -25,6 +26,7 @@ pub mod command;
 pub mod control;
 pub mod cursor;
 pub mod escape;
+pub mod horizon;
 pub mod idem;
 pub mod ids;
 pub mod limit;

@@ -2,8 +2,8 @@
 //!
 //! Header: `0 "IDEMSNP1"; 8 format u32; 12 zero u32; 16 cluster id; 32 start lsn u64; 40 CRC-32 of 0–39`.
 //!
-//! Items are StringPut and HashPut records, with the lsn and time at which the server wrote them. A shard also has
-//! its Ownership record. The trailer starts with a length that no record can have.
+//! Items are StringPut and HashPut records, with the lsn and time at which the server wrote them. A snapshot also has
+//! the Horizon record, and on a shard the Ownership record. The trailer starts with a length that no record can have.
 //!
 //! A snapshot holds no completed record with a deadline; it names their result files instead. These File items come
 //! first, so a reader of the list can stop after them.
@@ -14,7 +14,7 @@
 use crate::cursor::{Cursor, put_epoch, u32_at};
 use crate::results::{Bucket, ListedFile, Place};
 use crate::wal::record::encode_with;
-use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, RawRecord, Record};
+use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, OLDEST_FORMAT, RawRecord, Record};
 use crate::{ClusterId, Epoch, HistoryEntry, Lsn, UnixMs};
 
 /// The number of valid snapshots that a directory keeps. It takes as many new ones to free what they hold.
@@ -60,7 +60,7 @@ impl SnapshotHeader {
         if bytes[..8] != MAGIC || u32_at(bytes, 40) != crc32fast::hash(&bytes[..40]) {
             return Err(HeaderError::Damaged);
         }
-        if u32_at(bytes, 8) != FORMAT_VERSION {
+        if !(OLDEST_FORMAT..=FORMAT_VERSION).contains(&u32_at(bytes, 8)) {
             return Err(HeaderError::of_format(u32_at(bytes, 8)));
         }
         let mut cursor = Cursor::new(&bytes[12..40]);
@@ -79,7 +79,7 @@ impl SnapshotHeader {
 /// One entry of a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub enum SnapshotItem<'a> {
-    /// A key, a part of a large hash, or the Ownership record.
+    /// A key, a part of a large hash, the horizon, or the Ownership record.
     Record(Record<'a>),
     /// A result file whose Seal lies below the snapshot's start.
     File(ListedFile),

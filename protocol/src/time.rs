@@ -39,6 +39,9 @@ impl Deadline {
     /// The key never expires.
     pub const NONE: Deadline = Deadline(0);
 
+    /// The deadline of a kept IDEM record: the latest time that the server's clock can show.
+    pub const KEPT: Deadline = Deadline(UnixMs::MAX.0);
+
     /// Expires at `ms` Unix milliseconds; 0 is [`Deadline::NONE`].
     pub const fn at(ms: u64) -> Self {
         Deadline(ms)

@@ -14,6 +14,7 @@ import zlib
 
 HERE = pathlib.Path(__file__).parent
 NONE = 2**64 - 1
+FORMAT = 4
 
 NODE_A = bytes(range(0x10, 0x20))
 NODE_B = bytes(range(0x20, 0x30))
@@ -71,13 +72,11 @@ def crc(data):
 # --- IDEM and LIMIT records ---------------------------------------------------------------------
 
 
-def idem(state, fingerprint, owner, result=b"", hold_until=None):
-    words = ["pending", "completed", "aborted", "pending with a hold"]
+def idem(state, fingerprint, owner, result=b"", fields=()):
+    words = ["pending", "completed", "aborted", "pending with a hold", "kept", "released"]
     rows = raw(b"IDM", 'magic "IDM"') + u8(1, "format version 1") + u8(state, f"state: {words[state]}")
     rows += u8(len(fingerprint), "fingerprint length") + u8(len(owner), "owner length")
-    tail = raw(result, "result") if result else []
-    if state == 3:
-        tail = u64(hold_until, "end of the hold, Unix ms")
+    tail = raw(result, "result") if result else list(fields)
     rows += u32(len(join(tail)), "result length") + raw(fingerprint, "fingerprint") + raw(owner, "owner")
     return rows + tail
 
@@ -172,7 +171,13 @@ PENDING = idem(0, FINGERPRINT, OWNER)
 COMPLETED = idem(1, FINGERPRINT, OWNER, b"paid\r\n\x00\xff")
 EMPTY = idem(1, FINGERPRINT, OWNER)
 ABORTED = idem(2, FINGERPRINT, OWNER)
-HELD = idem(3, FINGERPRINT, OWNER, hold_until=DEADLINE - 1000)
+HOLD = u64(DEADLINE - 1000, "end of the hold, Unix ms")
+HELD = idem(3, FINGERPRINT, OWNER, fields=HOLD)
+ORIGIN = u64(TIME, "time of BEGIN, Unix ms") + u64(TIME - 5000, "creation time, Unix ms")
+KEPT_TIMES = HOLD + u64(86_400_000, "TTL, ms") + ORIGIN
+KEPT = idem(4, FINGERPRINT, OWNER, fields=KEPT_TIMES + u8(1, "flags: replaces a released record"))
+FORGOTTEN = idem(4, FINGERPRINT, OWNER, fields=KEPT_TIMES + u8(2, "flags: forgotten"))
+RELEASED = idem(5, FINGERPRINT, OWNER, fields=ORIGIN)
 
 NONCE = u64(0x1122334455667788, "id of the Seal")
 FILE_ID = u64(4968, "lsn of the Seal") + NONCE + u8(26, "class")
@@ -221,6 +226,12 @@ RECORDS = [
     ("tombstone", 8, "Tombstone", 3, string(b"order:1", "key") + PLACE),
     ("seal", 51, "Seal", 0, NONCE),
     ("drop-file", 52, "DropFile", 0, FILE_ID),
+    ("idempotency-kept", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", 2**48 - 1, KEPT)),
+    ("idempotency-forgotten", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, FORGOTTEN)),
+    ("idempotency-released", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, RELEASED)),
+    ("horizon-set", 54, "Horizon", 0, u8(8, "cause: operator") + u64(TIME - 5000, "horizon, Unix ms")),
+    ("horizon-clear", 54, "Horizon", 0, u8(0, "cause: no horizon")),
+    ("epoch-forced", 48, "EpochStart", 0, epoch_start(EPOCH, NODE_B, BEFORE, 0x41, "promotion; horizon: forced failover")),
 ]
 
 
@@ -258,7 +269,7 @@ def frames():
 
 
 def segment_copy(first, value, before):
-    rows = raw(b"IDEMWAL1", "magic") + u32(3, "format 3") + u32(0, "zero")
+    rows = raw(b"IDEMWAL1", "magic") + u32(FORMAT, f"format {FORMAT}") + u32(0, "zero")
     rows += raw(NODE_A, "node id") + raw(CLUSTER, "cluster id") + u64(first, f"first lsn {first}")
     rows += raw(SALT, "salt") + epoch(value, "epoch in force at the first lsn")
     start, end, checksum = before or (0, 0, 0)
@@ -294,7 +305,7 @@ HISTORY = [(BEFORE, NODE_B, 0), (EPOCH, NODE_A, 4_000_000_000)]
 
 
 def snapshot(start, items, end, value, end_crc, log_time, entries, databases):
-    rows = raw(b"IDEMSNP1", "magic") + u32(3, "format 3") + u32(0, "zero")
+    rows = raw(b"IDEMSNP1", "magic") + u32(FORMAT, f"format {FORMAT}") + u32(0, "zero")
     rows += raw(CLUSTER, "cluster id") + u64(start, f"start lsn {start}")
     rows += u32(crc(join(rows)), "CRC-32 of bytes 0-39")
     for item in items:
@@ -366,7 +377,7 @@ def results():
     return [("file", file), ("snapshot", rows), ("list-of-three-blocks", large)]
 
 
-def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, detail, floor=0):
+def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, detail, floor=0, horizon=(0, 0)):
     """One of the two copies in a control file, without its padding."""
     body = u64(sequence, "sequence number") + raw(NODE_A, "node id") + raw(CLUSTER, "cluster id")
     body += u8(role, "role: " + ["primary", "replica", "cluster node"][role]) + string(address, "primary's address")
@@ -380,9 +391,12 @@ def control(sequence, role, address, newest, clock_offset, entries, snapshot_at,
     ]:
         body += u64(value, what + (" (none)" if value == NONE else ""))
     body += u8(pending, "pending change") + string(detail, "pending change's details")
-    if floor:
-        body += u64(floor, "committed floor")
-    rows = raw(b"IDEMCTL2", "magic") + u32(3, "format 3") + u32(len(join(body)), "body length") + body
+    if FORMAT == 3:
+        body += u64(floor, "committed floor") if floor else []
+    else:
+        body += u64(floor, "committed floor") + u8(horizon[0], "cause of a horizon that is due")
+        body += u8(horizon[1], "replies precede syncs")
+    rows = raw(b"IDEMCTL2", "magic") + u32(FORMAT, f"format {FORMAT}") + u32(len(join(body)), "body length") + body
     return rows + u32(crc(join(rows)), "CRC-32 of all bytes before it")
 
 
@@ -394,7 +408,18 @@ def controls():
         ("replica", control(42, 1, *full)),
         ("cluster-node", control(2, 2, *new)),
         ("committed-floor", control(3, 2, *new, floor=6000)),
+        ("horizon-due", control(4, 0, *new, horizon=(2, 1))),
     ]
+
+
+def format_3():
+    """The headers that release 0.2.0 wrote."""
+    global FORMAT
+    FORMAT = 3
+    vectors = [("segment-header", segment_copy(0, (0, 0), None)), ("snapshot", dict(snapshots())["empty"])]
+    vectors += [(name, rows) for name, rows in controls() if name in ("replica", "committed-floor")]
+    FORMAT = 4
+    return vectors
 
 
 # --- link ---------------------------------------------------------------------------------------
@@ -504,6 +529,7 @@ def main():
     write("snapshot", "Whole snapshot files", snapshots())
     write("results", "A result file, and a snapshot that lists it", results())
     write("control", "Whole control files", controls())
+    write("format-3", "Headers of format 3, which later versions only read", format_3())
     write("link", "Messages of the link, each type once", links())
     write("shard-link", "Messages between shards", shard_links())
 

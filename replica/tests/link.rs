@@ -39,6 +39,7 @@ fn log(script: &str) -> (Hello, Vec<u8>) {
                 node: hello.node,
                 previous,
                 reason: EpochReason::Start,
+                horizon: None,
             }
         };
         hello.durable_crc = record.encode(hello.durable, UnixMs::new(1000), 0, &mut bytes);

@@ -29,6 +29,7 @@ pub mod kill_loop;
 pub mod node_target;
 pub mod oracle;
 pub mod sim;
+mod stream;
 pub mod trace;
 pub mod transactions;
 

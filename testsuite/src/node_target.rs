@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use idem_engine::digest::digest;
 use idem_engine::snapshot::SnapshotCursor;
-use idem_engine::{Durability, Log, Node, NodeConfig, Reservation};
+use idem_engine::{Durability, Log, Node, NodeConfig};
 use idem_harness::contract::{Connection, Target};
 use idem_protocol::command::{self, CommandSpec};
 use idem_protocol::resp::Args;
@@ -26,6 +26,8 @@ use idem_server::config::{Configuration, Options};
 use idem_server::core::{Phase, ServerAction, State};
 use idem_server::os::clock::{Clock, boot_time};
 use idem_server::stats::Identity;
+
+use crate::stream::Stream;
 
 /// The initial clock value.
 const START_MS: u64 = 1_750_000_000_000;
@@ -49,25 +51,6 @@ struct Server {
 struct Snapshot {
     start: Lsn,
     items: Vec<u8>,
-}
-
-/// All records since the log began; an lsn is an index into it.
-#[derive(Debug, Default)]
-struct Stream(Vec<u8>);
-
-impl Log for Stream {
-    fn reserve(&mut self, _record_bytes: u64) -> Reservation {
-        Reservation::Granted
-    }
-
-    fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
-        record.encode(self.appended(), time, db, &mut self.0);
-        self.appended()
-    }
-
-    fn appended(&self) -> Lsn {
-        Lsn::new(u64::try_from(self.0.len()).expect("a vector's length fits 64 bits"))
-    }
 }
 
 impl NodeTarget {
@@ -121,6 +104,7 @@ impl Server {
             node: NodeId([1; 16]),
             previous,
             reason: EpochReason::Start,
+            horizon: None,
         };
         let end = self.log.append(self.now, 0, &start);
         self.node.open(end, self.now, self.epoch);

@@ -4,6 +4,7 @@ use std::fmt::{self, Display};
 
 use idem_cli::text::{Escaped, Time};
 use idem_engine::keyspace::ValueRef;
+use idem_protocol::horizon::Horizon;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::shard::Ownership;
 use idem_protocol::wal::{DeleteReason, EpochReason, Opcode, Pairs, RawRecord, Record};
@@ -162,6 +163,20 @@ impl<'a> Line<'a> {
         }
     }
 
+    /// The horizon that the record sets; `Some(None)` if it clears the horizon.
+    fn horizon(&self) -> Option<Option<Horizon>> {
+        match (self.part.record, self.position) {
+            (Record::Horizon(horizon), _) => Some(horizon),
+            (
+                Record::EpochStart {
+                    horizon: Some(cause), ..
+                },
+                Some((_, time)),
+            ) => Some(Some(Horizon { time, cause })),
+            _ => None,
+        }
+    }
+
     fn ownership(&self) -> Option<Ownership> {
         match self.part.record {
             Record::Ownership { body } => Ownership::decode(body).ok(),
@@ -182,12 +197,15 @@ impl<'a> Line<'a> {
             idem.map(|idem| format!("owner {}", Escaped(idem.owner))),
             idem.map(|idem| format!("fingerprint {}", Escaped(idem.fingerprint))),
             self.hold_until_ms().map(hold_text),
+            idem.and_then(|idem| idem.state.origin())
+                .map(|origin| format!("created {}", Time::from(UnixMs::new(origin.created_ms)))),
             self.field_count().map(|count| format!("fields {count}")),
             self.value_bytes().map(|bytes| format!("value {bytes} B")),
             self.result().map(|result| format!("result {} B", result.len())),
             epoch.map(|(number, _)| format!("epoch {number}")),
             self.reason().filter(|_| self.event.is_none()).map(str::to_owned),
             epoch.map(|(_, node)| format!("node {node}")),
+            self.horizon().map(horizon_text),
             self.ownership().as_ref().map(ownership::text),
             match self.part.record {
                 Record::Seal { nonce } => Some(format!("id {nonce:016x}")),
@@ -208,10 +226,19 @@ impl<'a> Line<'a> {
 }
 
 pub(crate) fn deadline_text(deadline: Deadline) -> String {
-    if deadline.is_some() {
+    if deadline == Deadline::KEPT {
+        "kept".to_owned()
+    } else if deadline.is_some() {
         format!("until {}", Time::from(deadline))
     } else {
         "no deadline".to_owned()
+    }
+}
+
+fn horizon_text(horizon: Option<Horizon>) -> String {
+    match horizon {
+        Some(horizon) => format!("horizon {} ({})", Time::from(horizon.time), horizon.cause.word()),
+        None => "no horizon".to_owned(),
     }
 }
 
@@ -276,6 +303,19 @@ impl Serialize for Line<'_> {
         put(map, "owner", idem.map(|idem| Escaped(idem.owner)))?;
         put(map, "result_bytes", idem.map(|idem| idem.result.len()))?;
         put(map, "hold_until_ms", self.hold_until_ms())?;
+        if let Some(origin) = idem.and_then(|idem| idem.state.origin()) {
+            map.serialize_entry("begun_ms", &origin.begun_ms)?;
+            map.serialize_entry("created_ms", &origin.created_ms)?;
+        }
+        if let Some(kept) = idem.and_then(|idem| idem.state.kept()) {
+            map.serialize_entry("retention_ms", &kept.ttl_ms)?;
+            map.serialize_entry("replaces_released", &kept.replaces_released)?;
+            map.serialize_entry("forgotten", &kept.is_forgotten)?;
+        }
+        if let Some(horizon) = self.horizon() {
+            map.serialize_entry("horizon_ms", &horizon.map(|horizon| horizon.time.get()))?;
+            map.serialize_entry("horizon_cause", &horizon.map(|horizon| horizon.cause.word()))?;
+        }
         put(map, "value_bytes", self.value_bytes())?;
         put(map, "fields", self.field_count())?;
         put(map, "reason", self.reason())?;

@@ -192,7 +192,9 @@ pub(crate) fn await_sync(source: &Source, report: &LogReport) -> Result<LiveEnd>
         .last()
         .map_or(report.end_lsn, |segment| segment.end);
     let (mut synced, mut last_write) = (report.end_lsn, report.end_lsn);
-    let is_write = |part: Part<'_>| part.changes_data() || matches!(part.record, Record::Ownership { .. });
+    let is_write = |part: Part<'_>| {
+        part.changes_data() || matches!(part.record, Record::Ownership { .. } | Record::Horizon(_))
+    };
     let deadline = Instant::now() + SYNC_WAIT;
     let mut log = Log::open(source, synced..Lsn::MAX)?;
     while synced < written {

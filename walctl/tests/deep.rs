@@ -8,7 +8,7 @@ use crate::support::model::{random_log, records};
 use crate::support::snapshots::{cluster_of, write_snapshot};
 use crate::support::*;
 use idem_harness::rng::Rng;
-use idem_protocol::idem::IdemState;
+use idem_protocol::idem::{IdemState, Kept, Origin};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{Record, SubRecords};
 use idem_protocol::{Deadline, Lsn};
@@ -385,5 +385,76 @@ fn output_matches_the_golden_files() {
         ("verify-deep.jsonl", &["--deep", "--json"]),
     ] {
         check_golden(name, &stdout(&verify(&log, options)));
+    }
+}
+
+#[test]
+fn the_transitions_of_kept_records_are_checked_against_their_ttl() {
+    let origin = Origin {
+        begun_ms: START_MS + 1,
+        created_ms: START_MS,
+    };
+    let kept = Kept {
+        hold_until_ms: START_MS + 10,
+        ttl_ms: 9_000,
+        origin,
+        replaces_released: false,
+        is_forgotten: false,
+    };
+    let never = Deadline::KEPT.get() - START_MS;
+    let (completed, released) = (IdemState::Completed, IdemState::Released(origin));
+    let successor = |origin| {
+        IdemState::Kept(Kept {
+            hold_until_ms: START_MS + 40,
+            origin,
+            replaces_released: true,
+            ..kept
+        })
+    };
+    let resumed = Origin {
+        begun_ms: START_MS + 30,
+        ..origin
+    };
+    let younger = Origin {
+        created_ms: START_MS + 1,
+        ..resumed
+    };
+    let release = (20, released, 9_020);
+    // Each history follows the BEGIN of `kept`. A step has a time, a state and a deadline.
+    for (kind, history) in [
+        (None, vec![(20, completed, 9_020)]),
+        (None, vec![(5, IdemState::Aborted, never)]),
+        (
+            None,
+            vec![(5, IdemState::Kept(kept).with_hold_until(START_MS + 15), never)],
+        ),
+        (None, vec![release, (30, successor(resumed), never)]),
+        (None, vec![release, (30, IdemState::Pending, 9_030)]),
+        (Some("deadline_changed"), vec![(20, completed, 9_001)]),
+        (Some("deadline_changed"), vec![(20, completed, never)]),
+        (Some("deadline_changed"), vec![(20, released, 9_001)]),
+        (Some("wrong_release"), vec![(20, IdemState::Aborted, never)]),
+        (Some("wrong_release"), vec![(5, released, 9_005)]),
+        (
+            Some("wrong_origin"),
+            vec![release, (30, successor(younger), never)],
+        ),
+        (
+            Some("deadline_out_of_bounds"),
+            vec![release, (30, successor(resumed), 9_030)],
+        ),
+        (
+            Some("completed_without_pending"),
+            vec![release, (30, completed, 9_030)],
+        ),
+    ] {
+        let mut log = TestLog::new(0);
+        log.group(&[(1, 0, put(b"k", IdemState::Kept(kept), never))]);
+        for (time, state, deadline) in &history {
+            log.group(&[(*time, 0, put(b"k", *state, *deadline))]);
+        }
+        let (findings, _) = deep(&log, if kind.is_some() { 8 } else { 0 });
+        let kinds = Vec::from_iter(findings.iter().filter_map(|finding| finding["kind"].as_str()));
+        assert_eq!(kinds, Vec::from_iter(kind), "{history:?}");
     }
 }

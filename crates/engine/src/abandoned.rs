@@ -4,8 +4,9 @@
 //! keyspace again and again. A pass takes at most [`PASS_MS_MAX`], so its figures lag by at most twice that time.
 
 use idem_protocol::UnixMs;
+use idem_protocol::idem::IdemState;
 
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Keyspace, PendingRef};
 
 /// A pass begins at most this often.
 const PASS_MS_MIN: u64 = 1000;
@@ -22,8 +23,29 @@ const STEP_ENTRIES: u64 = 4096;
 pub struct Abandoned {
     /// Their number.
     pub count: u64,
-    /// The earliest deadline among them, in Unix milliseconds. It may belong to a record that was resolved since.
+    /// The forgotten ones among them.
+    pub forgotten: u64,
+    /// The earliest deadline among those without KEEP, which can run again from then on. It is in Unix milliseconds, and
+    /// may belong to a record that was resolved since.
     pub nearest_deadline_ms: Option<u64>,
+}
+
+/// An abandoned record that COMPLETE or ABORT has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Resolved {
+    hold_until_ms: u64,
+    is_forgotten: bool,
+}
+
+impl Resolved {
+    /// Returns `None` if a record with `state` is not abandoned at `now`.
+    #[inline]
+    pub(crate) fn of(state: IdemState, now: UnixMs) -> Option<Resolved> {
+        Some(Resolved {
+            hold_until_ms: state.hold_until_ms().filter(|until_ms| *until_ms <= now.get())?,
+            is_forgotten: state.is_forgotten(),
+        })
+    }
 }
 
 /// The records that were abandoned when a pass began.
@@ -34,15 +56,20 @@ struct Tally {
 }
 
 impl Tally {
-    fn add(&mut self, deadline_ms: u64) {
-        let nearest_ms = self.found.nearest_deadline_ms.unwrap_or(u64::MAX);
-        self.found.nearest_deadline_ms = Some(nearest_ms.min(deadline_ms));
+    fn add(&mut self, pending: PendingRef<'_>) {
+        let state = pending.record.state;
         self.found.count += 1;
+        self.found.forgotten += u64::from(state.is_forgotten());
+        if state.kept().is_none() {
+            let nearest_ms = self.found.nearest_deadline_ms.unwrap_or(u64::MAX);
+            self.found.nearest_deadline_ms = Some(nearest_ms.min(pending.deadline.get()));
+        }
     }
 
-    fn remove(&mut self, hold_until_ms: u64) {
-        if hold_until_ms <= self.began_ms {
+    fn remove(&mut self, resolved: Resolved) {
+        if resolved.hold_until_ms <= self.began_ms {
             self.found.count = self.found.count.saturating_sub(1);
+            self.found.forgotten = self.found.forgotten.saturating_sub(resolved.is_forgotten.into());
             self.found.nearest_deadline_ms.take_if(|_| self.found.count == 0);
         }
     }
@@ -92,7 +119,7 @@ impl Census {
                 if hold_until_ms.is_some_and(|until_ms| until_ms <= pass.tally.began_ms)
                     && !found.deadline.has_expired(now)
                 {
-                    pass.tally.add(found.deadline.get());
+                    pass.tally.add(found);
                 }
             }
             (pass.db, pass.position) = match (part.next, pass.db.checked_add(1)) {
@@ -108,12 +135,12 @@ impl Census {
     }
 
     /// Subtracts a record that a client has completed or aborted. An operator then sees the effect without a new pass.
-    pub(crate) fn note_resolved(&mut self, db: u8, position: u64, hold_until_ms: u64) {
-        self.finished.remove(hold_until_ms);
+    pub(crate) fn note_resolved(&mut self, db: u8, position: u64, resolved: Resolved) {
+        self.finished.remove(resolved);
         if let Some(pass) = &mut self.running
             && (db, position) < (pass.db, pass.position)
         {
-            pass.tally.remove(hold_until_ms);
+            pass.tally.remove(resolved);
         }
     }
 }

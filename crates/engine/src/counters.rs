@@ -133,9 +133,11 @@ pub enum IdemMetric {
     Conflict,
     /// BEGIN replied `completed`.
     Replayed,
+    /// BEGIN was in doubt, and wrote a forgotten record. Its reply counts too.
+    InDoubt,
     /// COMPLETE stored a result; a repeated COMPLETE that finds it stored is not counted again.
     Completed,
-    /// ABORT removed a record.
+    /// ABORT removed or released a record.
     Aborted,
     /// EXTEND replied `1`.
     Extended,

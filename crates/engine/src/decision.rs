@@ -6,12 +6,14 @@ use std::cell::OnceCell;
 use std::io::Write;
 
 use idem_protocol::command::errors::Text;
+use idem_protocol::idem::Kept;
 use idem_protocol::limit::{LimitRecord, RECORD_BYTES};
 use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
 use idem_protocol::wal::{Record, SubRecords};
 use smallvec::SmallVec;
 
+use crate::abandoned::Resolved;
 use crate::counters::{ErrorCode, IdemMetric};
 use crate::session::SessionChange;
 
@@ -31,8 +33,27 @@ pub(crate) struct Effects<'c> {
     pub(crate) record: Option<(u8, Record<'c>)>,
     pub(crate) session: Option<SessionChange>,
     pub(crate) metric: Option<IdemMetric>,
-    /// The end of the hold, if the record completes or aborts an abandoned operation.
-    pub(crate) resolved_hold_ms: Option<u64>,
+    /// The record completes or aborts an abandoned operation.
+    pub(crate) resolved: Option<Resolved>,
+    /// The record is that of a BEGIN with KEEP.
+    pub(crate) begins_kept: Option<BeginsKept>,
+}
+
+/// The facts about a new kept record that matter outside the keyspace.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BeginsKept {
+    /// The operation is being resumed. It needs no new memory, and a refusal would keep it from ever finishing.
+    pub(crate) replaces_released: bool,
+    pub(crate) is_in_doubt: bool,
+}
+
+impl From<Kept> for BeginsKept {
+    fn from(kept: Kept) -> Self {
+        BeginsKept {
+            replaces_released: kept.replaces_released,
+            is_in_doubt: kept.is_forgotten,
+        }
+    }
 }
 
 impl<'c, 'k> Decision<'c, 'k> {
@@ -105,6 +126,7 @@ pub(crate) struct Scratch<'a> {
     strings: OnceCell<Vec<&'a [u8]>>,
     /// The digits of any 64-bit integer fit inline.
     digits: OnceCell<SmallVec<[u8; 24]>>,
+    second_digits: OnceCell<SmallVec<[u8; 24]>>,
     records: OnceCell<Vec<(u8, Record<'a>)>>,
     with_tombstones: OnceCell<Vec<(u8, Record<'a>)>>,
     copy: OnceCell<Vec<u8>>,
@@ -117,7 +139,7 @@ impl<'a> Scratch<'a> {
         self.counter.get_or_init(|| record.encode())
     }
 
-    /// Stores a copy of a key's value.
+    /// Stores a copy of a value.
     pub(crate) fn copy(&self, value: &[u8]) -> &[u8] {
         self.copy.get_or_init(|| value.to_vec())
     }
@@ -139,16 +161,23 @@ impl<'a> Scratch<'a> {
 
     /// Stores a number in decimal.
     pub(crate) fn digits(&self, number: i64) -> &[u8] {
-        self.digits.get_or_init(|| {
-            let mut digits = SmallVec::new();
-            // Writing to memory cannot fail.
-            let _ = write!(digits, "{number}");
-            digits
-        })
+        self.digits.get_or_init(|| decimal(number))
+    }
+
+    /// Stores another number in decimal.
+    pub(crate) fn second_digits(&self, number: i64) -> &[u8] {
+        self.second_digits.get_or_init(|| decimal(number))
     }
 
     /// Stores the sub-records of a Transaction record.
     pub(crate) fn records(&self, make: impl FnOnce() -> Vec<(u8, Record<'a>)>) -> &[(u8, Record<'a>)] {
         self.records.get_or_init(make)
     }
+}
+
+fn decimal(number: i64) -> SmallVec<[u8; 24]> {
+    let mut digits = SmallVec::new();
+    // Writing to memory cannot fail.
+    let _ = write!(digits, "{number}");
+    digits
 }

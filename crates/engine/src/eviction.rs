@@ -95,7 +95,7 @@ impl MemoryLimit {
     /// Whether the settings allow evicting this entry. Expired entries get no special treatment.
     pub(crate) fn is_evictable(&self, entry: &EntryRef<'_>) -> bool {
         self.policy != EvictionPolicy::NoEviction
-            && ((self.idem_evictable && entry.is_pending()) || !entry.is_idem())
+            && ((self.idem_evictable && entry.is_pending_without_keep()) || !entry.is_idem())
             && (!self.policy.is_volatile() || entry.deadline().is_some())
     }
 }

@@ -108,6 +108,9 @@ impl SnapshotCursor {
             }
         }
         if !std::mem::replace(&mut self.has_begun, true) {
+            if let horizon @ Some(_) = keyspace.horizon() {
+                items.record(0, &Record::Horizon(horizon));
+            }
             if let Some(ownership) = keyspace.ownership() {
                 items.record(
                     0,

@@ -130,6 +130,8 @@ impl<S: Storage> LogWriter<S> {
         self.control.try_update(|control| {
             control.newest_epoch = control.newest_epoch.max(last.epoch);
             history::extend(&mut control.history, epochs);
+            // Either this EpochStart carries the horizon, or the log now continues that of another primary.
+            control.horizon_due = None;
         })
     }
 

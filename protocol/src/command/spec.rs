@@ -8,6 +8,7 @@ use crate::resp::Args;
 #[repr(u8)]
 #[expect(missing_docs, reason = "the table documents each command")]
 pub enum CommandId {
+    Horizon,
     Idem,
     Idemscan,
     Limit,
@@ -106,6 +107,9 @@ pub enum CommandId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the table documents each subcommand")]
 pub enum SubcommandId {
+    HorizonClear,
+    HorizonHelp,
+    HorizonSet,
     IdemBegin,
     IdemComplete,
     IdemAbort,

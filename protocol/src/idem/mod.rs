@@ -1,11 +1,14 @@
 //! The IDEM record: its encoding, its state transitions and its fencing token.
 
 mod fence;
+pub mod keep;
 mod record;
+mod state;
 pub mod transition;
 
 pub use fence::{FenceError, fencing_token};
 pub use record::{
-    FORMAT_VERSION, HEADER_BYTES, IdemError, IdemRecord, IdemState, MAGIC, RESULT_BYTES_MAX, TOKEN_BYTES_MAX,
+    FORMAT_VERSION, HEADER_BYTES, IdemError, IdemRecord, MAGIC, RESULT_BYTES_MAX, TOKEN_BYTES_MAX,
     TTL_MS_CEILING, TTL_MS_MAX,
 };
+pub use state::{IdemState, Kept, Origin};

@@ -4,15 +4,16 @@
 //! |---|---|---|
 //! | 0 | 3 | magic `IDM` |
 //! | 3 | 1 | format version 1 |
-//! | 4 | 1 | state: 0 pending, 1 completed, 2 aborted (inside opcode 53 only), 3 pending with a hold |
+//! | 4 | 1 | state, 0–5 ([`IdemState`]) |
 //! | 5 | 1 | fingerprint length 1–128 |
 //! | 6 | 1 | owner length 1–128 |
-//! | 7 | 4 | result length 0–4194304; 0 in states 0 and 2; 8 in state 3 |
-//! | 11 | … | fingerprint, owner, result (state 3: the end of the hold, u64 Unix ms) |
+//! | 7 | 4 | length of the result, 0–4194304, or of the state's fields |
+//! | 11 | … | fingerprint, owner, and the result or the state's fields |
 //!
 //! The keyspace stores the record as an ordinary string.
 
-use crate::cursor::{u32_at, u64_at};
+use super::state::IdemState;
+use crate::cursor::u32_at;
 
 /// The first three bytes of every record.
 pub const MAGIC: [u8; 3] = *b"IDM";
@@ -28,66 +29,6 @@ pub const RESULT_BYTES_MAX: usize = 4_194_304;
 pub const TTL_MS_MAX: u64 = 604_800_000;
 /// The highest value of `idem-max-ttl-ms`, which replaces [`TTL_MS_MAX`] for BEGIN: 90 days.
 pub const TTL_MS_CEILING: u64 = 7_776_000_000;
-/// The size of the time that a held record stores in place of a result.
-const HOLD_BYTES: usize = 8;
-
-/// The state of an operation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum IdemState {
-    /// A client has acquired the operation and has not completed it.
-    Pending,
-    /// The owner has stored the result.
-    Completed,
-    /// The owner has released the operation. This state appears only in the log; applying it removes the key.
-    Aborted,
-    /// Pending, and acquired with HOLD.
-    Held {
-        /// The end of the hold, in Unix ms. Nothing expires at that time.
-        until_ms: u64,
-    },
-}
-
-impl IdemState {
-    /// The byte on disk.
-    pub const fn to_byte(self) -> u8 {
-        match self {
-            IdemState::Pending => 0,
-            IdemState::Completed => 1,
-            IdemState::Aborted => 2,
-            IdemState::Held { .. } => 3,
-        }
-    }
-
-    /// The state that BEGIN writes, with or without a hold.
-    pub const fn pending(hold_until_ms: Option<u64>) -> Self {
-        match hold_until_ms {
-            Some(until_ms) => IdemState::Held { until_ms },
-            None => IdemState::Pending,
-        }
-    }
-
-    /// Whether the operation is pending, with or without a hold.
-    pub const fn is_pending(self) -> bool {
-        matches!(self, IdemState::Pending | IdemState::Held { .. })
-    }
-
-    /// The end of the hold, in Unix ms.
-    pub const fn hold_until_ms(self) -> Option<u64> {
-        match self {
-            IdemState::Held { until_ms } => Some(until_ms),
-            _ => None,
-        }
-    }
-
-    /// The word that tools print.
-    pub const fn word(self) -> &'static str {
-        match self {
-            IdemState::Pending | IdemState::Held { .. } => "pending",
-            IdemState::Completed => "completed",
-            IdemState::Aborted => "aborted",
-        }
-    }
-}
 
 /// A malformed IDEM record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -98,7 +39,7 @@ pub enum IdemError {
     /// A version that this code does not know.
     #[error("IDEM record of unknown version {0}")]
     Version(u8),
-    /// An unknown state, or an aborted record in a stored value.
+    /// An unknown state, a state with invalid fields, or an aborted record in a stored value.
     #[error("IDEM record with impossible state {0}")]
     State(u8),
     /// A length outside its bounds.
@@ -140,8 +81,8 @@ impl<'a> IdemRecord<'a> {
 
     /// The size of the field after the owner.
     const fn tail_len(&self) -> usize {
-        match self.state {
-            IdemState::Held { .. } => HOLD_BYTES,
+        match IdemState::field_bytes(self.state.to_byte()) {
+            Some(bytes @ 1..) => bytes,
             _ => self.result.len(),
         }
     }
@@ -192,10 +133,8 @@ impl<'a> IdemRecord<'a> {
         out.extend_from_slice(&self.header());
         out.extend_from_slice(self.fingerprint);
         out.extend_from_slice(self.owner);
-        match self.state {
-            IdemState::Held { until_ms } => out.extend_from_slice(&until_ms.to_le_bytes()),
-            _ => out.extend_from_slice(self.result),
-        }
+        out.extend_from_slice(self.result);
+        self.state.put_fields(|field| out.extend_from_slice(field));
     }
 
     /// Writes the packed record over `out`, which has exactly [`IdemRecord::encoded_len`] bytes.
@@ -210,10 +149,13 @@ impl<'a> IdemRecord<'a> {
         fingerprint.copy_from_slice(self.fingerprint);
         let (owner, tail) = rest.split_at_mut(self.owner.len());
         owner.copy_from_slice(self.owner);
-        match self.state {
-            IdemState::Held { until_ms } => tail.copy_from_slice(&until_ms.to_le_bytes()),
-            _ => tail.copy_from_slice(self.result),
-        }
+        let (result, fields) = tail.split_at_mut(self.result.len());
+        result.copy_from_slice(self.result);
+        let mut at = 0;
+        self.state.put_fields(|field| {
+            fields[at..at + field.len()].copy_from_slice(field);
+            at += field.len();
+        });
     }
 
     /// Decodes a record in any state, as found in opcode 53.
@@ -224,12 +166,13 @@ impl<'a> IdemRecord<'a> {
         if bytes[3] != FORMAT_VERSION {
             return Err(IdemError::Version(bytes[3]));
         }
-        let (mut state, result_lens) = match bytes[4] {
-            0 => (IdemState::Pending, 0..=0),
-            1 => (IdemState::Completed, 0..=RESULT_BYTES_MAX),
-            2 => (IdemState::Aborted, 0..=0),
-            3 => (IdemState::Held { until_ms: 0 }, HOLD_BYTES..=HOLD_BYTES),
-            other => return Err(IdemError::State(other)),
+        let bad_state = IdemError::State(bytes[4]);
+        let field_bytes = IdemState::field_bytes(bytes[4]).ok_or(bad_state)?;
+        let is_completed = bytes[4] == IdemState::Completed.to_byte();
+        let result_lens = field_bytes..=if is_completed {
+            RESULT_BYTES_MAX
+        } else {
+            field_bytes
         };
         let token = |field, length: u8| {
             if (1..=TOKEN_BYTES_MAX).contains(&usize::from(length)) {
@@ -260,12 +203,10 @@ impl<'a> IdemRecord<'a> {
             });
         }
         let (fingerprint, rest) = bytes[HEADER_BYTES..].split_at(fingerprint_len);
-        let (owner, mut result) = rest.split_at(owner_len);
-        if let IdemState::Held { until_ms } = &mut state {
-            (*until_ms, result) = (u64_at(result, 0), &[]);
-        }
+        let (owner, tail) = rest.split_at(owner_len);
+        let (fields, result) = tail.split_at(field_bytes);
         Ok(IdemRecord {
-            state,
+            state: IdemState::decode(bytes[4], fields).ok_or(bad_state)?,
             fingerprint,
             owner,
             result,
@@ -276,8 +217,8 @@ impl<'a> IdemRecord<'a> {
     pub fn decode_stored(bytes: &'a [u8]) -> Result<Self, IdemError> {
         let record = Self::decode(bytes)?;
         match record.state {
-            IdemState::Pending | IdemState::Held { .. } | IdemState::Completed => Ok(record),
             IdemState::Aborted => Err(IdemError::State(record.state.to_byte())),
+            _ => Ok(record),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The state machine of an IDEM record: one pure function per writing action.
 //!
 //! The server, the in-memory test doubles and the log checker share these functions. The caller handles time: it passes
-//! the *live* record, or `None` for a missing or expired key.
+//! the *live* record, or `None` for a missing or expired key. [`keep`](super::keep) has the rules of KEEP and AGE.
 //!
 //! There is no takeover or overwrite. A second BEGIN gets `pending` even with the same owner, because the first
 //! one may already have started the work. Only RETRYABLE says that it has not.
@@ -11,7 +11,7 @@ use super::{IdemRecord, IdemState};
 /// The outcome of BEGIN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begin<'a> {
-    /// No live record exists: write a pending record.
+    /// The key has no live record, or a released one: write a pending record.
     Acquire,
     /// The record has another fingerprint, in any state.
     Conflict,
@@ -28,6 +28,7 @@ pub enum Begin<'a> {
 pub fn begin<'a>(live: Option<IdemRecord<'a>>, fingerprint: &[u8]) -> Begin<'a> {
     match live {
         None => Begin::Acquire,
+        Some(record) if record.state.is_released() => Begin::Acquire,
         Some(record) if record.fingerprint != fingerprint => Begin::Conflict,
         Some(IdemRecord {
             state: IdemState::Completed,
@@ -35,10 +36,7 @@ pub fn begin<'a>(live: Option<IdemRecord<'a>>, fingerprint: &[u8]) -> Begin<'a> 
             ..
         }) => Begin::Completed { result },
         // A key never holds an aborted record. Treating one as pending is safe: it cannot run the work twice.
-        Some(IdemRecord {
-            state: IdemState::Pending | IdemState::Held { .. } | IdemState::Aborted,
-            ..
-        }) => Begin::Pending,
+        Some(_) => Begin::Pending,
     }
 }
 
@@ -72,7 +70,8 @@ pub enum Pending {
 
 /// Selects the reply after [`Begin::Pending`] at the Unix time `now_ms`.
 pub fn pending(record: IdemRecord<'_>, owner: &[u8], flags: BeginFlags, now_ms: u64) -> Pending {
-    let is_repeat = flags.is_retryable && record.state.is_pending() && record.owner == owner;
+    let was_granted = record.state.is_pending() && !record.state.is_forgotten();
+    let is_repeat = flags.is_retryable && was_granted && record.owner == owner;
     match record
         .state
         .hold_until_ms()
@@ -89,7 +88,7 @@ pub fn pending(record: IdemRecord<'_>, owner: &[u8], flags: BeginFlags, now_ms: 
 /// The outcome of COMPLETE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Complete {
-    /// Write the completed record with the pending record's deadline.
+    /// Write the completed record with its [`completed_deadline`](super::keep::completed_deadline).
     Store,
     /// An identical completion is already stored: reply `1` and write nothing.
     AlreadyStored,
@@ -101,9 +100,9 @@ pub enum Complete {
 pub fn complete(live: Option<IdemRecord<'_>>, fingerprint: &[u8], owner: &[u8], result: &[u8]) -> Complete {
     match live {
         Some(record) if record.fingerprint == fingerprint && record.owner == owner => match record.state {
-            IdemState::Pending | IdemState::Held { .. } => Complete::Store,
+            IdemState::Pending | IdemState::Held { .. } | IdemState::Kept(_) => Complete::Store,
             IdemState::Completed if record.result == result => Complete::AlreadyStored,
-            IdemState::Completed | IdemState::Aborted => Complete::Refused,
+            IdemState::Completed | IdemState::Aborted | IdemState::Released(_) => Complete::Refused,
         },
         _ => Complete::Refused,
     }
@@ -112,7 +111,7 @@ pub fn complete(live: Option<IdemRecord<'_>>, fingerprint: &[u8], owner: &[u8], 
 /// The outcome of ABORT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Abort {
-    /// Remove the pending record.
+    /// Remove the pending record, or release it, as [`keep::abort`](super::keep::abort) decides.
     Remove,
     /// Reply `0` and write nothing. ABORT never removes a completed result.
     Refused,
@@ -177,7 +176,7 @@ pub fn extend(
         (Extension::HoldUntil(_), Some(since_ms)) if now_ms >= since_ms => Extend::HoldEnded { since_ms },
         (Extension::HoldUntil(until_ms), _) if until_ms > deadline_ms => Extend::Refused,
         (Extension::HoldUntil(until_ms), Some(old_ms)) if until_ms > old_ms => Extend::Store {
-            state: IdemState::Held { until_ms },
+            state: state.with_hold_until(until_ms),
             deadline_ms,
         },
         (Extension::Deadline(new_ms), _) if new_ms > deadline_ms => Extend::Store {

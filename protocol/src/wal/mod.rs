@@ -1,6 +1,6 @@
 //! The log's bytes: records (the same on every node), frames and segment headers (local to a node).
 
-mod body_error;
+pub(crate) mod body_error;
 mod fields;
 pub mod frame;
 mod opcode;
@@ -16,6 +16,7 @@ pub use frame::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader, Salt, padded};
 pub use opcode::{DeleteReason, EpochReason, Opcode};
 pub use raw::{RawRecord, RecordError};
 pub use record::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record, SubRecords};
+pub(crate) use segment_header::OLDEST_FORMAT;
 pub use segment_header::{
     FORMAT_VERSION, HeaderError, Predecessor, SECOND_COPY_OFFSET, SEGMENT_HEADER_BYTES, SegmentHeader,
     parse_segment_name, parse_snapshot_name, segment_name, snapshot_name,

@@ -21,7 +21,7 @@ pub enum Opcode {
     FlushAll = 7,
     /// Hides one item of a result file.
     Tombstone = 8,
-    /// Applies several changes (opcodes 1–8 and 53) atomically.
+    /// Applies several changes (opcodes 1–8, 53 and 54) atomically.
     Transaction = 32,
     /// Starts a primary's epoch.
     EpochStart = 48,
@@ -35,11 +35,13 @@ pub enum Opcode {
     DropFile = 52,
     /// Stores an IDEM transition together with its deadline.
     IdempotencyPut = 53,
+    /// Sets or clears the horizon.
+    Horizon = 54,
 }
 
 impl Opcode {
     /// All opcodes in ascending order.
-    pub const ALL: [Opcode; 15] = [
+    pub const ALL: [Opcode; 16] = [
         Opcode::StringPut,
         Opcode::Delete,
         Opcode::DeadlinePut,
@@ -55,6 +57,7 @@ impl Opcode {
         Opcode::Seal,
         Opcode::DropFile,
         Opcode::IdempotencyPut,
+        Opcode::Horizon,
     ];
 
     /// The byte on disk.
@@ -85,6 +88,7 @@ impl Opcode {
             Opcode::Seal => "Seal",
             Opcode::DropFile => "DropFile",
             Opcode::IdempotencyPut => "IdempotencyPut",
+            Opcode::Horizon => "Horizon",
         }
     }
 
@@ -101,6 +105,7 @@ impl Opcode {
                 | Opcode::FlushAll
                 | Opcode::Tombstone
                 | Opcode::IdempotencyPut
+                | Opcode::Horizon
         )
     }
 }

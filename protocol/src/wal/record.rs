@@ -15,6 +15,7 @@
 //! deadline.
 
 use crate::cursor::{Cursor, put_epoch, put_string};
+use crate::horizon::{Horizon, HorizonCause};
 use crate::idem::IdemRecord;
 use crate::place::{FileId, Place};
 use crate::shard::Ownership;
@@ -26,6 +27,8 @@ use crate::{Deadline, Epoch, Lsn, NodeId, UnixMs};
 pub const RECORD_HEADER_BYTES: usize = 24;
 /// The largest record with its header, on every node: 512 MiB.
 pub const RECORD_BYTES_MAX: u64 = 512 << 20;
+/// The last byte of EpochStart has the epoch's reason in its low four bits, and the cause of a horizon above them.
+const HORIZON_CAUSE_SHIFT: u32 = 4;
 
 /// A record body, for both encoding and decoding. It borrows all its data.
 #[derive(Clone, Copy, Debug)]
@@ -105,6 +108,9 @@ pub enum Record<'a> {
         previous: Epoch,
         /// The cause of the new epoch.
         reason: EpochReason,
+        /// The log may have lost records, so the record's time becomes the horizon. One record carries both, because a
+        /// crash between two records would leave an epoch without its horizon.
+        horizon: Option<HorizonCause>,
     },
     /// Stores a shard's slots, its open move and the other shards.
     Ownership {
@@ -122,6 +128,8 @@ pub enum Record<'a> {
         /// The resulting state. An aborted record removes the key.
         record: IdemRecord<'a>,
     },
+    /// Sets or clears the horizon.
+    Horizon(Option<Horizon>),
 }
 
 /// A borrowed list of sub-records.
@@ -169,6 +177,7 @@ impl<'a> Record<'a> {
             Record::Seal { .. } => Opcode::Seal,
             Record::DropFile { .. } => Opcode::DropFile,
             Record::IdempotencyPut { .. } => Opcode::IdempotencyPut,
+            Record::Horizon(_) => Opcode::Horizon,
         }
     }
 
@@ -189,6 +198,7 @@ impl<'a> Record<'a> {
             | Record::Ownership { .. }
             | Record::Seal { .. }
             | Record::DropFile { .. }
+            | Record::Horizon(_)
             | Record::Clock => None,
         }
     }
@@ -210,6 +220,7 @@ impl<'a> Record<'a> {
             Record::EpochStart { .. } => 16 + 16 + 16 + 1,
             Record::Ownership { body } => body.len() as u64,
             Record::IdempotencyPut { key, record, .. } => string(key) + 8 + record.encoded_len() as u64,
+            Record::Horizon(horizon) => Horizon::encoded_len(*horizon),
         }
     }
 
@@ -279,12 +290,14 @@ impl<'a> Record<'a> {
                 node,
                 previous,
                 reason,
+                horizon,
             } => {
                 put_epoch(out, *epoch);
                 out.extend_from_slice(&node.0);
                 put_epoch(out, *previous);
-                out.push(reason.to_byte());
+                out.push(reason.to_byte() | HorizonCause::encode(*horizon) << HORIZON_CAUSE_SHIFT);
             }
+            Record::Horizon(horizon) => Horizon::put(*horizon, out),
             Record::IdempotencyPut {
                 key,
                 deadline,
@@ -350,15 +363,17 @@ impl<'a> Record<'a> {
             },
             Opcode::EpochStart => {
                 let (epoch, node, previous) = (cursor.epoch()?, cursor.node()?, cursor.epoch()?);
-                let reason = cursor.u8()?;
-                let reason = EpochReason::from_byte(reason).ok_or(BodyError::Reason(reason))?;
+                let causes = cursor.u8()?;
+                let reason = causes & !(u8::MAX << HORIZON_CAUSE_SHIFT);
                 Record::EpochStart {
                     epoch,
                     node,
                     previous,
-                    reason,
+                    reason: EpochReason::from_byte(reason).ok_or(BodyError::Reason(causes))?,
+                    horizon: HorizonCause::decode(causes >> HORIZON_CAUSE_SHIFT)?,
                 }
             }
+            Opcode::Horizon => Record::Horizon(Horizon::read(&mut cursor)?),
             Opcode::IdempotencyPut => {
                 let key = cursor.string()?;
                 let deadline = Deadline::at(cursor.u64()?);

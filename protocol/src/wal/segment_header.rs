@@ -11,8 +11,10 @@ use crate::cursor::{Cursor, u32_at};
 use crate::wal::Salt;
 use crate::{ClusterId, Epoch, Lsn, NodeId};
 
-/// The version of the disk formats that this build reads and writes.
-pub const FORMAT_VERSION: u32 = 3;
+/// The version of the disk formats that this build writes.
+pub const FORMAT_VERSION: u32 = 4;
+/// The oldest version that this build reads: that of release 0.2.0.
+pub(crate) const OLDEST_FORMAT: u32 = 3;
 /// Bytes before the first frame.
 pub const SEGMENT_HEADER_BYTES: usize = 4096;
 /// The offset of the second header copy.
@@ -69,7 +71,7 @@ impl HeaderError {
     pub(crate) fn of_format(format: u32) -> HeaderError {
         match format {
             0 => HeaderError::Damaged,
-            1..FORMAT_VERSION => HeaderError::OlderFormat(format),
+            1..OLDEST_FORMAT => HeaderError::OlderFormat(format),
             _ => HeaderError::NewerFormat(format),
         }
     }
@@ -129,7 +131,7 @@ impl SegmentHeader {
         // Every format keeps magic, version and checksum at these offsets, so that older readers can report the
         // version.
         match u32_at(bytes, 8) {
-            FORMAT_VERSION => {}
+            OLDEST_FORMAT..=FORMAT_VERSION => {}
             other => return Err(HeaderError::of_format(other)),
         }
         let mut cursor = Cursor::new(&bytes[12..100]);

@@ -108,7 +108,7 @@ impl SubRecordsBuf {
 fn put_sub(db: u8, record: &Record<'_>, out: &mut Vec<u8>) {
     assert!(
         record.opcode().is_transactional(),
-        "a transaction may contain only changes of keys"
+        "a transaction may contain only changes of data"
     );
     out.push(record.opcode().to_byte());
     out.push(db);

@@ -9,6 +9,7 @@ use idem_protocol::control::ControlCopy;
 use idem_protocol::idem::{HEADER_BYTES, IdemRecord};
 use idem_protocol::limit::{LimitRecord, ONCE_MARKER};
 use idem_protocol::repl;
+use idem_protocol::snapshot::SnapshotHeader;
 use idem_protocol::wal::scan::{check_payload, records};
 use idem_protocol::wal::{
     FRAME_HEADER_BYTES, FrameHeader, Opcode, RawRecord, SECOND_COPY_OFFSET, SEGMENT_HEADER_BYTES,
@@ -274,5 +275,18 @@ fn every_vector_is_accepted() {
                 vector.name
             );
         }
+    }
+}
+
+#[test]
+fn reads_the_headers_of_format_3() {
+    let old = |name| bytes("format-3", name);
+    let segment = SegmentHeader::decode(&bytes("segment-header", "first")).unwrap();
+    assert_eq!(SegmentHeader::decode(&old("segment-header")), Ok(segment));
+    let snapshot = SnapshotHeader::decode(&bytes("snapshot", "empty")).unwrap();
+    assert_eq!(SnapshotHeader::decode(&old("snapshot")), Ok(snapshot));
+    for name in ["replica", "committed-floor"] {
+        let control = ControlCopy::decode(&bytes("control", name)).unwrap();
+        assert_eq!(ControlCopy::decode(&old(name)), Ok(control));
     }
 }

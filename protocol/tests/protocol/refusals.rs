@@ -35,7 +35,7 @@ fn rejects_a_completion_without_deadline_or_with_a_malformed_record() {
         (record, b'X', IdemError::NotARecord),
         (record + 2, b'm', IdemError::NotARecord),
         (record + 3, 2, IdemError::Version(2)),
-        (record + 4, 4, IdemError::State(4)),
+        (record + 4, 6, IdemError::State(6)),
         (
             record + 5,
             0,
@@ -132,7 +132,7 @@ fn validates_the_sub_records_of_a_transaction() {
             Err(BodyError::NotTransactional(opcode))
         );
     }
-    assert_eq!(read(&|bytes| bytes[28] = 54), Err(BodyError::UnknownOpcode(54)));
+    assert_eq!(read(&|bytes| bytes[28] = 55), Err(BodyError::UnknownOpcode(55)));
     assert_eq!(read(&|bytes| bytes[24] = 6), Err(BodyError::TrailingBytes));
     assert_eq!(read(&|bytes| bytes[24] = 0), Err(BodyError::EmptyList));
 }
@@ -204,7 +204,7 @@ fn reports_other_formats_and_treats_version_0_as_damage() {
             "snapshot" => idem_protocol::snapshot::SnapshotHeader::decode(bytes).map(|_| ()),
             _ => idem_protocol::control::Control::decode(bytes).map(|_| ()),
         };
-        let newer = if file == "snapshot" { 5 } else { 4 };
+        let newer = 5;
         for (version, expected) in [
             (0, HeaderError::Damaged),
             (1, HeaderError::OlderFormat(1)),

@@ -20,13 +20,15 @@
 
 use std::time::Instant;
 
-use idem_cluster::role::Event as RoleEvent;
-use idem_engine::{EvictionPolicy, Node};
+use idem_cluster::role::{ControlChange, Event as RoleEvent};
+use idem_engine::{Durability, EvictionPolicy, Node};
 use idem_protocol::command::{self, CommandId, Route};
 
 use super::serving::Serving;
+use super::state::State;
 use crate::clients::{ClientLine, client_bounds, clients_allowed};
 use crate::config::{Options, warnings};
+use crate::os::exit::end_at_once;
 
 impl Serving<'_> {
     /// Puts the current options into effect, in place of `old`. The caller must wake the core loop afterwards.
@@ -46,6 +48,7 @@ impl Serving<'_> {
         }
         configure_node(self.node, &new);
         if new.appendfsync != old.appendfsync {
+            self.state.note_sync_policy();
             self.node.set_policy(new.appendfsync);
             self.update_sync_policy();
             // A weaker policy may release waiting replies.
@@ -85,6 +88,18 @@ impl Serving<'_> {
             .command_stats_mut()
             .row(Route { spec, subcommand })
             .calls = 1;
+    }
+}
+
+impl State {
+    /// Must precede the first reply under `appendfsync everysec`. A start after a crash then knows that the end of the log
+    /// may be lost, and sets the horizon.
+    pub(crate) fn note_sync_policy(&self) {
+        if self.config.options().appendfsync != Durability::Always
+            && let Err(error) = self.control.store(&ControlChange::RepliesBeforeSync)
+        {
+            end_at_once(&format!("cannot update the control file: {error}"));
+        }
     }
 }
 

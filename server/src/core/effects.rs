@@ -8,6 +8,7 @@ use idem_cluster::failover::{LogState, Timeouts};
 use idem_cluster::register::VoterChange;
 use idem_cluster::role::{Effect, Event as RoleEvent, Inputs, Level, LinkId, Terms};
 use idem_engine::NotReplicated;
+use idem_protocol::horizon::HorizonCause;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, Epoch};
 use idem_raft::Consensus;
@@ -116,9 +117,10 @@ impl Serving<'_> {
             Effect::AppendEpochStart {
                 number,
                 awaits_members,
+                horizon_due,
             } => {
                 return self
-                    .promote(number, awaits_members)
+                    .promote(number, awaits_members, horizon_due)
                     .then_some(RoleEvent::EpochStarted);
             }
             Effect::Demote => {
@@ -169,10 +171,13 @@ impl Serving<'_> {
     }
 
     /// Returns false without log space.
-    fn promote(&mut self, number: u64, awaits_members: bool) -> bool {
+    fn promote(&mut self, number: u64, awaits_members: bool, horizon_due: Option<HorizonCause>) -> bool {
         let nonce = u64::from_le_bytes(random());
         let (id, now) = (self.state.role.node_id(), self.state.clock.now());
-        if !self.node.promote(Epoch { number, nonce }, id, now, self.log) {
+        if !self
+            .node
+            .promote(Epoch { number, nonce }, id, horizon_due, now, self.log)
+        {
             return false;
         }
         if awaits_members {

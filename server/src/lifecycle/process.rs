@@ -126,6 +126,9 @@ impl Process {
             clock,
             records,
         } = log;
+        if let Some(horizon) = opened.new_horizon {
+            node.recover_horizon(horizon);
+        }
         node.open(opened.end_lsn, opened.log_time, opened.epoch);
         let shared = core_loop.shared();
         let mut core = shared.core.borrow_mut();
@@ -158,6 +161,7 @@ impl Process {
             state.config.restrict_to_cluster();
         }
         (state.role, state.control) = (role, ControlStore::new(opened.control.clone()));
+        state.note_sync_policy();
         (state.clock, state.snapshots) = (clock, Snapshots::new());
         (state.store, state.index) = (idem_store::Store::new(found), Some(results.reader()));
         state.stats.set_cluster(control.cluster);

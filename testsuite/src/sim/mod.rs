@@ -19,6 +19,7 @@
 //! The nodes have short timeouts, and every third seed has slow disks and links. [`EAGER`] seeds are the exception.
 //!
 //! A run with shards has two such clusters. `deployment` describes it. [`Single`] runs a primary outside a cluster.
+//! [`forgetting`] loses records on purpose.
 //!
 //! # Real code
 //!
@@ -49,6 +50,7 @@ mod deployment;
 mod disks;
 mod env;
 mod faults;
+pub mod forgetting;
 mod invariants;
 mod jobs;
 mod machine;

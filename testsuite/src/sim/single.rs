@@ -200,6 +200,7 @@ impl<'a> Single<'a> {
                     nonce: number,
                 },
                 NodeId([1; 16]),
+                None,
                 time,
                 log,
             );

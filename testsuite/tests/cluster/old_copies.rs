@@ -93,6 +93,7 @@ fn in_conflict() -> (Cluster, String) {
     let mut cluster = with_an_old_copy();
     assert_eq!(cluster[B].ask("FAILOVER FORCE"), "OK");
     assert_eq!(begin(&cluster[cluster.primary()], "new"), "[acquired]");
+    crate::horizon::assert_recent_horizon(&cluster[B], "forced_failover", "k");
     cluster[A].start();
     cluster[A].wait_for("cluster_state", "conflict");
     assert!(cluster[A].ask("GET k").starts_with('-') && cluster[A].diverged().is_empty());

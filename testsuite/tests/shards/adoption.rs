@@ -54,7 +54,9 @@ fn a_restored_shard_gets_only_the_slots_that_have_not_moved_since() {
     wait_until("the dead shard is down", || {
         shards[1].primary().number("shard_slots_down") > 0
     });
+    shards[2].primary().ask("HORIZON CLEAR");
     shards.run(&adopt);
+    crate::horizon::assert_recent_horizon(shards[2].primary(), "adoption", &kept);
     shards.run(&adopt);
     shards.run("shards adopt @2 --replaces @0 --to @1");
     shards.assert_one_owner();

@@ -228,7 +228,9 @@ impl KeyTimeline<'_> {
                 "extended"
             }
             Record::IdempotencyPut { record, .. } => match record.state {
-                IdemState::Pending | IdemState::Held { .. } => "acquired",
+                state if state.is_forgotten() => "forgotten",
+                IdemState::Pending | IdemState::Held { .. } | IdemState::Kept(_) => "acquired",
+                IdemState::Released(_) => "released",
                 IdemState::Completed => "completed",
                 IdemState::Aborted => "aborted",
             },

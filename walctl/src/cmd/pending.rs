@@ -21,7 +21,7 @@ const HELP: &str = "\
 Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner, end of the hold. Keys and tokens are \
 quoted where needed, so that you can paste them at the redis-cli prompt.
 
-If the retained log no longer holds the BEGIN, its time is unknown (null in JSON). These operations come first, and \
+A kept record stores the time of its BEGIN. For another record whose BEGIN has left the retained log, that time is unknown (null in JSON). These operations come first, and \
 --older-than never hides them. An operation with a retained EXTEND shows the time of the first one instead. \
 Operations that had expired at the time of the newest record are not listed.
 
@@ -50,6 +50,8 @@ struct Operation<'a> {
     since_ms: Option<u64>,
     hold_until_ms: Option<u64>,
     deadline_ms: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    forgotten: bool,
     /// Orders operations that began in the same millisecond.
     #[serde(skip)]
     begin_lsn: Option<Lsn>,
@@ -97,7 +99,14 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         .max(state.time.get())
         .saturating_sub(args.older_than.unwrap_or(0));
     operations.retain(|operation| operation.since_ms.is_none_or(|since| since <= cutoff));
-    operations.sort_unstable_by_key(|operation| (operation.begin_lsn, operation.db, operation.key.0));
+    operations.sort_unstable_by_key(|operation| {
+        (
+            operation.since_ms,
+            operation.begin_lsn,
+            operation.db,
+            operation.key.0,
+        )
+    });
     operations.iter().try_for_each(|operation| out.print(operation))?;
     Ok(Exit::Clean)
 }
@@ -111,7 +120,8 @@ fn pending_operations<'a>(state: &'a State, prefix: &[u8]) -> Vec<Operation<'a>>
             key: Escaped(entry.key()),
             owner: Escaped(record.owner),
             fingerprint: Escaped(record.fingerprint),
-            since_ms: None,
+            since_ms: record.state.origin().map(|origin| origin.begun_ms),
+            forgotten: record.state.is_forgotten(),
             hold_until_ms: record.state.hold_until_ms(),
             deadline_ms: entry.deadline().is_some().then(|| entry.deadline().get()),
             begin_lsn: None,
@@ -120,10 +130,15 @@ fn pending_operations<'a>(state: &'a State, prefix: &[u8]) -> Vec<Operation<'a>>
     operations.collect()
 }
 
-/// Fills in each operation's latest BEGIN. Snapshots do not store its time, so this reads the whole retained log.
+/// Fills in the latest BEGIN of each operation without KEEP. Snapshots do not store its time, so this reads the whole retained log.
 fn find_begins(source: &Source, end: Lsn, operations: &mut [Operation<'_>]) -> Result<()> {
-    let keys = operations.iter().map(|operation| (operation.db, operation.key.0));
-    let index: HashMap<_, usize> = keys.zip(0..).collect();
+    let unknown = operations
+        .iter()
+        .zip(0..)
+        .filter(|(operation, _)| operation.since_ms.is_none());
+    let index: HashMap<_, usize> = unknown
+        .map(|(operation, at)| ((operation.db, operation.key.0), at))
+        .collect();
     let mut deadlines = vec![None::<Deadline>; operations.len()];
     let mut log = Log::open(source, Lsn::ZERO..end)?.salvage(true);
     while !index.is_empty()

@@ -115,7 +115,7 @@ impl<'a> Part<'a> {
         self.single_db() == Some(db) || matches!(self.record, Record::FlushAll)
     }
 
-    /// False for Clock, EpochStart, Ownership, Seal and DropFile.
+    /// False for Clock, EpochStart, Horizon, Ownership, Seal and DropFile.
     pub(crate) fn changes_data(&self) -> bool {
         self.changes_db(self.db)
     }

@@ -177,6 +177,7 @@ impl Model {
                 }
             }
             Record::EpochStart { .. }
+            | Record::Horizon(_)
             | Record::Ownership { .. }
             | Record::Clock
             | Record::Seal { .. }

@@ -41,6 +41,7 @@ impl Recopy<'_> {
             node: self.0.node,
             previous: Epoch::default(),
             reason: EpochReason::Start,
+            horizon: None,
         };
         let mut end = self.0.clean_end?;
         for entry in self.0.history.iter().rev() {

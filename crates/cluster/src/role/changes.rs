@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use idem_protocol::NodeId;
+use idem_protocol::horizon::HorizonCause;
 
+use super::control_change::ControlChange;
 use super::effect::{Effect, Level};
 use super::event::Change;
 use super::local::Local;
@@ -67,6 +69,8 @@ impl PendingChanges {
                 ),
                 None => {
                     let timeout = SWITCHOVER_PAUSE + local.inputs.timeouts.failover;
+                    local.emit(Effect::Store(ControlChange::ForcedFailover));
+                    local.horizon_due = Some(HorizonCause::ForcedFailover);
                     coordinator.force_election(timeout);
                     local.log(Level::Warn, "FAILOVER FORCE: this node asks for the next epoch. Writes that only another member has are lost");
                     Ok((timeout, Some((local.id, coordinator.rules().register().epoch))))

@@ -2,6 +2,7 @@
 
 use idem_protocol::Epoch;
 use idem_protocol::control::{Control, Role};
+use idem_protocol::horizon::HorizonCause;
 use idem_replica::install::PENDING_RESYNC;
 
 /// An update of the control file.
@@ -24,6 +25,10 @@ pub enum ControlChange {
     },
     /// The server's clock minus the wall clock.
     ClockOffset(i64),
+    /// FAILOVER FORCE: this node's next epoch may lack acknowledged records, even if a restart comes first.
+    ForcedFailover,
+    /// The server is about to use `appendfsync everysec`.
+    RepliesBeforeSync,
 }
 
 impl ControlChange {
@@ -31,6 +36,9 @@ impl ControlChange {
     pub fn apply(&self, control: &mut Control) {
         match self {
             ControlChange::ReplicaOf(primary) => {
+                if primary.is_none() && control.role == Role::Replica {
+                    control.horizon_due = Some(HorizonCause::Promotion);
+                }
                 (control.role, control.pending_change) = match primary {
                     Some(_) => (Role::Replica, PENDING_RESYNC),
                     None => (Role::Primary, 0),
@@ -50,7 +58,10 @@ impl ControlChange {
                 control.newest_epoch = control.newest_epoch.max(*epoch);
                 control.clock_offset_ms = *clock_offset_ms;
                 (control.pending_change, control.pending_detail) = (0, String::new());
+                control.horizon_due = None;
             }
+            ControlChange::ForcedFailover => control.horizon_due = Some(HorizonCause::ForcedFailover),
+            ControlChange::RepliesBeforeSync => control.replies_before_sync = true,
             ControlChange::ClockOffset(ms) => control.clock_offset_ms = *ms,
         }
     }

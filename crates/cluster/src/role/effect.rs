@@ -1,5 +1,6 @@
 //! The outputs of the state machine.
 
+use idem_protocol::horizon::HorizonCause;
 use idem_protocol::repl::Hello;
 use idem_protocol::{ClusterId, Lsn, UnixMs};
 use idem_replica::follower::Follower;
@@ -28,6 +29,8 @@ pub enum Effect {
         number: u64,
         /// From now on, replies wait for [`Effect::ReleaseReplies`].
         awaits_members: bool,
+        /// The log may lack acknowledged records for this reason, so the EpochStart sets the horizon.
+        horizon_due: Option<HorizonCause>,
     },
     /// Reject writes. Replies no longer wait for members.
     Demote,

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use idem_protocol::control::Control;
+use idem_protocol::horizon::HorizonCause;
 use idem_protocol::{Epoch, NodeId};
 
 use super::control_change::ControlChange;
@@ -24,6 +25,8 @@ pub(super) struct Local {
     pub(super) newest_epoch: Epoch,
     /// The log is about to close, so the role must not change any more.
     pub(super) is_closing: bool,
+    /// The next epoch of this node must set the horizon. The control file says so too.
+    pub(super) horizon_due: Option<HorizonCause>,
     /// The value in the control file.
     clock_offset_ms: i64,
     offset_retry_at: Duration,
@@ -37,6 +40,7 @@ impl Local {
             id: control.node,
             newest_epoch: control.newest_epoch,
             clock_offset_ms: control.clock_offset_ms,
+            horizon_due: control.horizon_due,
             ..Local::default()
         }
     }
@@ -84,6 +88,7 @@ impl Local {
         match (change, result) {
             (ControlChange::Following { epoch, clock_offset_ms }, Ok(())) => {
                 (self.newest_epoch, self.clock_offset_ms) = (self.newest_epoch.max(*epoch), *clock_offset_ms);
+                self.horizon_due = None;
             }
             (ControlChange::ClockOffset(ms), Ok(())) => self.clock_offset_ms = *ms,
             (ControlChange::ClockOffset(_), Err(error)) => {

@@ -34,6 +34,7 @@ use std::time::Duration;
 
 use idem_protocol::NodeId;
 use idem_protocol::control::{self, Control};
+use idem_protocol::horizon::HorizonCause;
 use idem_replica::install::PENDING_RESYNC;
 use idem_replica::sender::SourceRole;
 use idem_replica::{Address, LinkEvent, NodeList, Progress};
@@ -214,6 +215,7 @@ impl RoleMachine {
                     .number
                     .saturating_add(1),
                 awaits_members: false,
+                horizon_due: Some(HorizonCause::Promotion),
             }),
         }
     }
@@ -224,7 +226,7 @@ impl RoleMachine {
             Level::Info,
             format!("this node is now the primary of epoch {epoch}"),
         );
-        local.newest_epoch = epoch;
+        (local.newest_epoch, local.horizon_due) = (epoch, None);
         self.downstream
             .close("its hello named the previous epoch", local, |_| true);
         match &mut self.role {

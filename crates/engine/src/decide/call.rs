@@ -6,6 +6,7 @@ use idem_protocol::UnixMs;
 use idem_protocol::command::args::parse_i64;
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::command::{Route, SubcommandId};
+use idem_protocol::idem::keep::AGE_MS_MAX;
 use idem_protocol::resp::Args;
 
 use crate::decision::{Decision, Scratch};
@@ -47,6 +48,14 @@ impl<'c> Call<'c> {
             .and_then(|number| u64::try_from(number).ok())
             .filter(|number| (1..=max).contains(number))
             .ok_or_else(|| errors::out_of_range(name, max))
+    }
+
+    /// Argument `index` as an age in milliseconds. The error names the argument and its range.
+    pub(crate) fn age_ms(&self, index: usize) -> Result<u64, Text> {
+        parse_i64(self.arg(index))
+            .and_then(|number| u64::try_from(number).ok())
+            .filter(|age_ms| *age_ms <= AGE_MS_MAX)
+            .ok_or_else(|| format!("{}: age_ms is 0 to {AGE_MS_MAX}", errors::not_an_integer()).into())
     }
 
     pub(crate) fn subcommand(&self) -> Option<SubcommandId> {

@@ -1,7 +1,10 @@
 //! `SELECT`, `DBSIZE`, `FLUSHDB` and `FLUSHALL`.
 
+use std::ops::RangeInclusive;
+
 use idem_protocol::command::args::{is, parse_i64};
 use idem_protocol::command::errors::{self, Text};
+use idem_protocol::horizon::{Horizon, HorizonCause};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 
@@ -31,12 +34,27 @@ pub(super) fn dbsize<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 /// Logs a record even for an empty database. The reply then waits for all earlier records.
 pub(super) fn flushdb<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     check_flush(call, view)?;
-    Ok(Decision::record(call.db, Record::FlushDb, Reply::Ok))
+    Ok(flush(call, Record::FlushDb, call.db..=call.db, view))
 }
 
 pub(super) fn flushall<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     check_flush(call, view)?;
-    Ok(Decision::record(call.db, Record::FlushAll, Reply::Ok))
+    Ok(flush(call, Record::FlushAll, 0..=u8::MAX, view))
+}
+
+/// Logs `record`, which empties `databases`. If it removes an IDEM record, the same transaction sets the horizon.
+fn flush<'c: 'k, 'k>(
+    call: Call<'c>,
+    record: Record<'c>,
+    mut databases: RangeInclusive<u8>,
+    view: &mut View<'k>,
+) -> Decision<'c, 'k> {
+    let mut records = vec![(call.db, record)];
+    if databases.any(|db| view.has_idem_records(db)) {
+        let (time, cause) = (view.now(), HorizonCause::Flush);
+        records.push((0, Record::Horizon(Some(Horizon { time, cause }))));
+    }
+    Decision::records(call.db, records, call.scratch, Reply::Ok)
 }
 
 fn check_flush(call: Call<'_>, view: &mut View<'_>) -> Result<(), Text> {

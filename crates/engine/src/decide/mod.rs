@@ -12,7 +12,10 @@ mod counter;
 mod database;
 mod expire;
 mod hash;
+mod horizon;
 mod idem;
+mod idem_args;
+mod idem_begin;
 mod idem_scan;
 mod keys;
 mod limit;
@@ -46,6 +49,7 @@ pub(crate) fn decide<'c: 'k, 'k>(
         view.count_lookups();
     }
     let mut decided = match call.route.spec.id {
+        CommandId::Horizon => horizon::decide(call, view),
         CommandId::Idem => idem::decide(call, view),
         CommandId::Idemscan => idem_scan::decide(call, view, may_read),
         CommandId::Limit => limit::decide(call, view),

@@ -6,12 +6,13 @@
 //!
 //! | record | key absent or expired | key of another type |
 //! |---|---|---|
-//! | StringPut, IdempotencyPut (pending, completed) | stored | replaced |
+//! | StringPut, IdempotencyPut (other than aborted) | stored | replaced |
 //! | IdempotencyPut (aborted), Delete | stays absent | removed |
 //! | DeadlinePut | no change | deadline set |
 //! | HashPut | new hash | replaced by a new hash |
 //! | HashDelete | no change | no change |
 
+use idem_protocol::horizon::Horizon;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::results::{Bucket, Item};
 use idem_protocol::shard::Ownership;
@@ -66,7 +67,7 @@ impl Keyspace {
                 deadline,
                 record,
             } => match record.state {
-                IdemState::Pending | IdemState::Held { .. } => {
+                IdemState::Pending | IdemState::Held { .. } | IdemState::Kept(_) | IdemState::Released(_) => {
                     self.put(time, db, key, deadline, Content::Idem(&record))
                 }
                 IdemState::Aborted => self.delete(db, key),
@@ -97,8 +98,17 @@ impl Keyspace {
             Record::Ownership { body } => {
                 self.put_ownership(Ownership::decode(body).expect("a record's body is valid"))
             }
-            Record::EpochStart { .. } | Record::Clock => {}
+            Record::Horizon(horizon) => self.horizon = horizon,
+            Record::EpochStart {
+                horizon: Some(cause), ..
+            } => self.set_horizon(Horizon { time, cause }),
+            Record::EpochStart { horizon: None, .. } | Record::Clock => {}
         }
+    }
+
+    /// Has the effect of a Horizon record.
+    pub(crate) fn set_horizon(&mut self, horizon: Horizon) {
+        self.horizon = Some(horizon);
     }
 
     /// Stores one item of a snapshot.

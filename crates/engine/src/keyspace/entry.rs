@@ -12,7 +12,7 @@ mod header;
 mod residents;
 
 use idem_protocol::Deadline;
-use idem_protocol::idem::IdemRecord;
+use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::results::Place;
 
 use self::header::{
@@ -291,6 +291,25 @@ impl<'a> EntryRef<'a> {
     /// Whether the value is a pending IDEM record.
     pub(crate) fn is_pending(&self) -> bool {
         self.cell[FLAGS_AT] & FLAG_PENDING != 0
+    }
+
+    /// Whether the value is a released IDEM record. The flags rule that out for nearly every other entry.
+    #[inline]
+    pub(super) fn is_released(&self) -> bool {
+        self.cell[FLAGS_AT] & (FLAG_IDEM | FLAG_PENDING | FLAG_ITEM) == FLAG_IDEM
+            && self.idem_state().is_some_and(IdemState::is_released)
+    }
+
+    /// Whether the value is a pending record that was begun without KEEP. Once it is gone, its operation can run again.
+    pub(crate) fn is_pending_without_keep(&self) -> bool {
+        self.is_pending() && self.idem_state().is_some_and(|state| state.kept().is_none())
+    }
+
+    fn idem_state(&self) -> Option<IdemState> {
+        match self.value() {
+            ValueRef::String(value) => IdemRecord::decode_stored(value).ok().map(|record| record.state),
+            ValueRef::Hash(_) => None,
+        }
     }
 
     /// Unix ms, 0 = none.

@@ -31,7 +31,7 @@ impl KeyExcerpt {
     }
 }
 
-/// Pending records that have reached their deadline. Their operations can run again.
+/// Pending records without KEEP that have reached their deadline. Their operations can run again.
 #[derive(Debug, Default)]
 pub struct ExpiredPending {
     /// The number of records.

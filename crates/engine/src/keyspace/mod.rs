@@ -51,6 +51,7 @@ mod wheel;
 use std::sync::Arc;
 
 use idem_protocol::UnixMs;
+use idem_protocol::horizon::Horizon;
 use idem_protocol::results::Bucket;
 use idem_protocol::shard::Ownership;
 use smallvec::SmallVec;
@@ -95,6 +96,7 @@ pub struct Keyspace {
     expiry_watch: ExpiryWatch,
     is_shard: bool,
     ownership: Option<Arc<Ownership>>,
+    horizon: Option<Horizon>,
     flushes: u64,
     catalog: Catalog,
     /// The buffer in which `apply` packs a completed record.
@@ -119,6 +121,7 @@ impl Keyspace {
             expiry_watch: ExpiryWatch::default(),
             is_shard: false,
             ownership: None,
+            horizon: None,
             flushes: 0,
             catalog: Catalog::default(),
             packed: Vec::new(),
@@ -272,6 +275,26 @@ impl Keyspace {
             .sum()
     }
 
+    /// The released ones among [`Keyspace::idem_records`].
+    pub fn idem_released_records(&self) -> u64 {
+        self.existing()
+            .map(|(_, database)| database.idem_released_records())
+            .sum()
+    }
+
+    /// Whether [`Keyspace::idem_records`] counts a record of this database.
+    pub(crate) fn has_idem_records(&self, db: u8) -> bool {
+        let has_others = self
+            .database(db)
+            .is_some_and(|database| database.idem_records() > database.entries().residents().count());
+        has_others || self.catalog.items(Bucket::of_database(db)) > 0
+    }
+
+    /// The time before which the log may be incomplete, with its cause.
+    pub fn horizon(&self) -> Option<Horizon> {
+        self.horizon
+    }
+
     /// The number of databases that clients may select.
     pub fn databases(&self) -> u16 {
         self.databases_configured
@@ -281,6 +304,7 @@ impl Keyspace {
     pub fn clear(&mut self) {
         self.databases.clear();
         self.ownership = None;
+        self.horizon = None;
         self.catalog = Catalog::new(self.is_shard);
         self.lazy_free = LazyFree::default();
         self.expiry_watch = ExpiryWatch::default();

@@ -17,7 +17,7 @@ use idem_protocol::{Lsn, UnixMs};
 use super::Node;
 use super::host::Host;
 use super::log_bound::log_bound;
-use super::reserve::{Attempt, NO_MEMORY, NO_SPACE, Shortage, reserve};
+use super::reserve::{Attempt, Growth, NO_MEMORY, NO_SPACE, Shortage, reserve};
 use super::role::READ_ONLY;
 use crate::counters::ErrorCode;
 use crate::decide::call::Call;
@@ -114,7 +114,7 @@ impl Node {
             if bound.bytes > RECORD_BYTES_MAX {
                 Abort::Refused(TOO_LARGE)
             } else if bound.bytes > 0
-                && let Some(error) = self.check_write(bound.needs_memory, attempt)?
+                && let Some(error) = self.check_write(Growth::new(bound.needs_memory), attempt)?
             {
                 Abort::Refused(error)
             } else {

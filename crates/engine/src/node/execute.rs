@@ -22,7 +22,7 @@ use super::Node;
 use super::evict::Room;
 use super::exec::aborted;
 use super::host::Host;
-use super::reserve::{Attempt, Shortage, reserve};
+use super::reserve::{Attempt, Growth, Shortage, reserve};
 use super::role::READ_ONLY;
 use crate::counters::{ErrorCode, IdemMetric};
 use crate::decide::call::Call;
@@ -160,7 +160,7 @@ impl Node {
                 format!("ERR the command needs {bytes} bytes of the log, the limit is {RECORD_BYTES_MAX}");
             (decision, bytes) = (Decision::error(error), 0);
         } else if bytes > 0
-            && let Some(error) = self.check_write(request.needs_memory(), attempt)?
+            && let Some(error) = self.check_write(Growth::of(request, &decision.effects), attempt)?
         {
             (decision, bytes) = (Decision::error(error), 0);
         }
@@ -240,8 +240,11 @@ impl Node {
                 export.note_key(&self.keyspace, call.arg(1), call.arg(1).len() as u64);
             }
         }
-        if let Some(hold_until_ms) = effects.resolved_hold_ms {
-            self.note_resolved(call, hold_until_ms, host);
+        if effects.begins_kept.is_some_and(|kept| kept.is_in_doubt) {
+            self.counters.count(IdemMetric::InDoubt);
+        }
+        if let Some(resolved) = effects.resolved {
+            self.note_resolved(call, resolved, host);
         }
         match effects.session {
             None => {}

@@ -28,6 +28,7 @@ mod sabotage;
 mod shard;
 mod tick;
 
+use idem_protocol::horizon::Horizon;
 use idem_protocol::idem::TTL_MS_MAX;
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::Record;
@@ -180,6 +181,11 @@ impl Node {
     pub fn recover_item(&mut self, end: Lsn, time: UnixMs, db: u8, item: &SnapshotItem<'_>) {
         self.keyspace.load(time, db, item);
         self.note_recovered(end, time);
+    }
+
+    /// Takes the horizon of the EpochStart that the log has written at its opening. Call it after the last record.
+    pub fn recover_horizon(&mut self, horizon: Horizon) {
+        self.keyspace.set_horizon(horizon);
     }
 
     fn note_recovered(&mut self, end: Lsn, time: UnixMs) {
@@ -386,6 +392,11 @@ fn note(changes: &mut RecentChanges, keyspace: &Keyspace, db: u8, record: &Recor
                 .for_each(|(db, record)| note(changes, keyspace, db, &record, end));
         }
         // The edit after a tombstone has the same key.
-        Record::Tombstone { .. } | Record::Seal { .. } | Record::EpochStart { .. } | Record::Clock => {}
+        // A reply that reveals the horizon waits for the whole log.
+        Record::Tombstone { .. }
+        | Record::Horizon(_)
+        | Record::Seal { .. }
+        | Record::EpochStart { .. }
+        | Record::Clock => {}
     }
 }

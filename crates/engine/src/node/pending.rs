@@ -2,7 +2,7 @@
 
 use super::Node;
 use super::host::Host;
-use crate::abandoned::Abandoned;
+use crate::abandoned::{Abandoned, Resolved};
 use crate::decide::call::Call;
 use crate::keyspace::{ExpiredPending, KeyExcerpt};
 
@@ -21,10 +21,10 @@ impl Node {
 
     /// Handles a COMPLETE or ABORT that has ended an operation after its hold.
     #[cold]
-    pub(super) fn note_resolved(&mut self, call: Call<'_>, hold_until_ms: u64, host: &mut dyn Host) {
+    pub(super) fn note_resolved(&mut self, call: Call<'_>, resolved: Resolved, host: &mut dyn Host) {
         let key = call.arg(1);
         self.census
-            .note_resolved(call.db, self.keyspace.position_of_key(key), hold_until_ms);
+            .note_resolved(call.db, self.keyspace.position_of_key(key), resolved);
         host.note_resolved(call.route, KeyExcerpt::new(call.db, key));
     }
 }

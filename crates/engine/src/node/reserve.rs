@@ -4,7 +4,9 @@ use idem_protocol::UnixMs;
 use idem_protocol::wal::RECORD_HEADER_BYTES;
 
 use super::Node;
+use crate::decision::Effects;
 use crate::log::{Admission, Log, Priority, Reservation};
+use crate::request::Request;
 
 pub(super) const NO_SPACE: &str = "MISCONF Log disk is full; the command was not executed. Reads still work.";
 
@@ -21,6 +23,35 @@ pub(super) struct Attempt {
     pub(super) can_write: bool,
     /// Eviction has failed to free memory.
     pub(super) out_of_memory: bool,
+}
+
+/// The data that a write adds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Growth {
+    /// The write removes data, or ends work that has run. Only a full log refuses it.
+    None,
+    /// The write begins work on a key that the memory already holds. Its result will need the disk.
+    DiskOnly,
+    /// The write is subject to every limit.
+    MemoryAndDisk,
+}
+
+impl Growth {
+    pub(super) fn new(needs_memory: bool) -> Growth {
+        if needs_memory {
+            Growth::MemoryAndDisk
+        } else {
+            Growth::None
+        }
+    }
+
+    #[inline]
+    pub(super) fn of(request: Request<'_>, effects: &Effects<'_>) -> Growth {
+        match effects.begins_kept {
+            Some(kept) if kept.replaces_released => Growth::DiskOnly,
+            _ => Growth::new(request.needs_memory()),
+        }
+    }
 }
 
 /// The reason why an attempt stopped before it changed anything.
@@ -57,17 +88,18 @@ impl Node {
     #[inline]
     pub(super) fn check_write(
         &self,
-        needs_memory: bool,
+        growth: Growth,
         attempt: Attempt,
     ) -> Result<Option<&'static str>, Shortage> {
-        if self.waits_for_files(needs_memory) {
+        let is_new_data = growth != Growth::None;
+        if self.waits_for_files(is_new_data) {
             return Err(Shortage::FilesBehind);
         }
-        if needs_memory && self.admission == Admission::Refuse {
+        if is_new_data && self.admission == Admission::Refuse {
             return Ok(Some(NO_SPACE_FOR_RESULTS));
         }
         // Eviction writes records. If the log is full too, the error is MISCONF.
-        if needs_memory && self.is_full() && (attempt.can_write || !self.evicts()) {
+        if growth == Growth::MemoryAndDisk && self.is_full() && (attempt.can_write || !self.evicts()) {
             return if attempt.out_of_memory {
                 Ok(Some(NO_MEMORY))
             } else {

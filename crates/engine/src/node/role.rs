@@ -1,5 +1,6 @@
 //! The node's role in replication. A replica appends only the records of its primary.
 
+use idem_protocol::horizon::HorizonCause;
 use idem_protocol::wal::{BodyError, EpochReason, RawRecord, Record};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
@@ -50,13 +51,23 @@ impl Node {
     }
 
     /// Begins `epoch` and accepts writes. Returns false, and changes nothing, if the log has no room for the EpochStart.
-    pub fn promote<L: Log>(&mut self, epoch: Epoch, node: NodeId, now: UnixMs, log: &mut L) -> bool {
+    ///
+    /// `horizon_due` names an event after which the log may lack acknowledged records.
+    pub fn promote<L: Log>(
+        &mut self,
+        epoch: Epoch,
+        node: NodeId,
+        horizon_due: Option<HorizonCause>,
+        now: UnixMs,
+        log: &mut L,
+    ) -> bool {
         assert!(epoch.number >= self.epoch.number, "epoch numbers never decrease");
         let record = Record::EpochStart {
             epoch,
             node,
             previous: self.epoch,
             reason: EpochReason::Promotion,
+            horizon: HorizonCause::of_epoch(horizon_due, self.appended()),
         };
         if !log.close_group() || log.reserve_essential(record.encoded_len()) != Reservation::Granted {
             return false;

@@ -1,6 +1,7 @@
 //! The node's part in sharding: it appends ownership records, and exports, imports and removes the keys of a move.
 
-use idem_protocol::shard::{Ownership, SlotSet, Step};
+use idem_protocol::horizon::{Horizon, HorizonCause};
+use idem_protocol::shard::{Change, Ownership, SlotSet, Step};
 use idem_protocol::slot::slot;
 use idem_protocol::wal::{DeleteReason, RECORD_BYTES_MAX, RawRecord, Record, SubRecords, scan};
 use idem_protocol::{Lsn, UnixMs};
@@ -9,7 +10,7 @@ use super::Node;
 
 use crate::log::{Admission, Log, Reservation};
 use crate::results::{Loads, Lookup};
-use crate::transfer::{Backlog, Export, KeyBatch, shifted};
+use crate::transfer::{Backlog, Export, KeyBatch, merged_horizon, shifted};
 
 /// The partitions that one step of a cleanup examines.
 const CLEANUP_PARTITIONS_MAX: usize = 4;
@@ -37,12 +38,25 @@ impl Node {
         now: UnixMs,
         log: &mut L,
     ) -> Option<Lsn> {
-        ownership.lsn = self.appended();
+        let now = now.max(self.log_time());
+        // The replaced shard may have served these slots after its backup, or after it had taken them from this shard.
+        let horizon = matches!(ownership.change, Change::Adopted | Change::Reclaimed).then(|| {
+            let cause = HorizonCause::Adoption;
+            Record::Horizon(Some(Horizon { time: now, cause }))
+        });
+        // The horizon comes first, so that no log has the slots without it.
+        let horizon_bytes = horizon.as_ref().map_or(0, Record::encoded_len);
+        ownership.lsn = self.appended().plus(horizon_bytes);
         let record = Record::Ownership {
             body: &ownership.encode(),
         };
-        (log.reserve_essential(record.encoded_len()) == Reservation::Granted)
-            .then(|| self.commit(log, now.max(self.log_time()), 0, &record))
+        if log.reserve_essential(horizon_bytes + record.encoded_len()) != Reservation::Granted {
+            return None;
+        }
+        if let Some(horizon) = horizon {
+            self.commit(log, now, 0, &horizon);
+        }
+        Some(self.commit(log, now, 0, &record))
     }
 
     /// Begins to copy `slots`, and to track the changes of their keys.
@@ -108,6 +122,11 @@ impl Node {
                 .decode()
                 .ok()
                 .and_then(|record| shifted(record, sent, now, &mut scratch));
+            if let Some(Record::Horizon(source)) = record {
+                self.import_horizon(source, now, log)?;
+                *records = &records[raw.bytes.len()..];
+                continue;
+            }
             let record = record.filter(|record| record.key().is_some_and(|key| slots.contains(slot(key))));
             let record = record.ok_or(Refused("a record does not belong to the move"))?;
             if self.is_full() {
@@ -135,15 +154,45 @@ impl Node {
             if record.encoded_len() > RECORD_BYTES_MAX {
                 return Err(Refused("a key with its value exceeds 512 MiB"));
             }
-            match log.reserve(record.encoded_len()) {
-                Reservation::Granted => _ = self.commit(log, now, 0, &record),
-                Reservation::Wait => return Err(Later),
-                Reservation::NoSpace => return Err(Refused("the target's log disk is full")),
-            }
+            self.append_imported(&record, now, log)?;
             *records = &records[raw.bytes.len()..];
         }
         self.move_loads.clear();
         Ok(())
+    }
+
+    /// The moved slots may lack whatever the source's log lacks, so its horizon moves with them.
+    fn import_horizon<L: Log>(
+        &mut self,
+        source: Option<Horizon>,
+        now: UnixMs,
+        log: &mut L,
+    ) -> Result<(), NotImported> {
+        let own = self.keyspace.horizon();
+        let has_slots = self
+            .keyspace
+            .ownership()
+            .is_some_and(|record| !record.owned.is_empty());
+        match merged_horizon(source, own, has_slots) {
+            merged if merged == own => Ok(()),
+            merged => self.append_imported(&Record::Horizon(merged), now, log),
+        }
+    }
+
+    fn append_imported<L: Log>(
+        &mut self,
+        record: &Record<'_>,
+        now: UnixMs,
+        log: &mut L,
+    ) -> Result<(), NotImported> {
+        match log.reserve(record.encoded_len()) {
+            Reservation::Granted => {
+                self.commit(log, now, 0, record);
+                Ok(())
+            }
+            Reservation::Wait => Err(NotImported::Later),
+            Reservation::NoSpace => Err(NotImported::Refused("the target's log disk is full")),
+        }
     }
 
     /// Asks for the reads of all `records` at once.

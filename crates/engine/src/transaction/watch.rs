@@ -138,6 +138,7 @@ impl WatchTable {
             | Record::Seal { .. }
             | Record::DropFile { .. }
             | Record::EpochStart { .. }
+            | Record::Horizon(_)
             | Record::Clock => {}
         }
     }

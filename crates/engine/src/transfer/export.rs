@@ -75,7 +75,7 @@ impl KeyBatch {
 pub struct Backlog {
     /// The pass has visited every key.
     pub is_pass_done: bool,
-    /// The keys that must be sent again.
+    /// The keys that must be sent again. A horizon that must be sent counts as one.
     pub keys: usize,
     /// Their approximate size.
     pub bytes: u64,
@@ -100,6 +100,8 @@ pub(crate) struct Export {
     /// The large hashes that the pass has found, and the one that has changed. Each has the position of its next field.
     found_hashes: Vec<(Box<[u8]>, u64)>,
     changed_hash: Option<(Box<[u8]>, u64)>,
+    /// The target lacks the present horizon.
+    is_horizon_due: bool,
 }
 
 impl Export {
@@ -114,6 +116,7 @@ impl Export {
             changed_bytes: 0,
             found_hashes: Vec::new(),
             changed_hash: None,
+            is_horizon_due: true,
         }
     }
 
@@ -122,7 +125,9 @@ impl Export {
         let file_share = u64::MAX / 2 / self.files.len().max(1) as u64;
         Backlog {
             is_pass_done: self.position.is_none() && self.found_hashes.is_empty() && files_left == 0,
-            keys: self.changed.len() + usize::from(self.changed_hash.is_some()),
+            keys: self.changed.len()
+                + usize::from(self.changed_hash.is_some())
+                + usize::from(self.is_horizon_due),
             bytes: self.changed_bytes,
             position: self
                 .position
@@ -137,6 +142,8 @@ impl Export {
             records
                 .iter()
                 .for_each(|(_, record)| self.note(keyspace, &record));
+        } else if let Record::Horizon(_) = record {
+            self.is_horizon_due = true;
         } else if let Some(key) = record.key() {
             self.note_key(keyspace, key, record.encoded_len());
         }
@@ -165,6 +172,9 @@ impl Export {
     /// Takes some changed keys, and continues the pass. Each has its own share, so that writes cannot stall the pass.
     pub(crate) fn next_batch(&mut self, keyspace: &Keyspace, loads: &Loads, now: UnixMs) -> KeyBatch {
         let (mut batch, mut unread) = (KeyBatch::default(), Vec::new());
+        if std::mem::take(&mut self.is_horizon_due) {
+            batch.put(&Record::Horizon(keyspace.horizon()));
+        }
         let live = |key: &[u8]| {
             keyspace
                 .get(0, key)

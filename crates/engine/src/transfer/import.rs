@@ -1,6 +1,7 @@
 //! Translates a source's records to the target's clock.
 
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::horizon::Horizon;
+use idem_protocol::idem::{IdemRecord, IdemState, Kept, Origin};
 use idem_protocol::limit::LimitRecord;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
@@ -16,22 +17,38 @@ pub(crate) fn shifted<'a>(
 ) -> Option<Record<'a>> {
     // Both clocks round down, which can hide up to a millisecond.
     let shift = |ms: u64| ms.saturating_add(now.get() + 1).saturating_sub(sent.get()).max(1);
-    let shift_hold = |idem: &mut IdemRecord<'_>| {
-        if let IdemState::Held { until_ms } = &mut idem.state {
-            // An abandoned operation must not look pending again.
-            let latest = if *until_ms <= sent.get() {
-                now.get()
-            } else {
-                u64::MAX
-            };
-            *until_ms = shift(*until_ms).min(latest);
-        }
+    // An abandoned operation must not look pending again, and no past event may move into the future.
+    let shift_event = |ms: u64| match ms <= sent.get() {
+        true => shift(ms).min(now.get()),
+        false => shift(ms),
+    };
+    let shift_origin = |origin: Origin| Origin {
+        begun_ms: shift(origin.begun_ms).min(now.get()),
+        created_ms: shift(origin.created_ms).min(now.get()),
+    };
+    let shift_state = |idem: &mut IdemRecord<'_>| {
+        idem.state = match idem.state {
+            IdemState::Held { until_ms } => IdemState::Held {
+                until_ms: shift_event(until_ms),
+            },
+            IdemState::Kept(kept) => IdemState::Kept(Kept {
+                hold_until_ms: shift_event(kept.hold_until_ms),
+                origin: shift_origin(kept.origin),
+                ..kept
+            }),
+            IdemState::Released(origin) => IdemState::Released(shift_origin(origin)),
+            IdemState::Pending | IdemState::Completed | IdemState::Aborted => idem.state,
+        };
     };
     let deadline = match &mut record {
-        Record::Delete { .. } => return Some(record),
+        Record::Delete { .. } | Record::Horizon(None) => return Some(record),
+        Record::Horizon(Some(horizon)) => {
+            horizon.time = UnixMs::new(shift(horizon.time.get())).min(now);
+            return Some(record);
+        }
         Record::HashPut { deadline, .. } => deadline,
         Record::IdempotencyPut { deadline, record, .. } => {
-            shift_hold(record);
+            shift_state(record);
             deadline
         }
         Record::StringPut { deadline, value, .. } => {
@@ -41,7 +58,7 @@ pub(crate) fn shifted<'a>(
                 scratch.extend(limit.encode());
                 *value = scratch;
             } else if let Ok(mut idem) = IdemRecord::decode_stored(value) {
-                shift_hold(&mut idem);
+                shift_state(&mut idem);
                 idem.encode(scratch);
                 *value = scratch;
             }
@@ -49,9 +66,22 @@ pub(crate) fn shifted<'a>(
         }
         _ => return None,
     };
-    if deadline.is_some() {
+    if deadline.is_some() && *deadline != Deadline::KEPT {
         // PEXPIREAT accepts deadlines up to this bound, and PEXPIRETIME returns them.
         *deadline = Deadline::at(shift(deadline.get()).min(i64::MAX.unsigned_abs()));
     }
     Some(record)
+}
+
+/// The horizon of a target after a move. A target without slots has served no client, so its own horizon means nothing.
+pub(crate) fn merged_horizon(
+    source: Option<Horizon>,
+    target: Option<Horizon>,
+    has_slots: bool,
+) -> Option<Horizon> {
+    let target = target.filter(|_| has_slots);
+    source
+        .into_iter()
+        .chain(target)
+        .max_by_key(|horizon| horizon.time)
 }

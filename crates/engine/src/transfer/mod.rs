@@ -8,4 +8,4 @@ mod import;
 
 pub(crate) use export::Export;
 pub use export::{Backlog, KeyBatch};
-pub(crate) use import::shifted;
+pub(crate) use import::{merged_horizon, shifted};

@@ -248,6 +248,18 @@ impl<'k> View<'k> {
         self.state.keyspace.owned_len(db)
     }
 
+    /// Whether a database has IDEM records, including expired ones that are not removed yet.
+    pub(crate) fn has_idem_records(&mut self, db: u8) -> bool {
+        self.depend_on_everything();
+        self.state.keyspace.has_idem_records(db)
+    }
+
+    /// The time before which the log may be incomplete.
+    pub(crate) fn horizon(&mut self) -> Option<UnixMs> {
+        self.depend_on_everything();
+        self.state.keyspace.horizon().map(|horizon| horizon.time)
+    }
+
     pub(crate) fn is_shard(&self) -> bool {
         self.state.keyspace.is_shard()
     }

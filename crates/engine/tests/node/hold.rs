@@ -88,7 +88,7 @@ fn the_reply_survives_a_restart_and_a_promotion() {
         assert!(
             replica
                 .node
-                .promote(epoch, NodeId::default(), UnixMs::ZERO, &mut replica.log)
+                .promote(epoch, NodeId::default(), None, UnixMs::ZERO, &mut replica.log)
         );
         assert_eq!(replica.line(RETRY).text(), ABANDONED, "{lines:?}");
     }

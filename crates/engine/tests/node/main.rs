@@ -11,6 +11,7 @@ mod fence;
 mod group;
 mod hashes;
 mod hold;
+mod keep;
 mod keys;
 mod limits;
 mod log_bound;

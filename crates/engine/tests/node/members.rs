@@ -15,7 +15,7 @@ fn promoted_after(line: &str) -> (World, Lsn) {
     assert!(
         world
             .node
-            .promote(epoch, NodeId::default(), world.now(), &mut world.log)
+            .promote(epoch, NodeId::default(), None, world.now(), &mut world.log)
     );
     world.node.await_members();
     world.sync();

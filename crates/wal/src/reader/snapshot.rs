@@ -310,7 +310,7 @@ impl KeyCounts {
                 }
                 self.hash = Some((db, key.to_vec()));
             }
-            SnapshotItem::Record(Record::Ownership { .. }) => return Ok(()),
+            SnapshotItem::Record(Record::Ownership { .. } | Record::Horizon(_)) => return Ok(()),
             SnapshotItem::Record(other) => {
                 return Err(damaged(
                     format!("unexpected {} record among the items", other.opcode().name()),

@@ -7,6 +7,7 @@
 //! next start adds the missing entry from the log.
 
 use idem_protocol::control::Control;
+use idem_protocol::horizon::{Horizon, HorizonCause};
 use idem_protocol::wal::{EpochReason, Record, Salt};
 use idem_protocol::{Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
@@ -34,6 +35,8 @@ pub struct Opened<S: Storage> {
     pub end_lsn: Lsn,
     /// The time of the last record.
     pub log_time: UnixMs,
+    /// The horizon that the new EpochStart has set. No replay has passed that record to the caller.
+    pub new_horizon: Option<Horizon>,
     /// Messages for the operator about files that were copied, moved or removed.
     pub notes: Vec<String>,
 }
@@ -62,6 +65,7 @@ pub fn epoch_start_bytes() -> u64 {
         node: NodeId::default(),
         previous: Epoch::default(),
         reason: EpochReason::Start,
+        horizon: None,
     };
     record.encoded_len()
 }
@@ -147,12 +151,15 @@ pub(super) fn resume_log<S: Storage>(
     let mut entropy = params.entropy;
     let salts: SaltSource = Box::new(move || salt(&mut entropy));
     let mut writer = LogWriter::resume(storage.clone(), control.clone(), resume.writer, salts)?;
+    let cause =
+        HorizonCause::of_epoch(known.horizon_due, batch.appended()).filter(|_| resume.epoch_number.is_some());
     if let Some(number) = resume.epoch_number {
         let record = Record::EpochStart {
             epoch: Epoch { number, nonce },
             node: known.node,
             previous: writer.epoch(),
             reason,
+            horizon: cause,
         };
         begin_epoch(&mut batch, &mut writer, &record, params.now)?;
     }
@@ -161,6 +168,10 @@ pub(super) fn resume_log<S: Storage>(
         epoch: writer.epoch(),
         end_lsn: batch.appended(),
         log_time: batch.log_time(),
+        new_horizon: cause.map(|cause| Horizon {
+            time: batch.log_time(),
+            cause,
+        }),
         writer,
         batch,
         control,

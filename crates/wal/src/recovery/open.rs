@@ -5,7 +5,7 @@
 //! 1. Copy the tail that will be truncated to a cut file.
 //! 2. Rewrite the end of the newest segment from memory.
 //! 3. Sync all accepted files and their directories.
-//! 4. Clear the clean mark in the control file.
+//! 4. Clear the clean mark in the control file. If the last run may have lost replied writes, note that a horizon is due.
 //! 5. Write EpochStart.
 //! 6. Add the epoch to the history in the control file.
 //!
@@ -14,6 +14,7 @@
 //! The server serves only after the last step, so a second crash cannot take back data that a reply revealed.
 
 use idem_protocol::control::{Control, PENDING_REWIND, Role};
+use idem_protocol::horizon::HorizonCause;
 use idem_protocol::wal::{EpochReason, SegmentHeader, padded, parse_segment_name};
 use idem_protocol::{ClusterId, Epoch, Lsn, NodeId};
 
@@ -243,7 +244,12 @@ fn recover_log<S: Storage>(
 
     control
         .try_update(|control| {
-            control.clean_end = None;
+            let may_lack_replies = control.replies_before_sync && control.clean_end.is_none();
+            // A replica syncs every record, and its promotion sets the horizon anyway.
+            if may_lack_replies && control.role != Role::Replica {
+                control.horizon_due.get_or_insert(HorizonCause::UncleanStop);
+            }
+            (control.clean_end, control.replies_before_sync) = (None, false);
             control.newest_segment = Some(end.segment_first);
             control.history = merged_history(&control.history, &report.epochs, lsn);
         })

@@ -13,6 +13,7 @@
 use std::path::Path;
 
 use idem_protocol::control::{Control, Role};
+use idem_protocol::horizon::HorizonCause;
 use idem_protocol::wal::{EpochReason, SEGMENT_HEADER_BYTES, snapshot_name};
 use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
@@ -195,16 +196,21 @@ impl<S: Storage> Restoration<S> {
             .map_err(|error| OpenError::space(format!("renaming snap/{name}"), 0, error))?;
         sync_directory(storage, Dir::Snap)?;
 
-        // The file is created by its first update, after EpochStart is synced.
-        let control = ControlFile::adopt(storage.clone(), self.control);
-        resume_log(
+        let control = ControlFile::unpublished(storage.clone(), self.control);
+        let opened = resume_log(
             storage,
             control,
             self.resume,
             EpochReason::Restore,
             self.params,
             Vec::new(),
-        )
+        )?;
+        // The old primary may serve until the restored one starts, so only that start can set the horizon.
+        opened
+            .control
+            .publish(|control| control.horizon_due = Some(HorizonCause::Restore))
+            .map_err(OpenError::control)?;
+        Ok(opened)
     }
 }
 

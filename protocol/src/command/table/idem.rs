@@ -1,8 +1,46 @@
-//! IDEM, IDEMSCAN, LIMIT and ONCE.
+//! HORIZON, IDEM, IDEMSCAN, LIMIT and ONCE.
 
-use super::defaults::{BASE, SUBCOMMAND, access};
+use super::defaults::{ADMIN_SUBCOMMAND, BASE, SUBCOMMAND, access};
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
+
+pub(super) const HORIZON: CommandSpec = CommandSpec {
+    id: CommandId::Horizon,
+    name: "horizon",
+    arity: -1,
+    flags: Flags::READONLY,
+    categories: Categories::READ.with(Categories::FAST),
+    summary: "Returns the age of the horizon in milliseconds, or null. The log may be incomplete before that time.",
+    family: "idempotency",
+    subcommand_at: 1,
+    subcommands: &[HORIZON_CLEAR, HORIZON_HELP, HORIZON_SET],
+    ..BASE
+};
+
+/// Not in @write, because a worker that lowers the horizon could run lost operations again.
+const HORIZON_CLEAR: SubcommandSpec = SubcommandSpec {
+    id: SubcommandId::HorizonClear,
+    full_name: "horizon|clear",
+    flags: Flags::WRITE,
+    summary: "Declares that the log has lost no record.",
+    ..ADMIN_SUBCOMMAND
+};
+
+const HORIZON_HELP: SubcommandSpec = SubcommandSpec {
+    id: SubcommandId::HorizonHelp,
+    full_name: "horizon|help",
+    summary: "Prints this help.",
+    ..SUBCOMMAND
+};
+
+const HORIZON_SET: SubcommandSpec = SubcommandSpec {
+    id: SubcommandId::HorizonSet,
+    full_name: "horizon|set",
+    arity: 3,
+    summary: "Sets the horizon to this many milliseconds ago. BEGIN with AGE is in doubt for older operations.",
+    syntax: "age-ms",
+    ..HORIZON_CLEAR
+};
 
 /// The action is argument 2; see [`crate::command`].
 pub(super) const IDEM: CommandSpec = CommandSpec {
@@ -15,7 +53,7 @@ pub(super) const IDEM: CommandSpec = CommandSpec {
     categories: Categories::WRITE,
     summary: "Runs an operation at most once: begins, extends, completes, aborts or inspects its record.",
     family: "idempotency",
-    syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] [RETRYABLE] [FENCE] | COMPLETE fingerprint owner result | ABORT fingerprint owner | EXTEND fingerprint owner <HOLD hold-ms | TTL ttl-ms> | INSPECT>",
+    syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] [KEEP] [AGE age-ms] [RETRYABLE] [FENCE] | COMPLETE fingerprint owner result | ABORT fingerprint owner | EXTEND fingerprint owner <HOLD hold-ms | TTL ttl-ms> | INSPECT>",
     joins_group: true,
     subcommand_at: 2,
     subcommands: &[ABORT, BEGIN, COMPLETE, EXTEND, HELP, INSPECT],
@@ -28,8 +66,8 @@ const BEGIN: SubcommandSpec = SubcommandSpec {
     arity: -6,
     flags: Flags::WRITE.with(Flags::DENYOOM),
     categories: Categories::WRITE,
-    summary: "Acquires the operation, or reports that it is pending, abandoned, completed or in conflict.",
-    syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [RETRYABLE] [FENCE]",
+    summary: "Acquires the operation, or reports that it is pending, abandoned, completed or in conflict. With KEEP, which needs HOLD, the TTL counts from COMPLETE. With AGE, which needs KEEP, an operation that may be forgotten is abandoned.",
+    syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [KEEP] [AGE age-ms] [RETRYABLE] [FENCE]",
     ..SUBCOMMAND
 };
 
@@ -40,7 +78,7 @@ const COMPLETE: SubcommandSpec = SubcommandSpec {
     // No DENYOOM: the work has already run, so the server stores its result even above the memory limit.
     flags: Flags::WRITE,
     categories: Categories::WRITE,
-    summary: "Stores the owner's result until the record's deadline.",
+    summary: "Stores the owner's result until the record's deadline, or for a kept record's TTL.",
     syntax: "fingerprint owner result",
     ..SUBCOMMAND
 };
@@ -87,7 +125,7 @@ const INSPECT: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::one(access::READ),
     // Both `+@read` and `+@write` allow the action.
     categories: Categories::READ.with(Categories::WRITE),
-    summary: "Shows the key's record without changing it: state, fingerprint, owner, deadline, size of the result, hold.",
+    summary: "Shows the key's record without changing it: state, fingerprint, owner, deadline, size of the result, hold, creation time.",
     ..SUBCOMMAND
 };
 

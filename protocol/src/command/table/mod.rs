@@ -23,6 +23,7 @@ use super::spec::{CommandId, CommandSpec, is_named};
 
 /// Every row, in the order of [`CommandId`].
 static TABLE: [CommandSpec; COUNT] = [
+    idem::HORIZON,
     idem::IDEM,
     idem::IDEMSCAN,
     idem::LIMIT,

@@ -1,5 +1,6 @@
 //! Owned counterparts of the borrowed types, for generating and comparing values.
 
+use idem_protocol::horizon::{Horizon, HorizonCause};
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::results::{FileId, Place};
 use idem_protocol::shard::Ownership;
@@ -80,7 +81,9 @@ pub(crate) enum Owned {
         node: NodeId,
         previous: Epoch,
         reason: EpochReason,
+        horizon: Option<HorizonCause>,
     },
+    Horizon(Option<Horizon>),
     Ownership(Vec<u8>),
     Tombstone(Vec<u8>, Place),
     Seal(u64),
@@ -159,14 +162,17 @@ impl Owned {
                 node,
                 previous,
                 reason,
+                horizon,
             } => Owned::EpochStart {
                 epoch,
                 node,
                 previous,
                 reason,
+                horizon,
             },
             Record::Ownership { body } => Owned::Ownership(Ownership::decode(body).unwrap().encode()),
             Record::Clock => Owned::Clock,
+            Record::Horizon(horizon) => Owned::Horizon(horizon),
             Record::Tombstone { key, item } => Owned::Tombstone(key.to_vec(), item),
             Record::Seal { nonce } => Owned::Seal(nonce),
             Record::DropFile { file } => Owned::DropFile(file),
@@ -235,14 +241,17 @@ impl Owned {
                 node,
                 previous,
                 reason,
+                horizon,
             } => Record::EpochStart {
                 epoch: *epoch,
                 node: *node,
                 previous: *previous,
                 reason: *reason,
+                horizon: *horizon,
             },
             Owned::Ownership(body) => Record::Ownership { body },
             Owned::Clock => Record::Clock,
+            Owned::Horizon(horizon) => Record::Horizon(*horizon),
             Owned::Tombstone(key, item) => Record::Tombstone { key, item: *item },
             Owned::Seal(nonce) => Record::Seal { nonce: *nonce },
             Owned::DropFile(file) => Record::DropFile { file: *file },

@@ -1,11 +1,12 @@
 //! The log records that the golden vectors hold.
 
 use super::owned::{Owned, OwnedIdem};
-use super::values::{BEFORE, DEADLINE, EPOCH, FILE, HELD, NO_EPOCH, idem, node_a, node_b};
-use idem_protocol::Epoch;
-use idem_protocol::idem::IdemState;
+use super::values::{BEFORE, DEADLINE, EPOCH, FILE, HELD, NO_EPOCH, TIME, idem, node_a, node_b};
+use idem_protocol::horizon::{Horizon, HorizonCause};
+use idem_protocol::idem::{IdemState, Kept, Origin};
 use idem_protocol::results::Place;
 use idem_protocol::wal::{DeleteReason, EpochReason};
+use idem_protocol::{Deadline, Epoch, UnixMs};
 
 pub(crate) fn string_put(key: &[u8], deadline: u64, value: &[u8]) -> Owned {
     Owned::StringPut {
@@ -80,6 +81,21 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
         node,
         previous,
         reason,
+        horizon: None,
+    };
+    let origin = Origin {
+        begun_ms: TIME,
+        created_ms: TIME - 5000,
+    };
+    let kept = |is_forgotten: bool| {
+        let kept = Kept {
+            hold_until_ms: DEADLINE - 1000,
+            ttl_ms: 86_400_000,
+            origin,
+            replaces_released: !is_forgotten,
+            is_forgotten,
+        };
+        idem(IdemState::Kept(kept), b"")
     };
     let pending = idem(IdemState::Pending, b"");
     let completed = idem(IdemState::Completed, b"paid\r\n\x00\xff");
@@ -171,5 +187,40 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
         ),
         ("seal", 0, Owned::Seal(FILE.nonce)),
         ("drop-file", 0, Owned::DropFile(FILE)),
+        (
+            "idempotency-kept",
+            0,
+            Owned::IdempotencyPut {
+                key: b"order:1".to_vec(),
+                deadline: Deadline::KEPT.get(),
+                record: kept(false),
+            },
+        ),
+        ("idempotency-forgotten", 0, transition(b"order:1", kept(true))),
+        (
+            "idempotency-released",
+            0,
+            transition(b"order:1", idem(IdemState::Released(origin), b"")),
+        ),
+        (
+            "horizon-set",
+            0,
+            Owned::Horizon(Some(Horizon {
+                time: UnixMs::new(TIME - 5000),
+                cause: HorizonCause::Operator,
+            })),
+        ),
+        ("horizon-clear", 0, Owned::Horizon(None)),
+        (
+            "epoch-forced",
+            0,
+            Owned::EpochStart {
+                epoch: EPOCH,
+                node: node_b(),
+                previous: BEFORE,
+                reason: EpochReason::Promotion,
+                horizon: Some(HorizonCause::ForcedFailover),
+            },
+        ),
     ]
 }

@@ -2,7 +2,8 @@
 
 use super::owned::{Owned, OwnedIdem};
 use idem_protocol::control::{Control, Role};
-use idem_protocol::idem::{IdemState, TOKEN_BYTES_MAX};
+use idem_protocol::horizon::{Horizon, HorizonCause};
+use idem_protocol::idem::{IdemState, Kept, Origin, TOKEN_BYTES_MAX};
 use idem_protocol::repl::{Hello, HelloEpoch, LinkKind, Message};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{DeleteReason, EpochReason};
@@ -54,11 +55,36 @@ pub(crate) fn entry() -> impl Strategy<Value = HistoryEntry> {
     })
 }
 
+fn cause() -> impl Strategy<Value = Option<HorizonCause>> {
+    prop::option::of(prop::sample::select(&HorizonCause::ALL[..]))
+}
+
+fn origin() -> impl Strategy<Value = Origin> {
+    (time(), time()).prop_map(|(begun, created)| Origin {
+        begun_ms: begun.get(),
+        created_ms: created.get(),
+    })
+}
+
+fn kept() -> impl Strategy<Value = Kept> {
+    (number(), time(), origin(), any::<[bool; 2]>()).prop_map(
+        |(hold_until_ms, ttl, origin, [replaces_released, is_forgotten])| Kept {
+            hold_until_ms,
+            ttl_ms: ttl.get().max(1),
+            origin,
+            replaces_released,
+            is_forgotten,
+        },
+    )
+}
+
 pub(crate) fn idem() -> impl Strategy<Value = OwnedIdem> {
     let token = || prop::collection::vec(any::<u8>(), 1..=TOKEN_BYTES_MAX);
     let state = prop_oneof![
         Just(IdemState::Pending),
         any::<u64>().prop_map(|until_ms| IdemState::Held { until_ms }),
+        kept().prop_map(IdemState::Kept),
+        origin().prop_map(IdemState::Released),
         Just(IdemState::Completed),
         Just(IdemState::Aborted)
     ];
@@ -99,6 +125,8 @@ pub(crate) fn change() -> impl Strategy<Value = Owned> {
             .prop_map(|(key, fields)| Owned::HashDelete { key, fields }),
         Just(Owned::FlushDb),
         Just(Owned::FlushAll),
+        (cause(), time())
+            .prop_map(|(cause, time)| Owned::Horizon(cause.map(|cause| Horizon { time, cause }))),
         (bytes(), 1..=u64::MAX, idem()).prop_map(|(key, deadline, record)| Owned::IdempotencyPut {
             key,
             deadline,
@@ -116,8 +144,8 @@ pub(crate) fn record() -> impl Strategy<Value = Owned> {
     prop_oneof![
         8 => change(),
         2 => prop::collection::vec((any::<u8>(), change()), 1..6).prop_map(Owned::Transaction),
-        1 => (epoch(), node(), epoch(), reason)
-            .prop_map(|(epoch, node, previous, reason)| Owned::EpochStart { epoch, node, previous, reason }),
+        1 => (epoch(), node(), epoch(), reason, cause())
+            .prop_map(|(epoch, node, previous, reason, horizon)| Owned::EpochStart { epoch, node, previous, reason, horizon }),
         1 => Just(Owned::Clock),
     ]
 }
@@ -152,8 +180,9 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
         epochs,
         (position(), position(), position()),
         (any::<u8>(), "\\PC{0,20}", position()),
+        (cause(), any::<bool>()),
     )
-        .prop_map(|(names, epochs, positions, pending)| Control {
+        .prop_map(|(names, epochs, positions, pending, losses)| Control {
             node: names.0,
             cluster: names.1,
             role: names.2,
@@ -167,6 +196,8 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
             pending_change: pending.0,
             pending_detail: pending.1,
             committed: pending.2.unwrap_or_default(),
+            horizon_due: losses.0,
+            replies_before_sync: losses.1,
         })
 }
 

@@ -4,6 +4,7 @@ use super::owned::{Owned, OwnedIdem};
 use super::records::{hash_put, string_put};
 use super::snapshot::SnapshotFile;
 use idem_protocol::control::{Control, ControlCopy, Role};
+use idem_protocol::horizon::HorizonCause;
 use idem_protocol::idem::IdemState;
 use idem_protocol::limit::{LimitRecord, Usage};
 use idem_protocol::repl::{Hello, HelloEpoch, LinkKind, Message};
@@ -209,7 +210,7 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
         clean_end: Some(Lsn::new(7000)),
         pending_change: 2,
         pending_detail: "zurück".to_owned(),
-        committed: Lsn::ZERO,
+        ..Control::default()
     };
     let cluster_node = Control {
         role: Role::ClusterNode,
@@ -217,7 +218,7 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
     };
     let copy = |sequence, control| ControlCopy { sequence, control };
     vec![
-        ("new-primary", copy(1, new)),
+        ("new-primary", copy(1, new.clone())),
         ("replica", copy(42, replica)),
         ("cluster-node", copy(2, cluster_node.clone())),
         (
@@ -227,6 +228,17 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
                 Control {
                     committed: Lsn::new(6000),
                     ..cluster_node
+                },
+            ),
+        ),
+        (
+            "horizon-due",
+            copy(
+                4,
+                Control {
+                    horizon_due: Some(HorizonCause::Restore),
+                    replies_before_sync: true,
+                    ..new
                 },
             ),
         ),

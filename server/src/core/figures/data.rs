@@ -120,9 +120,14 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
     page.field("idem_completed", counters.idem(IdemMetric::Completed))
         .series(completes, "stored");
     page.field("idem_aborted", counters.idem(IdemMetric::Aborted))
-        .counter("idem_aborts_total", "Records that ABORT removed.");
+        .counter("idem_aborts_total", "Records that ABORT removed or released.");
     page.field("idem_abandoned", counters.idem(IdemMetric::Abandoned))
         .series(begins, "abandoned");
+    page.field("idem_in_doubt", counters.idem(IdemMetric::InDoubt))
+        .counter(
+            "idem_begins_in_doubt_total",
+            "BEGINs that wrote a record for an operation that may be forgotten.",
+        );
     page.field(
         "idem_refused_complete",
         counters.idem(IdemMetric::RefusedComplete),
@@ -140,10 +145,19 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
             "idem_pending_records",
             "Operations that are begun and not completed.",
         );
+    page.field("idem_released_records", keyspace.idem_released_records())
+        .gauge(
+            "idem_released_records",
+            "Aborted operations that wait for their next attempt.",
+        );
     let abandoned = node.abandoned();
     page.field("idem_abandoned_records", abandoned.count).gauge(
         "idem_abandoned_records",
         "Pending operations whose hold has ended.",
+    );
+    page.field("idem_forgotten_records", abandoned.forgotten).gauge(
+        "idem_forgotten_records",
+        "Abandoned operations that may be forgotten.",
     );
     page.field(
         "idem_abandoned_nearest_deadline_ms",
@@ -154,7 +168,7 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
         let left = Duration::from_millis(deadline_ms.saturating_sub(state.clock.now().get()));
         page.value(left).gauge(
             "idem_abandoned_time_left_seconds",
-            "Time until the first abandoned operation expires.",
+            "Time until the first abandoned operation without KEEP expires.",
         );
     }
     page.field("idem_expired_pending_records", counters.idem_expired_pending)
@@ -162,6 +176,20 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
             "idem_expired_pending_records_total",
             "Pending operations that have expired and can run again.",
         );
+    let horizon = keyspace.horizon();
+    page.field("idem_horizon_ms", horizon.map_or(0, |horizon| horizon.time.get()));
+    page.field(
+        "idem_horizon_cause",
+        horizon.map_or("none", |horizon| horizon.cause.word()),
+    );
+    if let Some(horizon) = horizon {
+        let age = Duration::from_millis(state.clock.now().get().saturating_sub(horizon.time.get()));
+        let metric = Metric::gauge(
+            "idem_horizon_age_seconds",
+            "Time since the horizon, before which the log may be incomplete.",
+        );
+        page.value(age).series(metric.by("cause"), horizon.cause.word());
+    }
 }
 
 pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {

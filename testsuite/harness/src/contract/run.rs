@@ -106,8 +106,10 @@ type Failure = (usize, String);
 impl<T: Target> Run<'_, T> {
     fn case(mut self, case: &Case, ttl_ms: u32) -> Result<Attempt, Failure> {
         let ttl_ms = ttl_ms.to_string();
-        self.call("a", &[b"FLUSHALL"])
-            .map_err(|error| (case.line, error))?;
+        // The flush sets the horizon. Redis answers the second command with an error, which does no harm.
+        for reset in [&[b"FLUSHALL".as_slice()][..], &[b"HORIZON", b"CLEAR"]] {
+            self.call("a", reset).map_err(|error| (case.line, error))?;
+        }
         let mut sent: BTreeMap<&str, std::collections::VecDeque<&[Vec<u8>]>> = BTreeMap::new();
         for (line, step) in &case.steps {
             let at = |error: String| (*line, error);

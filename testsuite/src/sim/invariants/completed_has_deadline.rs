@@ -9,7 +9,7 @@ use crate::sim::clients::{Answer, Reply};
 
 pub(super) fn in_record(raw: &RawRecord<'_>, record: &Record<'_>) -> Result<(), String> {
     match record {
-        Record::EpochStart { .. } | Record::Clock | Record::Ownership { .. } => Ok(()),
+        Record::EpochStart { .. } | Record::Clock | Record::Horizon(_) | Record::Ownership { .. } => Ok(()),
         Record::Delete { .. } | Record::Seal { .. } | Record::Tombstone { .. } | Record::DropFile { .. } => {
             Ok(())
         }

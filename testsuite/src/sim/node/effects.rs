@@ -3,6 +3,7 @@
 use idem_cluster::failover::LogState;
 use idem_cluster::role::{Effect, Event, Inputs, LinkId};
 use idem_protocol::Epoch;
+use idem_protocol::horizon::HorizonCause;
 use idem_replica::Progress;
 
 use super::log::DiskResult;
@@ -87,9 +88,10 @@ impl Process {
             Effect::AppendEpochStart {
                 number,
                 awaits_members,
+                horizon_due,
             } => {
                 return Ok(self
-                    .promote(env, number, awaits_members)
+                    .promote(env, number, awaits_members, horizon_due)
                     .then_some(Event::EpochStarted));
             }
             Effect::Demote => self.engine.demote(),
@@ -130,16 +132,25 @@ impl Process {
         Ok(None)
     }
 
-    fn promote(&mut self, env: &mut Env<'_>, number: u64, awaits_members: bool) -> bool {
+    fn promote(
+        &mut self,
+        env: &mut Env<'_>,
+        number: u64,
+        awaits_members: bool,
+        horizon_due: Option<HorizonCause>,
+    ) -> bool {
         // The engine would end the process. The run continues, to find the loss that the missing rule causes.
         if env.without.is_some() && number < self.engine.epoch().number {
             return false;
         }
         let nonce = env.rng.next();
-        if !self
-            .engine
-            .promote(Epoch { number, nonce }, self.id, self.time(env), &mut self.log)
-        {
+        if !self.engine.promote(
+            Epoch { number, nonce },
+            self.id,
+            horizon_due,
+            self.time(env),
+            &mut self.log,
+        ) {
             return false;
         }
         if awaits_members {

@@ -187,7 +187,14 @@ fn the_alerts_about_stuck_operations_fire() {
     let dir = TestDir::new("alert-rules", 1);
     fs::write(dir.path().join("alerts.yml"), ALERTS).unwrap();
     let (expired, uptime) = ("idem_expired_pending_records_total", "idem_uptime_seconds");
-    let cases: [(&[(&str, &str)], &str); 4] = [
+    let cases: [(&[(&str, &str)], &str); 5] = [
+        (
+            &[
+                ("idem_begins_in_doubt_total", "0x119 3x120"),
+                (uptime, "900+15x240"),
+            ],
+            "IdemOperationsInDoubt",
+        ),
         (
             &[("idem_abandoned_records", "0x119 50x79 0x40")],
             "IdemAbandonedOperations",

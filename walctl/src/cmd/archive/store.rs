@@ -8,6 +8,7 @@ use std::path::Path;
 
 use idem_protocol::Lsn;
 use idem_protocol::control::Control;
+use idem_protocol::horizon::HorizonCause;
 use idem_protocol::results::FileId;
 use idem_protocol::wal::{EpochReason, Predecessor, Record, SegmentHeader};
 use idem_wal::control::{CONTROL_NAME, ControlFile};
@@ -166,6 +167,8 @@ impl Store {
             newest_snapshot: self.contents.snapshots()?.pop(),
             node: self.contents.identity().map_or(source.node, |(_, node)| node),
             clean_end: None,
+            // An archive lags behind its source.
+            horizon_due: Some(HorizonCause::Restore),
             committed: source.committed.min(end),
             ..source.clone()
         };

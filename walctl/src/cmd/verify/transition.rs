@@ -5,10 +5,11 @@
 
 use idem_engine::keyspace::EntryRef;
 use idem_protocol::idem::transition::{self, Abort, Complete};
-use idem_protocol::idem::{IdemState, TTL_MS_CEILING};
+use idem_protocol::idem::{IdemRecord, IdemState, Kept, TTL_MS_CEILING, keep};
 use idem_protocol::shard::Step;
 use idem_protocol::slot::slot;
 use idem_protocol::wal::Record;
+use idem_protocol::{Deadline, UnixMs};
 
 use crate::extension::is_extension;
 use crate::log::Part;
@@ -55,7 +56,6 @@ fn check_put(
     if import.is_some_and(|import| import.slots.contains(slot(key))) {
         return None;
     }
-    let invalid = |kind, message| Some(InvalidTransition { kind, message });
     let entry = state.get(part.db, key);
     if entry.is_some_and(|entry| is_extension(entry, record, deadline, state.time)) {
         return None;
@@ -67,28 +67,31 @@ fn check_put(
     if record.state == IdemState::Completed && entry.map_or(after_tombstone, repeats) {
         return None;
     }
-    let ttl_ms = deadline.get().saturating_sub(state.time.get());
+    // For BEGIN, a released record counts as no record.
+    let released = before.filter(|before| before.state.is_released());
+    let is_taken = (entry.is_some() && released.is_none()) || has_item || after_tombstone;
+    let pending = before
+        .zip(entry)
+        .map(|(before, entry)| (before.state, entry.deadline()));
     match record.state {
-        IdemState::Pending | IdemState::Held { .. } if entry.is_some() || has_item || after_tombstone => {
-            invalid(
-                "begun_while_live",
-                "BEGIN on a key that already exists, or an EXTEND that its record does not allow",
-            )
-        }
-        IdemState::Pending | IdemState::Held { .. } if !(1..=TTL_MS_CEILING).contains(&ttl_ms) => invalid(
-            "deadline_out_of_bounds",
-            "BEGIN with a TTL outside 1 ms to 90 days",
+        IdemState::Pending | IdemState::Held { .. } | IdemState::Kept(_) if is_taken => invalid(
+            "begun_while_live",
+            "BEGIN on a key that already exists, or an EXTEND that its record does not allow",
         ),
-        IdemState::Held { until_ms } if until_ms <= state.time.get() || until_ms > deadline.get() => {
-            invalid("hold_out_of_bounds", "BEGIN with a hold outside 1 ms to its TTL")
-        }
-        IdemState::Pending | IdemState::Held { .. } => None,
+        IdemState::Pending | IdemState::Held { .. } => check_begin(record.state, deadline, state.time),
+        IdemState::Kept(kept) => check_kept_begin(kept, deadline, released, state.time),
         IdemState::Completed if has_item && entry.is_none() => {
             invalid("completed_twice", "COMPLETE was logged twice")
         }
         IdemState::Completed => {
             match transition::complete(before, record.fingerprint, record.owner, record.result) {
-                Complete::Store => None,
+                Complete::Store => {
+                    let (pending, old_deadline) = pending?;
+                    check_deadline(
+                        deadline,
+                        keep::completed_deadline(pending, old_deadline, state.time),
+                    )
+                }
                 Complete::AlreadyStored => invalid("completed_twice", "COMPLETE was logged twice"),
                 Complete::Refused => invalid(
                     "completed_without_pending",
@@ -96,16 +99,92 @@ fn check_put(
                 ),
             }
         }
-        IdemState::Aborted => match transition::abort(before, record.fingerprint, record.owner) {
-            Abort::Remove => None,
-            Abort::Refused => invalid(
-                "aborted_without_pending",
-                "ABORT without a matching pending record",
-            ),
-        },
+        IdemState::Aborted | IdemState::Released(_) => {
+            match transition::abort(before, record.fingerprint, record.owner) {
+                Abort::Remove => {
+                    let (pending, old_deadline) = pending?;
+                    match keep::abort(pending, old_deadline, state.time) {
+                        (expected, expected_deadline) if expected == record.state => {
+                            check_deadline(deadline, expected_deadline)
+                        }
+                        _ => invalid(
+                            "wrong_release",
+                            "ABORT did not leave the released record that its pending record requires",
+                        ),
+                    }
+                }
+                Abort::Refused => invalid(
+                    "aborted_without_pending",
+                    "ABORT without a matching pending record",
+                ),
+            }
+        }
     }
-    .or_else(|| {
-        entry.filter(|entry| entry.deadline() != deadline)?;
-        invalid("deadline_changed", "COMPLETE or ABORT changed the deadline")
-    })
+}
+
+fn invalid(kind: &'static str, message: &'static str) -> Option<InvalidTransition> {
+    Some(InvalidTransition { kind, message })
+}
+
+/// Checks a BEGIN without KEEP.
+fn check_begin(state: IdemState, deadline: Deadline, time: UnixMs) -> Option<InvalidTransition> {
+    let ttl_ms = deadline.get().saturating_sub(time.get());
+    let hold_ms = state
+        .hold_until_ms()
+        .map(|until_ms| until_ms.saturating_sub(time.get()));
+    check_durations(ttl_ms, hold_ms)
+}
+
+fn check_durations(ttl_ms: u64, hold_ms: Option<u64>) -> Option<InvalidTransition> {
+    if !(1..=TTL_MS_CEILING).contains(&ttl_ms) {
+        invalid(
+            "deadline_out_of_bounds",
+            "BEGIN with a TTL outside 1 ms to 90 days",
+        )
+    } else if hold_ms.is_some_and(|hold_ms| !(1..=ttl_ms).contains(&hold_ms)) {
+        invalid("hold_out_of_bounds", "BEGIN with a hold outside 1 ms to its TTL")
+    } else {
+        None
+    }
+}
+
+/// Checks a BEGIN with KEEP. The log does not say whether it had AGE, so a missing doubt cannot be detected.
+fn check_kept_begin(
+    kept: Kept,
+    deadline: Deadline,
+    released: Option<IdemRecord<'_>>,
+    time: UnixMs,
+) -> Option<InvalidTransition> {
+    let hold_ms = kept.hold_until_ms.saturating_sub(time.get());
+    // The hold of a forgotten record may have ended already.
+    let hold_ms = Some(hold_ms).filter(|hold_ms| *hold_ms > 0 || !kept.is_forgotten);
+    let expected_deadline = match kept.is_forgotten {
+        true => Deadline::at(time.get() + kept.ttl_ms),
+        false => Deadline::KEPT,
+    };
+    let earlier = released.and_then(|released| released.state.origin());
+    let created_ms_max = earlier.map_or(time.get(), |earlier| earlier.created_ms);
+    if deadline != expected_deadline {
+        invalid("deadline_out_of_bounds", "BEGIN with KEEP has a wrong deadline")
+    } else if kept.origin.begun_ms != time.get()
+        || kept.origin.created_ms > created_ms_max
+        || kept.replaces_released != earlier.is_some()
+    {
+        invalid(
+            "wrong_origin",
+            "BEGIN with KEEP has times that do not follow from its key's record",
+        )
+    } else {
+        check_durations(kept.ttl_ms, hold_ms)
+    }
+}
+
+fn check_deadline(logged: Deadline, expected: Deadline) -> Option<InvalidTransition> {
+    if logged == expected {
+        return None;
+    }
+    invalid(
+        "deadline_changed",
+        "COMPLETE or ABORT changed the deadline, or did not count a kept record's TTL from its own time",
+    )
 }

@@ -65,6 +65,7 @@ impl ClusterNode {
             ClusterRole::Elected if can_act => local.emit(Effect::AppendEpochStart {
                 number: self.coordinator.rules().epoch(),
                 awaits_members: true,
+                horizon_due: local.horizon_due,
             }),
             _ => {}
         }

@@ -140,7 +140,7 @@ impl Database {
 
     fn free(&mut self, handle: Handle, removal: &mut Removal<'_>) {
         let entry = self.entries.get(handle);
-        if entry.is_pending() {
+        if entry.is_pending_without_keep() {
             removal.watch.note(removal.db, entry);
         }
         let hash = removal.hasher.hash(entry.key());

@@ -18,9 +18,32 @@ pub(super) struct Database {
     table: Table<Slot>,
     entries: Entries,
     wheel: Wheel,
-    idem_records: u64,
-    idem_pending_records: u64,
+    idem_counts: IdemCounts,
     slot_counts: Option<SlotCounts>,
+}
+
+/// The entries that are IDEM records, and the pending and released ones among them.
+#[derive(Debug, Default)]
+struct IdemCounts {
+    all: u64,
+    pending: u64,
+    released: u64,
+}
+
+impl IdemCounts {
+    #[inline]
+    fn add(&mut self, entry: EntryRef<'_>) {
+        self.all += u64::from(entry.is_idem());
+        self.pending += u64::from(entry.is_pending());
+        self.released += u64::from(entry.is_released());
+    }
+
+    #[inline]
+    fn remove(&mut self, entry: EntryRef<'_>) {
+        self.all -= u64::from(entry.is_idem());
+        self.pending -= u64::from(entry.is_pending());
+        self.released -= u64::from(entry.is_released());
+    }
 }
 
 impl Database {
@@ -40,11 +63,15 @@ impl Database {
     }
 
     pub(super) fn idem_records(&self) -> u64 {
-        self.idem_records
+        self.idem_counts.all
     }
 
     pub(super) fn idem_pending_records(&self) -> u64 {
-        self.idem_pending_records
+        self.idem_counts.pending
+    }
+
+    pub(super) fn idem_released_records(&self) -> u64 {
+        self.idem_counts.released
     }
 
     pub(super) fn wheel(&self) -> &Wheel {
@@ -113,7 +140,7 @@ impl Database {
 
     /// Stores an entry and returns the hash value that it replaced, if any. `time` is the record's time.
     ///
-    /// `on_expired` gets the replaced entry if that was a pending record past its deadline.
+    /// `on_expired` gets the replaced entry if that was a pending record without KEEP, past its deadline.
     pub(super) fn put(
         &mut self,
         hash: u64,
@@ -125,8 +152,7 @@ impl Database {
     ) -> Option<HashValue> {
         let handle = self.entries.add(key, deadline, content);
         let new = self.entries.get(handle);
-        self.idem_records += u64::from(new.is_idem());
-        self.idem_pending_records += u64::from(new.is_pending());
+        self.idem_counts.add(new);
         if let Some(counts) = &mut self.slot_counts {
             counts.add(new);
         }
@@ -140,8 +166,7 @@ impl Database {
         let old_handle = std::mem::replace(&mut slot.handle, handle);
         let old = entries.get(old_handle);
         let (old_deadline, old_location) = (old.deadline_ms(), old.location());
-        self.idem_records -= u64::from(old.is_idem());
-        self.idem_pending_records -= u64::from(old.is_pending());
+        self.idem_counts.remove(old);
         if let Some(counts) = &mut self.slot_counts {
             counts.remove(old);
         }
@@ -152,7 +177,7 @@ impl Database {
                 self.entries.set_location(handle, old_location);
             }
         } else {
-            if (1..=time).contains(&old_deadline) && old.is_pending() {
+            if (1..=time).contains(&old_deadline) && old.is_pending_without_keep() {
                 on_expired(old);
             }
             self.unlink(old_deadline, old_location);
@@ -209,8 +234,7 @@ impl Database {
     fn release(&mut self, handle: Handle) -> Option<HashValue> {
         let entry = self.entries.get(handle);
         let (deadline, location) = (entry.deadline_ms(), entry.location());
-        self.idem_records -= u64::from(entry.is_idem());
-        self.idem_pending_records -= u64::from(entry.is_pending());
+        self.idem_counts.remove(entry);
         if let Some(counts) = &mut self.slot_counts {
             counts.remove(entry);
         }
@@ -261,7 +285,7 @@ impl Database {
         );
         self.entries.check(&handles);
         assert_eq!(
-            self.idem_records,
+            self.idem_counts.all,
             count(self.iter().filter(EntryRef::is_idem).count())
         );
     }

@@ -65,6 +65,7 @@ impl World {
             node: NodeId::default(),
             previous: Epoch::default(),
             reason: EpochReason::Start,
+            horizon: None,
         };
         let end = log.append_unreserved(UnixMs::new(now), &record);
         node.open(end, UnixMs::new(now), EPOCH);

@@ -1,0 +1,238 @@
+//! `IDEM key BEGIN fingerprint owner ttl_ms [HOLD hold_ms [KEEP [AGE age_ms]]] [RETRYABLE] [FENCE]`.
+
+use idem_protocol::command::errors::{self, Text};
+use idem_protocol::idem::keep::{self, KeptBegin};
+use idem_protocol::idem::transition::{self, Begin, BeginFlags, Pending};
+use idem_protocol::idem::{IdemRecord, IdemState, fencing_token};
+use idem_protocol::resp::encode::Reply;
+use idem_protocol::wal::Record;
+use idem_protocol::{Deadline, UnixMs};
+
+use super::call::{Call, Decided};
+use super::idem_args::{duration_ms, tokens};
+use crate::counters::IdemMetric;
+use crate::decision::Decision;
+use crate::view::View;
+
+/// The index of the first option, and the number of arguments with all options.
+const FIRST_OPTION: usize = 6;
+const ARGUMENTS_MAX: usize = 13;
+
+#[derive(Clone, Copy, Default)]
+struct Options {
+    hold_ms: Option<u64>,
+    age_ms: Option<u64>,
+    has_keep: bool,
+    has_fence: bool,
+    is_retryable: bool,
+}
+
+/// The validated arguments.
+#[derive(Clone, Copy)]
+struct Arguments<'c> {
+    key: &'c [u8],
+    fingerprint: &'c [u8],
+    owner: &'c [u8],
+    ttl_ms: u64,
+    options: Options,
+}
+
+pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
+    let args = Arguments::parse(call, view)?;
+    let live = view.idem(call.db, args.key)?.map(|(record, _)| record);
+    Ok(match transition::begin(live, args.fingerprint) {
+        Begin::Acquire => match args.kept() {
+            Some(begin) => begin_kept(call, args, begin, live, view)?,
+            None => {
+                let now = view.now();
+                let state = IdemState::pending(args.options.hold_ms.map(|hold_ms| now.get() + hold_ms));
+                let record = args.put(state, args.owner, Deadline::at(now.get() + args.ttl_ms));
+                let reply = acquired(call, args, state, now, view)?;
+                Decision::record(call.db, record, reply).counted(IdemMetric::Acquired)
+            }
+        },
+        Begin::Conflict => Decision::reply(word("conflict")).counted(IdemMetric::Conflict),
+        Begin::Pending => answer_pending(call, args, live.expect("only a live record is pending"), view)?,
+        Begin::Completed { result } => {
+            Decision::reply(Reply::bulks(&[b"completed", result])).counted(IdemMetric::Replayed)
+        }
+    })
+}
+
+/// Writes a kept or a forgotten record. `released` is the record that it replaces.
+fn begin_kept<'c: 'k, 'k>(
+    call: Call<'c>,
+    args: Arguments<'c>,
+    begin: KeptBegin<'_>,
+    released: Option<IdemRecord<'_>>,
+    view: &mut View<'k>,
+) -> Decided<'c, 'k> {
+    let now = view.now();
+    let (kept, deadline) = keep::begin(begin, released, view.horizon(), now);
+    let state = IdemState::Kept(kept);
+    let mut decision = if kept.is_forgotten {
+        let owner = call.scratch.copy(&keep::forgotten_owner(args.owner));
+        let (reply, metric) = if now.get() < kept.hold_until_ms {
+            (word("pending"), IdemMetric::Pending)
+        } else {
+            (abandoned(call, owner, kept.hold_until_ms), IdemMetric::Abandoned)
+        };
+        Decision::record(call.db, args.put(state, owner, deadline), reply).counted(metric)
+    } else {
+        let reply = acquired(call, args, state, now, view)?;
+        Decision::record(call.db, args.put(state, args.owner, deadline), reply).counted(IdemMetric::Acquired)
+    };
+    decision.effects.begins_kept = Some(kept.into());
+    Ok(decision)
+}
+
+/// The reply to a BEGIN that finds the pending `record` with its fingerprint.
+fn answer_pending<'c: 'k, 'k>(
+    call: Call<'c>,
+    args: Arguments<'c>,
+    record: IdemRecord<'k>,
+    view: &mut View<'k>,
+) -> Decided<'c, 'k> {
+    let flags = BeginFlags {
+        has_hold: args.options.hold_ms.is_some(),
+        is_retryable: args.options.is_retryable,
+    };
+    Ok(
+        match transition::pending(record, args.owner, flags, view.now().get()) {
+            Pending::Running => Decision::reply(word("pending")).counted(IdemMetric::Pending),
+            // Like a repeated COMPLETE, this is not a new operation, so no counter changes.
+            Pending::Reacquired if args.options.has_fence => {
+                // No record carries the present time, so a restart could grant the key at an earlier one.
+                let time = view.log_time();
+                Decision::reply(acquired(call, args, record.state, time, view)?)
+            }
+            Pending::Reacquired => Decision::reply(word("acquired")),
+            Pending::TooLate { since_ms } => {
+                view.depend_on_hold_end(since_ms);
+                Decision::reply(word("pending")).counted(IdemMetric::Pending)
+            }
+            Pending::Abandoned { since_ms } => {
+                view.depend_on_hold_end(since_ms);
+                Decision::reply(abandoned(call, record.owner, since_ms)).counted(IdemMetric::Abandoned)
+            }
+        },
+    )
+}
+
+/// The reply `acquired`. FENCE adds the fencing token of `time`, and for a kept record the operation's age.
+#[inline(always)]
+fn acquired<'c: 'k, 'k>(
+    call: Call<'c>,
+    args: Arguments<'c>,
+    state: IdemState,
+    time: UnixMs,
+    view: &View<'k>,
+) -> Result<Reply<'k>, Text> {
+    if !args.options.has_fence {
+        return Ok(word("acquired"));
+    }
+    let token = fencing_token(view.slot_version(args.key), time.get());
+    let token = token.map_err(|error| format!("ERR {error}"))?;
+    let token = call.scratch.digits(token.cast_signed());
+    Ok(match state.origin().filter(|_| args.options.has_keep) {
+        Some(origin) => {
+            let age_ms = view.now().get().saturating_sub(origin.created_ms);
+            Reply::bulks(&[
+                b"acquired",
+                token,
+                call.scratch.second_digits(age_ms.cast_signed()),
+            ])
+        }
+        None => Reply::bulks(&[b"acquired", token]),
+    })
+}
+
+fn abandoned<'c: 'k, 'k>(call: Call<'c>, owner: &'k [u8], since_ms: u64) -> Reply<'k> {
+    Reply::bulks(&[b"abandoned", owner, call.scratch.digits(since_ms.cast_signed())])
+}
+
+fn word<'k>(word: &'static str) -> Reply<'k> {
+    Reply::bulks(&[word.as_bytes()])
+}
+
+impl<'c> Arguments<'c> {
+    #[inline(always)]
+    fn parse(call: Call<'c>, view: &View<'_>) -> Result<Self, Text> {
+        let (key, fingerprint, owner) = tokens(call)?;
+        let ttl_ms = duration_ms(call, 5, "ttl_ms", view)?;
+        let options = Options::parse(call, ttl_ms)?;
+        if options.age_ms.is_some() && keep::is_own_forgotten_owner(owner) {
+            return Err("ERR with AGE, an owner that ends with -forgotten must have 1 to 127 bytes".into());
+        }
+        Ok(Arguments {
+            key,
+            fingerprint,
+            owner,
+            ttl_ms,
+            options,
+        })
+    }
+
+    #[inline(always)]
+    fn kept(self) -> Option<KeptBegin<'c>> {
+        let hold_ms = self.options.hold_ms.filter(|_| self.options.has_keep)?;
+        Some(KeptBegin {
+            fingerprint: self.fingerprint,
+            ttl_ms: self.ttl_ms,
+            hold_ms,
+            age_ms: self.options.age_ms,
+        })
+    }
+
+    #[inline(always)]
+    fn put(self, state: IdemState, owner: &'c [u8], deadline: Deadline) -> Record<'c> {
+        Record::IdempotencyPut {
+            key: self.key,
+            deadline,
+            record: IdemRecord {
+                state,
+                fingerprint: self.fingerprint,
+                owner,
+                result: &[],
+            },
+        }
+    }
+}
+
+impl Options {
+    /// Parses the options in any order.
+    #[inline(always)]
+    fn parse(call: Call<'_>, ttl_ms: u64) -> Result<Options, Text> {
+        let (mut options, count) = (Options::default(), call.args.len());
+        if count > ARGUMENTS_MAX {
+            return Err(errors::wrong_arguments(call.name()));
+        }
+        let mut indexes = FIRST_OPTION..count;
+        while let Some(at) = indexes.next() {
+            let is = |name: &[u8]| call.arg(at).eq_ignore_ascii_case(name);
+            let mut value_at = || indexes.next().ok_or_else(|| errors::wrong_arguments(call.name()));
+            if options.hold_ms.is_none() && is(b"hold") {
+                options.hold_ms = Some(call.positive(value_at()?, "hold_ms", ttl_ms)?);
+            } else if !options.has_keep && is(b"keep") {
+                options.has_keep = true;
+            } else if options.age_ms.is_none() && is(b"age") {
+                options.age_ms = Some(call.age_ms(value_at()?)?);
+            } else if !options.is_retryable && is(b"retryable") {
+                options.is_retryable = true;
+            } else if !options.has_fence && is(b"fence") {
+                options.has_fence = true;
+            } else {
+                return Err(
+                    "ERR syntax error: only HOLD hold_ms, KEEP, AGE age_ms, RETRYABLE and FENCE may follow ttl_ms, each once"
+                        .into(),
+                );
+            }
+        }
+        if options.has_keep && options.hold_ms.is_none() {
+            return Err("ERR syntax error: KEEP needs HOLD".into());
+        } else if options.age_ms.is_some() && !options.has_keep {
+            return Err("ERR syntax error: AGE needs KEEP".into());
+        }
+        Ok(options)
+    }
+}

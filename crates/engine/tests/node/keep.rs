@@ -1,0 +1,148 @@
+//! The exact times of KEEP and AGE, and their effect on the memory limit and the reports. The contract's cases have the replies.
+
+use idem_engine::counters::IdemMetric;
+use idem_engine::{Durability, EvictionPolicy, MemoryLimit};
+
+use crate::memory::{OOM, evicted, full};
+use crate::support::{World, check_in};
+
+const KEPT: u64 = (1 << 48) - 1;
+
+fn check(script: &str) -> World {
+    let mut world = World::new(Durability::Always);
+    check_in(&mut world, script);
+    world
+}
+
+#[test]
+fn the_ttl_counts_from_the_end_of_the_attempt() {
+    check(&format!(
+        r#"
+        @1000
+        IDEM done BEGIN f a 500 HOLD 10 KEEP => ["acquired"] ~ idem done {KEPT} pending
+        IDEM early BEGIN f a 500 HOLD 10 KEEP => ["acquired"]
+        IDEM late BEGIN f a 500 HOLD 10 KEEP => ["acquired"]
+        IDEM done EXTEND f a TTL 600 => 1 ~ nothing
+        @1009
+        IDEM early ABORT f a => 1 ~ idem early {KEPT} aborted
+        @1010
+        IDEM late ABORT f a => 1 ~ idem late 1510 released
+        @9000
+        IDEM done COMPLETE f a r => 1 ~ idem done 9500 completed
+        "#
+    ));
+}
+
+#[test]
+fn a_forgotten_record_is_held_until_one_hold_after_the_horizon() {
+    let world = check(
+        r#"
+        @1000
+        HORIZON SET 0 => OK
+        @1049
+        HORIZON => 49 ~ nothing
+        IDEM new BEGIN f a 5000 HOLD 50 KEEP AGE 49 => ["acquired"]
+        IDEM k BEGIN f a 5000 HOLD 50 KEEP AGE 50 => ["pending"] ~ idem k 6049 pending
+        @1050
+        IDEM k BEGIN f b 5000 HOLD 50 KEEP AGE 51 => ["abandoned" "a-forgotten" "1050"] ~ clock
+        @2000
+        IDEM j BEGIN f a 5000 HOLD 50 KEEP AGE 1001 => ["abandoned" "a-forgotten" "2000"] ~ idem j 7000 pending
+        "#,
+    );
+    let counts = [IdemMetric::InDoubt, IdemMetric::Pending, IdemMetric::Abandoned]
+        .map(|metric| world.node.counters().idem(metric));
+    assert_eq!(counts, [2, 1, 2]);
+}
+
+#[test]
+fn the_age_counts_from_the_first_attempt_across_a_release() {
+    check(
+        r#"
+        @1000
+        IDEM k BEGIN f a 5000 HOLD 10 KEEP AGE 300 FENCE => ["acquired" "1000" "300"]
+        @1005
+        IDEM k BEGIN f a 5000 HOLD 10 KEEP FENCE RETRYABLE => ["acquired" "1000" "305"] ~ nothing
+        @2000
+        IDEM k ABORT f a => 1
+        IDEM k BEGIN g b 5000 HOLD 10 KEEP FENCE => ["acquired" "2000" "1300"]
+        IDEM k ABORT g b => 1 ~ idem k 7000 released
+        IDEM k BEGIN f c 5000 HOLD 10 KEEP AGE 1500 FENCE => ["acquired" "2000" "1500"]
+        "#,
+    );
+}
+
+#[test]
+fn a_flush_and_its_horizon_are_one_record() {
+    check(
+        r#"
+        @1000
+        IDEM k BEGIN f a 5000 => ["acquired"]
+        FLUSHALL => OK ~ all of (flushall, Horizon)
+        FLUSHALL => OK ~ flushall
+        "#,
+    );
+}
+
+const EACH_KIND: &str = r#"
+    @1000
+    IDEM kept BEGIN f a 5000 HOLD 10 KEEP => ["acquired"]
+    IDEM forgotten BEGIN f a 500 HOLD 10 KEEP AGE 500 => ["abandoned" "a-forgotten" "1000"]
+    IDEM released BEGIN f a 5000 HOLD 10 KEEP => ["acquired"]
+    @1010
+    IDEM released ABORT f a => 1
+"#;
+
+#[test]
+fn a_full_server_evicts_none_of_them_and_resumes_a_released_operation() {
+    let mut world = full(EACH_KIND, EvictionPolicy::AllkeysRandom);
+    world.node.limit_memory(MemoryLimit {
+        bytes: 1,
+        policy: EvictionPolicy::AllkeysRandom,
+        idem_evictable: true,
+        ..MemoryLimit::default()
+    });
+    check_in(
+        &mut world,
+        &format!(
+            r#"
+            IDEM new BEGIN f b 5000 HOLD 10 KEEP => {OOM} ~ nothing
+            IDEM new BEGIN f b 500 HOLD 10 KEEP AGE 500 => {OOM} ~ nothing
+            IDEM released BEGIN f b 5000 HOLD 10 => {OOM} ~ nothing
+            IDEM released BEGIN g b 5000 HOLD 10 KEEP => ["acquired"]
+            "#
+        ),
+    );
+    assert_eq!(evicted(&world, 0), []);
+}
+
+#[test]
+fn the_reports_count_each_kind_and_warn_of_no_expiry() {
+    let mut world = check(EACH_KIND);
+    let counts = |world: &World| {
+        let keyspace = world.node.keyspace();
+        [
+            keyspace.idem_records(),
+            keyspace.idem_pending_records(),
+            keyspace.idem_released_records(),
+        ]
+    };
+    world.tick();
+    assert_eq!(counts(&world), [3, 2, 1]);
+    let abandoned = world.node.abandoned();
+    assert_eq!(
+        (
+            abandoned.count,
+            abandoned.forgotten,
+            abandoned.nearest_deadline_ms
+        ),
+        (2, 1, None)
+    );
+
+    world.now = 60_000;
+    for _ in 0..3 {
+        world.tick();
+        world.sync();
+    }
+    assert_eq!(counts(&world), [1, 1, 0]);
+    assert_eq!(world.node.take_expired_pending().count, 0);
+}

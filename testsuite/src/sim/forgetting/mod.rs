@@ -1,0 +1,134 @@
+//! Operations with KEEP and AGE on two shards that lose records. The same seed gives the same trace.
+//!
+//! The cluster simulation proves that no acknowledged record is lost. This one loses them on purpose: records expire,
+//! a shard returns to an earlier state of its log, and a client flushes it. Slots move between shards whose clocks differ
+//! by an hour. Workers die, lose replies and fail without effect, and ABORTs arrive late and repeatedly.
+//!
+//! | check | property |
+//! |---|---|
+//! | `one_effect` | No operation has two effects. |
+//! | `grant_follows_abort` | A second owner acquires a key only after an ABORT. |
+//! | `kept_stays` | A kept record ends only by COMPLETE, ABORT or an injected loss. |
+//! | `no_needless_doubt` | A young operation that was created after the last loss is never in doubt. |
+//! | `age_is_true` | The age in `acquired` is that of the operation, on whichever shard. |
+//! | `operations_end` | Each operation completes once the faults have stopped. |
+//!
+//! The engine is real, with its export and import of keys. The log is a byte vector, and a move is atomic.
+//! `testsuite/tests/horizon.rs` checks with real processes that each kind of loss sets the horizon.
+
+mod operation;
+mod safeguard;
+mod shard;
+
+use idem_protocol::horizon::HorizonCause;
+
+use self::operation::{Behaviour, HOLD_MS, Operation, TTL_MS};
+pub use self::safeguard::Safeguard;
+use self::shard::Shards;
+use super::invariants::{Violation, named};
+use super::wire::PARTS;
+use crate::rng::Rng;
+
+/// The number of events before the faults stop.
+const EVENTS: usize = 300;
+
+/// The promise needs a pause before each loss that exceeds the error of the ages. Workers outlast this pause.
+const OUTAGE_MS: u64 = HOLD_MS / 2;
+
+/// An operation needs this many deliveries at most: it waits for two holds, and meets two abandoned records.
+const FINAL_DELIVERIES: usize = 8;
+
+/// The events that runs have reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reached {
+    /// BEGINs that were in doubt.
+    pub doubts: u64,
+    /// Grants of an operation that had been in doubt.
+    pub lifted_doubts: u64,
+    /// Grants of a young operation after a move.
+    pub grants_after_move: u64,
+    /// Injected losses.
+    pub losses: u64,
+}
+
+/// Runs one history without the `missing` safeguard. The violation of a check ends with the trace.
+pub fn simulate(seed: u64, missing: Option<Safeguard>, reached: &mut Reached) -> Result<(), Violation> {
+    let mut world = World {
+        rng: Rng::new(seed),
+        shards: Shards::new(missing),
+        operations: Vec::new(),
+    };
+    world.run(reached).map_err(|violation| Violation {
+        detail: format!("{}\n{}", violation.detail, world.shards.trace.join("\n")),
+        ..violation
+    })
+}
+
+struct World {
+    rng: Rng,
+    shards: Shards,
+    operations: Vec<Operation>,
+}
+
+impl World {
+    fn run(&mut self, reached: &mut Reached) -> Result<(), Violation> {
+        for _ in 0..EVENTS {
+            self.shards.now += self.rng.below(40);
+            self.step(reached)?;
+        }
+        for operation in &mut self.operations {
+            let mut deliveries = 0..FINAL_DELIVERIES;
+            while !operation.deliver(&mut self.shards, Behaviour::Reliable, reached)? {
+                let outcome = deliveries
+                    .next()
+                    .map(drop)
+                    .ok_or_else(|| format!("{} never ends", operation.key));
+                named("operations_end", outcome)?;
+                self.shards.now += HOLD_MS;
+            }
+        }
+        Ok(())
+    }
+
+    fn step(&mut self, reached: &mut Reached) -> Result<(), Violation> {
+        let (rng, shards) = (&mut self.rng, &mut self.shards);
+        let shard = rng.index(2);
+        match rng.below(100) {
+            _ if self.operations.is_empty() => self.create(),
+            0..5 => self.create(),
+            // Nothing retries over a long weekend.
+            5 => shards.now += rng.between(HOLD_MS, 2 * TTL_MS),
+            6..9 => shards.now += HOLD_MS,
+            9..13 => shards.back_up(shard),
+            13 => shards.fail_over(shard),
+            14..16 => shards.move_part(rng.index(PARTS), rng.below(5)),
+            16..18 => {
+                shards.now += OUTAGE_MS;
+                match rng.pick(&[
+                    HorizonCause::Restore,
+                    HorizonCause::Promotion,
+                    HorizonCause::Flush,
+                ]) {
+                    HorizonCause::Flush => shards.flush(shard),
+                    cause => shards.lose_since_backup(shard, cause),
+                }
+                reached.losses += 1;
+                for operation in &mut self.operations {
+                    operation.note_loss(shards, shard);
+                }
+            }
+            _ => {
+                // Most events concern the newest operations, so that their attempts overlap.
+                let range = rng.pick(&[2, 4, usize::MAX]).min(self.operations.len());
+                let index = self.operations.len() - 1 - rng.index(range);
+                self.operations[index].step(shards, rng, reached)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn create(&mut self) {
+        let key = format!("order-{}", self.operations.len());
+        self.operations.push(Operation::new(key, &self.shards));
+    }
+}

@@ -1,0 +1,47 @@
+//! Simulated operations have one effect and end, although records are lost. Each safeguard is necessary for that.
+
+use idem_testsuite::env::quick_or_long;
+use idem_testsuite::rng;
+use idem_testsuite::sim::forgetting::{Reached, Safeguard, simulate};
+
+#[test]
+fn no_seed_repeats_an_operation_or_leaves_one_unfinished() {
+    let (first, seeds) = (rng::seed(0), quick_or_long(300, 30_000));
+    let mut reached = Reached::default();
+    for seed in first..first + seeds {
+        if let Err(violation) = simulate(seed, None, &mut reached) {
+            panic!("{violation}\nrepeat with IDEM_SEED={seed}");
+        }
+    }
+    let counts = [
+        reached.doubts,
+        reached.lifted_doubts,
+        reached.grants_after_move,
+        reached.losses,
+    ];
+    assert!(counts.iter().all(|count| *count > seeds), "{reached:?}");
+}
+
+#[test]
+fn each_missing_safeguard_breaks_its_check() {
+    for safeguard in Safeguard::ALL {
+        let check = match safeguard {
+            Safeguard::KeepPending => "kept_stays",
+            Safeguard::Release | Safeguard::LiftDoubt => "operations_end",
+            Safeguard::RenameForgottenOwner | Safeguard::HoldForgotten => "one_effect",
+            Safeguard::DropUnusedHorizon => "no_needless_doubt",
+            Safeguard::DoubtOldOperations
+            | Safeguard::DistrustOldRelease
+            | Safeguard::HorizonAfterLoss
+            | Safeguard::HorizonAfterFlush
+            | Safeguard::MoveHorizon
+            | Safeguard::ConvertHorizon => "grant_follows_abort",
+        };
+        let seed = (0..5000).find(|seed| {
+            let outcome = simulate(*seed, Some(safeguard), &mut Reached::default());
+            outcome.is_err_and(|violation| violation.invariant == check)
+        });
+        println!("{safeguard:?} breaks {check} in the seed {seed:?}");
+        assert!(seed.is_some(), "no seed needs {safeguard:?}");
+    }
+}
