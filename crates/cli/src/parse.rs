@@ -1,10 +1,12 @@
-//! Parsers for keys and durations.
+//! Parsers for keys, durations and times.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use idem_protocol::UnixMs;
 use idem_protocol::escape::{UnescapeError, unescape};
+use jiff::Timestamp;
 
 /// A binary argument. It needs its own type because clap treats a `Vec` as a list of arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,9 +41,128 @@ pub fn duration_ms(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a duration with a unit, such as 500ms, 90s, 5m, 2h or 1d".to_owned())
 }
 
+/// Parses Unix milliseconds or RFC 3339, truncated to milliseconds. The offset is required, so that the result does not
+/// depend on the machine's time zone.
+pub fn time(text: &str) -> Result<UnixMs, String> {
+    let outside = || format!("the time must be between 0 and {} Unix ms", UnixMs::MAX);
+    let ms = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+        text.parse().map_err(|_| outside())?
+    } else {
+        let stamp = rfc3339(text)?;
+        u64::try_from(stamp.as_millisecond()).map_err(|_| outside())?
+    };
+    if ms > UnixMs::MAX.get() {
+        return Err(outside());
+    }
+    Ok(UnixMs::new(ms))
+}
+
+/// Parses strict RFC 3339. jiff alone also accepts oversized offsets and ignores zone names, which would hide typing
+/// errors.
+fn rfc3339(text: &str) -> Result<Timestamp, String> {
+    const FORM: &[u8] = b"0000-00-00T00:00:00";
+    let (head, rest) = text.as_bytes().split_at(FORM.len().min(text.len()));
+    let is_form = |text: &[u8], form: &[u8]| {
+        let is_alike = |(byte, like): (&u8, &u8)| match like {
+            b'0' => byte.is_ascii_digit(),
+            b'T' => matches!(byte, b'T' | b't' | b' '),
+            other => byte == other,
+        };
+        text.len() == form.len() && text.iter().zip(form).all(is_alike)
+    };
+    let fraction_bytes = match rest.strip_prefix(b".") {
+        Some(digits) => 1 + digits.iter().take_while(|byte| byte.is_ascii_digit()).count(),
+        None => 0,
+    };
+    let (fraction, offset) = rest.split_at(fraction_bytes);
+    let is_utc = matches!(offset, b"Z" | b"z");
+    let is_offset = is_form(offset, b"+00:00") || is_form(offset, b"-00:00");
+    if !is_form(head, FORM) || fraction.len() == 1 || !(is_utc || is_offset) {
+        return Err(
+            "neither Unix milliseconds nor RFC 3339 with an offset, such as 2026-01-31T12:00:00Z or \
+             2026-01-31T13:00:00.250+01:00"
+                .to_owned(),
+        );
+    }
+    // Two-digit numbers compare correctly as bytes.
+    if is_offset && (offset[1..3] > b"23"[..] || offset[4..6] > b"59"[..]) {
+        return Err("the offset must be from -23:59 to +23:59".to_owned());
+    }
+    // jiff accepts at most nine fractional digits.
+    let finest = FORM.len() + fraction.len().min(10);
+    let offset_at = FORM.len() + fraction.len();
+    format!("{}{}", &text[..finest], &text[offset_at..])
+        .parse()
+        .map_err(|_| "there is no such day or time of day".to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn check_time(text: &str, expected: Option<u64>) {
+        assert_eq!(time(text).ok().map(UnixMs::get), expected, "{text:?}");
+    }
+
+    #[test]
+    fn times_are_milliseconds_or_have_an_offset() {
+        for (text, expected) in [
+            ("0", Some(0)),
+            ("1767225600007", Some(1_767_225_600_007)),
+            ("281474976710655", Some(281_474_976_710_655)),
+            ("281474976710656", None),
+            ("99999999999999999999", None),
+            ("2026-01-01T00:00:00Z", Some(1_767_225_600_000)),
+            ("2026-01-01T01:00:00+01:00", Some(1_767_225_600_000)),
+            ("2025-12-31T19:00:00.0079-05:00", Some(1_767_225_600_007)),
+            ("2026-01-01T00:00:00", None),
+            ("2026-01-01 00:00:00", None),
+            ("2026-01-01", None),
+            // The limits of RFC 3339 offsets.
+            ("2026-01-01T23:59:00+23:59", Some(1_767_225_600_000)),
+            ("2025-12-31T00:01:00-23:59", Some(1_767_225_600_000)),
+            ("2026-01-01T00:00:00-00:00", Some(1_767_225_600_000)),
+            ("2026-01-01t00:00:00.0z", Some(1_767_225_600_000)),
+            ("2026-01-01T00:00:00.0079999999999Z", Some(1_767_225_600_007)),
+            ("2026-01-01 00:00:00Z", Some(1_767_225_600_000)),
+            ("2026-01-01T00:00:00+24:00", None),
+            ("2026-01-01T00:00:00-25:00", None),
+            ("2026-01-01T00:00:00+01:60", None),
+            ("2026-01-01T00:00:00+99:99", None),
+            // Valid in other standards, but not in RFC 3339.
+            ("2026-01-01T00:00:00+01", None),
+            ("2026-01-01T00:00:00+0100", None),
+            ("2026-01-01T00:00:00+01:00:30", None),
+            ("2026-01-01T00:00:00+01:00[Asia/Tokyo]", None),
+            ("2026-01-01T00:00:00Z[Asia/Tokyo]", None),
+            ("2026-01-01T00:00Z", None),
+            ("20260101T000000Z", None),
+            ("+002026-01-01T00:00:00Z", None),
+            ("2026-01-01T00:00:00,5Z", None),
+            ("2026-01-01T00:00:00.Z", None),
+            ("2026-01-01T00:00:00\u{2212}01:00", None),
+            ("２026-01-01T00:00:00Z", None),
+            // Well-formed dates that do not exist.
+            ("2026-02-29T00:00:00Z", None),
+            ("2026-01-01T24:00:00Z", None),
+            ("2026-01-01T00:60:00Z", None),
+            ("1969-12-31T23:59:59Z", None),
+            ("-1", None),
+            ("+1", None),
+            ("", None),
+            ("now", None),
+        ] {
+            check_time(text, expected);
+        }
+    }
+
+    #[test]
+    fn printed_times_parse_back() {
+        for ms in [0, 1, 999, 1_767_225_600_007, 253_402_207_199_999] {
+            let printed = crate::text::Time::from(UnixMs::new(ms)).to_string();
+            check_time(&printed, Some(ms));
+        }
+    }
 
     #[test]
     fn raw_bytes_and_escapes_can_be_mixed() {
