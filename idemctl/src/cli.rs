@@ -38,10 +38,12 @@ pub(crate) enum Command {
     Status(cmd::status::Args),
     /// Print one operation.
     Inspect(cmd::inspect::Args),
-    /// List unfinished operations, nearest deadline first.
+    /// List unfinished operations, the most urgent first.
     Pending(cmd::pending::Args),
     /// Complete, abort or keep abandoned operations.
     Resolve(cmd::resolve::Args),
+    /// Print or change the time before which the log may be incomplete.
+    Horizon(cmd::horizon::Args),
     /// Make another member of a cluster the primary.
     Failover(cmd::failover::Args),
     /// Add a node to a cluster, or remove one.

@@ -1,18 +1,15 @@
 //! Everything that is stored under a key, for `idemctl inspect` and for the console's search.
 
-use idem_cli::text::Time;
 use idem_client::Encryption;
 use idem_client::redis::{self, RedisResult};
 use idem_http_format::envelope::decode_response;
-use idem_protocol::Deadline;
-use idem_protocol::idem::IdemRecord;
+use idem_protocol::idem::{IdemRecord, IdemState};
 use serde::Serialize;
 
 use crate::exit::Result;
 use crate::operation::{Fields, Name, Operation, State, db_flag, is_http};
-use crate::output::{counted, duration, escaped, key_word, word};
+use crate::output::{counted, duration, escaped, key_word, time, word};
 use crate::primary::{Primary, Session};
-use crate::steps::deadline_warning;
 
 /// The bytes of a result that the text shows.
 const SHOWN_BYTES_MAX: usize = 2000;
@@ -23,12 +20,22 @@ pub(crate) struct Description {
     db: u8,
     key: Vec<u8>,
     pub(crate) operation: Option<Operation>,
+    /// Only without an operation, and only if the user may read the stored value.
+    release: Option<Release>,
     /// `None` while the operation is pending, or if the user may not read the result or cannot decrypt it.
     pub(crate) result: Option<Vec<u8>>,
     /// The key that has encrypted the result.
     encryption_key_id: Option<String>,
     /// The reason why the key file does not decrypt the result.
     pub(crate) decryption_error: Option<idem_client::Error>,
+}
+
+/// The remains of a kept operation after an abort.
+#[derive(Clone, Copy, Debug)]
+struct Release {
+    created_ms: u64,
+    /// The aborted attempt began before the horizon, so the server may have lost a later one.
+    is_before_horizon: bool,
 }
 
 #[derive(Serialize)]
@@ -38,6 +45,10 @@ enum Json {
         #[serde(flatten)]
         name: Name,
         state: State,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        released: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        created_ms: Option<u64>,
     },
     Found {
         #[serde(flatten)]
@@ -81,24 +92,33 @@ pub(crate) async fn describe(
 
 async fn read(session: &mut Session, db: u8, key: &[u8]) -> RedisResult<Description> {
     let operation = session.inspect(db, key).await?;
-    let mut result = None;
-    if let Some(operation) = operation.as_ref().filter(|operation| operation.is_completed()) {
+    let stored: Option<Vec<u8>> = match operation.as_ref().is_none_or(Operation::is_completed) {
         // BEGIN would also return the result, but it could acquire a key that has just expired.
-        let stored: Option<Vec<u8>> = match session.query(db, redis::cmd("GET").arg(key)).await {
+        true => match session.query(db, redis::cmd("GET").arg(key)).await {
             Err(error) if error.code() == Some("NOPERM") => None,
             other => other?,
-        };
-        let record = stored
-            .as_deref()
-            .and_then(|stored| IdemRecord::decode_stored(stored).ok());
-        result = record
-            .filter(|record| record.owner == operation.record.owner)
-            .map(|record| record.result.to_vec());
-    }
+        },
+        false => None,
+    };
+    let record = stored
+        .as_deref()
+        .and_then(|stored| IdemRecord::decode_stored(stored).ok());
+    let result = record
+        .zip(operation.as_ref())
+        .filter(|(record, operation)| record.owner == operation.record.owner)
+        .map(|(record, _)| record.result.to_vec());
+    let release = match record.map(|record| record.state) {
+        Some(IdemState::Released(origin)) if operation.is_none() => Some(Release {
+            created_ms: origin.created_ms,
+            is_before_horizon: origin.begun_ms < session.source.horizon_ms,
+        }),
+        _ => None,
+    };
     Ok(Description {
         db,
         key: key.to_vec(),
         operation,
+        release,
         encryption_key_id: result.as_deref().and_then(Encryption::key_id).map(str::to_owned),
         decryption_error: None,
         result,
@@ -110,46 +130,71 @@ impl Description {
         self.operation.as_ref().map_or(State::Missing, Operation::state)
     }
 
+    /// The state, and what it means for a retry.
+    fn state_in_words(&self) -> String {
+        let (remark, meaning) = match (&self.operation, self.release) {
+            (Some(operation), _) if operation.is_forgotten() => {
+                (", forgotten", meaning_of_forgotten(operation))
+            }
+            (Some(operation), _) => ("", meaning_of(operation)),
+            (
+                None,
+                Some(Release {
+                    is_before_horizon: false,
+                    ..
+                }),
+            ) => (
+                ", released",
+                "an abort has freed the key, so a retry of the same request runs it, whatever its age",
+            ),
+            (
+                None,
+                Some(Release {
+                    is_before_horizon: true,
+                    ..
+                }),
+            ) => (
+                ", released",
+                "an abort has freed the key, but that attempt began before the horizon, so a retry with a creation time is abandoned once more, as forgotten",
+            ),
+            (None, None) => (
+                "",
+                "the operation was never begun, was aborted or has expired, so a retry runs it unless its creation time puts it in doubt; check the key's prefix and database",
+            ),
+        };
+        format!("{}{remark}: {meaning}", word(self.state()))
+    }
+
     /// The description in words.
     pub(crate) fn rows(&self) -> Vec<(&'static str, String)> {
-        let is_resumable = self
-            .operation
-            .as_ref()
-            .is_some_and(|operation| operation.marks().is_resumable);
-        let meaning = match self.state() {
-            State::Completed => "a retry gets the stored result",
-            State::Abandoned if is_resumable => "its worker has died or hangs, and the next retry resumes it",
-            State::Abandoned => "its worker has died or hangs, and its work may have taken effect",
-            State::Pending => "a worker has begun it and has not completed it",
-            State::Missing => {
-                "the operation was never begun, was aborted or has expired, so a retry runs it; check the key's prefix and database"
-            }
-        };
         let mut rows = vec![
             ("key", key_word(&self.key) + &db_flag(self.db)),
-            ("state", format!("{}: {meaning}", word(self.state()))),
+            ("state", self.state_in_words()),
         ];
         let Some(operation) = &self.operation else {
+            rows.extend(
+                self.release
+                    .map(|release| ("created", format!("at {}", time(release.created_ms)))),
+            );
             return rows;
         };
-        let (record, time) = (&operation.record, |ms| Time::from(Deadline::at(ms)));
+        let record = &operation.record;
         rows.extend([
             ("owner", escaped(&record.owner)),
             ("fingerprint", escaped(&record.fingerprint)),
         ]);
         rows.extend(operation.gateway_id().map(|id| ("gateway id", id)));
+        if let Some((created_ms, age_ms)) = operation.created_ms.zip(operation.age_ms()) {
+            rows.push((
+                "created",
+                format!("{} ago, at {}", duration(age_ms), time(created_ms)),
+            ));
+        }
         if !operation.is_completed() {
             let at = record.hold_until_ms.map(|ms| format!(", at {}", time(ms)));
             rows.push(("hold", operation.hold() + &at.unwrap_or_default()));
         }
-        let warning = Some(deadline_warning(operation))
-            .filter(|_| !operation.is_completed())
-            .unwrap_or_default();
-        let (left, deadline) = (duration(operation.ttl_ms()), time(record.deadline_ms));
-        rows.push((
-            "deadline",
-            format!("in {left}, at {deadline}; the operation can then run again{warning}"),
-        ));
+        rows.push(("deadline", deadline_in_words(operation)));
         if operation.is_completed() {
             rows.extend(
                 self.encryption_key_id
@@ -194,6 +239,8 @@ impl Description {
             None => Json::Missing {
                 name: Name::new(self.db, &self.key),
                 state,
+                released: self.release.is_some(),
+                created_ms: self.release.map(|release| release.created_ms),
             },
             Some(operation) => Json::Found {
                 fields: operation.fields(),
@@ -206,6 +253,42 @@ impl Description {
             },
         }
     }
+}
+
+fn meaning_of(operation: &Operation) -> &'static str {
+    match operation.state() {
+        State::Completed => "a retry gets the stored result",
+        State::Abandoned if operation.marks().is_resumable => {
+            "its worker has died or hangs, and the next retry resumes it"
+        }
+        State::Abandoned => "its worker has died or hangs, and its work may have taken effect",
+        _ => "a worker has begun it and has not completed it",
+    }
+}
+
+fn meaning_of_forgotten(operation: &Operation) -> &'static str {
+    match operation.state() {
+        State::Abandoned if operation.marks().is_resumable => {
+            "the server may have lost its record, and the next retry resumes it"
+        }
+        State::Abandoned => {
+            "it is older than the horizon or than nine tenths of its retention, so it may have run although the server has no record of that"
+        }
+        _ => "the server may have lost its record shortly before the horizon, and that worker may still run",
+    }
+}
+
+fn deadline_in_words(operation: &Operation) -> String {
+    if operation.is_kept() {
+        return "kept: the record stays until the operation is resolved".to_owned();
+    }
+    let consequence = match operation.state() {
+        _ if operation.is_forgotten() => "a later retry is forgotten again",
+        State::Completed => "only a retry without a creation time can then run it again",
+        _ => "the operation can then run again",
+    };
+    let (left, deadline) = (duration(operation.ttl_ms()), time(operation.record.deadline_ms));
+    format!("in {left}, at {deadline}; {consequence}")
 }
 
 fn excerpt(bytes: &[u8]) -> String {

@@ -3,7 +3,7 @@
 //! ```text
 //! deployment ─▶ survey ──▶ health ─────────▶ status, console
 //! (connects)    (asks every  (problems and next steps; no I/O)
-//!                node)  └──▶ primary ──────▶ inspect, pending, resolve, console
+//!                node)  └──▶ primary ──────▶ inspect, pending, resolve, horizon, console
 //!                            (retries through a failover)
 //! ```
 //!
@@ -26,12 +26,14 @@
 mod cli;
 mod cluster;
 mod cmd;
+mod confirm;
 mod console;
 mod deployment;
 mod description;
 mod dialer;
 mod exit;
 mod health;
+mod horizon;
 mod identity;
 mod key_file;
 mod operation;
@@ -93,6 +95,7 @@ async fn run(cli: Cli) -> Result<Exit> {
         Command::Inspect(args) => cmd::inspect::run(args, out).await,
         Command::Pending(args) => cmd::pending::run(args, out).await,
         Command::Resolve(args) => cmd::resolve::run(args, out).await,
+        Command::Horizon(args) => cmd::horizon::run(args, out).await,
         Command::Failover(args) => cmd::failover::run(args, out).await,
         Command::Nodes(NodesCommand::Add(args)) => cmd::nodes::add(args, out).await,
         Command::Nodes(NodesCommand::Remove(args)) => cmd::nodes::remove(args, out).await,

@@ -1,9 +1,12 @@
 //! One operation as the server has described it.
 
+use std::rc::Rc;
+
 use idem_client::Inspection;
 use idem_client::internal::OwnerMarks;
-use idem_client::redis::{self, Cmd};
+use idem_client::redis::{self, Cmd, FromRedisValue, RedisResult, Value};
 use idem_http_format::hash::{GATEWAY_PURPOSE, STORAGE_PREFIX, derive};
+use idem_protocol::Deadline;
 use serde::Serialize;
 
 use crate::output::{duration, escaped};
@@ -13,6 +16,17 @@ pub(crate) struct Operation {
     pub(crate) db: u8,
     pub(crate) key: Vec<u8>,
     pub(crate) record: Inspection,
+    /// The creation time in Unix milliseconds. Only a pending record that was begun with KEEP has one.
+    pub(crate) created_ms: Option<u64>,
+    pub(crate) source: Rc<Source>,
+}
+
+/// The server that has described an operation.
+#[derive(Debug)]
+pub(crate) struct Source {
+    pub(crate) address: String,
+    /// Its horizon in Unix milliseconds when idemctl connected, or 0.
+    pub(crate) horizon_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -34,6 +48,9 @@ pub(crate) struct Fields {
     fingerprint: String,
     hold_until_ms: Option<u64>,
     deadline_ms: u64,
+    created_ms: Option<u64>,
+    kept: bool,
+    forgotten: bool,
 }
 
 /// A key with its database. JSON omits database 0.
@@ -74,7 +91,26 @@ pub(crate) fn db_flag(db: u8) -> String {
     }
 }
 
+/// One field of the reply to INSPECT, or of an entry of IDEMSCAN. It is nil if the reply lacks it.
+pub(crate) fn field<T: FromRedisValue>(reply: &Value, name: &str) -> RedisResult<T> {
+    let is_named = |found: &Value| matches!(found, Value::BulkString(bytes) if bytes == name.as_bytes());
+    let mut fields = reply.as_map_iter().into_iter().flatten();
+    let value = fields.find_map(|(found, value)| is_named(found).then_some(value));
+    Ok(T::from_redis_value_ref(value.unwrap_or(&Value::Nil))?)
+}
+
 impl Operation {
+    /// Parses the reply to INSPECT, or an entry of IDEMSCAN.
+    pub(crate) fn parse(source: &Rc<Source>, db: u8, key: Vec<u8>, reply: Value) -> RedisResult<Operation> {
+        Ok(Operation {
+            db,
+            key,
+            created_ms: field(&reply, "created_ms")?,
+            record: Inspection::from_redis_value(reply)?,
+            source: Rc::clone(source),
+        })
+    }
+
     /// The server's clock at the time of the description. The operator's clock may differ.
     pub(crate) fn now_ms(&self) -> u64 {
         self.record.deadline_ms.saturating_sub(self.ttl_ms())
@@ -82,6 +118,38 @@ impl Operation {
 
     pub(crate) fn ttl_ms(&self) -> u64 {
         u64::try_from(self.record.ttl.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// The time since the operation was created.
+    pub(crate) fn age_ms(&self) -> Option<u64> {
+        self.created_ms.map(|ms| self.now_ms().saturating_sub(ms))
+    }
+
+    /// Whether the record stays until it is resolved.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.record.deadline_ms == Deadline::KEPT.get()
+    }
+
+    /// Whether the record stands for an attempt that the server may have forgotten. Any client can choose an owner that ends
+    /// with `-forgotten`, but only this kind of record has both a creation time and a deadline.
+    pub(crate) fn is_forgotten(&self) -> bool {
+        self.created_ms.is_some() && !self.is_kept()
+    }
+
+    /// The deadline, if a retry can run the operation from then on. KEEP rules that out while the operation is pending.
+    pub(crate) fn runs_again_at_ms(&self) -> Option<u64> {
+        self.created_ms.is_none().then_some(self.record.deadline_ms)
+    }
+
+    /// Whether the retry after an abort may be in doubt. An abort lifts the doubt only if the attempt began after the horizon.
+    ///
+    /// The server does not report the time of BEGIN. A forgotten record is from after the horizon that has caused it.
+    pub(crate) fn may_be_forgotten_again(&self) -> bool {
+        let time_ms = match self.is_forgotten() {
+            true => self.record.hold_until_ms,
+            false => self.created_ms,
+        };
+        time_ms.is_some_and(|ms| ms < self.source.horizon_ms)
     }
 
     pub(crate) fn is_completed(&self) -> bool {
@@ -131,6 +199,9 @@ impl Operation {
             fingerprint: escaped(&self.record.fingerprint),
             hold_until_ms: self.record.hold_until_ms,
             deadline_ms: self.record.deadline_ms,
+            created_ms: self.created_ms,
+            kept: self.is_kept(),
+            forgotten: self.is_forgotten(),
         }
     }
 }

@@ -3,7 +3,8 @@
 use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
 
-use idem_cli::text::Escaped;
+use idem_cli::text::{Escaped, Time};
+use idem_protocol::Deadline;
 use serde::Serialize;
 
 use crate::exit::{Error, Result};
@@ -116,6 +117,11 @@ pub(crate) fn duration(ms: u64) -> String {
         3_600_000..86_400_000 => format!("{h}h {m}m"),
         _ => format!("{d}d {h}h"),
     }
+}
+
+/// Unix milliseconds as RFC 3339 in UTC.
+pub(crate) fn time(ms: u64) -> String {
+    Time::from(Deadline::at(ms)).to_string()
 }
 
 pub(crate) fn size(bytes: u64) -> String {

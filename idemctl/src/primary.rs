@@ -1,19 +1,19 @@
 //! A connection to the primary that follows a failover, and a redirect to another shard.
 
+use std::rc::Rc;
 use std::time::Duration;
 
-use idem_client::Inspection;
 use idem_client::internal::redirect;
 use idem_client::redis::aio::MultiplexedConnection;
-use idem_client::redis::{self, Cmd, ErrorKind, FromRedisValue, RedisError, RedisResult};
+use idem_client::redis::{self, Cmd, ErrorKind, FromRedisValue, Pipeline, RedisError, RedisResult, Value};
 use tokio::time::Instant;
 
 use crate::deployment::Deployment;
 use crate::dialer::{describe, is_denied, join};
 use crate::exit::{Error, Result};
 use crate::identity::is_foreign;
-use crate::operation::{Operation, idem};
-use crate::survey::Survey;
+use crate::operation::{Operation, Source, idem};
+use crate::survey::{Info, Survey};
 
 /// Longer than a failover, so that a slow reply is rarely given up.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,10 +22,25 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct Session {
     connection: MultiplexedConnection,
     db: u8,
+    pub(crate) source: Rc<Source>,
 }
 
 impl Session {
     pub(crate) async fn query<T: FromRedisValue>(&mut self, db: u8, command: &Cmd) -> RedisResult<T> {
+        self.select(db).await?;
+        command.query_async(&mut self.connection).await
+    }
+
+    pub(crate) async fn query_pipeline<T: FromRedisValue>(
+        &mut self,
+        db: u8,
+        pipeline: &Pipeline,
+    ) -> RedisResult<T> {
+        self.select(db).await?;
+        pipeline.query_async(&mut self.connection).await
+    }
+
+    async fn select(&mut self, db: u8) -> RedisResult<()> {
         if self.db != db {
             redis::cmd("SELECT")
                 .arg(u32::from(db))
@@ -33,17 +48,15 @@ impl Session {
                 .await?;
             self.db = db;
         }
-        command.query_async(&mut self.connection).await
+        Ok(())
     }
 
     /// The operation under `key`, if it has a record.
     pub(crate) async fn inspect(&mut self, db: u8, key: &[u8]) -> RedisResult<Option<Operation>> {
-        let record: Option<Inspection> = self.query(db, &idem(key, "INSPECT")).await?;
-        Ok(record.map(|record| Operation {
-            db,
-            key: key.to_vec(),
-            record,
-        }))
+        match self.query(db, &idem(key, "INSPECT")).await? {
+            Value::Nil => Ok(None),
+            reply => Operation::parse(&self.source, db, key.to_vec(), reply).map(Some),
+        }
     }
 }
 
@@ -69,6 +82,11 @@ impl Primary {
             address,
             session: None,
         }
+    }
+
+    pub(crate) async fn is_shard(&mut self) -> Result<bool> {
+        let text: String = self.query(0, redis::cmd("INFO").arg("cluster")).await?;
+        Ok(Info::parse(&text).is("cluster_enabled", "1"))
     }
 
     /// Sends a command that is safe to repeat.
@@ -130,7 +148,15 @@ impl Primary {
                 {
                     return Err(std::io::Error::other("the node has no deployment id yet").into());
                 }
-                self.session.insert(Session { connection, db: 0 })
+                let source = Rc::new(Source {
+                    address: address.to_owned(),
+                    horizon_ms: info.number("idem_horizon_ms"),
+                });
+                self.session.insert(Session {
+                    connection,
+                    db: 0,
+                    source,
+                })
             }
         };
         work(session).await

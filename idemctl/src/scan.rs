@@ -1,14 +1,13 @@
 //! Collects pending operations with IDEMSCAN.
 
-use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use idem_client::Inspection;
-use idem_client::redis::{self, FromRedisValue, RedisResult, Value};
-use idem_protocol::shard::{ShardId, SlotSet};
+use idem_client::redis::{self, RedisResult, Value};
+use idem_protocol::shard::SlotSet;
 
 use crate::exit::{Error, Result};
-use crate::operation::Operation;
+use crate::operation::{Operation, field};
 use crate::primary::{Primary, Session};
 use crate::shards::{POLL_INTERVAL, Roster};
 use crate::survey::Info;
@@ -26,16 +25,20 @@ pub(crate) struct Query<'a> {
     pub(crate) db: Option<u8>,
     pub(crate) prefix: &'a [u8],
     pub(crate) only_abandoned: bool,
+    /// Only operations with a known age in this range.
+    pub(crate) ages_ms: Option<RangeInclusive<u64>>,
     /// Keeps this many operations, to bound the memory.
     pub(crate) limit: usize,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Found {
-    /// The operations with the nearest deadlines, in that order.
+    /// The most urgent operations: those that run again at their deadline, nearest first, and then the others, oldest first.
     pub(crate) operations: Vec<Operation>,
     /// All matches, including those beyond the limit.
     pub(crate) total: u64,
+    /// The operations that [`Query::ages_ms`] has excluded because their age is unknown.
+    pub(crate) without_age: u64,
     /// The reason why the scan lacks a shard.
     pub(crate) gap: Option<String>,
 }
@@ -52,9 +55,26 @@ impl Found {
         })
     }
 
-    fn keep_nearest(&mut self, limit: usize) {
+    fn add(&mut self, operation: Operation, query: &Query<'_>) {
+        match (&query.ages_ms, operation.age_ms()) {
+            (Some(_), None) => self.without_age += 1,
+            (Some(ages_ms), Some(age_ms)) if !ages_ms.contains(&age_ms) => {}
+            _ => {
+                self.operations.push(operation);
+                self.total += 1;
+            }
+        }
+    }
+
+    fn keep_most_urgent(&mut self, limit: usize) {
+        let urgency = |operation: &Operation| {
+            (
+                operation.runs_again_at_ms().unwrap_or(u64::MAX),
+                operation.created_ms,
+            )
+        };
         self.operations
-            .sort_by(|a, b| (a.record.deadline_ms, &a.key).cmp(&(b.record.deadline_ms, &b.key)));
+            .sort_unstable_by(|a, b| (urgency(a), &a.key, a.db).cmp(&(urgency(b), &b.key, b.db)));
         self.operations.truncate(limit);
     }
 }
@@ -66,8 +86,7 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
             .retry(async |session| scan_once(session, query).await)
             .await
     };
-    let cluster: String = primary.query(0, redis::cmd("INFO").arg("cluster")).await?;
-    if !Info::parse(&cluster).is("cluster_enabled", "1") {
+    if !primary.is_shard().await? {
         return scan_shard(primary).await;
     }
     let mut roster = Roster::find(&primary.deployment).await?;
@@ -76,8 +95,7 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
     deployment.timeout = Some(deployment.patience().min(SHARD_PATIENCE));
     let mut wait = deployment.wait(Some(primary.deployment.patience()));
     loop {
-        let has_no_slots = |id: &ShardId| roster.layout.slots.slots_of(*id).is_empty();
-        let empty = Vec::from_iter(roster.shards.keys().copied().filter(has_no_slots));
+        let empty = roster.without_slots();
         let gap = roster
             .wait_for_answers(&deployment, &empty)
             .await
@@ -96,7 +114,8 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
                 Ok(found) => {
                     all.operations.extend(found.operations);
                     all.total += found.total;
-                    all.keep_nearest(query.limit);
+                    all.without_age += found.without_age;
+                    all.keep_most_urgent(query.limit);
                 }
                 Err(error) => all.gap = Some(error.to_string()),
             }
@@ -142,19 +161,13 @@ async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Foun
             command.arg(query.only_abandoned.then_some("ABANDONED"));
             let (next, entries): (u32, Vec<Value>) = session.query(db, &command).await?;
             for entry in entries {
-                let mut fields = BTreeMap::<String, Value>::from_redis_value_ref(&entry)?;
-                let key = Vec::<u8>::from_redis_value(fields.remove("key").unwrap_or(Value::Nil))?;
+                let key: Vec<u8> = field(&entry, "key")?;
                 if key.starts_with(query.prefix) {
-                    found.operations.push(Operation {
-                        db,
-                        key,
-                        record: Inspection::from_redis_value(entry)?,
-                    });
-                    found.total += 1;
+                    found.add(Operation::parse(&session.source, db, key, entry)?, query);
                 }
             }
             if found.operations.len() > query.limit.saturating_mul(2) {
-                found.keep_nearest(query.limit);
+                found.keep_most_urgent(query.limit);
             }
             cursor = next;
             if cursor == 0 {
@@ -162,7 +175,7 @@ async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Foun
             }
         }
     }
-    found.keep_nearest(query.limit);
+    found.keep_most_urgent(query.limit);
     Ok(found)
 }
 

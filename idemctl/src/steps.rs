@@ -43,14 +43,10 @@ pub(crate) fn state_in_words(row: &Row<'_>) -> String {
         false if row.step.is_some() || may_be_step(row.record) => " step",
         false => "",
     };
-    word(row.record.state()) + kind
-}
-
-/// A takeover and `--keep` move the deadline of one record. The finished steps of its operation keep theirs.
-pub(crate) fn deadline_warning(operation: &Operation) -> &'static str {
-    if operation.marks().is_resumable || may_be_step(operation) {
-        "; finished steps can run again earlier, one retention after the first attempt"
+    let doubt = if row.record.is_forgotten() {
+        ", forgotten"
     } else {
         ""
-    }
+    };
+    word(row.record.state()) + kind + doubt
 }

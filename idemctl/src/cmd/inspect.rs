@@ -11,7 +11,8 @@ use crate::primary::Primary;
 
 const HELP: &str = "\
 The text shows the first 2,000 bytes of the result, and --json shows all of it. The result needs the permission +get. \
-The state is completed, pending, abandoned or missing. The exit code is 2 if the key file does not decrypt the result.";
+The state is completed, pending, abandoned or missing. A missing key is also released if an abort has left its creation \
+time behind; only a user with +get sees that. The exit code is 2 if the key file does not decrypt the result.";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]

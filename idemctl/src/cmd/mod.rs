@@ -1,6 +1,7 @@
 //! One module per command.
 
 pub(crate) mod failover;
+pub(crate) mod horizon;
 pub(crate) mod inspect;
 pub(crate) mod nodes;
 pub(crate) mod pending;

@@ -13,8 +13,9 @@ use crate::steps::{beside_operations, state_in_words};
 
 const HELP: &str = "\
 The list has only the keys that the user may read. Keys are quoted where needed, so that you can paste them into \
-`idemctl resolve`. A step follows its operation. JSON fields: key, owner, fingerprint, hold_until_ms, deadline_ms, db \
-unless it is 0, and step for such a step.";
+`idemctl resolve`. A step follows its operation. Operations without KEEP come first, because they can run again at their \
+deadline. The others follow, oldest first. JSON fields: key, owner, fingerprint, hold_until_ms, deadline_ms, created_ms, \
+kept, forgotten, db unless it is 0, and step for such a step.";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -48,6 +49,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         db: args.db,
         prefix: args.prefix.as_ref().map_or(&[], |prefix| &prefix.0),
         only_abandoned: args.abandoned,
+        ages_ms: None,
         limit: args.limit,
     };
     let found = scan(&mut Primary::find(Deployment::new(&args.target)?).await?, &query).await?;
@@ -64,11 +66,20 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
                 format!("{indent}{}{}", key_word(&operation.key), db_flag(operation.db)),
                 state_in_words(row),
                 operation.hold(),
-                duration(operation.ttl_ms()),
+                operation
+                    .age_ms()
+                    .map_or("-".to_owned(), |ms| format!("{} ago", duration(ms))),
+                match operation.is_kept() {
+                    true => "kept".to_owned(),
+                    false => duration(operation.ttl_ms()),
+                },
                 key_word(&operation.record.owner),
             ]
         });
-        out.lines(table(["KEY", "STATE", "HOLD", "EXPIRES IN", "OWNER"], rows))?;
+        out.lines(table(
+            ["KEY", "STATE", "HOLD", "CREATED", "EXPIRES IN", "OWNER"],
+            rows,
+        ))?;
     }
     let total = counted(
         found.total,

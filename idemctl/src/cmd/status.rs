@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use crate::deployment::{Deployment, POLL_INTERVAL, Target};
 use crate::exit::{Exit, Result};
 use crate::health::{Kind, NodeRow, Problem, Severity, ShardRow, Status};
-use crate::output::{Output, counted, size, table, word};
+use crate::output::{Output, counted, duration, size, table, word};
 
 const HELP: &str = "\
 The exit code is 2 if a problem is critical or a warning, such as an abandoned operation. A notice does not count. \
@@ -106,8 +106,19 @@ impl Display for Status {
                     "\n{records}, {} pending, {} abandoned",
                     operations.pending, operations.abandoned
                 )?;
+                if operations.forgotten > 0 {
+                    write!(f, " ({} forgotten)", operations.forgotten)?;
+                }
             }
             None => f.write_str("\nWithout a primary, the operations are unknown.")?,
+        }
+        if let Some(horizon) = &self.horizon {
+            write!(
+                f,
+                "\nHorizon: {} ago ({}). An operation that was created earlier and has no record counts as forgotten.",
+                duration(horizon.age_ms),
+                horizon.cause
+            )?;
         }
         self.problems
             .iter()

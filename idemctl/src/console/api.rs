@@ -85,6 +85,7 @@ impl Api {
             db: None,
             prefix: b"",
             only_abandoned: true,
+            ages_ms: None,
             limit: LISTED_MAX,
         };
         let found = scan(&mut self.primary().0, &query).await?;
@@ -98,6 +99,9 @@ impl Api {
                 "owner": escaped(&operation.record.owner),
                 "hold_until_ms": operation.record.hold_until_ms,
                 "deadline_ms": operation.record.deadline_ms,
+                "created_ms": operation.created_ms,
+                "kept": operation.is_kept(),
+                "forgotten": operation.is_forgotten(),
             })
         });
         Ok(json!({ "total": found.total, "gap": found.gap, "operations": operations.collect::<Vec<_>>() }))
@@ -160,15 +164,21 @@ fn commands(operation: &Operation, arguments: &str) -> Vec<(&'static str, String
     } else {
         ""
     };
-    vec![
+    let abort_condition = match operation.may_be_forgotten_again() {
+        true => {
+            "If it did not, and the worker has stopped. The next retry may be abandoned once more, as forgotten"
+        }
+        false => "If it did not, and the worker has stopped",
+    };
+    let mut commands = vec![
         (
             "If the work took effect",
             format!("{resolve} --completed {result}{key_file}"),
         ),
-        (
-            "If it did not, and the worker has stopped",
-            format!("{resolve} --abort"),
-        ),
-        ("If you do not know yet", format!("{resolve} --keep 1d")),
-    ]
+        (abort_condition, format!("{resolve} --abort")),
+    ];
+    if operation.runs_again_at_ms().is_some() {
+        commands.push(("If you do not know yet", format!("{resolve} --keep 1d")));
+    }
+    commands
 }

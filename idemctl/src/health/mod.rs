@@ -12,8 +12,12 @@ use serde::Serialize;
 
 pub(crate) use self::differences::between_nodes;
 pub(crate) use self::problem::{Kind, Problem, Severity};
+use crate::horizon::Horizon;
 use crate::output::word;
 use crate::survey::{Info, Node, Survey};
+
+/// An older horizon is not shown. It matters only for operations with a longer retention than the default limit.
+const HORIZON_AGE_MS_MAX: u64 = 7 * 86_400_000;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Status {
@@ -28,6 +32,8 @@ pub(crate) struct Status {
     pub(crate) shards: Vec<ShardRow>,
     /// `None` without a primary.
     pub(crate) operations: Option<Operations>,
+    /// The latest horizon of all shards, if it is recent. It is information, and never a problem.
+    pub(crate) horizon: Option<Horizon>,
     /// The most severe first.
     pub(crate) problems: Vec<Problem>,
 }
@@ -82,6 +88,9 @@ pub(crate) struct Operations {
     pub(crate) records: u64,
     pub(crate) pending: u64,
     pub(crate) abandoned: u64,
+    /// A part of `abandoned`.
+    pub(crate) forgotten: u64,
+    /// Covers only the abandoned operations without KEEP.
     pub(crate) nearest_deadline_ms: Option<u64>,
 }
 
@@ -121,9 +130,13 @@ impl Status {
                 records: info.number("idem_records"),
                 pending: info.number("idem_pending_records"),
                 abandoned: info.number("idem_abandoned_records"),
+                forgotten: info.number("idem_forgotten_records"),
                 nearest_deadline_ms: Some(info.number("idem_abandoned_nearest_deadline_ms"))
                     .filter(|ms| *ms > 0),
             }),
+            horizon: primary
+                .and_then(|(_, info)| Horizon::of(info))
+                .filter(|horizon| horizon.age_ms < HORIZON_AGE_MS_MAX),
             problems,
         }
     }

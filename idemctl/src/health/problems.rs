@@ -9,7 +9,7 @@ use super::resources::{of_health, of_resources};
 use crate::output::{counted, duration, shell_word};
 use crate::survey::{Failure, FailureKind, Info, Node, Replica, Survey};
 
-/// An abandoned operation with less time left is critical.
+/// An abandoned operation without KEEP that has less time left is critical.
 const TIME_LEFT_MS_MIN: u64 = 3_600_000;
 const LAG_MS_MAX: u64 = 5000;
 
@@ -109,34 +109,8 @@ fn of_other_replica(replica: Replica, survey: &Survey) -> Option<Problem> {
 }
 
 fn of_operations(primary: &Info, arguments: &str) -> Vec<Problem> {
-    let mut problems = Vec::new();
-    let (abandoned, expired) = (
-        primary.number("idem_abandoned_records"),
-        primary.number("idem_expired_pending_records"),
-    );
-    if abandoned > 0 {
-        let left_ms = primary
-            .number("idem_abandoned_nearest_deadline_ms")
-            .saturating_sub(primary.now_ms());
-        let cause = format!(
-            "The hold of {} has ended without a result. The first one expires in {}, and can then run again.",
-            counted(abandoned, "operation"),
-            duration(left_ms)
-        );
-        let next = "Ask the other system whether each one took effect, and resolve it. `--keep 1d` instead of `--ask` gains time.";
-        let severity = if left_ms < TIME_LEFT_MS_MIN {
-            Critical
-        } else {
-            Warning
-        };
-        problems.push(
-            problem(severity, Kind::Abandoned, cause, next)
-                .with_command(format!("idemctl pending {arguments} --abandoned"))
-                .with_command(format!(
-                    "idemctl resolve {arguments} --prefix PREFIX --ask PROGRAM --dry-run"
-                )),
-        );
-    }
+    let mut problems = Vec::from_iter(of_abandoned(primary, arguments));
+    let expired = primary.number("idem_expired_pending_records");
     if expired > 0 {
         let cause = format!(
             "{} expired without a result since the primary's start.",
@@ -150,6 +124,46 @@ fn of_operations(primary: &Info, arguments: &str) -> Vec<Problem> {
         ));
     }
     problems
+}
+
+fn of_abandoned(primary: &Info, arguments: &str) -> Option<Problem> {
+    let abandoned = Some(primary.number("idem_abandoned_records")).filter(|count| *count > 0)?;
+    let mut cause = format!(
+        "The hold of {} has ended without a result.",
+        counted(abandoned, "operation")
+    );
+    let mut next = "Ask the other system whether each one took effect, and resolve it.".to_owned();
+    let forgotten = primary.number("idem_forgotten_records");
+    if forgotten > 0 {
+        cause += &format!(
+            " That includes {}, whose earlier attempt the server cannot rule out.",
+            counted(forgotten, "forgotten operation")
+        );
+    }
+    let left_ms = Some(primary.number("idem_abandoned_nearest_deadline_ms"))
+        .filter(|deadline_ms| *deadline_ms > 0)
+        .map(|deadline_ms| deadline_ms.saturating_sub(primary.now_ms()));
+    match left_ms {
+        Some(left_ms) => {
+            cause += &format!(
+                " The first one without KEEP expires in {}, and can then run again.",
+                duration(left_ms)
+            );
+            next += " `--keep 1d` instead of `--ask` gains time.";
+        }
+        None => next += " Until then, each stays abandoned.",
+    }
+    let severity = match left_ms {
+        Some(..TIME_LEFT_MS_MIN) => Critical,
+        _ => Warning,
+    };
+    Some(
+        problem(severity, Kind::Abandoned, cause, &next)
+            .with_command(format!("idemctl pending {arguments} --abandoned"))
+            .with_command(format!(
+                "idemctl resolve {arguments} --prefix PREFIX --ask PROGRAM --dry-run"
+            )),
+    )
 }
 
 /// The problem of a node without an answer. Only a node that may be lost gets the advice to start it empty.

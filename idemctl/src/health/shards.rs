@@ -151,10 +151,13 @@ impl Status {
         other.locate_problems();
         self.nodes.extend(other.nodes);
         self.add_problems(other.problems);
+        let horizons = self.horizon.take().into_iter().chain(other.horizon);
+        self.horizon = horizons.min_by_key(|horizon| horizon.age_ms);
         if let (Some(sum), Some(more)) = (&mut self.operations, other.operations) {
             sum.records += more.records;
             sum.pending += more.pending;
             sum.abandoned += more.abandoned;
+            sum.forgotten += more.forgotten;
             sum.nearest_deadline_ms = sum
                 .nearest_deadline_ms
                 .into_iter()

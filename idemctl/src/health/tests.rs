@@ -76,6 +76,22 @@ fn cases() -> Vec<(String, Status)> {
         ("witness", status(CLUSTER, &[WITHOUT_C, "", "witness"])),
         ("abandoned", abandoned(86_000_000)),
         ("abandoned-soon", abandoned(125_000)),
+        ("abandoned-kept", on_primary("idem_abandoned_records:50")),
+        (
+            "forgotten",
+            on_primary(
+                "idem_abandoned_records:50 idem_forgotten_records:12 idem_horizon_ms:1799992500000 idem_horizon_cause:restore",
+            ),
+        ),
+        (
+            "horizon",
+            on_primary("idem_horizon_ms:1799395200001 idem_horizon_cause:flush"),
+        ),
+        // A horizon of seven days is no longer shown.
+        (
+            "healthy",
+            on_primary("idem_horizon_ms:1799395200000 idem_horizon_cause:flush"),
+        ),
         (
             "notices",
             on_primary(

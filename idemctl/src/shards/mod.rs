@@ -160,6 +160,12 @@ impl Roster {
         self.shards.values().flatten()
     }
 
+    /// The current shards that have no slots.
+    pub(crate) fn without_slots(&self) -> Vec<ShardId> {
+        let has_no_slots = |id: &ShardId| self.layout.slots.slots_of(*id).is_empty();
+        self.shards.keys().copied().filter(has_no_slots).collect()
+    }
+
     /// Each shard with its primary and its slots, in the order of the slots.
     pub(crate) fn rows(&self) -> Vec<(ShardId, Option<&ShardState>, SlotSet)> {
         let shards = self.shards.iter();

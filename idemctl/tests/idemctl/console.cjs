@@ -76,6 +76,10 @@ async function main(browser) {
   await sees("h1", "All is well");
   await sees("#detail", "3 of 3 nodes ok");
   assert.ok(await page.locator("#abandoned-section").isHidden());
+  await sees("#horizon", "ago (new_deployment)");
+  await checkLayout(page, "horizon");
+  await redis.call("HORIZON", "CLEAR");
+  await page.locator("#horizon").waitFor({ state: "hidden" });
   const background = async (colorScheme) => (await page.emulateMedia({ colorScheme }), page.evaluate(() => getComputedStyle(document.body).backgroundColor));
   assert.notEqual(await background("dark"), await background("light"));
   for (let order = 0; !/acquired [1-9]/.test(await page.locator(".legend").first().textContent()); await sleep(20)) {
@@ -100,18 +104,28 @@ async function main(browser) {
   // Abandoned operations appear, and go after the commands that the page offers.
   const keys = ["payments:order-48213", "payments:order-48219", "payments:refund-7730"];
   const owners = ["9f3c41d27be0a6c5", "02e7ab94c6d1f358", "d85b1c7730fa4e92"];
-  for (const [index, key] of keys.entries()) await redis.call("IDEM", key, "BEGIN", "f", owners[index], DAY_MS / (3 - index), "HOLD", 1);
+  // The first operation is older than its retention, so it is forgotten.
+  const agesMs = [1.5 * DAY_MS, DAY_MS / 8, DAY_MS / 96];
+  for (const [index, key] of keys.entries()) await redis.call("IDEM", key, "BEGIN", "f", owners[index], DAY_MS, "HOLD", 1, "KEEP", "AGE", agesMs[index]);
   await Promise.all([sees("#abandoned td", keys[2]), sees("#problems", "3 operations"), runLoad(redis, screenshots ? 8 : 0)]);
-  await sees("#abandoned tr", /7h 5\dm$/);
+  await sees("#abandoned tbody tr:nth-child(1)", /order-48213 forgotten.*1d 12h ago.*23h 5\dm$/);
+  await sees("#abandoned tbody tr:nth-child(2)", /order-48219.*3h \dm ago.*kept$/);
+  await sees("#figures", "Forgotten1");
   await checkLayout(page, "abandoned");
-  // A step follows its operation, although it expires last.
-  await redis.call("IDEM", `${keys[0]}#ledger`, "BEGIN", "f", "o", 2 * DAY_MS, "HOLD", 1);
-  await sees("#abandoned tbody tr:nth-child(2)", `step ${keys[0]}#ledger`);
+  await page.locator("#abandoned button", { hasText: keys[0] }).press("Enter");
+  await sees("dialog dd", "abandoned, forgotten");
+  assert.doesNotMatch(await page.locator("dialog").innerText(), /--keep|run again/);
+  await checkLayout(page, "forgotten-key");
+  await page.keyboard.press("Escape");
+  // A step follows its operation, although its deadline would put it first.
+  await redis.call("IDEM", `${keys[0]}#ledger`, "BEGIN", "f", "o", DAY_MS / 3, "HOLD", 1);
+  await sees("#abandoned tbody tr:nth-child(2)", new RegExp(`step ${keys[0]}#ledger.*7h 5\\dm$`));
   keys.push(`${keys[0]}#ledger`);
   await redis.call("IDEM", HOSTILE, "BEGIN", "f", HOSTILE, DAY_MS, "HOLD", 1);
   await page.locator("#abandoned button", { hasText: HOSTILE_TEXT }).press("Enter");
   await page.locator("dialog .command", { hasText: "--abort" }).getByRole("button").press("Enter");
   while (!(await page.evaluate(() => navigator.clipboard.readText())).includes("--abort")) await sleep(20);
+  await sees("dialog .command", "--keep 1d");
   await checkLayout(page, "hostile-key");
   assert.match(await paste(), /^aborted/);
   assert.equal(await redis.exists(HOSTILE), 0);

@@ -47,7 +47,7 @@ async fn a_worker_replays_the_results_that_resolve_has_encrypted() {
     abandon(&node, ["plain"]);
     install(&node.dir.path().join("ask"), "echo done; cat result");
     fs::write(node.dir.path().join("large"), vec![b'1'; RESULT_BYTES_MAX]).unwrap();
-    for arguments in ["pay:1 --completed result", "--prefix pay: --ask ./ask"] {
+    for arguments in ["pay:1 --completed result", "--prefix pay: --ask ./ask --yes"] {
         let output = idemctl(&node, &format!("resolve ADDR {arguments}"));
         check(&output, 2, "pass --encryption-key-file");
     }
@@ -55,7 +55,7 @@ async fn a_worker_replays_the_results_that_resolve_has_encrypted() {
         ("pay:1 --completed result", 0, "completed"),
         ("pay:1 --completed result", 0, "completed"),
         ("pay:1 --completed keys", 2, "another client has completed"),
-        ("--prefix pay: --ask ./ask", 0, "1 completed"),
+        ("--prefix pay: --ask ./ask --yes", 0, "1 completed"),
         ("plain --completed result", 2, "does not encrypt results"),
         ("foreign --completed result", 2, "another fingerprint_secret"),
         ("large --completed large", 2, "the encrypted result has more than"),

@@ -1,11 +1,16 @@
-//! Fifty workers die after BEGIN. The operator has only the runbook and its password, and the primary dies meanwhile.
+//! Incidents in which the operator has only the runbook.
 
 use idem_harness::cluster::Cluster;
+use idem_harness::nodes::{Node, options};
+use idem_harness::require::{is_installed, skip};
 use idem_harness::site::Site;
 use idem_harness::wait::wait_until;
 
-use crate::support::{abandon, begin, check, install, run, shell};
+use crate::support::{
+    HOUR_MS, abandon, abandon_kept, begin, begin_kept, check, install, run, shell, without_horizon,
+};
 
+/// Fifty workers die after BEGIN, and the primary dies while the operator resolves their operations.
 #[test]
 fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     let site = Site::create();
@@ -67,7 +72,7 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     );
     check(&operate(pending, other), 0, "50 abandoned operations");
     check(
-        &operate(resolve, old),
+        &operate(&format!("{resolve} --yes"), old),
         0,
         "50 abandoned operations with this prefix, 25 aborted, 25 completed",
     );
@@ -90,4 +95,48 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
             .stderr()
             .contains("an abandoned operation was completed user=operator")
     );
+}
+
+#[test]
+fn the_runbooks_program_and_commands_clean_up_after_a_providers_outage() {
+    if !is_installed("python3") {
+        return skip("the runbook's --stream program", "python3 is missing");
+    }
+    let (_, section) = include_str!("../../../docs/guides/runbook.md")
+        .split_once("## A provider was down")
+        .unwrap();
+    let mut blocks = section.split("```").skip(1).step_by(2);
+    let [preview, program, ask, abort] =
+        std::array::from_fn(|_| blocks.next().unwrap().split_once('\n').unwrap().1);
+
+    let node = without_horizon(Node::primary(options()));
+    let in_outage = 2 * HOUR_MS;
+    let key = |order: &str| format!("payments:charge:{order}");
+    let orders = [
+        ("paid", in_outage),
+        ("refused", in_outage),
+        ("open", in_outage),
+        ("earlier", 5 * HOUR_MS),
+    ];
+    let orders = orders.map(|(order, age_ms)| (key(order), age_ms));
+    abandon_kept(&node, orders.iter().map(|(key, age_ms)| (&**key, *age_ms)));
+    let dir = node.dir.path();
+    std::fs::write(dir.join("ask.py"), program).unwrap();
+    install(&dir.join("ask-provider-stream"), "exec python3 ask.py");
+    let provider = "lookup = {'paid': ('charged', 'receipt 43'), 'refused': ('never-seen', None), 'open': ('busy', None)}.get";
+    std::fs::write(dir.join("my_provider.py"), provider).unwrap();
+
+    let operate = |line: &str| {
+        let line = line.trim().replace("idemctl resolve", "idemctl resolve --yes");
+        run(shell(dir).env("ADDR", node.address.to_string()).arg(line))
+    };
+    check(&operate(preview), 0, "selected 3 abandoned operations");
+    check(&operate(ask), 2, "1 aborted, 1 completed, 1 unknown");
+    check(&operate(abort), 0, "1 aborted");
+    let replies = orders.map(|(key, age_ms)| node.ask(&begin_kept(&key, age_ms)));
+    assert_eq!(
+        replies[..3],
+        ["[completed \"receipt 43\"]", "[acquired]", "[acquired]"]
+    );
+    assert!(replies[3].starts_with("[abandoned"));
 }

@@ -5,8 +5,11 @@
 mod cluster;
 mod console;
 mod encryption;
+mod forgotten;
+mod horizon;
 mod identity;
 mod incident;
+mod many;
 mod pending;
 mod resolve;
 mod steps;

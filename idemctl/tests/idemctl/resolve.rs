@@ -107,17 +107,20 @@ fn hostile_keys_and_results_pass_through_unchanged_and_print_harmlessly() {
         );
     }
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./fail --binary-keys"),
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./fail --yes --binary-keys"),
         2,
         "8 unknown",
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./babble --binary-keys"),
+        &idemctl(
+            &node,
+            "resolve ADDR --prefix - --ask ./babble --yes --binary-keys",
+        ),
         2,
         "8 unknown",
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo --binary-keys"),
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo --yes --binary-keys"),
         2,
         "not JSON",
     );
@@ -130,7 +133,10 @@ fn hostile_keys_and_results_pass_through_unchanged_and_print_harmlessly() {
         "8 would-complete",
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo --binary-keys --raw"),
+        &idemctl(
+            &node,
+            "resolve ADDR --prefix - --ask ./echo --yes --binary-keys --raw",
+        ),
         0,
         "8 completed",
     );
@@ -178,14 +184,17 @@ fn only_a_clear_answer_resolves_an_operation() {
         &format!("case $(cat) in\n{cases}*) echo not-done ;;\nesac"),
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix op: --ask ./absent"),
+        &idemctl(&node, "resolve ADDR --prefix op: --ask ./absent --yes"),
         1,
         "cannot start ./absent",
     );
     // The program would answer `not-done` for the rest of these keys.
     for prefix in ["op", "op:n", "opé"] {
         check(
-            &idemctl(&node, &format!("resolve ADDR --prefix {prefix} --ask ./ask")),
+            &idemctl(
+                &node,
+                &format!("resolve ADDR --prefix {prefix} --ask ./ask --yes"),
+            ),
             1,
             "end with an ASCII separator",
         );
@@ -195,7 +204,7 @@ fn only_a_clear_answer_resolves_an_operation() {
         0,
         "excludes 11 abandoned operations",
     );
-    let output = idemctl(&node, "resolve ADDR --prefix op: --ask ./ask --json");
+    let output = idemctl(&node, "resolve ADDR --prefix op: --ask ./ask --yes --json");
     check(&output, 2, "10 abandoned operations");
     let lines = json_lines(&output);
     for (key, _, outcome) in answers {
@@ -225,7 +234,7 @@ fn a_shell_reads_each_key_exactly_or_is_not_asked() {
         &node.dir.path().join("ask"),
         r#"read line; [ "a:$line" = "$IDEM_KEY" ] && echo same || echo not-done"#,
     );
-    let output = idemctl(&node, "resolve ADDR --prefix a: --ask ./ask");
+    let output = idemctl(&node, "resolve ADDR --prefix a: --ask ./ask --yes");
     check(&output, 2, "answered `same`");
     assert_eq!(node.info("idem_pending_records"), keys.len().to_string());
 
@@ -234,7 +243,7 @@ fn a_shell_reads_each_key_exactly_or_is_not_asked() {
         &node.dir.path().join("ask"),
         r#"[ "a:$(cat; echo .)" = "$IDEM_KEY." ] && echo not-done"#,
     );
-    let output = idemctl(&node, "resolve ADDR --prefix a: --ask ./ask --binary-keys");
+    let output = idemctl(&node, "resolve ADDR --prefix a: --ask ./ask --yes --binary-keys");
     let without_nul = keys.iter().filter(|key| !key.contains('\0')).count();
     check(&output, 2, &format!(" {without_nul} aborted"));
 }
@@ -276,7 +285,7 @@ fn a_program_gets_the_whole_key_whatever_the_prefix_and_never_a_lookalike() {
         check(&output, 2, "3 unknown, 1 would-complete");
     }
     check(
-        &idemctl(&node, "resolve ADDR --prefix a: --ask ./ask"),
+        &idemctl(&node, "resolve ADDR --prefix a: --ask ./ask --yes"),
         2,
         "1 completed",
     );
@@ -334,7 +343,7 @@ fn an_answer_about_one_attempt_never_touches_another() {
         let script = format!("touch asked; until [ -e changed ]; do sleep 0.02; done; echo '{answer}'");
         install(&node.dir.path().join("ask"), &script);
         std::thread::scope(|scope| {
-            let resolving = scope.spawn(|| idemctl(&node, "resolve ADDR --prefix k: --ask ./ask"));
+            let resolving = scope.spawn(|| idemctl(&node, "resolve ADDR --prefix k: --ask ./ask --yes"));
             idem_harness::wait::wait_until("the program runs", || node.dir.path().join("asked").exists());
             node.ask(change);
             fs::write(node.dir.path().join("changed"), "").unwrap();
@@ -381,7 +390,7 @@ fn an_http_key_gets_only_a_response_that_the_layer_can_replay() {
         "echo done 402 text/plain\\; charset=utf-8; printf %s $IDEM_OPERATION",
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix idem:http: --ask ./ask"),
+        &idemctl(&node, "resolve ADDR --prefix idem:http: --ask ./ask --yes"),
         0,
         "1 completed",
     );

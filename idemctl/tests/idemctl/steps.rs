@@ -45,14 +45,14 @@ fn a_program_gets_a_step_or_a_resumable_operation_only_if_it_knows_steps() {
         0,
         "the next retry resumes it",
     );
-    check(
-        &idemctl(&node, "resolve ADDR pay:1 --keep 1d"),
-        0,
-        "finished steps can run again earlier",
-    );
     install(&node.dir.path().join("ask"), "echo not-done");
-    let resolve = "resolve ADDR --prefix pay: --ask ./ask";
+    let resolve = "resolve ADDR --prefix pay: --ask ./ask --yes";
     check(&idemctl(&node, resolve), 2, "pass --steps");
     assert_eq!(node.ask("EXISTS pay:invoice#7"), ":0");
+    check(
+        &idemctl(&node, "resolve ADDR --prefix pay: --abort --yes"),
+        2,
+        "2 unknown",
+    );
     check(&idemctl(&node, &format!("{resolve} --steps")), 0, "2 aborted");
 }

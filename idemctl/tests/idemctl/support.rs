@@ -9,6 +9,7 @@ use idem_harness::wait::wait_until;
 use serde_json::Value;
 
 pub(crate) const IDEMCTL: &str = env!("CARGO_BIN_EXE_idemctl");
+pub(crate) const HOUR_MS: u64 = 3_600_000;
 
 /// Keys and results that could attack a terminal, a shell or a web page.
 pub(crate) const HOSTILE: [&[u8]; 8] = [
@@ -42,6 +43,26 @@ pub(crate) fn shell(dir: &Path) -> Command {
 pub(crate) fn idemctl(node: &Node, arguments: &str) -> Output {
     let line = format!("idemctl {}", arguments.replace("ADDR", &node.address.to_string()));
     run(shell(node.dir.path()).arg(line))
+}
+
+/// Runs idemctl in a terminal. When it asks its question, sends the commands `meanwhile`, and then types `answer`.
+pub(crate) fn in_terminal(node: &Node, arguments: &str, meanwhile: &str, answer: &str) -> Output {
+    let arguments = arguments.replace("ADDR", &node.address.to_string());
+    let line = format!(
+        "{{ until [ -e go ]; do sleep 0.02; done; echo {answer}; }} | script -qfec 'idemctl {arguments}' screen"
+    );
+    let [screen, go] = ["screen", "go"].map(|name| node.dir.path().join(name));
+    let output = std::thread::scope(|scope| {
+        let running = scope.spawn(|| program::run(shell(node.dir.path()).arg(line), b""));
+        wait_until("idemctl asks", || {
+            fs::read_to_string(&screen).is_ok_and(|text| text.contains("[y/N]"))
+        });
+        node.ask(meanwhile);
+        fs::write(&go, "").unwrap();
+        running.join().unwrap()
+    });
+    fs::remove_file(screen).and(fs::remove_file(go)).unwrap();
+    output
 }
 
 /// Also asserts that the output is harmless in a terminal.
@@ -106,6 +127,30 @@ pub(crate) fn abandon(node: &Node, keys: impl IntoIterator<Item: AsRef<[u8]>>) {
     for key in keys {
         assert_eq!(begin(node, key.as_ref()).0, "acquired");
     }
+    wait_for_holds(node);
+}
+
+/// A BEGIN of the owner `dead`, with a retention of one day. An age above nine tenths of that is in doubt.
+pub(crate) fn begin_kept(key: &str, age_ms: u64) -> String {
+    format!("IDEM {key} BEGIN f dead 86400000 HOLD 1 KEEP AGE {age_ms}")
+}
+
+/// Like [`abandon`], with KEEP. Each key comes with its age in milliseconds.
+pub(crate) fn abandon_kept<'a>(node: &Node, operations: impl IntoIterator<Item = (&'a str, u64)>) {
+    let commands = operations
+        .into_iter()
+        .map(|(key, age_ms)| begin_kept(key, age_ms));
+    node.ask(&Vec::from_iter(commands).join("; "));
+    wait_for_holds(node);
+}
+
+/// A new server's horizon would put every operation with an age in doubt.
+pub(crate) fn without_horizon(node: Node) -> Node {
+    assert_eq!(node.ask("HORIZON CLEAR"), "OK");
+    node
+}
+
+fn wait_for_holds(node: &Node) {
     let now = node.number("server_time_usec");
     wait_until("the holds have ended", || {
         node.number("server_time_usec") > now + 1000

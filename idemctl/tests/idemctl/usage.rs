@@ -26,8 +26,9 @@ fn bad_arguments_exit_with_1_and_name_the_problem() {
         ("resolve ADDR --abort", "--prefix"),
         ("resolve ADDR k --abort --keep 1d", "cannot be used with"),
         ("resolve ADDR k --ask true", "cannot be used with"),
-        ("resolve ADDR --prefix p --abort", "cannot be used with"),
-        ("resolve ADDR --prefix p --completed f", "cannot be used with"),
+        ("resolve ADDR --prefix p --abort --stream", "cannot be used with"),
+        ("resolve ADDR k --abort --older-than 1h", "cannot be used with"),
+        ("resolve ADDR --prefix p --abort --newer-than 5", "with a unit"),
         ("resolve ADDR --prefix p --keep 1d --force", "cannot be used with"),
         ("resolve ADDR k --keep 0s", "1ms to 90d"),
         ("resolve ADDR k --keep 91d", "1ms to 90d"),
@@ -152,6 +153,8 @@ fn the_server_has_every_info_field_that_idemctl_reads() {
         "cmd/failover.rs",
         "cmd/nodes.rs",
         "console/api.rs",
+        "horizon.rs",
+        "primary.rs",
     ] {
         let source =
             fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(file)).unwrap();

@@ -1,20 +1,38 @@
 //! Applies one decision to one operation, and names the outcome.
 
+use idem_client::Encryption;
+use idem_client::redis::Cmd;
 use serde::Serialize;
 
 use super::result;
 use crate::description::describe;
 use crate::exit::Result;
 use crate::operation::{Name, Operation, State, db_flag};
-use crate::output::{Output, duration, key_word, word};
+use crate::output::{Output, duration, key_word, to_json, word};
 use crate::primary::Primary;
-use crate::steps::deadline_warning;
 
 #[derive(Debug)]
 pub(super) enum Action {
     Complete(Vec<u8>),
     Abort,
     Keep { ms: u64 },
+}
+
+/// An action, or the reason why the operation stays pending.
+pub(super) type Decision = std::result::Result<Action, String>;
+
+impl Action {
+    /// `--keep` has nothing to do for an operation that was begun with KEEP.
+    pub(super) fn changes(&self, operation: &Operation) -> bool {
+        !matches!(self, Action::Keep { .. }) || operation.runs_again_at_ms().is_some()
+    }
+
+    pub(super) fn result_bytes(&self) -> usize {
+        match self {
+            Action::Complete(result) => result.len(),
+            Action::Abort | Action::Keep { .. } => 0,
+        }
+    }
 }
 
 /// What has become of one operation.
@@ -29,11 +47,20 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    pub(super) fn resolved(outcome: &'static str) -> Outcome {
+    fn resolved(outcome: &'static str, detail: Option<&str>) -> Outcome {
         Outcome {
             outcome,
             is_resolved: true,
-            detail: None,
+            detail: detail.map(String::from),
+        }
+    }
+
+    /// The outcome of an action that has taken effect.
+    pub(super) fn accepted(operation: &Operation, action: &Action) -> Outcome {
+        match action {
+            Action::Complete(_) => Outcome::resolved("completed", None),
+            Action::Abort => Outcome::resolved("aborted", remaining_doubt(operation)),
+            Action::Keep { .. } => Outcome::resolved("kept", None),
         }
     }
 
@@ -45,7 +72,7 @@ impl Outcome {
         }
     }
 
-    pub(super) fn print(&self, db: u8, key: &[u8], out: Output) -> Result<()> {
+    pub(super) fn line(&self, db: u8, key: &[u8], out: Output) -> String {
         #[derive(Serialize)]
         struct Line<'a> {
             #[serde(flatten)]
@@ -53,20 +80,71 @@ impl Outcome {
             #[serde(flatten)]
             outcome: &'a Outcome,
         }
+        if out.is_json {
+            let name = Name::new(db, key);
+            return to_json(&Line { name, outcome: self });
+        }
         let detail = self
             .detail
             .as_ref()
             .map(|detail| format!("  ({detail})"))
             .unwrap_or_default();
-        let text = format!("{:9}  {}{}{detail}", self.outcome, key_word(key), db_flag(db));
-        out.print(
-            &Line {
-                name: Name::new(db, key),
-                outcome: self,
-            },
-            text,
-        )
+        format!("{:9}  {}{}{detail}", self.outcome, key_word(key), db_flag(db))
     }
+}
+
+/// The reason why the retry after an abort may not run.
+fn remaining_doubt(operation: &Operation) -> Option<&'static str> {
+    if operation.is_forgotten() && operation.state() == State::Pending {
+        Some("an abort within the hold lifts no doubt; expect the next retry to be forgotten again")
+    } else if operation.may_be_forgotten_again() {
+        Some("it is from before the horizon, so the next retry may be abandoned once more, as forgotten")
+    } else {
+        None
+    }
+}
+
+pub(super) enum Prepared {
+    /// The command is safe to repeat after a lost reply.
+    Send(Cmd),
+    /// No command is needed or possible.
+    Finished(Outcome),
+}
+
+pub(super) async fn prepare(
+    operation: &Operation,
+    action: &Action,
+    encryption: Option<&Encryption>,
+    is_dry_run: bool,
+) -> Prepared {
+    if !action.changes(operation) {
+        let detail = match operation.is_forgotten() {
+            true => "nothing is needed: once this record expires, the next retry is forgotten again",
+            false => "nothing is needed: it was begun with KEEP, so it stays until it is resolved",
+        };
+        return Prepared::Finished(Outcome::resolved("kept", Some(detail)));
+    }
+    let (command, planned) = match action {
+        Action::Complete(result) => match result::encrypt(operation, result, encryption).await {
+            Ok(stored) => (
+                operation.as_owner("COMPLETE").arg(stored).clone(),
+                "would-complete",
+            ),
+            Err(reason) => return Prepared::Finished(Outcome::unresolved("unchanged", reason)),
+        },
+        Action::Abort => (operation.as_owner("ABORT"), "would-abort"),
+        Action::Keep { ms } => (
+            operation.as_owner("EXTEND").arg(("TTL", *ms)).clone(),
+            "would-keep",
+        ),
+    };
+    if !is_dry_run {
+        return Prepared::Send(command);
+    }
+    Prepared::Finished(Outcome {
+        outcome: planned,
+        ..Outcome::accepted(operation, action)
+    })
 }
 
 pub(super) async fn inspect(primary: &mut Primary, db: u8, key: &[u8]) -> Result<Option<Operation>> {
@@ -75,36 +153,21 @@ pub(super) async fn inspect(primary: &mut Primary, db: u8, key: &[u8]) -> Result
         .await
 }
 
-/// Each command is safe to repeat after a lost reply.
 pub(super) async fn apply(
     primary: &mut Primary,
     operation: &Operation,
     action: &Action,
-    encryption: Option<&idem_client::Encryption>,
+    encryption: Option<&Encryption>,
     is_dry_run: bool,
 ) -> Result<Outcome> {
     let (db, key) = (operation.db, &operation.key[..]);
-    let (command, done, planned) = match action {
-        Action::Complete(result) => match result::encrypt(operation, result, encryption).await {
-            Ok(stored) => (
-                operation.as_owner("COMPLETE").arg(stored).clone(),
-                "completed",
-                "would-complete",
-            ),
-            Err(reason) => return Ok(Outcome::unresolved("unchanged", reason)),
-        },
-        Action::Abort => (operation.as_owner("ABORT"), "aborted", "would-abort"),
-        Action::Keep { ms } => (
-            operation.as_owner("EXTEND").arg(("TTL", *ms)).clone(),
-            "kept",
-            "would-keep",
-        ),
+    let command = match prepare(operation, action, encryption, is_dry_run).await {
+        Prepared::Send(command) => command,
+        Prepared::Finished(outcome) => return Ok(outcome),
     };
-    if is_dry_run {
-        return Ok(Outcome::resolved(planned));
-    }
+    let accepted = Outcome::accepted(operation, action);
     if primary.query::<bool>(db, &command).await? && !matches!(action, Action::Keep { .. }) {
-        return Ok(Outcome::resolved(done));
+        return Ok(accepted);
     }
     let now = inspect(primary, db, key).await?;
     Ok(match (now, action) {
@@ -117,26 +180,22 @@ pub(super) async fn apply(
             )
         },
         (Some(now), Action::Keep { .. }) if !now.is_completed() => Outcome {
-            detail: Some(format!(
-                "expires in {}{}",
-                duration(now.ttl_ms()),
-                deadline_warning(&now)
-            )),
-            ..Outcome::resolved(done)
+            detail: Some(format!("expires in {}", duration(now.ttl_ms()))),
+            ..accepted
         },
         // Each run encrypts to other bytes, so the server cannot recognize a repeat.
         (Some(_), Action::Complete(result))
             if encryption.is_some()
                 && describe(primary, db, key, encryption).await?.result.as_ref() == Some(result) =>
         {
-            Outcome::resolved(done)
+            accepted
         }
         (Some(_), _) => Outcome::unresolved(
             "unchanged",
             "another client has completed the operation; inspect its result",
         ),
         // An earlier copy of this ABORT may have removed the record.
-        (None, Action::Abort) => Outcome::resolved(done),
+        (None, Action::Abort) => accepted,
         (None, _) => Outcome::unresolved(
             "missing",
             "the record has expired or was aborted, so the operation can run again",

@@ -12,22 +12,19 @@ use idem_protocol::idem::RESULT_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
-use super::action::Action;
+use super::action::{Action, Decision};
 use super::result;
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::output::escaped;
-use crate::steps::may_be_step;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// The limit for one answer.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// A longer first line is no answer. Output that is cut off therefore always has too large a result.
 const FIRST_LINE_BYTES_MAX: usize = 1024;
 const STDOUT_BYTES_MAX: usize = FIRST_LINE_BYTES_MAX + 1 + RESULT_BYTES_MAX + 1;
 const STDERR_BYTES_MAX: usize = 500;
 const VARIABLE_BYTES_MAX: usize = 4096;
-
-/// An action, or the reason why the outcome stays unknown.
-type Decision = std::result::Result<Action, String>;
 
 pub(super) struct Program<'a> {
     pub(super) path: &'a Path,
@@ -35,7 +32,6 @@ pub(super) struct Program<'a> {
     pub(super) prefix_bytes: usize,
     pub(super) accepts_raw: bool,
     pub(super) reads_binary_keys: bool,
-    pub(super) knows_steps: bool,
 }
 
 impl Program<'_> {
@@ -50,17 +46,6 @@ impl Program<'_> {
             return Ok(Err(format!(
                 "the key has a NUL, a newline, a backslash, outer whitespace or over {VARIABLE_BYTES_MAX} bytes; pass --binary-keys if the program reads stdin exactly"
             )));
-        }
-        // No provider has seen the order `17#ledger`, so the answer would be `not-done`.
-        if may_be_step(operation) && !self.knows_steps {
-            let reason = "the key is that of a step; pass --steps if the program answers for KEY#STEP";
-            return Ok(Err(reason.to_owned()));
-        }
-        // The provider has seen the first step, so the answer would be `done`, and the other steps would never run.
-        if operation.marks().is_resumable && !self.knows_steps {
-            let reason =
-                "the operation is resumable; retry it, or pass --steps if the program checks all its steps";
-            return Ok(Err(reason.to_owned()));
         }
         // Clients choose the keys, so a key never reaches a shell or a command line.
         let child = Command::new(self.path)
@@ -110,15 +95,7 @@ impl Program<'_> {
             (Some("done"), Some(status)) => Some((status.parse().map_err(|_| unknown())?, words.next())),
             _ => return Err(unknown()),
         };
-        let status = response.map(|(status, _)| status);
-        if !self.accepts_raw && result::is_missing(bytes, status) {
-            return Err("the result is empty; pass --raw to store it".into());
-        }
-        let result = result::encode(key, bytes.to_vec(), response)?;
-        if !self.accepts_raw && !result::is_readable(key, &result) {
-            return Err("the result is not JSON; quote a string, or pass --raw".into());
-        }
-        Ok(Action::Complete(result))
+        result::encode_checked(key, bytes.to_vec(), response, self.accepts_raw).map(Action::Complete)
     }
 }
 

@@ -54,6 +54,23 @@ pub(super) fn encode(
     }
 }
 
+/// Like [`encode`]. Without `accepts_raw`, it also rejects an empty result, and one that the packages cannot replay.
+pub(super) fn encode_checked(
+    key: &[u8],
+    bytes: Vec<u8>,
+    response: Option<(u16, Option<&str>)>,
+    accepts_raw: bool,
+) -> std::result::Result<Vec<u8>, String> {
+    if !accepts_raw && is_missing(&bytes, response.map(|(status, _)| status)) {
+        return Err("the result is empty; pass --raw to store it".into());
+    }
+    let result = encode(key, bytes, response)?;
+    if !accepts_raw && !is_readable(key, &result) {
+        return Err("the result is not JSON; quote a string, or pass --raw".into());
+    }
+    Ok(result)
+}
+
 /// The bytes for COMPLETE. Without `encryption`, they are `result` itself.
 pub(super) async fn encrypt(
     operation: &Operation,

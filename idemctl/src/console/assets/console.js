@@ -77,13 +77,15 @@ function drawSummary(tone, headline, detail) {
   if (byId("icon").href !== href) byId("icon").href = href;
 }
 
-function drawStatus({ health, cluster, primary, nodes, shards = [], operations, problems }) {
+function drawStatus({ health, cluster, primary, nodes, shards = [], operations, horizon, problems }) {
   const urgent = problems.filter((problem) => problem.severity !== "notice");
   const tone = { healthy: "fine", degraded: "warning", critical: "critical" }[health];
   const headline = !primary ? "No primary" : urgent.length ? `${counted(urgent.length, "problem")} to fix` : "All is well";
   const fine = nodes.filter((node) => node.state === "ok").length;
   setText(byId("cluster"), shards.length ? counted(shards.length, "shard") : (cluster ?? ""));
   drawSummary(tone, headline, `${fine} of ${counted(nodes.length, "node")} ok. ${primary && !shards.length ? `${primary} is the primary.` : ""}`);
+  setText(byId("horizon"), !horizon ? "" :
+    `Horizon: ${duration(horizon.age_ms)} ago (${horizon.cause}). An operation that was created earlier and has no record counts as forgotten.`);
 
   const abandonedTone = problems.find((problem) => problem.kind === "abandoned")?.severity;
   draw(byId("figures"), [operations, abandonedTone], () =>
@@ -91,6 +93,7 @@ function drawStatus({ health, cluster, primary, nodes, shards = [], operations, 
       pair("Records", whole(operations.records)),
       pair("Pending", whole(operations.pending)),
       pair("Abandoned", whole(operations.abandoned), { "data-tone": abandonedTone }),
+      ...(operations.forgotten ? [pair("Forgotten", whole(operations.forgotten), { "data-tone": abandonedTone })] : []),
     ]);
   drawProblems(problems);
   draw(byId("nodes"), nodes, () => nodes.map((node) => nodeCard(node, urgent)));
@@ -149,7 +152,7 @@ async function refreshList(operations) {
     Object.assign(list, { figures: null, found: { total: 0 } });
     return;
   }
-  const [figures, began] = [`${operations.abandoned} ${operations.nearest_deadline_ms}`, performance.now()];
+  const [figures, began] = [`${operations.abandoned} ${operations.forgotten} ${operations.nearest_deadline_ms}`, performance.now()];
   const pauseMs = figures === list.figures ? Math.max(LIST_MS_MIN, 20 * list.tookMs) : 3 * list.tookMs;
   if (list.isLoading || began - list.loadedAt < pauseMs) return;
   if (list.figures === null) list.found = null;
@@ -167,25 +170,29 @@ function drawList() {
   byId("abandoned").hidden = operations.length === 0;
   draw(body, operations, () => operations.map(listRow));
   if (focused !== null) [...body.querySelectorAll("button")].find((button) => button.textContent === focused)?.focus({ preventScroll: true });
-  operations.forEach(({ hold_until_ms, deadline_ms }, index) => {
+  operations.forEach(({ created_ms, hold_until_ms, deadline_ms, kept, forgotten }, index) => {
     if (!counters) return;
-    const [, , since, left] = body.rows[index].cells;
+    const [, , created, since, left] = body.rows[index].cells;
+    setText(created, created_ms === null ? "–" : `${duration(Math.max(counters.now_ms - created_ms, 0))} ago`);
     setText(since, duration(Math.max(counters.now_ms - hold_until_ms, 0)));
-    setText(left, duration(Math.max(deadline_ms - counters.now_ms, 0)));
-    left.dataset.tone = deadline_ms - counters.now_ms < TIME_LEFT_MS_MIN ? "critical" : "";
+    setText(left, kept ? "kept" : duration(Math.max(deadline_ms - counters.now_ms, 0)));
+    // A forgotten operation does not run again when its record expires.
+    left.dataset.tone = !forgotten && deadline_ms - counters.now_ms < TIME_LEFT_MS_MIN ? "critical" : "";
   });
-  const rest = total > operations.length ? `These are the ${operations.length} of ${whole(total)} that expire first.` : "";
+  const rest = total > operations.length ? `These are the ${operations.length} most urgent of ${whole(total)}.` : "";
   setText(byId("abandoned-note"), error ?? (gap ? `The list is incomplete: ${gap}` : rest));
   setText(byId("abandoned-title"), total > 1 ? `${whole(total)} abandoned operations` : "Abandoned operations");
   byId("abandoned-section").hidden = !total && !error;
 }
 
-function listRow({ key, is_truncated, db, owner, step }) {
+function listRow({ key, is_truncated, db, owner, step, forgotten }) {
   const button = element("button", { type: "button" }, key || "(empty)");
   button.addEventListener("click", () => showOperation(key, db));
   return element("tr", {},
-    element("td", { class: step && "step" }, element("span", { class: "quiet" }, step ? "step " : ""), is_truncated ? `${key}…` : button, element("span", { class: "quiet" }, db ? ` db ${db}` : "")),
+    element("td", { class: step && "step" }, element("span", { class: "quiet" }, step ? "step " : ""), is_truncated ? `${key}…` : button, element("span", { class: "quiet" }, db ? ` db ${db}` : ""),
+      forgotten ? " " : "", element("span", { class: "forgotten" }, forgotten ? "forgotten" : "")),
     element("td", { class: "wide mono quiet" }, owner),
+    element("td", { class: "wide number" }),
     element("td", { class: "wide number" }),
     element("td", { class: "number" }));
 }
@@ -201,7 +208,7 @@ async function showOperation(key, db) {
   if (error) return body.replaceChildren(error);
   const tone = { completed: "fine", abandoned: "warning" }[state];
   const row = ([name, value]) =>
-    ["state", "hold", "deadline"].includes(name)
+    ["state", "created", "hold", "deadline"].includes(name)
       ? pair(name, value, { "data-tone": name === "state" ? tone : null })
       : pair(name, element("code", {}, value));
   body.replaceChildren(element("dl", {}, ...rows.map(row)), ...commands.flatMap(([when, text]) => [element("h3", {}, when), command(text)]));
@@ -225,6 +232,7 @@ for (;;) {
   drawCharts(next, status?.nodes ?? []);
   if (error) {
     drawSummary("critical", "No connection", error);
+    setText(byId("horizon"), "");
     draw(byId("figures"), null, () => []);
     drawProblems([]);
   } else {

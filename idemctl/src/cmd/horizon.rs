@@ -1,0 +1,239 @@
+//! `idemctl horizon`: prints or changes the horizon of every shard.
+
+use idem_cli::parse;
+use idem_cli::text::now_ms;
+use idem_client::redis::{self, Cmd, RedisResult};
+use idem_protocol::horizon::HorizonCause;
+use serde::Serialize;
+
+use crate::confirm::confirm;
+use crate::deployment::{Deployment, Target};
+use crate::exit::{Error, Exit, Result};
+use crate::horizon::Horizon;
+use crate::output::{Output, duration, note, table, time, to_json};
+use crate::primary::{Primary, Session};
+use crate::shards::Roster;
+use crate::survey::Info;
+
+const HELP: &str = "\
+The horizon is the time before which the log may be incomplete. The server sets it after a restore, a flush or a failover \
+that can lose writes. If an operation has no record, and its BEGIN says that it was created before the horizon, the server \
+reports it as forgotten instead of granting it.
+
+A later horizon is always safe. An earlier one lets lost operations run again, so idemctl asks first. idemctl converts \
+TIME to an age with the clock of this machine. JSON fields: primary, horizon_ms, age_ms, cause, and shard with shards.
+
+Examples:
+  idemctl horizon 10.0.0.1:6379
+  idemctl horizon 10.0.0.1:6379 --set now
+  idemctl horizon 10.0.0.1:6379 --set 2026-01-31T14:05:00Z
+  idemctl horizon 10.0.0.1:6379 --clear --yes";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// Set the horizon to `now`, or to a past time in RFC 3339 with an offset or in Unix milliseconds.
+    #[arg(long, value_name = "TIME", value_parser = change_to)]
+    set: Option<Change>,
+    /// Remove the horizon. This declares that the log has never lost a record.
+    #[arg(long, conflicts_with = "set")]
+    clear: bool,
+    /// Lower or clear the horizon without a question.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Change {
+    SetToNow,
+    /// Unix milliseconds, by the clock of this machine.
+    SetTo(u64),
+    Clear,
+}
+
+/// A shard, or a whole deployment without shards.
+struct Shard {
+    id: Option<String>,
+    primary: Primary,
+    reading: Reading,
+}
+
+/// The horizon of one primary.
+struct Reading {
+    address: String,
+    horizon: Option<Horizon>,
+    /// The time of the reply, by the clock of this machine.
+    read_at_ms: u64,
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shard: Option<&'a str>,
+    primary: &'a str,
+    horizon_ms: Option<u64>,
+    age_ms: Option<u64>,
+    cause: Option<&'a str>,
+}
+
+fn change_to(text: &str) -> std::result::Result<Change, String> {
+    if text == "now" {
+        return Ok(Change::SetToNow);
+    }
+    let now_ms = now_ms();
+    let range = format!("expected `now`, or a time from {} to {}", time(0), time(now_ms));
+    match parse::time(text) {
+        Ok(wanted) if wanted.get() <= now_ms => Ok(Change::SetTo(wanted.get())),
+        Ok(_) => Err(format!("the time is in the future; {range}")),
+        Err(reason) => Err(format!("{reason}; {range}")),
+    }
+}
+
+pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
+    let (mut shards, completeness) = find_shards(Deployment::new(&args.target)?).await?;
+    let Some(change) = args.set.or(args.clear.then_some(Change::Clear)) else {
+        print(&shards, out)?;
+        completeness.map_err(|error| error.and("The list is incomplete"))?;
+        return Ok(Exit::Fine);
+    };
+    completeness.map_err(|error| error.and("Nothing was changed"))?;
+    if !args.yes {
+        confirm_lowering(&shards, change)?;
+    }
+    for (index, shard) in shards.iter_mut().enumerate() {
+        shard.apply(change).await.map_err(|error| match index {
+            0 => error,
+            _ => error.and("Other shards have the new horizon, so repeat the command"),
+        })?;
+    }
+    print(&shards, out)?;
+    Ok(Exit::Fine)
+}
+
+/// The shards that answer, and an error if a shard with slots does not.
+async fn find_shards(deployment: Deployment) -> Result<(Vec<Shard>, Result<()>)> {
+    let mut primary = Primary::find(deployment).await?;
+    if !primary.is_shard().await? {
+        return Ok((vec![Shard::read(None, primary).await?], Ok(())));
+    }
+    let deployment = primary.deployment;
+    let mut roster = Roster::find(&deployment).await?;
+    // A shard without slots gets its horizon with its first slots.
+    let completeness = roster
+        .wait_for_answers(&deployment, &roster.without_slots())
+        .await;
+    let mut shards = Vec::new();
+    for state in roster.rows().into_iter().filter_map(|(_, state, _)| state) {
+        let primary = Primary::at(deployment.of_shard(state.addresses()), Some(state.dialed.clone()));
+        shards.push(Shard::read(Some(state.shard.to_string()), primary).await?);
+    }
+    Ok((shards, completeness))
+}
+
+fn confirm_lowering(shards: &[Shard], change: Change) -> Result<()> {
+    let readings = shards.iter().map(|shard| &shard.reading);
+    let lowered = Vec::from_iter(readings.filter_map(|old| Some((&old.address, change.lowers(old)?))));
+    if lowered.is_empty() {
+        return Ok(());
+    }
+    for (address, horizon) in lowered {
+        note(format!(
+            "{address} may have lost records before {} ({}); their operations could then run again",
+            time(horizon.horizon_ms),
+            horizon.cause
+        ));
+    }
+    confirm(match change {
+        Change::Clear => "clear the horizon",
+        _ => "lower the horizon",
+    })
+}
+
+impl Change {
+    /// The horizon of `reading`, if this change removes it or makes it earlier.
+    fn lowers(self, reading: &Reading) -> Option<&Horizon> {
+        reading.horizon.as_ref().filter(|horizon| match self {
+            Change::SetToNow => false,
+            Change::SetTo(time_ms) => reading.read_at_ms.saturating_sub(time_ms) > horizon.age_ms,
+            Change::Clear => true,
+        })
+    }
+
+    /// Call this for each attempt, because the age grows. A delay on the way makes the horizon later, which is safe.
+    fn command(self) -> Cmd {
+        let mut command = redis::cmd("HORIZON");
+        match self {
+            Change::SetToNow => command.arg(("SET", 0)),
+            Change::SetTo(time_ms) => command.arg(("SET", now_ms().saturating_sub(time_ms))),
+            Change::Clear => command.arg("CLEAR"),
+        };
+        command
+    }
+}
+
+impl Reading {
+    async fn take(session: &mut Session) -> RedisResult<Reading> {
+        let text: String = session.query(0, &redis::cmd("INFO")).await?;
+        Ok(Reading {
+            address: session.source.address.clone(),
+            horizon: Horizon::of(&Info::parse(&text)),
+            read_at_ms: now_ms(),
+        })
+    }
+}
+
+impl Shard {
+    async fn read(id: Option<String>, mut primary: Primary) -> Result<Shard> {
+        let reading = primary.retry(Reading::take).await?;
+        Ok(Shard { id, primary, reading })
+    }
+
+    /// Fails if the server has set a later horizon since `self.reading`. The operator has not agreed to lower that one.
+    async fn apply(&mut self, change: Change) -> Result<()> {
+        let known_ms = self.reading.horizon.as_ref().map(|horizon| horizon.horizon_ms);
+        // After a lost reply, the horizon can be the one that this command has set.
+        let is_new = |horizon: &&Horizon| {
+            Some(horizon.horizon_ms) > known_ms && horizon.cause != HorizonCause::Operator.word()
+        };
+        let change_once = async |session: &mut Session| {
+            let before = Reading::take(session).await?;
+            if let Some(horizon) = change.lowers(&before).filter(is_new) {
+                return Ok(Err(Error::unresolved(format!(
+                    "{} has set a new horizon meanwhile ({}), and keeps it",
+                    before.address, horizon.cause
+                ))));
+            }
+            session.query::<()>(0, &change.command()).await?;
+            Reading::take(session).await.map(Ok)
+        };
+        self.reading = self.primary.retry(change_once).await??;
+        Ok(())
+    }
+}
+
+fn print(shards: &[Shard], out: Output) -> Result<()> {
+    let lines = shards.iter().map(|shard| {
+        let horizon = shard.reading.horizon.as_ref();
+        Line {
+            shard: shard.id.as_deref(),
+            primary: &shard.reading.address,
+            horizon_ms: horizon.map(|horizon| horizon.horizon_ms),
+            age_ms: horizon.map(|horizon| horizon.age_ms),
+            cause: horizon.map(|horizon| &*horizon.cause),
+        }
+    });
+    if out.is_json {
+        return out.lines(lines.map(|line| to_json(&line)));
+    }
+    let rows = lines.map(|line| {
+        [
+            line.primary.to_owned(),
+            line.horizon_ms.map_or("none".to_owned(), time),
+            line.age_ms.map_or("-".to_owned(), duration),
+            line.cause.unwrap_or("-").to_owned(),
+        ]
+    });
+    out.lines(table(["PRIMARY", "HORIZON", "AGE", "CAUSE"], rows))
+}

@@ -1,0 +1,137 @@
+//! The arguments of `idemctl resolve`.
+
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+
+use clap::ArgGroup;
+use idem_cli::parse::{self, Bytes};
+use idem_client::RETENTION_CEILING;
+
+use crate::deployment::Target;
+use crate::exit::{Error, Result};
+use crate::key_file::KeyFileFlag;
+
+const USAGE: &str = "\
+idemctl resolve <ADDR> <KEY> <--completed <FILE>|--abort|--keep <DURATION>> [OPTIONS]
+       idemctl resolve <ADDR> --prefix <PREFIX> <--ask <PROGRAM>|--completed <FILE>|--abort|--keep <DURATION>> [OPTIONS]";
+
+const HELP: &str = "\
+Ask the other system first whether the work took effect. A stored result is final. An abort does not stop the old \
+worker, so abort only if that worker can no longer act, or if the provider deduplicates by key.
+
+With --prefix, idemctl shows a preview and asks before it changes anything. It prints one line per operation.
+
+PROGRAM runs once per abandoned operation, eight at a time. IDEM_KEY has the whole key, and IDEM_DB its \
+database. stdin has the key without --prefix. For a key of the gateway, IDEM_OPERATION has the header Idempotency-Operation. It exits with 0 \
+within 30 seconds, and its first line decides:
+  done                       complete; the bytes after this line are the result
+  done STATUS [CONTENT-TYPE] the same for an HTTP key; the bytes are the body
+  not-done                   abort
+  anything else              leave the operation pending
+
+With --stream, PROGRAM runs once. It reads one line of JSON per operation, with key, db, operation, created_ms and \
+forgotten. Within 30 seconds, it prints and flushes one line that repeats the key:
+  {\"key\": KEY, \"answer\": \"done\", \"result\": TEXT}    an HTTP key also has status, and may have content_type
+  {\"key\": KEY, \"answer\": \"not-done\"}
+  {\"key\": KEY, \"answer\": \"unknown\"}
+
+Examples:
+  idemctl resolve 10.0.0.1:6379 order:42 --completed receipt.json
+  idemctl resolve 10.0.0.1:6379 order:43 --abort
+  idemctl resolve 10.0.0.1:6379 --prefix order: --ask ./ask-provider --dry-run
+  idemctl resolve 10.0.0.1:6379 --prefix order: --older-than 1h --newer-than 3h --abort";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP, override_usage = USAGE)]
+#[command(group(ArgGroup::new("which").required(true).args(["operation", "prefix"])))]
+#[command(group(ArgGroup::new("action").required(true).args(["completed", "abort", "keep", "ask"])))]
+pub(crate) struct Args {
+    /// Store the bytes of FILE as the result; `-` is stdin. The executors expect JSON.
+    #[arg(long, value_name = "FILE")]
+    pub(super) completed: Option<PathBuf>,
+    /// For an HTTP key: store a response with this status, and with FILE as its body.
+    #[arg(long, value_name = "STATUS", conflicts_with_all = ["abort", "keep", "ask"])]
+    pub(super) http_status: Option<u16>,
+    /// The Content-Type of that response.
+    #[arg(long, value_name = "TYPE", requires = "http_status")]
+    content_type: Option<String>,
+    /// Free the key, so that a retry runs the operation.
+    #[arg(long)]
+    pub(super) abort: bool,
+    /// Keep an operation that was begun without KEEP for at least this long from now, such as 12h or 3d; at most the
+    /// server's idem-max-ttl-ms.
+    #[arg(long, value_name = "DURATION", value_parser = keep_ms)]
+    pub(super) keep: Option<u64>,
+    /// Act on KEY although it has no hold, or its hold has not ended.
+    #[arg(long, conflicts_with = "prefix")]
+    pub(super) force: bool,
+    /// Act on all abandoned operations with this prefix. It is not a pattern.
+    #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]
+    pub(super) prefix: Option<Bytes>,
+    /// Only operations that were created at least this long ago. It excludes those without KEEP, whose age is unknown.
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, conflicts_with = "operation")]
+    older_than: Option<u64>,
+    /// Only operations that were created at most this long ago. It also excludes those without KEEP.
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, conflicts_with = "operation")]
+    newer_than: Option<u64>,
+    /// Ask this program about each operation.
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "operation")]
+    pub(super) ask: Option<PathBuf>,
+    /// Start PROGRAM once, and exchange one line of JSON per operation.
+    #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
+    pub(super) stream: bool,
+    /// Accept an empty result, or one that is not JSON.
+    #[arg(long)]
+    pub(super) raw: bool,
+    /// Also ask about keys that a shell would change, and about long keys. The program must read stdin exactly.
+    /// With --stream: also about keys that idemctl escapes.
+    #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
+    pub(super) binary_keys: bool,
+    /// With --prefix, also act on steps and resumable operations. A step's key ends with `#` and its name. A result for an
+    /// operation skips its remaining steps.
+    #[arg(long, conflicts_with_all = ["operation", "keep"])]
+    pub(super) steps: bool,
+    #[command(flatten)]
+    pub(super) key_file: KeyFileFlag,
+    /// With --prefix, do not ask after the preview.
+    #[arg(long)]
+    pub(super) yes: bool,
+    /// Print what would happen, and change nothing. With --prefix, stop after the preview, but still ask PROGRAM.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// The database. The default is 0 for KEY, and all for --prefix.
+    #[arg(long, value_name = "N")]
+    pub(super) db: Option<u8>,
+    #[command(flatten)]
+    pub(super) target: Target,
+    /// The whole key, including the executor's prefix.
+    #[arg(value_name = "KEY", value_parser = parse::bytes(), help_heading = None::<&str>)]
+    pub(super) operation: Option<Bytes>,
+}
+
+fn keep_ms(text: &str) -> std::result::Result<u64, &'static str> {
+    let is_valid = |ms: &u64| (1..=RETENTION_CEILING.as_millis()).contains(&u128::from(*ms));
+    parse::duration_ms(text)
+        .ok()
+        .filter(is_valid)
+        .ok_or("expected a duration of 1ms to 90d, such as 12h or 3d")
+}
+
+impl Args {
+    /// The status and the content type for `--completed`.
+    pub(super) fn response(&self) -> Option<(u16, Option<&str>)> {
+        self.http_status
+            .map(|status| (status, self.content_type.as_deref()))
+    }
+
+    /// `None` without `--older-than` and `--newer-than`.
+    pub(super) fn ages_ms(&self) -> Result<Option<RangeInclusive<u64>>> {
+        match (self.older_than, self.newer_than) {
+            (None, None) => Ok(None),
+            (Some(min_ms), Some(max_ms)) if min_ms >= max_ms => Err(Error::new(
+                "--older-than must be less than --newer-than, such as --older-than 1h --newer-than 3h",
+            )),
+            (min_ms, max_ms) => Ok(Some(min_ms.unwrap_or(0)..=max_ms.unwrap_or(u64::MAX))),
+        }
+    }
+}

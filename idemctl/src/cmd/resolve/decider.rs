@@ -1,0 +1,78 @@
+//! The sources of the decisions of `resolve --prefix`.
+
+use tokio::sync::Mutex;
+
+use super::action::{Action, Decision};
+use super::args::Args;
+use super::ask::{Program, TIMEOUT};
+use super::result;
+use super::stream::{Settings, StreamProgram};
+use crate::exit::Result;
+use crate::operation::Operation;
+
+const PROGRAMS_AT_ONCE: usize = 8;
+
+pub(super) enum Decider<'a> {
+    Abort,
+    Keep {
+        ms: u64,
+    },
+    /// The bytes of `--completed`. Each key gets them in the form that it needs.
+    Complete(&'a Args, &'a [u8]),
+    Program(Program<'a>),
+    Stream(Box<Mutex<StreamProgram>>),
+}
+
+impl<'a> Decider<'a> {
+    /// Starts the program of `--stream`. `result` has the bytes of `--completed`.
+    pub(super) fn new(args: &'a Args, prefix: &[u8], result: Option<&'a [u8]>) -> Result<Decider<'a>> {
+        Ok(match (&args.ask, result, args.keep) {
+            (Some(path), ..) if args.stream => {
+                let settings = Settings {
+                    accepts_raw: args.raw,
+                    reads_binary_keys: args.binary_keys,
+                    timeout: TIMEOUT,
+                };
+                Decider::Stream(Box::new(Mutex::new(StreamProgram::start(path, settings)?)))
+            }
+            (Some(path), ..) => Decider::Program(Program {
+                path,
+                prefix_bytes: prefix.len(),
+                accepts_raw: args.raw,
+                reads_binary_keys: args.binary_keys,
+            }),
+            (_, Some(result), _) => Decider::Complete(args, result),
+            (.., Some(ms)) => Decider::Keep { ms },
+            (None, None, None) => Decider::Abort,
+        })
+    }
+
+    /// The number of calls of [`Decider::decide`] that may run at a time.
+    pub(super) fn concurrency(&self) -> usize {
+        match self {
+            Decider::Program(_) => PROGRAMS_AT_ONCE,
+            _ => 1,
+        }
+    }
+
+    /// Fails if no further operation can get a decision.
+    pub(super) async fn decide(&self, operation: &Operation) -> Result<Decision> {
+        match self {
+            Decider::Abort => Ok(Ok(Action::Abort)),
+            Decider::Keep { ms } => Ok(Ok(Action::Keep { ms: *ms })),
+            Decider::Complete(args, bytes) => {
+                let result =
+                    result::encode_checked(&operation.key, bytes.to_vec(), args.response(), args.raw);
+                Ok(result.map(Action::Complete))
+            }
+            Decider::Program(program) => program.ask(operation).await,
+            Decider::Stream(program) => program.lock().await.ask(operation).await,
+        }
+    }
+
+    pub(super) async fn finish(self) {
+        if let Decider::Stream(program) = self {
+            program.into_inner().finish().await;
+        }
+    }
+}

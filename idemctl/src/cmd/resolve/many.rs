@@ -1,0 +1,250 @@
+//! `idemctl resolve --prefix`: selects abandoned operations, shows a preview, asks, and applies the decisions in batches.
+//!
+//! The command acts on the list that its preview has described, and never scans again. Each command carries the owner
+//! token from that list, so it cannot change a later attempt.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt};
+use tokio::time::{Instant, timeout_at};
+
+use super::action::{Action, Decision, Outcome};
+use super::args::Args;
+use super::batch::Applier;
+use super::decider::Decider;
+use super::preview::preview;
+use super::result;
+use crate::confirm::confirm;
+use crate::deployment::Deployment;
+use crate::exit::{Error, Exit, Result};
+use crate::operation::Operation;
+use crate::output::{Output, counted, key_word, note};
+use crate::primary::Primary;
+use crate::scan::{Found, Query, scan};
+use crate::steps::may_be_step;
+
+/// One run handles this many operations, to bound the memory.
+const OPERATIONS_MAX: usize = 1_000_000;
+const BATCH_OPERATIONS_MAX: usize = 1000;
+/// A batch ends once its results have this size.
+const BATCH_BYTES: usize = 1 << 20;
+/// A decision waits this long for others, so that a slow program's answers take effect soon.
+const BATCH_DELAY_MAX: Duration = Duration::from_millis(100);
+
+pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
+    // With the prefix `order:1`, stdin would have `23`, and the answer for that order would abort `order:123`.
+    if args.ask.is_some()
+        && !args.stream
+        && prefix
+            .last()
+            .is_some_and(|byte| byte.is_ascii_alphanumeric() || !byte.is_ascii())
+    {
+        return Err(Error::new(
+            "with --ask, --prefix must be empty or end with an ASCII separator, such as `order:`",
+        ));
+    }
+    let query = Query {
+        db: args.db,
+        prefix,
+        only_abandoned: true,
+        ages_ms: args.ages_ms()?,
+        limit: OPERATIONS_MAX,
+    };
+    let encryption = args.key_file.read()?;
+    let result = args.completed.as_deref().map(result::read).transpose()?;
+    let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
+    let found = scan(&mut primary, &query).await?;
+    explain_exclusions(&mut primary, &query, &found).await?;
+
+    let (mut selected, mut skipped) = (Vec::new(), Vec::new());
+    for operation in &found.operations {
+        match reason_to_skip(args, operation) {
+            None => selected.push(operation),
+            Some(reason) => skipped.push((operation, Outcome::unresolved("unknown", reason))),
+        }
+    }
+    if let (Some(bytes), Some(first)) = (&result, selected.first()) {
+        result::encode_checked(&first.key, bytes.clone(), args.response(), args.raw).map_err(Error::new)?;
+    }
+    // `--keep` cannot cause a second run.
+    if args.keep.is_none() && !selected.is_empty() {
+        note(preview(&selected, result.is_none()).join("\n  "));
+        if !skipped.is_empty() {
+            let count = skipped.len();
+            note(format!(
+                "steps and resumable operations need --steps: {count} not selected"
+            ));
+        }
+        if let Some(gap) = &found.gap {
+            note(format!("the selection lacks the operations of a shard: {gap}"));
+        }
+        // With a program, a dry run continues, because only the answers show what would happen.
+        if args.dry_run && args.ask.is_none() {
+            found.check_gap()?;
+            return Ok(Exit::fine_if(selected.len() as u64 == found.total));
+        }
+        if !args.dry_run && !args.yes {
+            confirm(&question(args, selected.len()))?;
+        }
+    }
+
+    let mut tally = Tally::default();
+    tally.print(skipped, out)?;
+    let decider = Decider::new(args, prefix, result.as_deref())?;
+    let applier = Applier::new(primary, encryption.as_ref(), args.dry_run);
+    let ran = decide_and_apply(&selected, &decider, applier, &mut tally, out).await;
+    decider.finish().await;
+    note(tally.summary(&found));
+    ran.map_err(|error| error.and("The remaining operations stay pending, and a second run is safe"))?;
+    found.check_gap()?;
+    Ok(Exit::fine_if(tally.resolved == found.total))
+}
+
+/// Names the abandoned operations that the operator may have expected in the selection.
+async fn explain_exclusions(primary: &mut Primary, query: &Query<'_>, found: &Found) -> Result<()> {
+    if found.without_age > 0 {
+        note(format!(
+            "--older-than and --newer-than exclude {} without KEEP, whose age is unknown",
+            counted(found.without_age, "abandoned operation")
+        ));
+    }
+    if found.total > 0 || query.prefix.is_empty() || query.ages_ms.is_some() {
+        return Ok(());
+    }
+    let any_prefix = Query {
+        db: query.db,
+        prefix: b"",
+        only_abandoned: true,
+        ages_ms: None,
+        limit: 1,
+    };
+    let others = scan(primary, &any_prefix).await?;
+    if let Some(other) = others.operations.first() {
+        let (count, example) = (counted(others.total, "abandoned operation"), key_word(&other.key));
+        note(format!(
+            "--prefix is not a pattern, and it excludes {count}, such as {example}"
+        ));
+    }
+    Ok(())
+}
+
+/// A statement about an order does not hold for each of its steps.
+fn reason_to_skip(args: &Args, operation: &Operation) -> Option<&'static str> {
+    if args.steps || args.keep.is_some() {
+        None
+    } else if may_be_step(operation) {
+        // No provider has seen the order `17#ledger`, so the answer would be `not-done`.
+        Some("the key is that of a step; pass --steps if the decision holds for KEY#STEP")
+    } else if operation.marks().is_resumable {
+        // The provider has seen the first step, so the answer would be `done`, and the other steps would never run.
+        Some("the operation is resumable; retry it, or pass --steps if the decision covers all its steps")
+    } else {
+        None
+    }
+}
+
+fn question(args: &Args, count: usize) -> String {
+    let operations = counted(count as u64, "operation");
+    match (&args.ask, &args.completed) {
+        (Some(_), _) => format!("resolve {operations} as the program answers"),
+        (_, Some(_)) => format!("complete {operations} with the same result"),
+        (None, None) => format!("abort {operations}"),
+    }
+}
+
+async fn decide_and_apply(
+    operations: &[&Operation],
+    decider: &Decider<'_>,
+    mut applier: Applier<'_>,
+    tally: &mut Tally,
+    out: Output,
+) -> Result<()> {
+    let mut decisions = futures_util::stream::iter(operations.iter().copied())
+        .map(async |operation| (operation, decider.decide(operation).await))
+        .buffer_unordered(decider.concurrency());
+    loop {
+        let mut batch = Batch::default();
+        let has_more = batch.fill(&mut decisions).await;
+        // The answers before a program's failure are valid.
+        let applied = applier.apply_all(batch.actions, &mut batch.outcomes).await;
+        tally.print(batch.outcomes, out)?;
+        applied?;
+        if !has_more? {
+            return Ok(());
+        }
+    }
+}
+
+#[derive(Default)]
+struct Batch<'a> {
+    actions: Vec<(&'a Operation, Action)>,
+    /// The operations without an action.
+    outcomes: Vec<(&'a Operation, Outcome)>,
+}
+
+impl<'a> Batch<'a> {
+    /// Returns whether `decisions` may have more.
+    async fn fill(
+        &mut self,
+        decisions: &mut (impl Stream<Item = (&'a Operation, Result<Decision>)> + Unpin),
+    ) -> Result<bool> {
+        let (deadline, mut bytes) = (Instant::now() + BATCH_DELAY_MAX, 0);
+        while self.actions.len() + self.outcomes.len() < BATCH_OPERATIONS_MAX && bytes < BATCH_BYTES {
+            let Ok(next) = timeout_at(deadline, decisions.next()).await else {
+                break;
+            };
+            let Some((operation, decision)) = next else {
+                return Ok(false);
+            };
+            match decision? {
+                Ok(action) => {
+                    bytes += action.result_bytes();
+                    self.actions.push((operation, action));
+                }
+                Err(reason) => self
+                    .outcomes
+                    .push((operation, Outcome::unresolved("unknown", reason))),
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Counts the outcomes that it has printed.
+#[derive(Default)]
+struct Tally {
+    by_outcome: BTreeMap<&'static str, u64>,
+    resolved: u64,
+}
+
+impl Tally {
+    /// Prints one line per key. The server's log drops lines at this rate, so these are the only complete list.
+    fn print(&mut self, outcomes: Vec<(&Operation, Outcome)>, out: Output) -> Result<()> {
+        for (_, outcome) in &outcomes {
+            *self.by_outcome.entry(outcome.outcome).or_default() += 1;
+            self.resolved += u64::from(outcome.is_resolved);
+        }
+        let lines = outcomes
+            .iter()
+            .map(|(operation, outcome)| outcome.line(operation.db, &operation.key, out));
+        out.lines(lines)
+    }
+
+    fn summary(&self, found: &Found) -> String {
+        let counts: String = self
+            .by_outcome
+            .iter()
+            .map(|(outcome, count)| format!(", {count} {outcome}"))
+            .collect();
+        let rest = if found.is_complete() {
+            ""
+        } else {
+            "; run the command again for the rest"
+        };
+        format!(
+            "{} with this prefix{counts}{rest}",
+            counted(found.total, "abandoned operation")
+        )
+    }
+}

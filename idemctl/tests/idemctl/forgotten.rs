@@ -1,0 +1,142 @@
+//! Kept, forgotten and released records in `pending`, `inspect`, `status` and `resolve KEY`.
+
+use idem_harness::nodes::{Node, options};
+use idem_protocol::Deadline;
+use serde_json::{Value, json};
+
+use crate::support::{
+    HOUR_MS, abandon, abandon_kept, begin_kept, check, idemctl, json_lines, without_horizon,
+};
+
+#[test]
+fn each_kind_of_record_is_shown_with_advice_that_fits() {
+    let node = without_horizon(Node::primary(options()));
+    abandon_kept(
+        &node,
+        [
+            ("a-young", HOUR_MS),
+            ("b-old", 2 * HOUR_MS),
+            ("c-late", 30 * HOUR_MS),
+        ],
+    );
+    node.wait_for("idem_abandoned_records", "3");
+    let status = idemctl(&node, "status ADDR");
+    check(&status, 2, "3 abandoned (1 forgotten)");
+    check(&status, 2, "warning: abandoned");
+    assert!(
+        !status.stdout.contains("run again") && !status.stdout.contains("--keep"),
+        "{status:?}"
+    );
+
+    // Only the server makes a record forgotten, and not the name of its owner.
+    node.ask("IDEM d-plain BEGIN f o-forgotten 600000 HOLD 1");
+    abandon(&node, ["e-plain"]);
+    let lines = json_lines(&idemctl(&node, "pending ADDR --json"));
+    let kinds = lines.iter().map(|line| {
+        json!([
+            line["key"],
+            line["kept"],
+            line["forgotten"],
+            line["created_ms"].is_u64()
+        ])
+    });
+    assert_eq!(
+        Value::from_iter(kinds),
+        json!([
+            ["d-plain", false, false, false],
+            ["e-plain", false, false, false],
+            ["c-late", false, true, true],
+            ["b-old", true, false, true],
+            ["a-young", true, false, true],
+        ])
+    );
+    assert_eq!(lines[3]["deadline_ms"], Deadline::KEPT.get());
+    let table = idemctl(&node, "pending ADDR").stdout;
+    let rows = Vec::from_iter(table.lines());
+    assert!(
+        rows[3].contains("abandoned, forgotten") && rows[3].contains("1d 6h ago"),
+        "{table}"
+    );
+    assert!(rows[4].contains("m ago  kept  "), "{table}");
+
+    for (key, texts) in [
+        ("b-old", ["deadline     kept: ", "created      2h "]),
+        (
+            "c-late",
+            ["abandoned, forgotten: ", "a later retry is forgotten again"],
+        ),
+    ] {
+        let output = idemctl(&node, &format!("inspect ADDR {key}"));
+        texts.iter().for_each(|text| check(&output, 0, text));
+        assert!(!output.stdout.contains("run again"), "{output:?}");
+        check(
+            &idemctl(&node, &format!("resolve ADDR {key} --keep 8d")),
+            0,
+            "nothing is needed",
+        );
+    }
+    check(&idemctl(&node, "inspect ADDR e-plain"), 0, "can then run again");
+
+    assert_eq!(
+        idemctl(&node, "resolve ADDR c-late --abort").stdout,
+        "aborted    c-late\n"
+    );
+    check(
+        &idemctl(&node, "inspect ADDR c-late"),
+        0,
+        "missing, released: an abort has freed the key, so a retry",
+    );
+    assert_eq!(
+        json_lines(&idemctl(&node, "inspect ADDR c-late --json")),
+        [
+            json!({ "key": "c-late", "state": "missing", "released": true, "created_ms": lines[2]["created_ms"] })
+        ]
+    );
+    assert_eq!(node.ask(&begin_kept("c-late", 30 * HOUR_MS)), "[acquired]");
+}
+
+#[test]
+fn an_abort_says_when_the_next_retry_will_be_forgotten() {
+    let node = without_horizon(Node::primary(options()));
+    abandon_kept(&node, [("before", HOUR_MS)]);
+    node.ask("HORIZON SET 0");
+    abandon(&node, ["timer"]);
+    for command in [
+        "--prefix before --abort --dry-run",
+        "before --abort --dry-run",
+        "before --abort",
+    ] {
+        check(
+            &idemctl(&node, &format!("resolve ADDR {command}")),
+            0,
+            "once more, as forgotten",
+        );
+    }
+    check(
+        &idemctl(&node, "inspect ADDR before"),
+        0,
+        "once more, as forgotten",
+    );
+    let retry = || node.ask(&begin_kept("before", 2 * HOUR_MS));
+    assert!(retry().starts_with("[abandoned dead-forgotten"));
+    assert_eq!(
+        idemctl(&node, "resolve ADDR before --abort").stdout,
+        "aborted    before\n"
+    );
+    assert_eq!(retry(), "[acquired]");
+
+    let retry = || node.ask("IDEM held BEGIN f o 6000000 HOLD 600000 KEEP AGE 400000");
+    assert_eq!(retry(), "[pending]");
+    check(&idemctl(&node, "inspect ADDR held"), 0, "pending, forgotten: ");
+    check(
+        &idemctl(&node, "resolve ADDR held --abort"),
+        2,
+        "an earlier abort does not let a retry run",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR held --abort --force"),
+        0,
+        "lifts no doubt",
+    );
+    assert_eq!(retry(), "[pending]");
+}
