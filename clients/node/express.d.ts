@@ -50,6 +50,14 @@ export interface Options<Req, Res> extends BeginOptions, EncryptionOptions {
   retentionMs?: number;
   /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
   maxRetentionMs?: number;
+  /** Keeps a request without a response until it is resolved. Any caller who can make the handler fail then leaves a record for good. Default: false. */
+  keepUnresolved?: boolean;
+  /**
+   * Returns when the client created the request, equal in every retry: a Date or Unix milliseconds, from 1970 to 60 s in the future.
+   * Any other result gives 400. A request that the server may have forgotten is then abandoned, and does not run again.
+   * `key` is the unquoted `Idempotency-Key`. The callback runs before the body is read. Needs `keepUnresolved`.
+   */
+  createdAt?: (req: Req, key: string) => Awaitable<Date | number | null | undefined>;
   /** Finds out whether an abandoned request took effect. After `responseTimeoutMs`, the answer is `unknown`. */
   resolveAbandoned?: (abandoned: Abandoned & { req: IdempotentRequest<Req> }) => Awaitable<Resolution<Res>>;
   /** Selects the statuses to store. Only `false` releases the key, so that the handler runs again. Default: all. */

@@ -4,7 +4,7 @@
  */
 export type Client = { duplicate(): unknown } | MemoryStore;
 
-/** Replaces the client and the server in tests. It keeps its records in the process. */
+/** Replaces the client and the server in tests. It keeps its records in the process, and has no horizon. */
 export class MemoryStore {
   /** `maxRetentionMs` stands for the server's `idem-max-ttl-ms`: at most 90 days. Default: 7 days. */
   constructor(options?: { maxRetentionMs?: number });
@@ -41,6 +41,8 @@ export interface Abandoned {
   owner: Uint8Array;
   /** The end of its hold, by the server's clock. */
   since: Date;
+  /** The server has no record of an attempt, but may have forgotten one. `owner` then names no worker. */
+  forgotten: boolean;
 }
 
 /** `runAgain` is safe only when the old worker can no longer act, or when the provider deduplicates by key. */
@@ -63,11 +65,17 @@ export interface Settling {
 export interface CallOptions<T = unknown> {
   /** A digest of the request: 1 to 128 bytes. By default, the key alone identifies the work. */
   fingerprint?: Bytes;
+  /**
+   * When the operation was created: a Date or Unix milliseconds, from 1970 to 60 s in the future. It must be equal in every delivery,
+   * and not after the first attempt. If the server then has no record, and the time is before its horizon or more than nine tenths of
+   * the retention ago, the operation is `abandoned` and `forgotten`. Needs `keepUnresolved`. By default, such an operation runs again.
+   */
+  createdAt?: Date | number;
   /** How long the work may take: 1 ms up to the retention. Default: 60 s, or the retention if that is shorter. */
   holdMs?: number;
   /** How long to renew the hold while the work runs: 0 up to the retention minus the hold. Default: 0. */
   renewForMs?: number;
-  /** How long the server keeps the record: 1 ms to `maxRetentionMs`. Default: one day. */
+  /** How long the server keeps the result: 1 ms to `maxRetentionMs`. Default: one day. */
   retentionMs?: number;
   /** Releases the key when the work throws within its hold. Enable it only if failed work has no effect. Default: false. */
   abortOnError?: boolean;
@@ -80,12 +88,18 @@ export interface OperationOptions<T = unknown> extends CallOptions<T> {
   resumable?: boolean;
 }
 
-/** An abandoned step without one of these options fails with the code `abandoned`. A step cannot have both. */
+/** Finds out whether an abandoned step took effect. An exception becomes the `cause` of the error `abandoned`. */
+export type StepResolver<T = unknown> = (abandoned: Abandoned & { key: Bytes; step: string }) => Awaitable<Resolution<T>>;
+
+/** For an abandoned step, the first of these decides: `repeatable`, `resolveAbandoned`, `resolveSteps`. Without any, it fails with `abandoned`. */
 export interface StepOptions<T = unknown> {
-  /** Promises that a second run is harmless, even at the same time. A failed or abandoned step then runs again. Default: false. */
+  /** A digest of the step's input: 1 to 128 bytes. If an earlier attempt had another one, the step fails with `conflict`. */
+  fingerprint?: Bytes;
+  /** Promises that a second run within `repeatForMs` is harmless, even at the same time. An abandoned step then runs again. Default: false. */
   repeatable?: boolean;
-  /** Finds out whether the abandoned step took effect. An exception becomes the `cause` of the error `abandoned`. */
-  resolveAbandoned?: (abandoned: Abandoned & { key: Bytes; step: string }) => Awaitable<Resolution<T>>;
+  /** The operation's age at which `repeatable` ends, because providers forget their keys: 0 to `Infinity`. Needs `repeatable`. Default: 23 hours. */
+  repeatForMs?: number;
+  resolveAbandoned?: StepResolver<T>;
 }
 
 /** One attempt of an operation. A name has 1 to 64 characters of `A-Za-z0-9_.:-`. */
@@ -98,9 +112,11 @@ export interface Operation<C extends Codec | undefined = undefined> {
   readonly signal: AbortSignal;
   /** Returns an idempotency key for a provider: a UUID that is equal in every attempt and language. */
   derive(name: string): string;
+  /** Sets the resolver for all steps without their own. Call it before the first step. */
+  resolveSteps(resolver: StepResolver): void;
   /**
    * Returns the value of `work`, which ran now or in an earlier attempt. Steps may run concurrently, each name once per attempt.
-   * The operation can continue after an error of `work` and after `no_effect`. Any other error ends the attempt.
+   * Any error ends the attempt, even if the operation catches it: no further step begins, and the call fails with that error.
    */
   step<T>(name: string, work: Work<T>, options?: StepOptions<T>): Promise<Stored<T, C>>;
 }
@@ -134,15 +150,19 @@ export interface EncryptionOptions {
   keyRing?: KeyRing;
   /** The path of a key file, instead of `keyRing`. The file is read once, at construction. */
   keyFile?: string;
-  /** Accepts the records from before the ring. Set it for one retention. Default: false. */
+  /** Accepts the records from before the ring. Set it for one retention, or with steps for `resumeForMs`, and until no older operation is pending. Default: false. */
   allowPlaintext?: boolean;
 }
 
-export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<OperationOptions, "fingerprint">, BeginOptions, EncryptionOptions {
+export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<OperationOptions, "fingerprint" | "createdAt">, BeginOptions, EncryptionOptions {
   /** Starts every key. No executor's prefix may start with another's. The client's `keyPrefix` is not applied. */
   prefix: Bytes;
   /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
   maxRetentionMs?: number;
+  /** Keeps an operation without a result until it is resolved. If false, it expires after its retention and can run again, and `createdAt` and steps are errors. Default: true. */
+  keepUnresolved?: boolean;
+  /** How long the server keeps the result of a step: `retentionMs` to `maxRetentionMs`. A call's longer retention raises it. Default: 7 days, within that range. */
+  resumeForMs?: number;
   /** How long a call waits for `resolveAbandoned`, the codec, the key ring and COMPLETE. Settling continues after that. Default: 30 s. */
   settleForMs?: number;
   /** The time limit for connecting, and for each reply. Default: 2.5 s for a Sentinel or cluster client, otherwise 6 s. */
@@ -186,6 +206,8 @@ export class NotCompleted extends Error {
   readonly owner?: Uint8Array;
   /** Set for `abandoned`. */
   readonly since?: Date;
+  /** Set for `abandoned`. */
+  readonly forgotten?: boolean;
 }
 
 /** The work ran, but its value is over 4 MiB or cannot be encoded, or the server rejects it. The record stays pending. Do not retry the call. */

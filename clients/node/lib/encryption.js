@@ -48,22 +48,26 @@ class Encryption {
   }
 
   /**
-   * Calls `send(record)` for BEGIN. Returns the reply, and the record with its stored fingerprint and its `encryptionKey`.
-   * A step has both already.
+   * Calls `send(record)` for BEGIN. Returns the reply, and the record with its stored `fingerprint`,
+   * the `candidates` for that fingerprint, and its `encryptionKey`. A step brings the last two.
    */
   async begin(given, send) {
-    const record = !this.#ring || given.encryptionKey ? given : await this.#protect(given);
-    const reply = await send(record);
-    if (reply.state !== "conflict" || record.otherFingerprint === undefined) return [reply, record];
-    const other = { ...record, fingerprint: record.otherFingerprint, otherFingerprint: record.fingerprint };
-    return [await send(other), other];
+    const record = given.candidates ? given : await this.#protect(given);
+    const [first, second = first] = record.candidates.map((fingerprint) => ({ ...record, fingerprint }));
+    const reply = await send(first);
+    if (reply.state !== "conflict" || second.fingerprint === first.fingerprint) return [reply, first];
+    return [await send(second), second];
   }
 
-  /** During a migration, `otherFingerprint` is the one to try after `conflict`. */
+  /** Returns the stored form of a caller's fingerprint. During a migration, the plain form follows, to try after `conflict`. */
+  candidates(fingerprint) {
+    const stored = this.#ring && String(fingerprint) !== "-" ? this.#hide(fingerprint) : fingerprint;
+    return this.#allowPlaintext ? [stored, fingerprint] : [stored];
+  }
+
   async #protect(given) {
-    const plain = { ...given, encryptionKey: await this.#currentKey(given.key) };
-    if (String(given.fingerprint) === "-") return plain;
-    return { ...plain, fingerprint: this.#hide(given.fingerprint), otherFingerprint: this.#allowPlaintext ? given.fingerprint : undefined };
+    const encryptionKey = this.#ring && (await this.#currentKey(given.key));
+    return { ...given, encryptionKey, candidates: this.candidates(given.fingerprint) };
   }
 
   encrypt(record, result) {

@@ -13,12 +13,16 @@ const MESSAGES = {
   key_destroyed: "the encryption key no longer exists, and the work did not run; do not retry",
   key_unavailable: "the key ring failed or lacks the encryption key, and the work did not run; retry later",
 };
+const FORGOTTEN_MESSAGE =
+  "the server may have forgotten this operation, because it is older than nine tenths of its retention or than the server's horizon; " +
+  "check whether its work took effect with a resolver, or use idemctl resolve";
 
 class NotCompleted extends Error {
   name = "NotCompleted";
 
   constructor(code, { cause, value, ...details } = {}) {
-    super(MESSAGES[code] + (cause?.message ? ` (${cause.message})` : ""), cause ? { cause } : {});
+    const message = details.forgotten ? FORGOTTEN_MESSAGE : MESSAGES[code];
+    super(message + (cause?.message ? ` (${cause.message})` : ""), cause ? { cause } : {});
     Object.assign(this, { code }, details);
     // Loggers print enumerable properties, and the value can be large or secret.
     Object.defineProperty(this, "value", { value, configurable: true });
@@ -41,6 +45,9 @@ class NoEffect extends Error {
 
 /** Carries an error of the work through the package. The work can throw any value, even the NotCompleted of another call. */
 class WorkFailed {
+  /** The name of a step, once its error has become the error of its operation. */
+  step;
+
   constructor(error) {
     this.error = error;
   }

@@ -1,6 +1,7 @@
 // Runs work once per key. index.d.ts documents the API.
 "use strict";
 
+const { ageSince } = require("./age.js");
 const { WorkFailed } = require("./errors.js");
 const { Operation, STEP_SUFFIX_BYTES_MAX } = require("./operation.js");
 const { Runner, runAgain, valueOf } = require("./runner.js");
@@ -33,6 +34,8 @@ const DEFAULTS = {
   renewForMs: 0,
   retentionMs: validate.DAY_MS,
   maxRetentionMs: validate.WEEK_MS,
+  keepUnresolved: true,
+  resumeForMs: undefined,
   abortOnError: false,
   resumable: false,
   resolveAbandoned: undefined,
@@ -47,14 +50,22 @@ const DEFAULTS = {
   onOutcome: () => {},
 };
 
+/** Steps must outlive the result of their operation, and by default a long weekend. */
+function resumeFor({ resumeForMs, retentionMs, maxRetentionMs }) {
+  if (resumeForMs === undefined) return Math.min(Math.max(validate.WEEK_MS, retentionMs), maxRetentionMs);
+  return validate.integer("resumeForMs, which lies between retentionMs and maxRetentionMs,", resumeForMs, retentionMs, maxRetentionMs);
+}
+
 class Executor {
   #settings;
+  #resumeForMs;
   #settler;
   #runner;
 
   constructor(client, options) {
     const settings = validate.withDefaults(options, DEFAULTS);
     validate.duration("settleForMs", settings.settleForMs);
+    validate.type("keepUnresolved", settings.keepUnresolved, "boolean");
     validate.type("codec.encode", settings.codec?.encode, "function");
     validate.type("codec.decode", settings.codec?.decode, "function");
     this.#settings = {
@@ -63,6 +74,7 @@ class Executor {
       onOutcome: validate.hook("onOutcome", settings.onOutcome),
     };
     this.#callOptions({ holdMs: settings.holdMs });
+    this.#resumeForMs = resumeFor(settings);
     this.#settler = new Settler(client, settings);
     this.#runner = new Runner(this.#settler, settings);
   }
@@ -88,7 +100,7 @@ class Executor {
   }
 
   executeOperation(key, work, options = {}) {
-    return this.#call(key, work, options, new Operation(this.#runner, key));
+    return this.#call(key, work, options, new Operation(this.#runner, key, this.#resumeForMs));
   }
 
   async #call(key, work, options, operation) {
@@ -120,18 +132,20 @@ class Executor {
   }
 
   #callOptions(options) {
-    const { holdMs, renewForMs, retentionMs, maxRetentionMs, abortOnError, resumable, resolveAbandoned } = this.#settings;
-    const defaults = { fingerprint: "-", holdMs: undefined, renewForMs, retentionMs, abortOnError, resumable, resolveAbandoned };
+    const { holdMs, renewForMs, retentionMs, maxRetentionMs, keepUnresolved, abortOnError, resumable, resolveAbandoned } = this.#settings;
+    const defaults = { fingerprint: "-", createdAt: undefined, holdMs: undefined, renewForMs, retentionMs, abortOnError, resumable, resolveAbandoned };
     const call = validate.withDefaults(options, defaults);
     for (const name of ["abortOnError", "resumable"]) validate.type(name, call[name], "boolean");
     if (call.resolveAbandoned !== undefined) validate.type("resolveAbandoned", call.resolveAbandoned, "function");
     if (call.resumable && (call.abortOnError || call.resolveAbandoned)) {
       throw new TypeError("resumable excludes abortOnError and resolveAbandoned; give the steps their own resolvers");
     }
-    const fingerprint = validate.bytes("fingerprint", call.fingerprint, 128, "pass a digest, as in digest([card, cents])");
+    if (call.createdAt !== undefined && !keepUnresolved) throw new TypeError("createdAt needs keepUnresolved");
+    const ageMs = call.createdAt === undefined ? undefined : ageSince(call.createdAt);
+    const fingerprint = validate.fingerprint(call.fingerprint);
     const times = validate.times(call, holdMs ?? HOLD_MS, maxRetentionMs);
     validate.integer("renewForMs, which with holdMs must fit retentionMs,", call.renewForMs, 0, times.retentionMs - times.holdMs);
-    return { ...call, fingerprint, ...times };
+    return { ...call, fingerprint, ...times, isKept: keepUnresolved, ageMs };
   }
 }
 

@@ -14,6 +14,8 @@ class Hold {
   /** The operation's hold for a step, and otherwise this hold. It has the signal, and limits the renewal. */
   #root;
   #controller = new AbortController();
+  /** The callbacks of `outlasts`. Adding a listener to a signal scans all others, which is quadratic for concurrent steps. */
+  #onLoss = new Set();
   #marginMs;
   /** The time of the signal, and the time after which no EXTEND is sent. */
   #lossAt;
@@ -49,15 +51,16 @@ class Hold {
   /** Signals the work, also that of the operation and of its other steps. */
   lose(cause = this.#lastError) {
     this.#root.#controller.abort(new NotCompleted("hold_lost", { cause }));
+    for (const onLoss of this.#root.#onLoss) onLoss();
   }
 
   /** Resolves to true when `working` settles, or to false at the signal. */
   outlasts(working) {
     return new Promise((resolve) => {
       const onLoss = () => resolve(false);
-      const onEnd = () => (this.signal.removeEventListener("abort", onLoss), resolve(true));
+      const onEnd = () => (this.#root.#onLoss.delete(onLoss), resolve(true));
       if (this.signal.aborted) onLoss();
-      this.signal.addEventListener("abort", onLoss);
+      this.#root.#onLoss.add(onLoss);
       working.then(onEnd, onEnd);
     });
   }

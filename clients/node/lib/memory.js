@@ -1,29 +1,39 @@
 // A store for the tests of applications. It runs IDEM as the server does, with a clock that only `advance` moves.
+// It has no horizon, because it loses no record before its deadline.
 "use strict";
 
 const validate = require("./validate.js");
 
 const { RESULT_BYTES_MAX } = validate;
 /** The least and the most arguments after each action. */
-const ARITIES = new Map([["BEGIN", [3, 7]], ["COMPLETE", [3, 3]], ["ABORT", [2, 2]], ["EXTEND", [4, 4]], ["INSPECT", [0, 0]]]);
+const ARITIES = new Map([["BEGIN", [3, 10]], ["COMPLETE", [3, 3]], ["ABORT", [2, 2]], ["EXTEND", [4, 4]], ["INSPECT", [0, 0]]]);
 const WRONG_ARITY = "wrong number of arguments for IDEM";
+/** The deadline of a kept record, and the greatest age. */
+const TIME_MS_MAX = 2 ** 48 - 1;
+const OWNER_BYTES_MAX = 128;
+const FORGOTTEN_SUFFIX = "-forgotten";
 
 function refuse(text) {
   throw Object.assign(new Error(`ERR ${text}`), { name: "ReplyError" });
 }
 
-function milliseconds(name, word, max) {
+function milliseconds(name, word, max, min = 1) {
   if (word === undefined) refuse(WRONG_ARITY);
-  if (/^[1-9]\d*$/.test(word) && Number(word) <= max) return Number(word);
-  refuse(`value is not an integer or out of range: ${name} is 1 to ${max}`);
+  if (/^(0|[1-9]\d*)$/.test(word) && Number(word) >= min && Number(word) <= max) return Number(word);
+  refuse(`value is not an integer or out of range: ${name} is ${min} to ${max}`);
 }
 
 /** All words are Latin-1 strings, which hold any bytes and compare by value. */
 const toWord = (argument) => Buffer.from(argument).toString("latin1");
 const toReply = (value) => (Array.isArray(value) ? value.map(toReply) : typeof value === "string" ? Buffer.from(value, "latin1") : value);
 
+const abandoned = ({ owner, holdUntil }) => ["abandoned", owner, String(holdUntil)];
+
 class MemoryStore {
-  /** Each record is `{ fingerprint, owner, deadline, holdUntil, result }`. */
+  /**
+   * Each record is `{ fingerprint, owner, deadline, holdUntil, result }`. A pending record with KEEP adds `kept`,
+   * which is `{ ttlMs, created, followsRelease }`. After ABORT, it can stay with `isReleased`, which only the next BEGIN sees.
+   */
   #records = new Map();
   #now = Date.now();
   #ttlMsMax;
@@ -44,7 +54,7 @@ class MemoryStore {
     const action = word?.toUpperCase();
     const [min, max] = ARITIES.get(action) ?? refuse("unknown action; expected BEGIN, COMPLETE, ABORT, EXTEND or INSPECT");
     if (args.length < min || args.length > max) refuse(WRONG_ARITY);
-    const record = this.#records.get(key);
+    const record = this.#live(key);
     if (action === "INSPECT") return record ? toReply(this.#inspect(record)) : null;
 
     const [fingerprint, owner, ...rest] = args;
@@ -53,33 +63,78 @@ class MemoryStore {
     const own = record?.fingerprint === fingerprint && record.owner === owner ? record : undefined;
     const pending = own?.result === undefined ? own : undefined;
     if (action === "EXTEND") return Number(this.#extend(pending, ...rest));
-    if (action === "ABORT") return Number(pending !== undefined && this.#records.delete(key));
+    if (action === "ABORT") return Number(this.#abort(key, pending));
     if (rest[0].length > RESULT_BYTES_MAX) refuse(`result must have at most ${RESULT_BYTES_MAX} bytes`);
-    if (pending) Object.assign(pending, { result: rest[0], holdUntil: undefined });
+    if (pending) this.#complete(pending, rest[0]);
     return Number(own?.result === rest[0]);
+  }
+
+  #live(key) {
+    const record = this.#records.get(key);
+    return record?.isReleased ? undefined : record;
   }
 
   #beginOptions(ttl, ...words) {
     const options = { ttlMs: milliseconds("ttl_ms", ttl, this.#ttlMsMax) };
     while (words.length > 0) {
       const name = words.shift().toUpperCase();
-      if (!["HOLD", "RETRYABLE", "FENCE"].includes(name) || name in options) refuse("syntax error; expected HOLD hold_ms, RETRYABLE or FENCE, each once");
-      options[name] = name === "HOLD" ? milliseconds("hold_ms", words.shift(), options.ttlMs) : true;
+      if (!["HOLD", "KEEP", "AGE", "RETRYABLE", "FENCE"].includes(name) || name in options) {
+        refuse("syntax error; expected HOLD hold_ms, KEEP, AGE age_ms, RETRYABLE or FENCE, each once");
+      }
+      if (name === "HOLD") options.HOLD = milliseconds("hold_ms", words.shift(), options.ttlMs);
+      else if (name === "AGE") options.AGE = milliseconds("age_ms", words.shift(), TIME_MS_MAX, 0);
+      else options[name] = true;
     }
+    if (options.KEEP && !options.HOLD) refuse("syntax error; KEEP needs HOLD");
+    if ("AGE" in options && !options.KEEP) refuse("syntax error; AGE needs KEEP");
     return options;
   }
 
-  #begin(key, fingerprint, owner, { ttlMs, HOLD: holdMs, RETRYABLE: isRetryable, FENCE: wantsFence }) {
-    const record = this.#records.get(key);
-    const acquired = wantsFence ? ["acquired", String(this.#now)] : ["acquired"];
-    if (!record) {
-      this.#records.set(key, { fingerprint, owner, deadline: this.#now + ttlMs, holdUntil: holdMs && this.#now + holdMs });
-      return acquired;
-    }
+  #begin(key, fingerprint, owner, options) {
+    const record = this.#live(key);
+    if (!record) return this.#create(key, fingerprint, owner, options);
     if (record.fingerprint !== fingerprint) return ["conflict"];
     if (record.result !== undefined) return ["completed", record.result];
-    if (this.#now >= record.holdUntil) return holdMs ? ["abandoned", record.owner, String(record.holdUntil)] : ["pending"];
-    return isRetryable && record.owner === owner ? acquired : ["pending"];
+    if (this.#now >= record.holdUntil) return options.HOLD ? abandoned(record) : ["pending"];
+    return options.RETRYABLE && record.owner === owner ? this.#acquired(record, options) : ["pending"];
+  }
+
+  #create(key, fingerprint, owner, options) {
+    const { ttlMs, HOLD: holdMs, KEEP: isKept, AGE: ageMs = 0 } = options;
+    const released = this.#records.get(key);
+    const record = { fingerprint, owner, deadline: this.#now + ttlMs, holdUntil: holdMs && this.#now + holdMs };
+    this.#records.set(key, record);
+    if (!isKept) return this.#acquired(record, options);
+
+    const created = Math.min(Math.max(this.#now - ageMs, 0), released?.kept.created ?? Infinity);
+    record.kept = { ttlMs, created, followsRelease: released !== undefined };
+    const isInDoubt = ageMs * 10 > ttlMs * 9 && released?.fingerprint !== fingerprint;
+    if (isInDoubt) {
+      record.owner = owner.slice(0, OWNER_BYTES_MAX - FORGOTTEN_SUFFIX.length) + FORGOTTEN_SUFFIX;
+      record.holdUntil = this.#now;
+      return abandoned(record);
+    }
+    record.deadline = TIME_MS_MAX;
+    return this.#acquired(record, options);
+  }
+
+  #acquired({ kept }, { KEEP: isKept, FENCE: wantsFence }) {
+    if (!wantsFence) return ["acquired"];
+    const ageMs = kept ? this.#now - kept.created : 0;
+    return isKept ? ["acquired", String(this.#now), String(ageMs)] : ["acquired", String(this.#now)];
+  }
+
+  #complete(record, result) {
+    if (record.kept) record.deadline = this.#now + record.kept.ttlMs;
+    Object.assign(record, { result, holdUntil: undefined, kept: undefined });
+  }
+
+  #abort(key, record) {
+    if (!record) return false;
+    const { kept, holdUntil } = record;
+    if (kept && (this.#now >= holdUntil || kept.followsRelease)) Object.assign(record, { isReleased: true, deadline: this.#now + kept.ttlMs });
+    else this.#records.delete(key);
+    return true;
   }
 
   #extend(record, word, time) {
@@ -87,16 +142,19 @@ class MemoryStore {
     if (kind !== "hold" && kind !== "ttl") refuse("syntax error; expected HOLD hold_ms or TTL ttl_ms");
     const end = this.#now + milliseconds(`${kind}_ms`, time, this.#ttlMsMax);
     if (!record) return false;
+    if (kind === "ttl" && record.kept) return true;
     if (kind === "ttl") record.deadline = Math.max(record.deadline, end);
     else if (this.#now >= record.holdUntil || end > record.deadline) return false;
     else record.holdUntil &&= Math.max(record.holdUntil, end);
     return true;
   }
 
-  #inspect({ fingerprint, owner, deadline, holdUntil, result }) {
+  #inspect({ fingerprint, owner, deadline, holdUntil, kept, result }) {
     const state = result === undefined ? "pending" : "completed";
     const fields = { state, fingerprint, owner, deadline_ms: deadline, ttl_ms: deadline - this.#now, result_bytes: result?.length ?? 0 };
-    return Object.entries(holdUntil ? { ...fields, hold_until_ms: holdUntil } : fields).flat();
+    if (holdUntil) fields.hold_until_ms = holdUntil;
+    if (kept) fields.created_ms = kept.created;
+    return Object.entries(fields).flat();
   }
 }
 

@@ -1,7 +1,8 @@
 // One attempt of an operation, and its steps.
 //
 // * A step returns only a value that the server has.
-// * After any error of a step other than that of its work, no step begins, and the operation gets no COMPLETE.
+// * After any error of a step, no step begins, and the operation gets neither COMPLETE nor ABORT. An error is not recorded,
+//   so work that continued after it could take another branch than its next attempt.
 // * The attempt lasts until its running steps have ended. `Promise.all` would otherwise leave them without renewal.
 "use strict";
 
@@ -15,6 +16,9 @@ const validate = require("./validate.js");
 const NAME_LENGTH_MAX = 64;
 /** The separator and the longest name. */
 const STEP_SUFFIX_BYTES_MAX = 1 + NAME_LENGTH_MAX;
+/** Providers forget their idempotency keys too: Stripe after 24 hours. */
+const REPEAT_FOR_MS = 23 * 3_600_000;
+const STEP_DEFAULTS = { fingerprint: undefined, repeatable: false, repeatForMs: undefined, resolveAbandoned: undefined };
 
 function checkName(name) {
   if (typeof name === "string" && name.length <= NAME_LENGTH_MAX && /^[\w.:-]+$/.test(name)) return;
@@ -29,11 +33,28 @@ function derive(fullKey, name) {
   return bytes.toString("hex", 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }
 
+function checkStepOptions(options) {
+  const { fingerprint, repeatable, repeatForMs, resolveAbandoned } = validate.withDefaults(options, STEP_DEFAULTS);
+  validate.type("repeatable", repeatable, "boolean");
+  if (resolveAbandoned !== undefined) validate.type("resolveAbandoned", resolveAbandoned, "function");
+  if (repeatForMs !== undefined) {
+    if (!repeatable) throw new TypeError("repeatForMs needs repeatable");
+    if (!(typeof repeatForMs === "number" && repeatForMs >= 0)) throw new RangeError(`repeatForMs is ${repeatForMs}, expected 0 to Infinity`);
+  }
+  return {
+    fingerprint: fingerprint === undefined ? undefined : validate.fingerprint(fingerprint),
+    repeatForMs: repeatable ? (repeatForMs ?? REPEAT_FOR_MS) : 0,
+    resolveAbandoned,
+  };
+}
+
 class Operation {
   /** The error that has ended the attempt. */
   failure;
   #runner;
   #key;
+  #resumeForMs;
+  #stepResolver;
   #attempt;
   #hold;
   #names = new Set();
@@ -42,22 +63,27 @@ class Operation {
   #hasReturned = false;
 
   /** `key` is the caller's key, without the prefix. */
-  constructor(runner, key) {
+  constructor(runner, key, resumeForMs) {
     this.#runner = runner;
     this.#key = key;
+    this.#resumeForMs = resumeForMs;
   }
 
   async run(work, attempt, hold) {
     this.#attempt = attempt;
     this.#hold = hold;
     const { signal } = hold;
-    // Each running step listens to the signal.
+    // The work of each running step may listen to the signal.
     setMaxListeners(0, signal);
     signal.addEventListener("abort", () => {
       const [step] = this.#running.values();
       if (step) this.failure ??= inStep(this.#holdLost(), step);
     });
-    const members = { derive: (name) => derive(attempt.key, name), step: (...args) => this.#step(...args) };
+    const members = {
+      derive: (name) => derive(attempt.key, name),
+      resolveSteps: (resolver) => this.#resolveSteps(resolver),
+      step: (...args) => this.#step(...args),
+    };
     const working = WorkFailed.wrap(() => work({ key: this.#key, fence: attempt.fence, signal, ...members }));
     const [{ status }] = await Promise.allSettled([working]);
     this.#hasReturned = true;
@@ -70,15 +96,20 @@ class Operation {
     return working;
   }
 
+  #resolveSteps(resolver) {
+    validate.type("the argument of resolveSteps", resolver, "function");
+    this.#stepResolver = resolver;
+  }
+
   async #step(name, work, options = {}) {
-    if (this.failure) throw this.failure;
+    if (this.failure) WorkFailed.unwrap(this.failure);
     if (this.#hasReturned) throw inStep(new TypeError("the work of its operation has ended; await each step in that work"), String(name));
     const stepping = traced("idem_step", () => this.#execute(name, work, options)).then(valueOf).catch((error) => {
-      if (error instanceof WorkFailed) throw error.error;
-      if (error.step === undefined) inStep(error, String(name));
-      if (error.code !== "no_effect") this.failure ??= error;
+      if (error instanceof WorkFailed) error.step ??= name;
+      else if (error.step === undefined) inStep(error, String(name));
+      this.failure ??= error;
       if (error.code === "hold_lost") this.#hold.lose(error.cause);
-      throw error;
+      WorkFailed.unwrap(error);
     });
     this.#running.set(stepping, name);
     return stepping.finally(() => this.#running.delete(stepping));
@@ -89,44 +120,49 @@ class Operation {
     if (this.#names.has(name)) throw new TypeError("this attempt has already used the name; give each effect its own name, and leave retries to the next attempt");
     this.#names.add(name);
     validate.type("work", work, "function");
+    if (!this.#attempt.isKept) throw new TypeError("steps need keepUnresolved, because an operation that expires could repeat them");
+    const { fingerprint, ...policy } = checkStepOptions(options);
     const hold = this.#hold;
     const run = () => WorkFailed.wrap(() => work({ signal: hold.signal }));
-    const result = await this.#runner.execute(this.#record(name), run, { ...this.#policy(name, options), parent: hold });
-    if (result.stored === false) throw new NotCompleted("hold_lost", { cause: new Error("its record has expired, or was deleted or resolved") });
+    const resolve = (abandoned) => this.#resolve(name, abandoned, policy);
+    const result = await this.#runner.execute(this.#record(name, fingerprint), run, { resolve, parent: hold });
+    if (result.stored === false) throw new NotCompleted("hold_lost", { cause: new Error("its record was deleted or resolved") });
     if (result.outcome === "cancelled") throw this.failure ?? this.#holdLost();
     return result;
   }
 
-  #record(name) {
-    const { key, fingerprint, otherFingerprint, retentionMs, holdMs, renewForMs, encryptionKey } = this.#attempt;
-    const ofStep = (ofOperation) => sha256("step\0", ofOperation).toString("hex");
+  #record(name, fingerprint) {
+    const { key, retentionMs, holdMs, renewForMs, ageMs, encryptionKey } = this.#attempt;
     return {
       key: Buffer.concat([key, Buffer.from(`#${name}`)]),
-      fingerprint: ofStep(fingerprint),
-      otherFingerprint: otherFingerprint && ofStep(otherFingerprint),
-      retentionMs,
+      candidates: this.#candidates(fingerprint),
+      retentionMs: Math.max(this.#resumeForMs, retentionMs),
       holdMs,
       renewForMs,
+      isKept: true,
+      ageMs,
       encryptionKey,
       waitMs: holdMs,
       isCancelled: () => this.failure !== undefined || this.#hold.isLost,
     };
   }
 
-  #policy(step, options) {
-    const { repeatable, resolveAbandoned } = validate.withDefaults(options, { repeatable: false, resolveAbandoned: undefined });
-    validate.type("repeatable", repeatable, "boolean");
-    if (resolveAbandoned === undefined) return repeatable ? { resolve: runAgain, abortOnError: true } : {};
-    validate.type("resolveAbandoned", resolveAbandoned, "function");
-    if (repeatable) throw new TypeError("a repeatable step needs no resolver; remove repeatable or resolveAbandoned");
-    const resolve = async (abandoned) => {
-      try {
-        return await resolveAbandoned({ key: this.#key, step, ...abandoned });
-      } catch (cause) {
-        throw new NotCompleted("abandoned", { cause, ...abandoned });
-      }
-    };
-    return { resolve };
+  /** Pairs each form of the operation's fingerprint with the same form of the step's. The form in the operation's record comes first. */
+  #candidates(fingerprint) {
+    const { candidates: ofOperation, fingerprint: stored } = this.#attempt;
+    const ofStep = fingerprint && this.#runner.candidates(fingerprint);
+    const candidates = ofOperation.map((form, index) => sha256("step\0", form, ...(ofStep ? ["\0", ofStep[index]] : [])).toString("hex"));
+    return stored === ofOperation[0] ? candidates : candidates.reverse();
+  }
+
+  async #resolve(step, abandoned, { repeatForMs, resolveAbandoned = this.#stepResolver }) {
+    if (this.#attempt.ageMs() < repeatForMs) return runAgain();
+    if (resolveAbandoned === undefined) return { action: "unknown" };
+    try {
+      return await resolveAbandoned({ key: this.#key, step, ...abandoned });
+    } catch (cause) {
+      throw new NotCompleted("abandoned", { cause, ...abandoned });
+    }
   }
 
   #holdLost() {

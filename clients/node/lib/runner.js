@@ -1,16 +1,16 @@
 // Takes one record from BEGIN to COMPLETE. Calls and steps both use it.
 //
-// A record is `{ key, fingerprint, retentionMs, holdMs, renewForMs }`. An attempt is a record with an owner.
+// A record is `{ key, fingerprint, retentionMs, holdMs, renewForMs, isKept, ageMs }`. An attempt is a record with an owner.
 "use strict";
 
 const { callInTime } = require("./callback.js");
 const { Encryption } = require("./encryption.js");
 const { NoEffect, NotCompleted, Unstorable, WorkFailed } = require("./errors.js");
 const { Hold } = require("./hold.js");
-const { warnDropped } = require("./settler.js");
+const { RESOLUTIONS_MAX, warnDropped } = require("./settler.js");
 const validate = require("./validate.js");
 
-/** The resolver of a resumable operation and of a repeatable step. */
+/** The decision for a resumable operation and for a repeatable step. */
 const runAgain = () => ({ action: "runAgain" });
 
 function unavailable(cause) {
@@ -28,13 +28,18 @@ class Runner {
     this.#encryption = new Encryption(settings, settings.settleForMs);
   }
 
+  /** Returns the forms in which a record can hold a caller's fingerprint. */
+  candidates(fingerprint) {
+    return this.#encryption.candidates(fingerprint);
+  }
+
   /**
    * Resolves to an outcome. `work(attempt, hold)` wraps the application's errors in WorkFailed.
    * `parent` is the operation's hold for a step. A step can also have the outcome `cancelled`.
    */
   async execute(given, work, { resolve, parent, abortOnError, onAborted }) {
     const [reply, record] = await this.#encryption.begin(given, (record) => this.#settler.begin(record).catch(unavailable));
-    const { state, attempt, result, ...details } = reply.state === "abandoned" && resolve ? await this.#resolve(record, reply, resolve) : reply;
+    const { state, attempt, result, ...details } = resolve ? await this.#resolve(record, reply, resolve) : reply;
     if (state === "completed") return { outcome: "replayed", value: await this.#decode(await this.#encryption.decrypt(record, result)) };
     if (state !== "acquired") return { outcome: state, ...details };
 
@@ -48,19 +53,31 @@ class Runner {
     return this.#run(attempt, hold, work, abortOnError, onAborted);
   }
 
-  async #resolve(record, reply, resolve) {
-    const abandoned = { owner: reply.owner, since: reply.since };
+  /** Returns the first reply that is not `abandoned`, or the one that `resolve` leaves undecided. */
+  async #resolve(record, firstReply, resolve) {
+    let reply = firstReply;
+    for (let resolutions = 0; reply.state === "abandoned" && resolutions < RESOLUTIONS_MAX; resolutions++) {
+      // An ABORT without the run that it prepares would hide the earlier run from a later attempt.
+      if (record.isCancelled?.()) return { state: "cancelled" };
+      const { action, result } = await this.#decide(record, reply, resolve);
+      if (action === "unknown") break;
+      reply = await this.#settler.resolve(record, reply.owner, result).catch(unavailable);
+    }
+    return reply;
+  }
+
+  async #decide(record, { owner, since, forgotten }, resolve) {
+    const abandoned = { owner, since, forgotten };
     const resolution = await this.#call("resolveAbandoned", () => resolve(abandoned)).catch((cause) => {
       // NoEffect would abort the step or the call around this one.
       throw cause instanceof NoEffect ? new NotCompleted("abandoned", { cause, ...abandoned }) : cause;
     });
-    if (validate.action(resolution) === "unknown") return reply;
+    const action = validate.action(resolution);
+    if (action !== "complete") return { action };
     // A stored result is final, so a misspelled field must not store null.
-    if (resolution.action === "complete" && !("value" in resolution)) {
-      throw new TypeError('resolveAbandoned must return a `value` with the action "complete"');
-    }
-    const result = resolution.action === "complete" ? (await this.#encode(record, resolution.value)).result : undefined;
-    return this.#settler.resolve(record, reply.owner, result).catch(unavailable);
+    if (!("value" in resolution)) throw new TypeError('resolveAbandoned must return a `value` with the action "complete"');
+    const { result } = await this.#encode(record, resolution.value);
+    return { action, result };
   }
 
   async #run(attempt, hold, work, abortOnError, onAborted) {
@@ -69,7 +86,8 @@ class Runner {
     const finishing = working.then(
       (value) => this.#complete(attempt, value),
       async (failure) => {
-        if (!(failure instanceof WorkFailed)) throw failure;
+        // A failed step may have had its effect, so its operation must stay visible.
+        if (!(failure instanceof WorkFailed) || failure.step !== undefined) throw failure;
         const hadNoEffect = failure.error instanceof NoEffect;
         // After a lost hold, a resolver may already be deciding about the record.
         if ((hadNoEffect || (abortOnError && !hold.isLost)) && (await this.#settler.abort(attempt))) onAborted?.();

@@ -1,7 +1,7 @@
 // Sends the commands of an attempt and settles lost replies. The executor and the middleware both use it.
 //
 // * It repeats BEGIN only with RETRYABLE. When it gives up an owner token whose BEGIN was unanswered, it sends ABORT.
-// * It repeats COMPLETE and ABORT until the server replies or the record expires.
+// * It repeats COMPLETE and ABORT until the server replies, and for at most one retention.
 // * It never sends ABORT after COMPLETE.
 "use strict";
 
@@ -21,6 +21,8 @@ const CLUSTER_RETRY_FOR_MS = 15_000;
 const RETRY_MS_MIN = 25;
 const RETRY_MS_MAX = 500;
 const WARNINGS_MAX = 100;
+/** After "run again", BEGIN can find that the server may have forgotten a later attempt. A call then asks its resolver again. */
+const RESOLUTIONS_MAX = 3;
 
 /** The caller may have stopped waiting, so a rejection alone would hide the loss. */
 function warnDropped(reason) {
@@ -51,7 +53,7 @@ class Settler {
   }
 
   /**
-   * Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs }`. The state `acquired` comes with an `attempt`.
+   * Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs, isKept, ageMs }`. The state `acquired` comes with an `attempt`.
    * An operation adds `wantsFence`. A step adds `waitMs`, and `isCancelled()`, which gives the state `cancelled`.
    */
   async begin(operation) {
@@ -90,7 +92,9 @@ class Settler {
     const { reply, error, repeated } = await this.#beginUntilAnswered(attempt, retryEnd);
     // The local deadline ends after the server's deadline.
     attempt.deadline = performance.now() + operation.retentionMs;
-    if (reply?.state === "acquired" && performance.now() < attempt.holdEnd) return { state: reply.state, attempt: { ...attempt, fence: reply.fence } };
+    if (reply?.state === "acquired" && performance.now() < attempt.holdEnd) {
+      return { state: reply.state, attempt: { ...attempt, fence: reply.fence, ageMs: reply.ageMs } };
+    }
     if (reply?.state === "acquired" || (reply?.state === "abandoned" && String(reply.owner) === attempt.owner)) {
       // The hold has ended, so another worker may already have resolved the operation and begun anew.
       const aborting = this.abort(attempt);
@@ -168,7 +172,7 @@ class Settler {
         return (await reply) && !mayReturn;
       };
       this.track(this.#repeat(attempt, command, 0, attempt.unanswered ? [...LATE_BEGIN_PAUSES_MS] : [])).catch((error) => {
-        this.warnOnce(`ABORT failed, so its record stays pending until the deadline: ${error.message}`);
+        this.warnOnce(`ABORT failed, so its record stays pending: ${error.message}`);
       });
     });
   }
@@ -187,7 +191,10 @@ class Settler {
     this.#store.disconnect();
   }
 
-  async #repeat({ key, deadline }, command, resultBytes, pausesAfterZeroMs) {
+  async #repeat(attempt, command, resultBytes, pausesAfterZeroMs) {
+    const { key, isKept, retentionMs } = attempt;
+    // A kept record does not expire, but the repeats must end to free their memory.
+    const deadline = isKept ? performance.now() + retentionMs : attempt.deadline;
     const job = new Job(key, command, JOB_OVERHEAD_BYTES + key.length + resultBytes);
     if (pausesAfterZeroMs.length > 0) this.#enlist(job);
     try {
@@ -255,4 +262,4 @@ class Job {
   }
 }
 
-module.exports = { Settler, warnDropped };
+module.exports = { RESOLUTIONS_MAX, Settler, warnDropped };

@@ -1,6 +1,7 @@
 // Sends IDEM commands, each at most once and with a timeout. Connects on demand, and only to one deployment.
 "use strict";
 
+const { ageFromReply } = require("./age.js");
 const { LOOKUP_MS, driverFactory } = require("./drivers.js");
 const { Identity } = require("./identity.js");
 const { Router } = require("./router.js");
@@ -26,6 +27,8 @@ const ADVICE = [
   [/^READONLY /, "; unless a failover is running, use the primary's address, or a Sentinel client for a cluster"],
 ];
 const BEGIN_REPLY_LENGTHS = { acquired: 1, pending: 1, conflict: 1, completed: 2, abandoned: 3 };
+/** The server appends this to the owner of a record that stands for an operation that it may have forgotten. */
+const FORGOTTEN_SUFFIX = "-forgotten";
 
 class StoreError extends Error {
   name = "StoreError";
@@ -79,16 +82,23 @@ class Store {
     return map;
   }
 
-  async begin({ key, fingerprint, owner, retentionMs, holdMs, retryable, wantsFence }) {
-    const options = [...(holdMs === undefined ? [] : ["HOLD", String(holdMs)]), ...(retryable ? ["RETRYABLE"] : []), ...(wantsFence ? ["FENCE"] : [])];
-    const reply = await this.send(["IDEM", key, "BEGIN", fingerprint, owner, String(retentionMs), ...options]);
+  /** With `isKept` and `wantsFence`, the state `acquired` comes with the operation's `ageMs()` by the server's record. */
+  async begin({ key, fingerprint, owner, retentionMs, holdMs, isKept, ageMs, retryable, wantsFence }) {
+    const command = ["IDEM", key, "BEGIN", fingerprint, owner, String(retentionMs)];
+    if (holdMs !== undefined) command.push("HOLD", String(holdMs));
+    if (isKept) command.push("KEEP");
+    if (ageMs) command.push("AGE", () => String(ageMs()));
+    if (retryable) command.push("RETRYABLE");
+    if (wantsFence) command.push("FENCE");
+    const reply = await this.send(command);
     const state = String(reply?.[0]);
     const hasFence = state === "acquired" && wantsFence;
-    if (!Array.isArray(reply) || reply.length !== (hasFence ? 2 : BEGIN_REPLY_LENGTHS[state])) throw unexpectedReply("BEGIN");
-    if (hasFence) return { state, fence: BigInt(String(reply[1])) };
+    const length = hasFence ? (isKept ? 3 : 2) : BEGIN_REPLY_LENGTHS[state];
+    if (!Array.isArray(reply) || reply.length !== length) throw unexpectedReply("BEGIN");
+    if (hasFence) return { state, fence: BigInt(String(reply[1])), ageMs: isKept ? ageFromReply(Number(String(reply[2]))) : undefined };
     if (state === "completed") return { state, result: reply[1] };
-    if (state === "abandoned") return { state, owner: reply[1], since: new Date(Number(reply[2].toString())) };
-    return { state };
+    if (state !== "abandoned") return { state };
+    return { state, owner: reply[1], since: new Date(Number(String(reply[2]))), forgotten: String(reply[1]).endsWith(FORGOTTEN_SUFFIX) };
   }
 
   async complete({ key, fingerprint, owner }, result) {
@@ -107,6 +117,7 @@ class Store {
   /**
    * Follows MOVED among shards. A node that replies MOVED has not run the command.
    * Connecting takes time, so `isWanted()` can still withdraw the command. The reply is then undefined.
+   * For the same reason, a word can be a function, which is called just before the command is sent.
    */
   async send(command, isWanted = () => true) {
     if (!this.#router) return this.#sendTo(this.#node, command, isWanted);
@@ -134,8 +145,9 @@ class Store {
     try {
       await connection.ready;
       if (!isWanted()) return undefined;
+      const words = command.map((word) => (typeof word === "function" ? word() : word));
       sent = true;
-      return await inTime("reply", this.#timeoutMs, connection.driver.send(command));
+      return await inTime("reply", this.#timeoutMs, connection.driver.send(words));
     } catch (cause) {
       const error = new StoreError(cause, { sent, address: connection.driver.address() });
       if (!error.reply || RECONNECT_AFTER.includes(error.reply)) {

@@ -55,6 +55,10 @@ function bytes(name, value, max, advice) {
   throw new RangeError(`${name} has ${buffer.length} bytes, expected 1 to ${max}; ${advice}`);
 }
 
+function fingerprint(value) {
+  return bytes("fingerprint", value, 128, "pass a digest, as in digest([card, cents])");
+}
+
 /** Checks a retention and a hold. A hold that is longer than the retention is an error only when it is explicit. */
 function times({ retentionMs, holdMs }, defaultHoldMs, maxRetentionMs) {
   integer("maxRetentionMs", maxRetentionMs, 1, 90 * DAY_MS);
@@ -84,4 +88,4 @@ function hook(name, callback) {
   };
 }
 
-module.exports = { DAY_MS, RESULT_BYTES_MAX, WEEK_MS, action, bytes, duration, hook, integer, isText, period, times, type, withDefaults };
+module.exports = { DAY_MS, RESULT_BYTES_MAX, WEEK_MS, action, bytes, duration, fingerprint, hook, integer, isText, period, times, type, withDefaults };

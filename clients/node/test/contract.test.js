@@ -27,6 +27,7 @@ async function execute(store, words) {
   if (shape === "IDEM ABORT 5") return Number(await store.abort(attempt));
   if (shape !== "IDEM BEGIN 6" && shape !== "IDEM BEGIN 8 HOLD") return store.send([String(name), ...words.slice(1)]);
   const reply = await store.begin({ ...attempt, retentionMs: last, holdMs });
+  delete reply.forgotten;
   return Object.values(reply).map((part) => (part instanceof Date ? String(part.getTime()) : part));
 }
 
@@ -64,7 +65,7 @@ async function runCase([title, ...lines], store, { expire, restart }) {
 
 // The package uses no command that changes the state of a connection.
 const cases = readdirSync(treePath("protocol/testdata/contract"))
-  .filter((file) => /^(abort|begin|complete|errors|extend|fence|hold|inspect|restart|results|retryable)\.case$/.test(file))
+  .filter((file) => /^(abort|age|begin|complete|errors|extend|fence|hold|inspect|keep|restart|results|retryable)\.case$/.test(file))
   .flatMap((file) => readTree(`protocol/testdata/contract/${file}`).split(/^== /m).slice(1))
   .filter((text) => !/> (MULTI|SELECT|HELLO|CLIENT)/.test(text));
 const memoryCases = cases.filter((text) => !/^\w*> (?!IDEM|EXISTS|PTTL|PING|NOSUCH)/im.test(text));
@@ -90,6 +91,7 @@ for (const [library, client] of Object.entries(LIBRARIES)) {
     const restart = () => (store.disconnect(), server.stop().then(() => server.start()));
     for (const text of cases) {
       await store.send(["FLUSHALL"]);
+      await store.send(["HORIZON", "CLEAR"]);
       await runCase(text.split("\n"), store, { expire, restart });
     }
   });

@@ -218,6 +218,30 @@ both("an abandoned request is a 409 until the callback resolves it", async (star
   }
 });
 
+both("only keepUnresolved keeps a failed request", async (start) => {
+  for (const keepUnresolved of [undefined, true]) {
+    const app = await start(() => Promise.reject(new Error("declined")), { keepUnresolved });
+    check(await app.post(), 500, /declined/);
+    assert.equal((await shared.send("PTTL", app.record())) > 86_400_000, keepUnresolved === true);
+  }
+});
+
+both("with createdAt, a request that the server may have forgotten needs the resolver", async (start) => {
+  const createdAt = async (_req, key) => ({ new: new Date(), old: 0, future: Date.now() + 3_600_000, text: "0" })[key];
+  await assert.rejects(start(echo, { createdAt }), /createdAt needs keepUnresolved/);
+  const app = await start(echo, { createdAt, keepUnresolved: true });
+  for (const key of ["future", "text", "none"]) check(await app.post({ key }), 400, /problem:missing-or-invalid/);
+  assert.deepEqual(app.proxy.actions, []);
+  await shared.send("HORIZON", "CLEAR");
+  check(await app.post({ key: '"new"' }), 201);
+  check(await app.post({ key: "old" }), 409, /problem:abandoned.*forgotten/);
+
+  const resolveAbandoned = ({ forgotten }) => ({ action: forgotten ? "runAgain" : "unknown" });
+  const resolving = await start(echo, { namespace: app.namespace, createdAt, keepUnresolved: true, resolveAbandoned });
+  check(await resolving.post({ key: "old" }), 201);
+  assert.deepEqual([app.runs, resolving.runs], [1, 1]);
+});
+
 both("authorization runs on replays, and compression works on both sides", async (start, express) => {
   const compress = require("compression")({ threshold: 0 });
   const authorize = (req, res, next) => (req.get("revoked") ? res.sendStatus(403) : next());

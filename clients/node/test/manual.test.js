@@ -7,6 +7,8 @@ import { promisify } from "node:util";
 import { LONG, Server, readTree, require, until } from "./support.js";
 
 const server = await new Server().start();
+// The order of the examples is older than this server.
+await server.send("HORIZON", "CLEAR");
 const node = async (...args) => (await promisify(execFile)(process.execPath, args)).stdout.trim();
 const examples = [...readTree("clients/node/README.md").matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code);
 assert.equal(examples.length, 5, "each example needs a test");
@@ -14,7 +16,7 @@ assert.equal(examples.length, 5, "each example needs a test");
 /** The provider records its charges in a file, which survives the worker. */
 const PRELUDE = `
   import fs from "node:fs";
-  const order = { id: "1001", card: "visa", cents: 500 };
+  const order = { id: "1001", card: "visa", cents: 500, createdAt: "${new Date(Date.now() - 3_600_000).toISOString()}" };
   const findCharge = async (id) => fs.readFileSync("charges", "utf8").includes(id) && "receipt";
   async function charge({ id }) {
     fs.appendFileSync("charges", id + "\\n");
@@ -37,6 +39,7 @@ function chargesOnce(name, body) {
 chargesOnce("the worker charges once and exits by itself", async () => {
   for (const _ of ["first", "replay"]) assert.equal(await run(`${examples[0]} console.log(receipt)`), "receipt");
   await rejectsAnotherAmount(examples[0]);
+  await assert.rejects(run(`Object.assign(order, { id: "old", createdAt: "2020-01-01" }); ${examples[0]}`), { stderr: /forgotten: true/ });
 });
 
 chargesOnce("the next worker completes the operation of a killed worker", async () => {

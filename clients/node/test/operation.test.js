@@ -38,7 +38,7 @@ test("steps run concurrently, and the attempt outlasts them", async () => {
   slow.open(1);
   await assert.rejects(call, failure);
   store.advance(60_000);
-  assert.deepEqual(await once.runOperation("k", ({ step }) => Promise.all([step("slow", mustNotRun), step("bad", () => 2)])), [1, 2]);
+  assert.deepEqual(await once.runOperation("k", ({ step }) => Promise.all([step("slow", mustNotRun), step("bad", () => 2, { repeatable: true })])), [1, 2]);
 });
 
 test("work that returns before its step does not complete", async () => {
@@ -53,21 +53,37 @@ test("throwIfAborted reads the clock", async (t) => {
 });
 
 test("a failed step cancels a step that waits, and no step begins after the call", async () => {
-  const { once, store, commands } = setUp({ abortOnError: true });
-  await assert.rejects(once.runOperation("k", ({ step }) => step("pending", fail)), failure);
+  const { once, store, commands } = setUp();
+  await store.send(["IDEM", "p:k#pending", "BEGIN", digest("step\0-"), "twin", "600000"]);
   const work = ({ step }) => Promise.allSettled([step("pending", mustNotRun), step("bad name", mustNotRun)]);
   await assert.rejects(once.runOperation("k", work), { name: "TypeError", step: "bad name" });
-  assert.deepEqual(commands.slice(3), ["BEGIN k", "BEGIN k#pending"]);
+  assert.deepEqual(commands.slice(1), ["BEGIN k", "BEGIN k#pending"]);
   let kept;
   await once.runOperation("other", (operation) => void (kept = operation));
   await assert.rejects(kept.step("late", mustNotRun), /has ended/);
   assert.equal(await store.send(["IDEM", "p:other#late", "INSPECT"]), null);
 });
 
+test("a step that throws any value ends the attempt with that value", async () => {
+  const { once, commands } = setUp({ abortOnError: true });
+  for (const thrown of [undefined, 0, Object.freeze(new Error("declined"))]) {
+    const work = ({ step }) => step("s", () => Promise.reject(thrown)).catch(() => step("fallback", mustNotRun)).catch(() => 7);
+    await assert.rejects(once.runOperation(typeof thrown, work), (error) => error === thrown);
+  }
+  assert.deepEqual(commands.filter((command) => !/^BEGIN \w+(#s)?$/.test(command)), []);
+});
+
+test("createdAt is a Date or a number", async () => {
+  const { once, commands } = setUp();
+  for (const createdAt of [new Date(NaN), NaN, Infinity, null, "0", 0n]) await assert.rejects(once.runOnce("k", mustNotRun, { createdAt }), /createdAt.*1970/);
+  assert.deepEqual(commands, []);
+  for (const createdAt of [new Date(0), 0.5]) await assert.rejects(once.runOnce(typeof createdAt, mustNotRun, { createdAt }), { forgotten: true });
+});
+
 test("an error of another call is an ordinary error of the work", async () => {
   const { once, commands } = setUp();
   const inner = () => once.runOnce("inner", () => Promise.reject(new NoEffect("refused")));
-  assert.equal(await once.runOperation("k", ({ step }) => step("s", inner).catch(({ code }) => code)), "no_effect");
+  await assert.rejects(once.runOperation("k", ({ step }) => step("s", inner)), { code: "no_effect" });
   assert.deepEqual(commands.filter((command) => command.startsWith("ABORT")), ["ABORT inner"]);
 });
 

@@ -23,7 +23,7 @@ test("each call and step has a span with its outcome, and with nothing else", as
   const expected = [
     ["idem_step", "executed", 2, 0],
     ["idem_step", "no_effect", 2, 2],
-    ...[["work", 2], ["pending", 0], ["invalid", 2], ["store", 2]].map(([outcome, code]) => ["idem_execute_once", outcome, -1, code]),
+    ...[["no_effect", 2], ["pending", 0], ["invalid", 2], ["store", 2]].map(([outcome, code]) => ["idem_execute_once", outcome, -1, code]),
   ];
   assert.deepEqual(
     spans.map((span) => [span.name, span.attributes, parentOf(span), span.status, span.events]),

@@ -6,6 +6,9 @@ import { idempotency, keepBody, skippedOnReplay } from "idemd/express";
 import { Cluster, Redis } from "ioredis";
 
 const once = new Executor(new Redis(), { prefix: "p:", deployment: "0".repeat(32), retryForMs: 1, waitMs: 1, maxRetentionMs: 7_776_000_000 });
+new Executor(new Redis(), { prefix: "p:", keepUnresolved: true, resumeForMs: 1 });
+// @ts-expect-error: Each call has its own creation time.
+new Executor(new Redis(), { prefix: "p:", createdAt: 0 });
 new Executor(new MemoryStore({ maxRetentionMs: 1 }), { prefix: "p:" });
 new Executor(new Cluster([]), { prefix: "p:" });
 // @ts-expect-error: The prefix is required.
@@ -24,15 +27,19 @@ const exact = new Executor(new Redis(), { prefix: "p:", codec: { encode: v8.seri
 const result = await once.executeOnce("k", () => 1, { resolveAbandoned: async () => ({ action: "complete", value: 2 }) });
 // @ts-expect-error: A pending operation has no value.
 result.value;
+if (result.outcome === "abandoned") result.forgotten satisfies boolean;
+// @ts-expect-error: A string is not a time.
+once.runOnce("k", () => 1, { createdAt: "2027-01-01" });
 if (result.outcome === "executed") result.value satisfies number;
 once.runOnce("k", () => 1).catch((error: unknown) => error instanceof NotCompleted && error.code === "pending");
 once.runOnce("k", () => 1n).catch((error: unknown) => error instanceof Unstorable && error.value);
 
-const paid = await once.runOperation("k", async ({ fence, derive, step }) => {
+const paid = await once.runOperation("k", async ({ fence, derive, resolveSteps, step }) => {
+  resolveSteps(async ({ step, forgotten }) => (forgotten ? { action: "complete", value: step } : { action: "unknown" }));
   fence satisfies bigint;
-  (await step("a", ({ signal }) => new Date(+signal.aborted), { repeatable: true })) satisfies string;
+  (await step("a", ({ signal }) => new Date(+signal.aborted), { repeatable: true, repeatForMs: Infinity, fingerprint: "f" })) satisfies string;
   return step("b", () => derive("bank"), { resolveAbandoned: ({ step }) => ({ action: "complete", value: step }) });
-}, { fingerprint: digest([1]), renewForMs: 1, resumable: true });
+}, { fingerprint: digest([1]), createdAt: new Date(), renewForMs: 1, resumable: true });
 paid satisfies string;
 await exact.executeOperation("k", async ({ step }) => (await step("a", () => new Date())).getTime());
 // @ts-expect-error: Work without an operation has no steps to resume.
@@ -46,6 +53,8 @@ const idempotent = idempotency<Request, Response>(new Redis(), {
   keyFile: "keys.json",
   allowPlaintext: true,
   keyHeader: "X-Key",
+  keepUnresolved: true,
+  createdAt: (req, key) => Number(req.get("created-at") ?? key),
   replayHeaders: ["Location"],
   retryForMs: 1,
   waitMs: 1,

@@ -31,7 +31,7 @@ const messages = (error) => (error ? [error.message, ...messages(error.cause)] :
 function describe(error) {
   const isInvalid = error instanceof TypeError || error instanceof RangeError;
   const code = error instanceof NotCompleted ? error.code : error instanceof Unstorable ? "unstorable" : isInvalid ? "invalid" : "work";
-  return { kind: code === "unavailable" ? "store" : code, message: messages(error).join(": "), step: error.step, value: error.value };
+  return { kind: code === "unavailable" ? "store" : code, message: messages(error).join(": "), step: error.step, value: error.value, forgotten: error.forgotten };
 }
 
 const print = (id, event, fields) => console.log(JSON.stringify({ id, event, ...fields }));
@@ -41,7 +41,8 @@ class Call {
   #instructions = [];
   #wake;
 
-  constructor(id) {
+  constructor(id, hasStepResolver) {
+    this.hasStepResolver = hasStepResolver;
     this.print = print.bind(null, id);
   }
 
@@ -58,19 +59,22 @@ class Call {
 
   work = (operation) => {
     operation.signal.addEventListener("abort", () => (this.print("signalled"), this.#wake?.()));
+    if (this.hasStepResolver) operation.resolveSteps((abandoned) => this.#resolve(abandoned, abandoned.step));
     this.print("began", { key: operation.key, fence: operation.fence?.toString() });
     return this.#follow(operation);
   };
 
-  resolve = async ({ owner }) => {
-    this.print("resolving", { owner: String(owner) });
+  resolve = (abandoned) => this.#resolve(abandoned);
+
+  async #resolve({ owner, forgotten }, step) {
+    this.print("resolving", { owner: String(owner), forgotten, step });
     const { do: action, value = null } = await this.#next();
     return { action: { return: "complete", run_again: "runAgain", unknown: "unknown" }[action], value };
-  };
+  }
 
   async #follow(operation) {
     for (let stepError; ; ) {
-      const { do: action, name, value, block_ms, repeatable, resolver } = await this.#next(operation.signal);
+      const { do: action, name, value, block_ms, fingerprint, repeatable, repeat_for_ms, repeat_unlimited, resolver } = await this.#next(operation.signal);
       if (block_ms) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, block_ms);
       if (action === "return") return value;
       if (action === "fail") throw new Error("the work failed");
@@ -79,8 +83,10 @@ class Call {
       if (action === "derive") this.print("derived", { value: operation.derive(name) });
       if (action !== "step") continue;
       const work = () => (this.print("began", { step: name }), this.#follow(operation));
+      const repeatForMs = repeat_unlimited ? Infinity : repeat_for_ms;
+      const options = { fingerprint, repeatable, repeatForMs, resolveAbandoned: resolver ? this.resolve : undefined };
       try {
-        this.print("stepped", { step: name, value: await operation.step(name, work, { repeatable, resolveAbandoned: resolver ? this.resolve : undefined }) });
+        this.print("stepped", { step: name, value: await operation.step(name, work, options) });
       } catch (error) {
         operation.signal.throwIfAborted();
         this.print("step_error", describe((stepError = error)));
@@ -101,14 +107,19 @@ const REQUESTS = {
     executors.set(id, { once: new Executor(createClient(store), settings), resolver });
     print(id, "opened");
   },
-  async run({ id, executor, key, fingerprint, retention_ms, operation, value_only }) {
-    const [{ once, resolver }, call] = [executors.get(executor), new Call(id)];
+  async run({ id, executor, key, fingerprint, retention_ms, created_at_ms, operation, step_resolver, value_only }) {
+    const [{ once, resolver }, call] = [executors.get(executor), new Call(id, step_resolver)];
     calls.set(id, call);
-    const options = { fingerprint: fingerprint ?? undefined, retentionMs: retention_ms ?? undefined, resolveAbandoned: resolver ? call.resolve : undefined };
+    const options = {
+      fingerprint: fingerprint ?? undefined,
+      retentionMs: retention_ms ?? undefined,
+      createdAt: created_at_ms ?? undefined,
+      resolveAbandoned: resolver ? call.resolve : undefined,
+    };
     const method = (value_only ? "run" : "execute") + (operation ? "Operation" : "Once");
     const result = await once[method](key, call.work, options).finally(() => calls.delete(id));
     if (value_only) print(id, "value", { value: result });
-    else print(id, result.outcome, { value: result.value, stored: result.stored, owner: result.owner?.toString() });
+    else print(id, result.outcome, { value: result.value, stored: result.stored, owner: result.owner?.toString(), forgotten: result.forgotten });
   },
   idle: ({ id, executor }) => executors.get(executor).once.idle().then(() => print(id, "idle")),
   digest: ({ id, value }) => print(id, "digest", { value: digest(value) }),

@@ -6,7 +6,7 @@
 const { ServerResponse } = require("node:http");
 const { callInTime, warnFailure } = require("../callback.js");
 const { Encryption } = require("../encryption.js");
-const { Settler } = require("../settler.js");
+const { RESOLUTIONS_MAX, Settler } = require("../settler.js");
 const { TIMED_OUT, within } = require("../timeout.js");
 const validate = require("../validate.js");
 const { discardUnread } = require("./body.js");
@@ -75,12 +75,13 @@ class Layer {
     let response;
     let isRunning = false;
     try {
-      const { key, fingerprint, body } = await accept(req, res, settings);
+      const { key, fingerprint, body, ageMs } = await accept(req, res, settings);
       // The outer middleware would store a 409 or 503 of this one.
       if (req.idempotency?.storageKey) throw new Problem("nested");
       if (this.#inFlight >= settings.maxDetached) throw new Problem("tooManyInFlight");
       req.idempotency = { ...operationKey(key, fingerprint), body };
-      const operation = { key: Buffer.from(key), fingerprint, retentionMs: settings.retentionMs, holdMs: settings.holdMs };
+      const { retentionMs, holdMs, keepUnresolved } = settings;
+      const operation = { key: Buffer.from(key), fingerprint, retentionMs, holdMs, isKept: keepUnresolved, ageMs };
       response = await this.#counted(this.#attempt(operation, handler, req, res));
       settings.onOutcome(response.outcome);
     } catch (error) {
@@ -105,15 +106,19 @@ class Layer {
     const cancel = new AbortController();
     req.idempotency.signal = cancel.signal;
     let [reply, operation] = await this.#encryption.begin(given, (record) => this.#settler.begin(record)).catch(rethrowUnread);
-    if (reply.state === "abandoned") reply = await this.#resolve(operation, reply, req, res, cancel);
+    for (let resolutions = 0; reply.state === "abandoned" && resolutions < RESOLUTIONS_MAX; resolutions++) {
+      const { action, result } = await this.#decide(operation, reply, req, res, cancel);
+      if (action === "unknown") break;
+      reply = await this.#settler.resolve(operation, reply.owner, result).catch(rethrowAs("storeUnavailable"));
+    }
     if (reply.state === "completed") return { outcome: "replayed", ...envelope.decode(await this.#encryption.decrypt(operation, reply.result).catch(rethrowUnread)) };
-    if (reply.state !== "acquired") throw new Problem(reply.state);
+    if (reply.state !== "acquired") throw new Problem(reply.forgotten ? "forgotten" : reply.state);
 
     const { attempt } = reply;
     const holdLeftMs = () => attempt.holdEnd - performance.now();
     const { holdMs, retentionMs, responseTimeoutMs, maxResponseBytes } = this.#settings;
-    // A record that is held for its whole retention expires without being abandoned.
-    const holdEndsFirst = holdMs < retentionMs && holdLeftMs() < responseTimeoutMs;
+    // A record that is held for its whole retention expires without being abandoned, unless it is kept.
+    const holdEndsFirst = (attempt.isKept || holdMs < retentionMs) && holdLeftMs() < responseTimeoutMs;
     const capturing = capture(handler, req, res, maxResponseBytes).catch(async (error) => {
       if (!(error instanceof ParserFailure)) throw error;
       // The handler did not run, so a retry may.
@@ -129,19 +134,19 @@ class Layer {
     throw new Problem(holdEndsFirst ? "holdEnded" : "timeout");
   }
 
-  async #resolve(operation, reply, req, res, cancel) {
+  async #decide(operation, { owner, since, forgotten }, req, res, cancel) {
     const { resolveAbandoned, maxResponseBytes, responseTimeoutMs } = this.#settings;
     const decide = async () => {
-      const resolution = await resolveAbandoned({ req, owner: reply.owner, since: reply.since });
+      const resolution = await resolveAbandoned({ req, owner, since, forgotten });
       const action = validate.action(resolution);
       if (action !== "complete") return { action };
       const response = await capture((_, buffered) => resolution.respond(buffered), req, res, maxResponseBytes);
       return { action, result: this.#encode(operation, response) };
     };
     const decision = await within(responseTimeoutMs, decide());
-    if (decision === TIMED_OUT) cancel.abort();
-    if (decision === TIMED_OUT || decision.action === "unknown") return reply;
-    return this.#settler.resolve(operation, reply.owner, decision.result).catch(rethrowAs("storeUnavailable"));
+    if (decision !== TIMED_OUT) return decision;
+    cancel.abort();
+    return { action: "unknown" };
   }
 
   /** A second run needs a clear `false`. After any failure of the predicate, the response is stored. */

@@ -28,6 +28,9 @@ const PROBLEMS = {
   keyRepeated: badKey("There is more than one Idempotency-Key header."),
   keyEmpty: badKey("The Idempotency-Key is empty."),
   keyInvalid: badKey("The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted."),
+  creationTime: badKey(
+    "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 1970 to 60 seconds in the future.",
+  ),
   pathTooLong: refused(400, "The path is longer than 8192 bytes."),
   queryTooLong: refused(400, "The query is longer than 8192 bytes."),
   contentTypeTooLong: refused(400, "The Content-Type is longer than 8192 bytes."),
@@ -48,6 +51,11 @@ const PROBLEMS = {
     "abandoned",
     "abandoned",
     "The first request did not finish and may have taken effect. Check its effect before you use a new key.",
+  ),
+  forgotten: taken(
+    "abandoned",
+    "abandoned",
+    "An earlier request with this key may have been forgotten, and may have taken effect. The service must check its effect before it can run the request.",
   ),
   conflict: taken(
     "conflict",

@@ -1,6 +1,7 @@
-// Validates a request in the order method, login, key, body.
+// Validates a request in the order method, login, key, creation time, body.
 "use strict";
 
+const { ageSince, isCreationTime } = require("../age.js");
 const { callInTime } = require("../callback.js");
 const { isText } = require("../validate.js");
 const { readBody } = require("./body.js");
@@ -11,14 +12,15 @@ const { METHODS, Problem } = require("./problem.js");
 /** With these headers, frameworks run a POST as another method. */
 const METHOD_OVERRIDES = ["x-http-method-override", "x-http-method", "x-method-override"];
 
-/** Returns the storage key, the fingerprint and the raw body of a request. */
+/** Returns the storage key, the fingerprint and the raw body of a request, and its `ageMs()` if it has a creation time. */
 async function accept(req, res, settings) {
   if (!METHODS.includes(req.method)) throw new Problem("method");
   const caller = await identify(req, res, settings);
   const key = parseKey(headerValues(req, settings.keyHeader));
+  const ageMs = settings.createdAt && (await askAge(req, key, settings));
   const fields = requestFields(req);
   const body = await readBody(req, res, settings.maxRequestBytes);
-  return { key: keys.storageKey({ ...caller, key }), fingerprint: keys.fingerprint({ ...caller, ...fields, body }), body };
+  return { key: keys.storageKey({ ...caller, key }), fingerprint: keys.fingerprint({ ...caller, ...fields, body }), body, ageMs };
 }
 
 async function identify(req, res, settings) {
@@ -32,6 +34,12 @@ async function identify(req, res, settings) {
   if (fields.some((field) => Buffer.byteLength(field) > FIELD_BYTES_MAX)) throw new Problem("principal");
   if (scope === "" || Buffer.byteLength(scope) > FIELD_BYTES_MAX) throw new Problem("scope");
   return { namespace: settings.namespace, principal, scope };
+}
+
+async function askAge(req, key, { createdAt, responseTimeoutMs }) {
+  const time = await callInTime("createdAt", responseTimeoutMs, () => createdAt(req, key));
+  if (!isCreationTime(time)) throw new Problem("creationTime");
+  return ageSince(time);
 }
 
 /** `req.headers` hides repeats, but it has the values that earlier middleware has set. */

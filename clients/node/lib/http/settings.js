@@ -20,6 +20,8 @@ const DEFAULTS = {
   holdMs: undefined,
   retentionMs: validate.DAY_MS,
   maxRetentionMs: validate.WEEK_MS,
+  keepUnresolved: false,
+  createdAt: undefined,
   resolveAbandoned: () => ({ action: "unknown" }),
   storeStatus: () => true,
   maxRequestBytes: 64 * 1024,
@@ -53,6 +55,11 @@ function checkSettings(options) {
   validate.type("problemBase", settings.problemBase, "string");
   if (!["standard", "ietf"].includes(settings.profile)) throw new RangeError('profile must be "standard" or "ietf"');
   validate.type("keyRequired", settings.keyRequired, "boolean");
+  validate.type("keepUnresolved", settings.keepUnresolved, "boolean");
+  if (settings.createdAt !== undefined) {
+    validate.type("createdAt", settings.createdAt, "function");
+    if (!settings.keepUnresolved) throw new TypeError("createdAt needs keepUnresolved");
+  }
   if (!Array.isArray(settings.loggedOnly)) throw new TypeError('loggedOnly must be an array of names such as "res.locals.id"');
   validateHeaderName(settings.keyHeader, "keyHeader");
   if (challenge !== undefined) validateHeaderValue("WWW-Authenticate", challenge);

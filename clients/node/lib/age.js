@@ -1,0 +1,33 @@
+// The age of an operation, which BEGIN sends as AGE. The server uses it to tell a late retry from a new operation.
+//
+// An age grows while a call waits and repeats, so a record carries a function `ageMs()` and not a number.
+"use strict";
+
+const { isDate } = require("node:util").types;
+
+/** The clock that has stamped an operation can be ahead of this machine's. */
+const FUTURE_MS_MAX = 60_000;
+
+/** Whether `time` is a Date or Unix milliseconds, from 1970 to a minute from now. */
+function isCreationTime(time) {
+  const unixMs = isDate(time) ? time.getTime() : time;
+  return typeof unixMs === "number" && unixMs >= 0 && unixMs <= Date.now() + FUTURE_MS_MAX;
+}
+
+/** Returns `ageMs()` for the caller's creation time. */
+function ageSince(createdAt) {
+  if (!isCreationTime(createdAt)) throw new RangeError("createdAt must be a Date or Unix milliseconds, from 1970 to 60 s in the future");
+  const createdMs = Number(createdAt);
+  return () => Math.max(Math.floor(Date.now() - createdMs), 0);
+}
+
+/**
+ * Returns `ageMs()` for an age that the server has just reported. It rounds down, because an overstated age
+ * would put the first steps on a new server before its horizon.
+ */
+function ageFromReply(reportedMs) {
+  const arrival = performance.now();
+  return () => reportedMs + Math.floor(performance.now() - arrival);
+}
+
+module.exports = { ageFromReply, ageSince, isCreationTime };
