@@ -16,7 +16,7 @@ import io.idemd.Operation;
 import io.idemd.Outcome;
 import io.idemd.RedisStore;
 import io.idemd.Resolution;
-import io.idemd.Work;
+import io.idemd.Step;
 import io.lettuce.core.SslOptions;
 import java.io.BufferedReader;
 import java.io.ByteArrayOutputStream;
@@ -26,6 +26,8 @@ import java.io.InputStreamReader;
 import java.io.UncheckedIOException;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
+import java.time.temporal.ChronoUnit;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
@@ -125,6 +127,10 @@ public final class Agent {
         options.time("wait_ms").ifPresent(builder::waitFor);
         options.time("settle_for_ms").ifPresent(builder::settleFor);
         options.time("renew_for_ms").ifPresent(builder::renewFor);
+        options.time("resume_for_ms").ifPresent(builder::resumeFor);
+        if (options.get("keep_unresolved") != null) {
+            builder.keepUnresolved(options.flag("keep_unresolved"));
+        }
         options.optional("key_file").ifPresent(file -> builder.keyRing(KeyRing.fromFile(Path.of(file))));
         EXECUTORS.put(request.get("id"), new Opened(builder.build(), options.flag("resolver")));
         print("opened");
@@ -134,6 +140,7 @@ public final class Agent {
         Call<Object> call = Call.of(request.text("key"), JSON);
         call = request.optional("fingerprint").map(call::fingerprint).orElse(call);
         call = request.time("retention_ms").map(call::retention).orElse(call);
+        call = request.time("created_at_ms").map(Instant.EPOCH::plus).map(call::createdAt).orElse(call);
         call = opened.hasResolver ? call.resolver(this::resolve) : call;
         IdemExecutor once = opened.executor;
         boolean isOperation = request.flag("operation");
@@ -148,7 +155,7 @@ public final class Agent {
         } else if (outcome instanceof Outcome.Replayed<Object> replayed) {
             print("replayed", "value", replayed.value());
         } else if (outcome instanceof Outcome.Abandoned<Object> abandoned) {
-            print("abandoned", "owner", abandoned.owner());
+            print("abandoned", "owner", abandoned.owner(), "forgotten", abandoned.forgotten());
         } else {
             print(outcome instanceof Outcome.Pending ? "pending" : "conflict");
         }
@@ -160,12 +167,24 @@ public final class Agent {
     }
 
     private Object operate(Operation operation) throws Exception {
+        if (request.flag("step_resolver")) {
+            operation.resolveSteps(this::resolveStep);
+        }
         print("began", "key", operation.key(), "fence", Long.toString(operation.fence()));
         return follow(operation);
     }
 
     private Resolution<Object> resolve(Outcome.Abandoned<Object> abandoned) throws InterruptedException {
-        print("resolving", "owner", abandoned.owner());
+        print("resolving", "owner", abandoned.owner(), "forgotten", abandoned.forgotten());
+        return decide();
+    }
+
+    private Resolution<Object> resolveStep(String step, Outcome.Abandoned<?> abandoned) throws InterruptedException {
+        print("resolving", "step", step, "owner", abandoned.owner(), "forgotten", abandoned.forgotten());
+        return decide();
+    }
+
+    private Resolution<Object> decide() throws InterruptedException {
         Fields decision = instructions.take();
         return switch (decision.text("do")) {
             case "return" -> Resolution.completed(decision.get("value"));
@@ -210,16 +229,18 @@ public final class Agent {
         }
     }
 
-    private Object step(Operation operation, Fields step) throws Exception {
-        String name = step.text("name");
-        Work<Object, Exception> work = () -> {
+    private Object step(Operation operation, Fields fields) throws Exception {
+        String name = fields.text("name");
+        Step<Object> step = Step.of(name, JSON);
+        step = fields.optional("fingerprint").map(step::fingerprint).orElse(step);
+        step = fields.flag("resolver") ? step.resolver(this::resolve) : step;
+        step = fields.flag("repeatable") ? step.repeatable() : step;
+        step = fields.time("repeat_for_ms").map(step::repeatFor).orElse(step);
+        step = fields.flag("repeat_unlimited") ? step.repeatFor(ChronoUnit.FOREVER.getDuration()) : step;
+        return operation.step(step, () -> {
             print("began", "step", name);
             return follow(operation);
-        };
-        if (step.flag("resolver")) {
-            return operation.step(name, JSON, this::resolve, work);
-        }
-        return step.flag("repeatable") ? operation.repeatableStep(name, JSON, work) : operation.step(name, JSON, work);
+        });
     }
 
     private void printError(String event, Throwable error) {
@@ -231,6 +252,9 @@ public final class Agent {
             fields.add(own.kind().name().toLowerCase(Locale.ROOT));
             own.step().ifPresent(step -> Collections.addAll(fields, "step", step));
             own.value().ifPresent(value -> Collections.addAll(fields, "value", value));
+            if (own.kind() == IdemException.Kind.ABANDONED) {
+                Collections.addAll(fields, "forgotten", own.forgotten());
+            }
         } else {
             fields.add("work");
         }

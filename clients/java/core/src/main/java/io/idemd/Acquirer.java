@@ -88,7 +88,7 @@ final class Acquirer {
             Reply reply;
             try {
                 reply = beginUntilAnswered(attempt, guard, retryEnd);
-            } catch (IdemException e) {
+            } catch (IdemException | StepFailure e) {
                 abortIfUnanswered(attempt);
                 throw e;
             }
@@ -115,25 +115,22 @@ final class Acquirer {
     }
 
     private Reply beginUntilAnswered(Attempt attempt, Runnable guard, long retryEnd) {
-        Claim.Times times = attempt.claim.times();
-        List<byte[]> command = attempt.command("BEGIN", times.retentionMs(), "HOLD", times.holdMs());
-        if (retryForMs > 0) {
-            command.add("RETRYABLE".getBytes(UTF_8));
-        }
-        if (attempt.claim.wantsFence()) {
-            command.add("FENCE".getBytes(UTF_8));
-        }
-        // The hold starts at the write, so connecting and class loading do not shorten it.
-        BooleanSupplier startHold = () -> {
+        List<byte[]> command = beginCommand(attempt);
+        // The hold starts and the age is read at the write, so connecting and class loading falsify neither.
+        BooleanSupplier readClocks = () -> {
             if (!attempt.isUnanswered) {
                 attempt.holdStartMs = Time.nowMs();
+            }
+            Age age = attempt.claim.age();
+            if (age != null) {
+                command.set(command.size() - 1, Long.toString(age.currentMs()).getBytes(UTF_8));
             }
             return true;
         };
         while (true) {
             guard.run();
             try {
-                return parse(attempt, store.send(command, startHold).join());
+                return parse(attempt, store.send(command, readClocks).join());
             } catch (CompletionException | StoreFailure e) {
                 StoreFailure failure = StoreFailure.of(e);
                 attempt.isUnanswered |= failure.mayHaveRun();
@@ -149,11 +146,34 @@ final class Acquirer {
         }
     }
 
+    /** The value of AGE is a placeholder, and the last word. */
+    private List<byte[]> beginCommand(Attempt attempt) {
+        Claim claim = attempt.claim;
+        List<byte[]> command = attempt.command(
+                "BEGIN", claim.times().retentionMs(), "HOLD", claim.times().holdMs());
+        if (claim.isKept()) {
+            command.addAll(Store.words("KEEP"));
+        }
+        if (retryForMs > 0) {
+            command.addAll(Store.words("RETRYABLE"));
+        }
+        if (claim.wantsFence()) {
+            command.addAll(Store.words("FENCE"));
+        }
+        if (claim.age() != null) {
+            command.addAll(Store.words("AGE", ""));
+        }
+        return command;
+    }
+
     private static Reply parse(Attempt attempt, List<Object> items) {
         try {
             return switch (Store.text(items.get(0))) {
                 case "acquired" -> {
                     attempt.fence = attempt.claim.wantsFence() ? Long.parseLong(Store.text(items.get(1))) : 0;
+                    if (attempt.claim.wantsFence() && attempt.claim.isKept()) {
+                        attempt.operationAge = Age.startingAt(Long.parseLong(Store.text(items.get(2))));
+                    }
                     yield new Reply(State.ACQUIRED, attempt);
                 }
                 case "abandoned" -> {

@@ -8,7 +8,7 @@ final class Attempt {
     final byte[] owner;
     /** The sending of the first BEGIN that may have run. The local hold thus ends before the server's hold. */
     volatile long holdStartMs;
-    /** The end of the last BEGIN. The local deadline thus follows the server's deadline. */
+    /** The end of the last BEGIN. Without KEEP, the local deadline thus follows the server's deadline. */
     long retentionStartMs = Time.nowMs();
 
     int begins;
@@ -16,6 +16,8 @@ final class Attempt {
     boolean isUnanswered;
 
     long fence;
+    /** The operation's age by the server, which the steps send. Only a kept record with a fence has one. */
+    Age operationAge;
 
     Attempt(Claim claim, byte[] owner) {
         this.claim = claim;

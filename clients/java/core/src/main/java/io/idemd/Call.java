@@ -1,8 +1,7 @@
 package io.idemd;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.time.Duration;
+import java.time.Instant;
 
 /**
  * The key and the options of one call. A call is immutable, so each method returns a copy.
@@ -13,6 +12,7 @@ import java.time.Duration;
  */
 public final class Call<T> {
     static final String NO_FINGERPRINT = "-";
+    private static final Duration CLOCK_SKEW_MAX = Duration.ofSeconds(60);
 
     final String key;
     final Codec<T> codec;
@@ -21,6 +21,8 @@ public final class Call<T> {
     final Duration hold;
     final Duration retention;
     final Duration renewFor;
+    final Instant createdAt;
+    final Boolean keepUnresolved;
 
     private Call(
             String key,
@@ -29,7 +31,9 @@ public final class Call<T> {
             Resolver<T> resolver,
             Duration hold,
             Duration retention,
-            Duration renewFor) {
+            Duration renewFor,
+            Instant createdAt,
+            Boolean keepUnresolved) {
         this.key = key;
         this.codec = codec;
         this.fingerprint = fingerprint;
@@ -37,6 +41,8 @@ public final class Call<T> {
         this.hold = hold;
         this.retention = retention;
         this.renewFor = renewFor;
+        this.createdAt = createdAt;
+        this.keepUnresolved = keepUnresolved;
     }
 
     /**
@@ -48,7 +54,15 @@ public final class Call<T> {
      */
     public static <T> Call<T> of(String key, Codec<T> codec) {
         return new Call<>(
-                Check.filled("key", key), Check.given("codec", codec), NO_FINGERPRINT, null, null, null, null);
+                Check.filled("key", key),
+                Check.given("codec", codec),
+                NO_FINGERPRINT,
+                null,
+                null,
+                null,
+                null,
+                null,
+                null);
     }
 
     /**
@@ -57,10 +71,36 @@ public final class Call<T> {
      * @param fingerprint 1 to 128 bytes of UTF-8 that identify the request's contents; see {@link Fingerprints}
      */
     public Call<T> fingerprint(String fingerprint) {
-        if (Check.filled("fingerprint", fingerprint).getBytes(UTF_8).length > 128) {
-            throw IdemException.invalid("fingerprint must have 1 to 128 bytes; use Fingerprints.digest");
+        return new Call<>(
+                key,
+                codec,
+                Check.fingerprint(fingerprint),
+                resolver,
+                hold,
+                retention,
+                renewFor,
+                createdAt,
+                keepUnresolved);
+    }
+
+    /**
+     * {@return a copy with the time at which the operation was created} Without it, a retry runs the work again if the
+     * server has forgotten the record, as after the retention or a restore. With it, that retry is abandoned instead.
+     *
+     * <p>The server cannot know whether an operation without a record has run if it is older than nine tenths of the
+     * retention, or than the server's horizon. Such an operation is {@linkplain Outcome.Abandoned#forgotten forgotten},
+     * and its resolver decides. This option needs {@code keepUnresolved}.
+     *
+     * @param createdAt from 1970 to 60 s in the future. It is the same in each retry, and not after the first attempt,
+     *     so take it from the request's payload and not from the clock.
+     */
+    public Call<T> createdAt(Instant createdAt) {
+        Check.given("createdAt", createdAt);
+        if (createdAt.isBefore(Instant.EPOCH) || createdAt.isAfter(Instant.now().plus(CLOCK_SKEW_MAX))) {
+            throw IdemException.invalid(
+                    "createdAt is " + createdAt + ", expected a time from 1970 to 60 s in the future");
         }
-        return new Call<>(key, codec, fingerprint, resolver, hold, retention, renewFor);
+        return new Call<>(key, codec, fingerprint, resolver, hold, retention, renewFor, createdAt, keepUnresolved);
     }
 
     /**
@@ -69,7 +109,16 @@ public final class Call<T> {
      * @param resolver decides about an abandoned attempt of this key, but not about its steps
      */
     public Call<T> resolver(Resolver<T> resolver) {
-        return new Call<>(key, codec, fingerprint, Check.given("resolver", resolver), hold, retention, renewFor);
+        return new Call<>(
+                key,
+                codec,
+                fingerprint,
+                Check.given("resolver", resolver),
+                hold,
+                retention,
+                renewFor,
+                createdAt,
+                keepUnresolved);
     }
 
     /**
@@ -78,7 +127,16 @@ public final class Call<T> {
      * @param hold replaces {@link IdemExecutor.Builder#hold}, and has the same range
      */
     public Call<T> hold(Duration hold) {
-        return new Call<>(key, codec, fingerprint, resolver, Check.given("hold", hold), retention, renewFor);
+        return new Call<>(
+                key,
+                codec,
+                fingerprint,
+                resolver,
+                Check.given("hold", hold),
+                retention,
+                renewFor,
+                createdAt,
+                keepUnresolved);
     }
 
     /**
@@ -87,7 +145,16 @@ public final class Call<T> {
      * @param retention replaces {@link IdemExecutor.Builder#retention}, and has the same range
      */
     public Call<T> retention(Duration retention) {
-        return new Call<>(key, codec, fingerprint, resolver, hold, Check.given("retention", retention), renewFor);
+        return new Call<>(
+                key,
+                codec,
+                fingerprint,
+                resolver,
+                hold,
+                Check.given("retention", retention),
+                renewFor,
+                createdAt,
+                keepUnresolved);
     }
 
     /**
@@ -96,6 +163,24 @@ public final class Call<T> {
      * @param renewFor replaces {@link IdemExecutor.Builder#renewFor}, and has the same range
      */
     public Call<T> renewFor(Duration renewFor) {
-        return new Call<>(key, codec, fingerprint, resolver, hold, retention, Check.given("renewFor", renewFor));
+        return new Call<>(
+                key,
+                codec,
+                fingerprint,
+                resolver,
+                hold,
+                retention,
+                Check.given("renewFor", renewFor),
+                createdAt,
+                keepUnresolved);
+    }
+
+    /**
+     * {@return a copy with its own choice of whether an unresolved record expires}
+     *
+     * @param keepUnresolved replaces {@link IdemExecutor.Builder#keepUnresolved}
+     */
+    public Call<T> keepUnresolved(boolean keepUnresolved) {
+        return new Call<>(key, codec, fingerprint, resolver, hold, retention, renewFor, createdAt, keepUnresolved);
     }
 }

@@ -1,5 +1,7 @@
 package io.idemd;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.time.Duration;
 
 /** Checks arguments. No message quotes a string, because it can be a secret. */
@@ -38,6 +40,13 @@ final class Check {
         if (text(name, value).isEmpty()) {
             throw IdemException.invalid(name + " must not be empty");
         }
+        return value;
+    }
+
+    static String fingerprint(String value) {
+        that(
+                filled("fingerprint", value).getBytes(UTF_8).length <= 128,
+                "fingerprint must have 1 to 128 bytes; use Fingerprints.digest");
         return value;
     }
 

@@ -1,30 +1,37 @@
 package io.idemd;
 
-import java.util.List;
-
-/** The record that a call or a step asks for. The key is the full key, and the fingerprints have their stored form. */
+/** The record that a call or a step asks for. The key is the full key. Only a kept record can have an age. */
 record Claim(
         String key,
-        List<String> fingerprints,
+        StoredFingerprint storedFingerprint,
         Times times,
+        boolean isKept,
+        Age age,
         Encryption.Key encryptionKey,
         String ownerMark,
         boolean wantsFence) {
-    record Times(long retentionMs, long holdMs, long renewForMs, long waitMs) {}
+    record Times(long retentionMs, long holdMs, long renewForMs, long waitMs, long resumeForMs) {}
 
     String fingerprint() {
-        return fingerprints.get(0);
+        return storedFingerprint.value();
     }
 
     Claim withOtherFingerprint() {
-        return new Claim(key, List.of(fingerprints.get(1), fingerprint()), times, encryptionKey, ownerMark, wantsFence);
+        return new Claim(key, storedFingerprint.otherForm(), times, isKept, age, encryptionKey, ownerMark, wantsFence);
     }
 
-    Claim step(String name, String mark) {
-        List<String> derived = fingerprints.stream()
-                .map(each -> Fingerprints.digest("step\0" + each))
-                .toList();
-        var waitingOneHold = new Times(times.retentionMs, times.holdMs, times.renewForMs, times.holdMs);
-        return new Claim(key + "#" + name, derived, waitingOneHold, encryptionKey, mark, false);
+    /** The fingerprint of the step's input can be null. */
+    Claim step(String name, StoredFingerprint input, Age operationAge, String mark) {
+        long waitMs = times.holdMs;
+        var stepTimes = new Times(times.resumeForMs, times.holdMs, times.renewForMs, waitMs, times.resumeForMs);
+        return new Claim(
+                key + "#" + name,
+                storedFingerprint.ofStep(input),
+                stepTimes,
+                true,
+                operationAge,
+                encryptionKey,
+                mark,
+                false);
     }
 }

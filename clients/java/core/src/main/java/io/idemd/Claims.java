@@ -10,13 +10,17 @@ final class Claims {
     /** The server's limit, less the longest suffix of a step. */
     private static final int KEY_BYTES_MAX = (16 << 20) - 65;
 
+    private static final long DEFAULT_RESUME_FOR_MS = Duration.ofDays(7).toMillis();
+
     private final String prefix;
     private final Duration hold;
     private final Duration retention;
     private final Duration renewFor;
     private final long maxRetentionMs;
     private final long waitMs;
+    private final long resumeForMs;
     private final boolean resumable;
+    private final boolean keepUnresolved;
 
     Claims(IdemExecutor.Builder options) {
         prefix = Check.filled("prefix", options.prefix);
@@ -26,6 +30,15 @@ final class Claims {
         maxRetentionMs = Check.millis("maxRetention", options.maxRetention, 1, Check.LONGEST_MS);
         waitMs = Check.millis("waitFor", options.waitFor, 0, Check.LONGEST_MS);
         resumable = options.resumable;
+        keepUnresolved = options.keepUnresolved;
+        long retentionMs = retentionMs(retention);
+        resumeForMs = options.resumeFor == null
+                ? Math.min(DEFAULT_RESUME_FOR_MS, maxRetentionMs)
+                : Check.millis(
+                        "resumeFor (from the retention to maxRetention)",
+                        options.resumeFor,
+                        retentionMs,
+                        maxRetentionMs);
         times(options.hold, null, null);
     }
 
@@ -35,16 +48,29 @@ final class Claims {
         Check.that(!isOperation || !key.contains("#"), "the prefix and the key of an operation must not contain #");
         Check.that(!resumable || isOperation, "resumable needs work with steps; call runOperation");
         Check.that(!resumable || call.resolver == null, "resumable excludes a resolver; give each step its own");
+        boolean isKept = Objects.requireNonNullElse(call.keepUnresolved, keepUnresolved);
+        Check.that(isKept || call.createdAt == null, "createdAt needs the option keepUnresolved, which is off");
+        Age age = call.createdAt == null ? null : Age.since(call.createdAt);
         Claim.Times times = times(call.hold, call.retention, call.renewFor);
         String mark = resumable ? encryption.ownerMark + "resumable-" : encryption.ownerMark;
         return new Claim(
-                key, encryption.fingerprints(call.fingerprint), times, encryption.currentKey(key), mark, isOperation);
+                key,
+                encryption.fingerprint(call.fingerprint),
+                times,
+                isKept,
+                age,
+                encryption.currentKey(key),
+                mark,
+                isOperation);
+    }
+
+    private long retentionMs(Duration given) {
+        return Check.millis("retention (at most maxRetention)", given, 1, maxRetentionMs);
     }
 
     /** Null selects the executor's option. Only an explicit hold must fit the retention; another one is shortened. */
     private Claim.Times times(Duration ownHold, Duration ownRetention, Duration ownRenewFor) {
-        long retentionMs = Check.millis(
-                "retention (at most maxRetention)", ownRetention == null ? retention : ownRetention, 1, maxRetentionMs);
+        long retentionMs = retentionMs(ownRetention == null ? retention : ownRetention);
         long holdMs = ownHold == null
                 ? Math.min(hold.toMillis(), retentionMs)
                 : Check.millis("hold (at most the retention)", ownHold, 1, retentionMs);
@@ -53,6 +79,6 @@ final class Claims {
                 ownRenewFor == null ? renewFor : ownRenewFor,
                 0,
                 retentionMs - holdMs);
-        return new Claim.Times(retentionMs, holdMs, renewForMs, waitMs);
+        return new Claim.Times(retentionMs, holdMs, renewForMs, waitMs, Math.max(resumeForMs, retentionMs));
     }
 }

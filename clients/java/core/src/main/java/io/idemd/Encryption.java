@@ -63,12 +63,11 @@ final class Encryption {
         return bytes;
     }
 
-    /** Returns the stored fingerprint, and during a migration also the one to try after a conflict. */
-    List<String> fingerprints(String given) {
+    StoredFingerprint fingerprint(String given) {
         if (ring == null || given.equals(Call.NO_FINGERPRINT)) {
-            return List.of(given);
+            return StoredFingerprint.of(given);
         }
-        return allowPlaintext ? List.of(hide(given), given) : List.of(hide(given));
+        return allowPlaintext ? new StoredFingerprint(hide(given), given, false) : StoredFingerprint.of(hide(given));
     }
 
     Key currentKey(String fullKey) {

@@ -2,7 +2,8 @@ package io.idemd;
 
 import io.idemd.IdemException.Kind;
 import java.util.List;
-import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicReference;
 
@@ -20,7 +21,7 @@ final class Hold {
     /** The operation's hold for a step, and otherwise this hold. */
     private final Hold root;
 
-    private final List<Signal> signals;
+    private final Set<Signal> signals;
     private final AtomicReference<String> lossReason;
     private volatile long lossMs;
     private volatile long renewalEndMs;
@@ -35,7 +36,7 @@ final class Hold {
         this.settler = settler;
         this.attempt = attempt;
         root = parent == null ? this : parent;
-        signals = parent == null ? new CopyOnWriteArrayList<>() : parent.signals;
+        signals = parent == null ? ConcurrentHashMap.newKeySet() : parent.signals;
         lossReason = parent == null ? new AtomicReference<>() : parent.lossReason;
         renewalEndMs = attempt.holdStartMs + attempt.claim.times().renewForMs();
         startAt(attempt.holdStartMs);

@@ -6,13 +6,16 @@ import java.util.Optional;
 public final class IdemException extends RuntimeException {
     private static final long serialVersionUID = 1;
 
+    private static final String FORGOTTEN = "the server may have forgotten this operation, because it is older than"
+            + " nine tenths of its retention or than the server's horizon; add a resolver, or use idemctl resolve";
+
     /** The reasons for a failure. All idemd libraries have the same ones. */
     public enum Kind {
         /** An argument or an option is wrong. Do not retry. */
         INVALID("an argument or an option is wrong"),
         /** Another attempt is running, or has failed and still has its hold. Retry later. */
         PENDING("another attempt is running or has failed; retry later"),
-        /** An attempt's hold has ended without a result, and no resolver has decided. Retry after it is resolved. */
+        /** An attempt has left no result, or may have been forgotten. Retry after the operation is resolved. */
         ABANDONED("an attempt has ended without a result; check whether it took effect, then resolve it"),
         /** The key was used with another fingerprint. Do not retry. */
         CONFLICT("the key was used with another fingerprint or key ring; only a new request may use a new key"),
@@ -44,6 +47,8 @@ public final class IdemException extends RuntimeException {
     private final Kind kind;
     /** The failed step, or null. */
     private final String step;
+    /** Whether the abandoned record stands for an attempt that the server may have forgotten. */
+    private final boolean forgotten;
 
     private final transient Object value;
 
@@ -52,14 +57,15 @@ public final class IdemException extends RuntimeException {
     }
 
     IdemException(Kind kind, String detail, Throwable cause, Object value) {
-        this(kind, detail == null ? kind.text : kind.text + " (" + detail + ")", cause, value, null);
+        this(kind, detail == null ? kind.text : kind.text + " (" + detail + ")", cause, value, null, false);
     }
 
-    private IdemException(Kind kind, String message, Throwable cause, Object value, String step) {
+    private IdemException(Kind kind, String message, Throwable cause, Object value, String step, boolean forgotten) {
         super(message, withoutNoEffect(cause));
         this.kind = kind;
         this.value = value;
         this.step = step;
+        this.forgotten = forgotten;
     }
 
     /**
@@ -73,15 +79,27 @@ public final class IdemException extends RuntimeException {
 
     /** Omits the usual text of the kind. */
     static IdemException plain(Kind kind, String message) {
-        return new IdemException(kind, message, null, null, null);
+        return new IdemException(kind, message, null, null, null, false);
     }
 
-    /** Wraps the failure of a resolver or a key ring. */
+    /** The cause is the exception of the resolver, or null. */
+    static IdemException abandoned(boolean forgotten, Throwable cause) {
+        restoreInterrupt(cause);
+        String text = forgotten ? FORGOTTEN : Kind.ABANDONED.text;
+        String message = cause == null ? text : text + " (the resolver failed)";
+        return new IdemException(Kind.ABANDONED, message, cause, null, null, forgotten);
+    }
+
+    /** Wraps the failure of a key ring. */
     static IdemException ofCallback(Kind kind, String detail, Throwable cause) {
+        restoreInterrupt(cause);
+        return new IdemException(kind, detail, cause, null);
+    }
+
+    private static void restoreInterrupt(Throwable cause) {
         if (cause instanceof InterruptedException) {
             Thread.currentThread().interrupt();
         }
-        return new IdemException(kind, detail, cause, null);
     }
 
     /** Code that rethrows a cause would otherwise abort an outer call. */
@@ -93,7 +111,7 @@ public final class IdemException extends RuntimeException {
     IdemException inStep(String name) {
         return step != null
                 ? this
-                : new IdemException(kind, "step " + name + ": " + getMessage(), getCause(), null, name);
+                : new IdemException(kind, "step " + name + ": " + getMessage(), getCause(), null, name, forgotten);
     }
 
     /** {@return the reason for the failure} */
@@ -104,6 +122,11 @@ public final class IdemException extends RuntimeException {
     /** {@return the name of the step, if a step has failed} */
     public Optional<String> step() {
         return Optional.ofNullable(step);
+    }
+
+    /** {@return whether the kind is {@code ABANDONED}, and the record is {@link Outcome.Abandoned#forgotten}} */
+    public boolean forgotten() {
+        return forgotten;
     }
 
     /** {@return the work's value for {@code UNSETTLED} and {@code UNSTORABLE}, unless it is null or a step's value} */

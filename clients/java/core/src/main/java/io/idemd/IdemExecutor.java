@@ -13,8 +13,10 @@ import java.util.function.Function;
  * Runs work once per key, and replays its value to later calls. An application shares one executor among its threads.
  *
  * <pre>{@code
- * var call = Call.of(orderId, Codec.utf8()).fingerprint(Fingerprints.digest(List.of(card, cents)));
- * String receipt = executor.run(call, () -> bank.charge(card, cents));
+ * var call = Call.of(order.id(), Codec.utf8())
+ *         .fingerprint(Fingerprints.digest(List.of(order.card(), order.cents())))
+ *         .createdAt(order.createdAt());
+ * String receipt = executor.run(call, () -> bank.charge(order));
  * }</pre>
  *
  * <p>The work runs on the caller's thread. When its hold is lost, the executor interrupts the work, but never a nested
@@ -26,7 +28,6 @@ import java.util.function.Function;
  */
 public final class IdemExecutor implements AutoCloseable {
     private final Claims claims;
-    private final boolean keepAbandoned;
     private final boolean abortOnError;
     private final boolean resumable;
     private final Runner runner;
@@ -35,7 +36,6 @@ public final class IdemExecutor implements AutoCloseable {
 
     private IdemExecutor(Builder options) {
         claims = new Claims(options);
-        keepAbandoned = options.keepAbandoned && !options.resumable;
         abortOnError = options.abortOnError;
         resumable = options.resumable;
         Check.that(!resumable || !abortOnError, "resumable excludes abortOnError");
@@ -124,7 +124,7 @@ public final class IdemExecutor implements AutoCloseable {
             Call<T> call, boolean isOperation, BiFunction<Hold, Tracer.Span, T> body) throws E {
         Check.given("call", call);
         Resolver<T> resolver = resumable ? abandoned -> Resolution.runAgain() : call.resolver;
-        var policy = new Runner.Policy<>(call.codec, resolver, abortOnError, keepAbandoned, null);
+        var policy = new Runner.Policy<>(call.codec, resolver, abortOnError, null);
         Function<Tracer.Span, Outcome<T>> inSpan = span ->
                 runner.execute(claims.of(call, isOperation, runner.encryption), policy, own -> body.apply(own, span));
         calls.incrementAndGet();
@@ -135,6 +135,8 @@ public final class IdemExecutor implements AutoCloseable {
             }
             return Signal.deferred(() -> runner.traced("idem_execute_once", null, inSpan));
         } catch (WorkFailure e) {
+            throw e.<E>unwrap();
+        } catch (StepFailure e) {
             throw e.<E>unwrap();
         } finally {
             calls.decrementAndGet();
@@ -193,6 +195,7 @@ public final class IdemExecutor implements AutoCloseable {
         Duration hold;
         Duration retention = Duration.ofDays(1);
         Duration maxRetention = Duration.ofDays(7);
+        Duration resumeFor;
         Duration renewFor = Duration.ZERO;
         private Duration retryFor;
         Duration waitFor = Duration.ZERO;
@@ -203,7 +206,7 @@ public final class IdemExecutor implements AutoCloseable {
         private boolean allowPlaintext;
         private Tracer tracer;
         private Guard guard = new Guard() {};
-        private boolean keepAbandoned;
+        boolean keepUnresolved = true;
 
         private Builder(Store store, String prefix) {
             this.store = store;
@@ -223,7 +226,8 @@ public final class IdemExecutor implements AutoCloseable {
         }
 
         /**
-         * Sets how long the store keeps a record, counted from BEGIN. A later retry runs the work again.
+         * Sets how long the store keeps a result. A later retry runs the work again, unless its call has {@link
+         * Call#createdAt}. With that option, the retention should exceed the longest backlog by a ninth.
          *
          * @param retention 1 ms to {@code maxRetention}; one day by default
          * @return this builder
@@ -241,6 +245,18 @@ public final class IdemExecutor implements AutoCloseable {
          */
         public Builder maxRetention(Duration maxRetention) {
             this.maxRetention = Check.given("maxRetention", maxRetention);
+            return this;
+        }
+
+        /**
+         * Sets how long the store keeps the result of a step. In an older operation, a step without a record is
+         * abandoned, and not repeated. A call with a longer retention gives its steps that retention.
+         *
+         * @param resumeFor the retention to {@code maxRetention}; by default, the time in that range closest to 7 days
+         * @return this builder
+         */
+        public Builder resumeFor(Duration resumeFor) {
+            this.resumeFor = Check.given("resumeFor", resumeFor);
             return this;
         }
 
@@ -289,7 +305,7 @@ public final class IdemExecutor implements AutoCloseable {
         }
 
         /**
-         * Frees the key after any exception of the work, unless the hold is lost.
+         * Frees the key after any exception of the work, unless the hold is lost or a step has failed.
          *
          * @param abortOnError true only if failed work never has an effect; false by default
          * @return this builder
@@ -322,7 +338,8 @@ public final class IdemExecutor implements AutoCloseable {
         }
 
         /**
-         * Accepts records from before the key ring. Use it for one retention.
+         * Accepts records from before the key ring. Use it for one retention. With steps, use it for {@code
+         * resumeFor}, and until no older operation is pending.
          *
          * @param allowPlaintext true needs {@code keyRing}; false by default
          * @return this builder
@@ -344,13 +361,14 @@ public final class IdemExecutor implements AutoCloseable {
         }
 
         /**
-         * Restarts the record's retention whenever a call ends as abandoned, so that endless retries never rerun the work.
+         * Keeps a record without a result until it is resolved. Otherwise the record expires one retention after BEGIN,
+         * and the next retry runs the work again. {@link Call#createdAt} and steps need this option.
          *
-         * @param keepAbandoned false by default; steps and resumable operations ignore it
+         * @param keepUnresolved true by default
          * @return this builder
          */
-        public Builder keepAbandoned(boolean keepAbandoned) {
-            this.keepAbandoned = keepAbandoned;
+        public Builder keepUnresolved(boolean keepUnresolved) {
+            this.keepUnresolved = keepUnresolved;
             return this;
         }
 

@@ -1,5 +1,6 @@
 package io.idemd;
 
+import static io.idemd.Outcome.Abandoned.FORGOTTEN_SUFFIX;
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 
 import java.time.Duration;
@@ -17,14 +18,23 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.BooleanSupplier;
 
-/** A store for the tests of applications. It runs IDEM as the server does, but only {@link #advance} moves its clock. */
+/**
+ * A store for the tests of applications. It runs IDEM as the server does, but only {@link #advance} moves its clock.
+ * It has no horizon, so only an operation's age can make it forgotten.
+ */
 public final class MemoryStore extends Store {
     private static final long NO_HOLD = Long.MAX_VALUE;
+    /** The deadline of a kept record, and the highest age. */
+    private static final long LATEST_MS = (1L << 48) - 1;
+
+    private static final int TOKEN_BYTES_MAX = 128;
     private static final String ARITY = "wrong number of arguments for IDEM";
 
     private final ReentrantLock lock = new ReentrantLock();
     /** All words are Latin-1 strings, which hold any bytes and compare by value. */
     private final Map<String, Entry> entries = new HashMap<>();
+    /** The aborted records that permit another run of a late operation. No reply shows them. */
+    private final Map<String, Entry> released = new HashMap<>();
 
     private final long ttlMsMax;
     private long now = System.currentTimeMillis();
@@ -35,7 +45,14 @@ public final class MemoryStore extends Store {
         String result;
         long deadline;
         long holdUntil;
+        /** Null if the record was begun without KEEP, or is completed. */
+        Kept kept;
     }
+
+    private record Kept(long ttlMs, long createdMs, boolean followsRelease) {}
+
+    /** The arguments of BEGIN. Without HOLD and AGE, both times are 0. */
+    private record Begin(String fingerprint, String owner, long ttlMs, long holdMs, long ageMs, Set<String> options) {}
 
     /** Creates an empty store that allows a retention of 7 days, as the server does by default. */
     public MemoryStore() {
@@ -52,7 +69,8 @@ public final class MemoryStore extends Store {
     }
 
     /**
-     * Moves the store's clock, which ends holds and retentions. The executor's timers still use real time.
+     * Moves the store's clock, which ends holds and retentions. The executor's timers still use real time, and so
+     * does the age from {@link Call#createdAt}. To test a late retry, also give its call an earlier creation time.
      *
      * @param time 0 to 9,000 days, in whole milliseconds
      */
@@ -61,6 +79,7 @@ public final class MemoryStore extends Store {
         try {
             now += Check.millis("time", time, 0, 100 * Check.LONGEST_MS);
             entries.values().removeIf(entry -> now >= entry.deadline);
+            released.values().removeIf(entry -> now >= entry.deadline);
         } finally {
             lock.unlock();
         }
@@ -98,7 +117,7 @@ public final class MemoryStore extends Store {
         String key = words.remove();
         String action = words.remove().toUpperCase(Locale.ROOT);
         boolean hasArity = switch (action) {
-            case "BEGIN" -> words.size() >= 3 && words.size() <= 7;
+            case "BEGIN" -> words.size() >= 3 && words.size() <= 10;
             case "COMPLETE" -> words.size() == 3;
             case "ABORT" -> words.size() == 2;
             case "EXTEND" -> words.size() == 4;
@@ -114,71 +133,139 @@ public final class MemoryStore extends Store {
         String fingerprint = token("fingerprint", words.remove());
         String owner = token("owner", words.remove());
         if (action.equals("BEGIN")) {
-            return begin(key, fingerprint, owner, words);
+            return begin(key, parseBegin(fingerprint, owner, words));
         }
         Entry own = entry != null && entry.fingerprint.equals(fingerprint) && entry.owner.equals(owner) ? entry : null;
         boolean succeeded = switch (action) {
             case "COMPLETE" -> complete(own, words.remove());
             case "EXTEND" -> extend(own, words.remove().toLowerCase(Locale.ROOT), words.remove());
-            default -> own != null && own.result == null && entries.remove(key, own);
+            default -> abort(key, own);
         };
         return List.of(succeeded ? 1L : 0L);
     }
 
-    private List<?> begin(String key, String fingerprint, String owner, Queue<String> words) {
-        long ttlMs = millis("ttl_ms", words.remove(), ttlMsMax);
-        long holdUntil = NO_HOLD;
+    private Begin parseBegin(String fingerprint, String owner, Queue<String> words) {
+        long ttlMs = millis("ttl_ms", words.remove(), 1, ttlMsMax);
+        long holdMs = 0;
+        long ageMs = 0;
         Set<String> options = new HashSet<>();
         while (!words.isEmpty()) {
             String option = words.remove().toUpperCase(Locale.ROOT);
             require(
-                    Set.of("HOLD", "RETRYABLE", "FENCE").contains(option) && options.add(option),
-                    "syntax error; expected HOLD hold_ms, RETRYABLE or FENCE, each once");
+                    Set.of("HOLD", "KEEP", "AGE", "RETRYABLE", "FENCE").contains(option) && options.add(option),
+                    "syntax error; expected HOLD hold_ms, KEEP, AGE age_ms, RETRYABLE or FENCE, each once");
             if (option.equals("HOLD")) {
-                holdUntil = now + millis("hold_ms", words.poll(), ttlMs);
+                holdMs = millis("hold_ms", words.poll(), 1, ttlMs);
+            } else if (option.equals("AGE")) {
+                ageMs = millis("age_ms", words.poll(), 0, LATEST_MS);
             }
         }
-        List<?> acquired = options.contains("FENCE") ? List.of("acquired", Long.toString(now)) : List.of("acquired");
+        require(options.contains("HOLD") || !options.contains("KEEP"), "syntax error; KEEP needs HOLD");
+        require(options.contains("KEEP") || !options.contains("AGE"), "syntax error; AGE needs KEEP");
+        boolean isOwnForgottenOwner = owner.length() == TOKEN_BYTES_MAX && owner.endsWith(FORGOTTEN_SUFFIX);
+        require(
+                !options.contains("AGE") || !isOwnForgottenOwner,
+                "with AGE, an owner that ends with -forgotten must have 1 to 127 bytes");
+        return new Begin(fingerprint, owner, ttlMs, holdMs, ageMs, options);
+    }
+
+    private List<?> begin(String key, Begin begin) {
         Entry entry = entries.get(key);
         if (entry == null) {
-            entry = new Entry();
-            entry.fingerprint = fingerprint;
-            entry.owner = owner;
-            entry.deadline = now + ttlMs;
-            entry.holdUntil = holdUntil;
-            entries.put(key, entry);
-            return acquired;
+            return create(key, begin);
         }
-        if (!entry.fingerprint.equals(fingerprint)) {
+        if (!entry.fingerprint.equals(begin.fingerprint)) {
             return List.of("conflict");
         }
         if (entry.result != null) {
             return List.of("completed", entry.result);
         }
-        if (now >= entry.holdUntil && holdUntil != NO_HOLD) {
-            return List.of("abandoned", entry.owner, Long.toString(entry.holdUntil));
+        if (now >= entry.holdUntil && begin.options.contains("HOLD")) {
+            return abandoned(entry);
         }
-        boolean isRepeat = options.contains("RETRYABLE") && entry.owner.equals(owner) && now < entry.holdUntil;
-        return isRepeat ? acquired : List.of("pending");
+        boolean isRepeat =
+                begin.options.contains("RETRYABLE") && entry.owner.equals(begin.owner) && now < entry.holdUntil;
+        return isRepeat ? acquired(entry, begin) : List.of("pending");
     }
 
-    private static boolean complete(Entry own, String result) {
+    private List<?> create(String key, Begin begin) {
+        Entry predecessor = released.remove(key);
+        Entry entry = new Entry();
+        entry.fingerprint = begin.fingerprint;
+        entry.owner = begin.owner;
+        entry.deadline = now + begin.ttlMs;
+        entry.holdUntil = begin.options.contains("HOLD") ? now + begin.holdMs : NO_HOLD;
+        entries.put(key, entry);
+        if (!begin.options.contains("KEEP")) {
+            return acquired(entry, begin);
+        }
+
+        long createdMs = Math.max(0, now - begin.ageMs);
+        if (predecessor != null) {
+            createdMs = Math.min(createdMs, predecessor.kept.createdMs);
+        }
+        entry.kept = new Kept(begin.ttlMs, createdMs, predecessor != null);
+        boolean mayRunAgain = predecessor != null && predecessor.fingerprint.equals(begin.fingerprint);
+        if (begin.ageMs * 10 > begin.ttlMs * 9 && !mayRunAgain) {
+            int stemBytes = Math.min(begin.owner.length(), TOKEN_BYTES_MAX - FORGOTTEN_SUFFIX.length());
+            entry.owner = begin.owner.substring(0, stemBytes) + FORGOTTEN_SUFFIX;
+            entry.holdUntil = now;
+            return abandoned(entry);
+        }
+        entry.deadline = LATEST_MS;
+        return acquired(entry, begin);
+    }
+
+    private List<?> acquired(Entry entry, Begin begin) {
+        List<Object> reply = new ArrayList<>(List.of("acquired"));
+        if (begin.options.contains("FENCE")) {
+            reply.add(Long.toString(now));
+            if (begin.options.contains("KEEP") && entry.kept != null) {
+                reply.add(Long.toString(now - entry.kept.createdMs));
+            }
+        }
+        return reply;
+    }
+
+    private static List<?> abandoned(Entry entry) {
+        return List.of("abandoned", entry.owner, Long.toString(entry.holdUntil));
+    }
+
+    private boolean complete(Entry own, String result) {
         require(result.length() <= RESULT_BYTES_MAX, "result must have at most " + RESULT_BYTES_MAX + " bytes");
         if (own != null && own.result == null) {
             own.result = result;
             own.holdUntil = NO_HOLD;
+            if (own.kept != null) {
+                own.deadline = now + own.kept.ttlMs;
+                own.kept = null;
+            }
         }
         return own != null && own.result.equals(result);
     }
 
+    private boolean abort(String key, Entry own) {
+        if (own == null || own.result != null) {
+            return false;
+        }
+        entries.remove(key);
+        if (own.kept != null && (now >= own.holdUntil || own.kept.followsRelease)) {
+            own.deadline = now + own.kept.ttlMs;
+            released.put(key, own);
+        }
+        return true;
+    }
+
     private boolean extend(Entry own, String kind, String time) {
         require(kind.equals("hold") || kind.equals("ttl"), "syntax error; expected HOLD hold_ms or TTL ttl_ms");
-        long end = now + millis(kind + "_ms", time, ttlMsMax);
+        long end = now + millis(kind + "_ms", time, 1, ttlMsMax);
         if (own == null || own.result != null) {
             return false;
         }
         if (kind.equals("ttl")) {
-            own.deadline = Math.max(own.deadline, end);
+            if (own.kept == null) {
+                own.deadline = Math.max(own.deadline, end);
+            }
             return true;
         }
         if (now >= own.holdUntil || end > own.deadline) {
@@ -196,19 +283,22 @@ public final class MemoryStore extends Store {
         if (entry.holdUntil != NO_HOLD) {
             Collections.addAll(fields, "hold_until_ms", entry.holdUntil);
         }
+        if (entry.kept != null) {
+            Collections.addAll(fields, "created_ms", entry.kept.createdMs);
+        }
         return fields;
     }
 
     private static String token(String name, String word) {
-        require(!word.isEmpty() && word.length() <= 128, name + " must have 1 to 128 bytes");
+        require(!word.isEmpty() && word.length() <= TOKEN_BYTES_MAX, name + " must have 1 to 128 bytes");
         return word;
     }
 
-    private static long millis(String name, String word, long max) {
+    private static long millis(String name, String word, long min, long max) {
         require(word != null, ARITY);
         require(
-                word.matches("[1-9]\\d{0,17}") && Long.parseLong(word) <= max,
-                "value is not an integer or out of range: " + name + " is 1 to " + max);
+                word.matches("0|[1-9]\\d{0,17}") && Long.parseLong(word) >= min && Long.parseLong(word) <= max,
+                "value is not an integer or out of range: " + name + " is " + min + " to " + max);
         return Long.parseLong(word);
     }
 

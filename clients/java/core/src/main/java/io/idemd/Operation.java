@@ -1,9 +1,8 @@
 package io.idemd;
 
-import io.idemd.IdemException.Kind;
 import java.nio.ByteBuffer;
-import java.util.ArrayList;
-import java.util.List;
+import java.util.LinkedHashMap;
+import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
@@ -17,8 +16,10 @@ import java.util.regex.Pattern;
  *
  * <p>A name has 1 to 64 characters of {@code A-Za-z0-9_.:-}. An attempt can use the name of a step only once.
  *
- * <p>The operation's work may handle the exception of a step's work, and the kind {@code NO_EFFECT}. Any other {@link
- * IdemException} of a step ends the attempt. The call then fails with it, even if the work catches it.
+ * <p><b>A failed step ends the attempt,</b> because a later attempt could otherwise take another branch. No further
+ * step begins, and the operation stays pending. The call throws the exception of the first failed step, even if the
+ * work catches it, and even if it is a checked exception that the work does not declare. A fallback must therefore
+ * follow a step that <i>returns</i> its failure.
  */
 public final class Operation {
     private static final Pattern NAME = Pattern.compile("[\\w.:-]{1,64}");
@@ -29,12 +30,17 @@ public final class Operation {
     private final Runner runner;
     private final String key;
     private final Tracer.Span span;
-    private final AtomicReference<IdemException> failure = new AtomicReference<>();
+    /** The first failure of a step: an IdemException or a StepFailure. */
+    private final AtomicReference<RuntimeException> failure = new AtomicReference<>();
+
     private final Set<String> names = ConcurrentHashMap.newKeySet();
     private final ReentrantLock lock = new ReentrantLock();
     private final Condition stepEnded = lock.newCondition();
-    private final List<String> running = new ArrayList<>();
+    /** The number of running steps by name. A step with a duplicate name counts until it has failed. */
+    private final Map<String, Integer> running = new LinkedHashMap<>();
+
     private volatile boolean hasEnded;
+    private volatile StepResolver stepResolver = (step, abandoned) -> Resolution.unknown();
 
     Operation(Runner runner, String key, Hold hold, Tracer.Span span) {
         this.runner = runner;
@@ -81,90 +87,102 @@ public final class Operation {
     }
 
     /**
-     * Runs a step once. If the step is abandoned, the attempt fails until an operator resolves the step.
+     * Sets the resolver for the abandoned steps that have none of their own. Call it before the first step.
+     *
+     * <p>After a restore, or after {@code resumeFor}, the server cannot know whether a step without a record has run. It
+     * then reports even a step that never began as abandoned, so one resolver typically serves all steps.
+     *
+     * @param resolver decides about a step by its name
+     */
+    public void resolveSteps(StepResolver resolver) {
+        stepResolver = Check.given("resolver", resolver);
+    }
+
+    /**
+     * Runs a step without options, as {@link #step(Step, Work)} does.
      *
      * @param <T> the type of the value
      * @param <E> the work's checked exception
      * @param name the name of the step
      * @param codec the codec of the value
      * @param work the effect
-     * @return the stored value, from this attempt or an earlier one
+     * @return the stored value, from this attempt, an earlier one or a resolver
      * @throws E if the work fails; the step stays pending
      */
     public <T, E extends Throwable> T step(String name, Codec<T> codec, Work<T, E> work) throws E {
-        return runStep(name, new Runner.Policy<>(codec, null, false, false, this), work);
+        return step(Step.of(name, codec), work);
     }
 
     /**
-     * Runs a step once, and asks a resolver if the step is abandoned.
+     * Runs a step once. Steps need the option {@code keepUnresolved}.
+     *
+     * <p>An abandoned step runs again if it is {@linkplain Step#repeatable repeatable}. Otherwise its own resolver
+     * decides, or else that of {@link #resolveSteps}. Without a decision, the step fails with {@code ABANDONED}.
      *
      * @param <T> the type of the value
      * @param <E> the work's checked exception
-     * @param name the name of the step
-     * @param codec the codec of the value
-     * @param resolver decides about an abandoned attempt of this step
+     * @param step the name and the options
      * @param work the effect
-     * @return the stored value, from this attempt, an earlier one or the resolver
+     * @return the stored value, from this attempt, an earlier one or a resolver
      * @throws E if the work fails; the step stays pending
      */
-    public <T, E extends Throwable> T step(String name, Codec<T> codec, Resolver<T> resolver, Work<T, E> work)
-            throws E {
-        return runStep(name, new Runner.Policy<>(codec, resolver, false, false, this), work);
-    }
-
-    /**
-     * Runs a step that a later attempt repeats if it has failed or is abandoned.
-     *
-     * @param <T> the type of the value
-     * @param <E> the work's checked exception
-     * @param name the name of the step
-     * @param codec the codec of the value
-     * @param work an effect that the provider deduplicates, or that is harmless twice, even at the same time
-     * @return the stored value, from this attempt or an earlier one
-     * @throws E if the work fails; the step is aborted
-     */
-    public <T, E extends Throwable> T repeatableStep(String name, Codec<T> codec, Work<T, E> work) throws E {
-        return runStep(name, new Runner.Policy<>(codec, abandoned -> Resolution.runAgain(), true, false, this), work);
-    }
-
-    private <T, E extends Throwable> T runStep(String name, Runner.Policy<T> policy, Work<T, E> work) throws E {
-        String label = String.valueOf(name);
+    public <T, E extends Throwable> T step(Step<T> step, Work<T, E> work) throws E {
+        String label = String.valueOf(Check.given("step", step).name);
         locked(() -> {
             Check.that(!hasEnded, ENDED);
-            running.add(label);
+            running.merge(label, 1, Integer::sum);
         });
         try {
-            return Signal.deferred(() -> runner.traced("idem_step", span, own -> execute(name, policy, work)))
+            return Signal.deferred(() -> runner.traced("idem_step", span, own -> execute(step, work)))
                     .orElseThrow();
         } catch (WorkFailure e) {
+            failure.compareAndSet(null, new StepFailure(e.getCause()));
             throw e.<E>unwrap();
+        } catch (StepFailure earlier) {
+            throw earlier.<E>unwrap();
         } catch (IdemException e) {
             IdemException named = e.inStep(label);
-            if (e.kind() != Kind.NO_EFFECT) {
-                failure.compareAndSet(null, named);
-            }
+            failure.compareAndSet(null, named);
             throw named;
+        } catch (RuntimeException | Error e) {
+            // A guard has refused the step.
+            failure.compareAndSet(null, new StepFailure(e));
+            throw e;
         } finally {
             locked(() -> {
-                running.remove(label);
+                running.compute(label, (name, count) -> count == 1 ? null : count - 1);
                 stepEnded.signal();
             });
         }
     }
 
-    private <T> Outcome<T> execute(String name, Runner.Policy<T> policy, Work<T, ?> work) {
+    private <T> Outcome<T> execute(Step<T> step, Work<T, ?> work) {
         checkAttempt();
-        checkName(name);
-        Check.that(names.add(name), "this attempt has already used the name; give each effect its own name");
-        Check.given("codec", policy.codec());
+        Check.that(hold.attempt.claim.isKept(), "steps need the option keepUnresolved, which is off");
+        checkName(step.name);
+        Check.that(names.add(step.name), "this attempt has already used the name; give each effect its own name");
+        step.checkOptions();
         Check.given("work", work);
-        Claim claim = hold.attempt.claim.step(name, runner.encryption.ownerMark);
+        StoredFingerprint input = step.fingerprint == null ? null : runner.encryption.fingerprint(step.fingerprint);
+        Claim claim = hold.attempt.claim.step(step.name, input, hold.attempt.operationAge, runner.encryption.ownerMark);
+        var policy = new Runner.Policy<>(step.codec, abandoned -> resolve(step, abandoned), false, this);
         Outcome<T> outcome = runner.execute(claim, policy, own -> own.run(() -> runner.guard.around(work)));
         if (outcome instanceof Outcome.Executed<T> executed && !executed.stored()) {
-            hold.lose("the record of a step has expired, or was deleted or resolved");
+            hold.lose("the record of a step was deleted or resolved");
             throw hold.lossError(null);
         }
         return outcome;
+    }
+
+    /** One StepResolver serves steps of all types, so only the step's codec can reject a wrong value. */
+    @SuppressWarnings("unchecked")
+    private <T> Resolution<T> resolve(Step<T> step, Outcome.Abandoned<T> abandoned) throws Exception {
+        if (step.mayRepeatAt(hold.attempt.operationAge)) {
+            return Resolution.runAgain();
+        }
+        return step.resolver != null
+                ? step.resolver.resolve(abandoned)
+                : (Resolution<T>) stepResolver.resolve(step.name, abandoned);
     }
 
     /** Throws if no step may begin. */
@@ -181,7 +199,12 @@ public final class Operation {
             value = hold.run(() -> runner.guard.around(() -> work.run(this)));
         } catch (WorkFailure e) {
             awaitSteps(false);
-            throw failure.get() == null ? e : e.replaceWith(failure.get());
+            RuntimeException first = failure.get();
+            if (first == null) {
+                throw e;
+            }
+            boolean isRethrown = first instanceof StepFailure && first.getCause() == e.getCause();
+            throw isRethrown ? first : e.replaceWith(first);
         }
         awaitSteps(true);
         if (failure.get() != null) {
@@ -195,7 +218,10 @@ public final class Operation {
         locked(() -> {
             hasEnded = true;
             if (hasValue && !running.isEmpty()) {
-                failure.compareAndSet(null, IdemException.invalid(ENDED).inStep(running.get(0)));
+                failure.compareAndSet(
+                        null,
+                        IdemException.invalid(ENDED)
+                                .inStep(running.keySet().iterator().next()));
             }
             while (!running.isEmpty()) {
                 stepEnded.awaitUninterruptibly();

@@ -24,7 +24,10 @@ public sealed interface Outcome<T> {
         if (this instanceof Pending) {
             throw new IdemException(Kind.PENDING, null);
         }
-        throw new IdemException(this instanceof Abandoned ? Kind.ABANDONED : Kind.CONFLICT, null);
+        if (this instanceof Abandoned<T> abandoned) {
+            throw IdemException.abandoned(abandoned.forgotten(), null);
+        }
+        throw new IdemException(Kind.CONFLICT, null);
     }
 
     /**
@@ -62,13 +65,24 @@ public sealed interface Outcome<T> {
     record Pending<T>() implements Outcome<T> {}
 
     /**
-     * An attempt's hold has ended without a result. Its work may have taken effect.
+     * An attempt's hold has ended without a result, or the server may have forgotten an attempt. The work may have taken
+     * effect.
      *
      * @param <T> the type of the value
      * @param owner the owner token of that attempt
      * @param since the end of its hold, on the server's clock
      */
-    record Abandoned<T>(String owner, Instant since) implements Outcome<T> {}
+    record Abandoned<T>(String owner, Instant since) implements Outcome<T> {
+        static final String FORGOTTEN_SUFFIX = "-forgotten";
+
+        /**
+         * {@return whether the server had no record, but may have lost one} The operation is older than nine tenths of
+         * its retention, or than the server's horizon. Its work may have finished, failed, or never begun.
+         */
+        public boolean forgotten() {
+            return owner.endsWith(FORGOTTEN_SUFFIX);
+        }
+    }
 
     /**
      * The key was used with another fingerprint.

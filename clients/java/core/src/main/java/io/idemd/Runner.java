@@ -5,7 +5,6 @@ import io.idemd.Acquirer.State;
 import io.idemd.IdemException.Kind;
 import java.util.Locale;
 import java.util.Set;
-import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Flow;
@@ -18,8 +17,10 @@ import org.reactivestreams.Publisher;
 /** Takes one record from BEGIN to COMPLETE, on the caller's thread. Calls and steps both use it. */
 final class Runner {
     /** The resolver can be null. Only a step has a parent. */
-    record Policy<T>(
-            Codec<T> codec, Resolver<T> resolver, boolean abortOnError, boolean keepAbandoned, Operation parent) {}
+    record Policy<T>(Codec<T> codec, Resolver<T> resolver, boolean abortOnError, Operation parent) {}
+
+    /** After "run again", the server can report a forgotten attempt too. More rounds need a loss during the call. */
+    private static final int RESOLUTIONS_MAX = 3;
 
     final Encryption encryption;
     final Guard guard;
@@ -42,12 +43,12 @@ final class Runner {
         acquirer = new Acquirer(store, settler, retryForMs);
     }
 
-    /** Throws WorkFailure or IdemException, as the body does. */
+    /** Throws WorkFailure, StepFailure or IdemException, as the body does. */
     <T> Outcome<T> execute(Claim given, Policy<T> policy, Function<Hold, T> body) {
         guard.beforeBegin();
         Runnable check = () -> checkWanted(policy.parent);
         Reply reply = acquirer.begin(given, check);
-        if (reply.state() == State.CONFLICT && given.fingerprints().size() > 1) {
+        if (reply.state() == State.CONFLICT && given.storedFingerprint().hasOtherForm()) {
             reply = acquirer.begin(given.withOtherFingerprint(), check);
         }
         if (reply.state() == State.ABANDONED && policy.resolver != null) {
@@ -57,31 +58,13 @@ final class Runner {
             case ACQUIRED -> complete(reply.attempt(), policy.codec, run(reply.attempt(), policy, body));
             case COMPLETED -> new Outcome.Replayed<>(decode(reply.attempt().claim, policy.codec, reply.data()));
             case PENDING -> new Outcome.Pending<>();
-            case ABANDONED -> {
-                keep(reply, policy);
-                yield abandoned(reply);
-            }
+            case ABANDONED -> abandoned(reply);
             case CONFLICT -> new Outcome.Conflict<>();
         };
     }
 
     private static <T> Outcome.Abandoned<T> abandoned(Reply reply) {
         return new Outcome.Abandoned<>(Store.text(reply.data()), reply.since());
-    }
-
-    /** A failure does not change the outcome, and the next retry sends EXTEND again. */
-    private void keep(Reply abandoned, Policy<?> policy) {
-        if (policy.keepAbandoned) {
-            Attempt old = new Attempt(abandoned.attempt().claim, abandoned.data());
-            long retentionMs = old.claim.times().retentionMs();
-            try {
-                store.send(old.command("EXTEND", "TTL", retentionMs), () -> true)
-                        .join();
-            } catch (CompletionException e) {
-                settler.warnOnce("EXTEND failed, so an abandoned record may expire: "
-                        + StoreFailure.of(e).getMessage());
-            }
-        }
     }
 
     private void checkWanted(Operation parent) {
@@ -96,23 +79,39 @@ final class Runner {
         }
     }
 
-    private <T> Reply resolve(Reply reply, Policy<T> policy, Runnable check) {
-        check.run();
+    private <T> Reply resolve(Reply first, Policy<T> policy, Runnable check) {
+        Reply reply = first;
+        for (int round = 0; round < RESOLUTIONS_MAX; round++) {
+            check.run();
+            Resolution<T> resolution = ask(policy.resolver, abandoned(reply));
+            if (resolution.action == Resolution.Action.UNKNOWN) {
+                break;
+            }
+            reply = apply(resolution, reply, policy.codec, check);
+            if (reply.state() != State.ABANDONED || !abandoned(reply).forgotten()) {
+                break;
+            }
+        }
+        return reply;
+    }
+
+    private static <T> Resolution<T> ask(Resolver<T> resolver, Outcome.Abandoned<T> abandoned) {
         Resolution<T> resolution;
         try {
-            resolution = policy.resolver.resolve(abandoned(reply));
+            resolution = resolver.resolve(abandoned);
         } catch (Throwable e) {
-            keep(reply, policy);
-            throw IdemException.ofCallback(Kind.ABANDONED, "the resolver failed", e);
+            throw IdemException.abandoned(abandoned.forgotten(), e);
         }
-        if (Check.given("the resolver's decision", resolution).action == Resolution.Action.UNKNOWN) {
-            return reply;
-        }
+        return Check.given("the resolver's decision", resolution);
+    }
+
+    /** Completes or aborts the abandoned record, and returns the key's new state. */
+    private <T> Reply apply(Resolution<T> resolution, Reply reply, Codec<T> codec, Runnable check) {
         Attempt old = new Attempt(reply.attempt().claim, reply.data());
         if (resolution.action == Resolution.Action.RUN_AGAIN) {
             settler.abort(old).join();
         } else {
-            byte[] result = encode(old.claim, policy.codec, resolution.value);
+            byte[] result = encode(old.claim, codec, resolution.value);
             try {
                 if (settler.complete(old, result, settleForMs)) {
                     return new Reply(State.COMPLETED, old, result, null);

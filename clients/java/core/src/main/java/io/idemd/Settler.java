@@ -12,7 +12,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 
-/** Repeats COMPLETE and ABORT until the server replies or the record expires. No caller can cancel the repeats. */
+/** Repeats COMPLETE and ABORT until the server replies or a retention has passed. No caller can cancel the repeats. */
 final class Settler {
     private static final System.Logger LOG = System.getLogger("io.idemd");
     private static final int BACKLOG_JOBS_MAX = 1024;
@@ -95,6 +95,7 @@ final class Settler {
         private final boolean isAbort;
         private final List<byte[]> command;
         private final long bytes;
+        private final long deadlineMs;
         private final Iterator<Long> pausesAfterReply;
         private volatile CompletableFuture<Boolean> lastTry;
         private volatile String lastError = "no reply";
@@ -106,6 +107,9 @@ final class Settler {
             isAbort = result == null;
             command = isAbort ? attempt.command("ABORT") : attempt.command("COMPLETE", result);
             bytes = JOB_OVERHEAD_BYTES + command.get(0).length + (isAbort ? 0 : result.length);
+            // A kept record does not expire, so work that has outlasted its retention can still complete it.
+            long startMs = attempt.claim.isKept() ? Time.nowMs() : attempt.retentionStartMs;
+            deadlineMs = startMs + attempt.claim.times().retentionMs();
             pausesAfterReply = awaitsLateBegin() ? LATE_BEGIN_PAUSES_MS.iterator() : Collections.emptyIterator();
         }
 
@@ -155,9 +159,8 @@ final class Settler {
         private void repeatLater(StoreFailure failure) {
             isAnswered = failure == null;
             backlog.add(this);
-            long deadline = attempt.retentionStartMs + attempt.claim.times().retentionMs();
             boolean isLastTry = isAnswered ? !pausesAfterReply.hasNext() : failure.isFinal();
-            if (isLastTry || Time.nowMs() >= deadline || scheduler.isClosed() || isFinished.get()) {
+            if (isLastTry || Time.nowMs() >= deadlineMs || scheduler.isClosed() || isFinished.get()) {
                 finish(false, failure);
                 return;
             }
@@ -166,7 +169,7 @@ final class Settler {
                 warnOnce((isAbort ? "ABORT" : "COMPLETE") + " failed, and the settler repeats it: " + lastError);
             }
             long pauseMs = isAnswered ? pausesAfterReply.next() : 2 * Time.pauseMs(failures++);
-            scheduler.at(Math.min(Time.nowMs() + pauseMs, deadline), this::run);
+            scheduler.at(Math.min(Time.nowMs() + pauseMs, deadlineMs), this::run);
         }
 
         private void finish(boolean reply, StoreFailure failure) {

@@ -26,7 +26,8 @@ public abstract class Store implements AutoCloseable {
 
     /**
      * Sends IDEM at most once, without blocking. The future always ends, and an integer reply is a list of one Long.
-     * Connecting takes time, so {@code onSend} runs directly before the write. It withdraws the command with false.
+     * Connecting takes time, so {@code onSend} runs directly before the write. It can still replace an argument,
+     * and it withdraws the command with false.
      */
     abstract CompletableFuture<List<Object>> send(List<byte[]> arguments, BooleanSupplier onSend);
 

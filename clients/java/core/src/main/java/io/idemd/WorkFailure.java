@@ -18,7 +18,7 @@ final class WorkFailure extends RuntimeException {
     }
 
     /** Returns the replacement. The caller's own InterruptedException becomes the interrupt status again. */
-    IdemException replaceWith(IdemException replacement) {
+    RuntimeException replaceWith(RuntimeException replacement) {
         Throwable error = getCause() instanceof NoEffectException ? getCause().getCause() : getCause();
         if (error instanceof InterruptedException && !wasSignalled) {
             Thread.currentThread().interrupt();

@@ -9,6 +9,7 @@ import java.math.BigDecimal;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.HashMap;
@@ -74,6 +75,7 @@ class ExecutorTest extends Fixture {
                 "hold", IdemExecutor.Builder::hold,
                 "retention", IdemExecutor.Builder::retention,
                 "maxRetention", IdemExecutor.Builder::maxRetention,
+                "resumeFor", IdemExecutor.Builder::resumeFor,
                 "renewFor", IdemExecutor.Builder::renewFor,
                 "retryFor", IdemExecutor.Builder::retryFor,
                 "waitFor", IdemExecutor.Builder::waitFor,
@@ -86,6 +88,13 @@ class ExecutorTest extends Fixture {
         }
         fails(Kind.INVALID, () -> once.run(call("k").hold(Duration.ofDays(2)), Fixture::mustNotRun));
         assertThat(once.awaitIdle(forever)).isTrue();
+    }
+
+    @Test
+    void anInstantBeyondUnixMillisecondsIsRefused() {
+        for (Instant time : Arrays.asList(null, Instant.MIN, Instant.MAX)) {
+            assertThat(fails(Kind.INVALID, () -> call("k").createdAt(time))).hasMessageStartingWith("createdAt");
+        }
     }
 
     // https://github.com/lukas-krecan/ShedLock/issues/1968

@@ -3,6 +3,7 @@ package io.idemd;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import io.idemd.testing.Idemd;
+import java.time.Instant;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
@@ -28,7 +29,8 @@ class HoldTest extends Fixture {
             return reply;
         });
         long ms = LONG.toMillis();
-        var claim = new Claim("k", List.of("-"), new Claim.Times(2 * ms, ms, ms, 0), null, "", false);
+        var times = new Claim.Times(2 * ms, ms, ms, 0, 2 * ms);
+        var claim = new Claim("k", StoredFingerprint.of("-"), times, true, null, null, "", false);
         var attempt = new Attempt(claim, new byte[1]);
         attempt.holdStartMs = Time.nowMs() - ms / 2;
         return new Hold(store, scheduler, new Settler(store, scheduler), attempt, parent);
@@ -61,5 +63,17 @@ class HoldTest extends Fixture {
         });
         String holdStart = once.runOperation(call("k"), op -> "" + op.hold.attempt.holdStartMs);
         assertThat(Long.parseLong(holdStart)).isGreaterThanOrEqualTo(startMs + 100);
+    }
+
+    /** A lower age would place the operation after a horizon that it precedes. */
+    @Test
+    void connectingDoesNotLowerTheAge() {
+        faults.put("BEGIN", original -> {
+            Time.sleep(100);
+            return original.get();
+        });
+        String ageMs = once.runOperation(
+                call("k").createdAt(Instant.now()), op -> "" + op.hold.attempt.operationAge.currentMs());
+        assertThat(Long.parseLong(ageMs)).isGreaterThanOrEqualTo(100);
     }
 }

@@ -11,6 +11,7 @@ import io.opentelemetry.sdk.testing.exporter.InMemorySpanExporter;
 import io.opentelemetry.sdk.trace.SdkTracerProvider;
 import io.opentelemetry.sdk.trace.export.SimpleSpanProcessor;
 import java.io.IOException;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -72,6 +73,31 @@ class OperationTest extends Fixture {
                 }));
         assertThat(error.step()).contains("slow");
         assertThat(state("k")).isEqualTo("pending");
+    }
+
+    @Test
+    void aStepThatFailsOnAnotherThreadEndsTheAttemptWithItsOwnException() {
+        IdemExecutor aborting = open(options().abortOnError(true));
+        for (Exception error : List.of(new IOException(), new IllegalStateException(), new InterruptedException())) {
+            String key = error.getClass().getSimpleName();
+            OperationWork<String, Exception> work = op ->
+                    threads.submit(() -> op.step("a", TEXT, () -> raise(error))).get();
+            assertThatThrownBy(() -> aborting.runOperation(call(key), work)).isSameAs(error);
+            assertThat(state(key)).isEqualTo("pending");
+        }
+    }
+
+    @Test
+    void aStepResolversValueOfAnotherTypeChangesNothing() {
+        var expiring = open(options().retention(LONG).resumeFor(LONG).resumable(true));
+        var late = call("k").createdAt(Instant.now().minus(LONG));
+        fails(
+                Kind.UNSTORABLE,
+                () -> expiring.runOperation(late, op -> {
+                    op.resolveSteps((step, abandoned) -> Resolution.completed(7));
+                    return op.step("a", TEXT, Fixture::mustNotRun);
+                }));
+        assertThat(state("k#a")).isEqualTo("pending");
     }
 
     @Test

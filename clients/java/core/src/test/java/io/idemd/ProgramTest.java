@@ -29,8 +29,10 @@ class ProgramTest {
             import io.idemd.*; import io.lettuce.core.SslOptions; import io.opentelemetry.api.OpenTelemetry;
             import java.io.File; import java.nio.file.Path; import java.time.Duration; import java.util.Optional;
             interface Bank {
-                Optional<String> findReceipt(String id); String authorize(String key); String capture(String id);
-                static void use(Bank bank, Store store, Call<String> call, OpenTelemetry openTelemetry) { %s }
+                Optional<String> findReceipt(String id); String authorize(String key); String pay(String payee, String key);
+                static void use(Bank bank, Store store, Call<String> call, String[] payees, OpenTelemetry openTelemetry) {
+                    %s
+                }
             }
             """;
 

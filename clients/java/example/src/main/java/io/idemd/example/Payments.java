@@ -18,6 +18,7 @@ class Payments {
             name = "charge",
             key = "#order.id",
             fingerprint = {"#order.card", "#order.cents"},
+            createdAt = "#order.createdAt",
             resolver = "chargeResolver")
     @Transactional
     public void charge(Order order) {
@@ -29,6 +30,7 @@ class Payments {
             name = "refund",
             key = "#order.id",
             fingerprint = {"#order.card", "#order.cents"},
+            createdAt = "#order.createdAt",
             resolver = "refundResolver")
     @Transactional
     public void refund(Order order) {

@@ -12,6 +12,7 @@ import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
@@ -56,6 +57,8 @@ class PaymentsTest {
     SingleConnectionDataSource connection;
 
     private JdbcTemplate database;
+    /** The creation time of all orders, which follows the start of the cluster. */
+    private Instant createdAt;
 
     static Stream<List<String>> bootVersions() {
         return IS_LONG
@@ -71,6 +74,7 @@ class PaymentsTest {
         Runtime.getRuntime().addShutdownHook(new Thread(() -> catchThrowable(postgres::close)));
         idemd = Idemd.cluster();
         broker = new Broker();
+        createdAt = Instant.now();
         connection = new SingleConnectionDataSource(postgres.url(), true);
         database = new JdbcTemplate(connection);
         try {
@@ -85,6 +89,7 @@ class PaymentsTest {
             refundsHaveTheIdsOfCharges();
             consumersDieAfterTheirCommits(third);
             onlyPermanentErrorsAreDeadLetters();
+            theClusterLosesAllRecords();
             versions.forEach(version -> assertThat(logs()).contains("Boot " + version + "."));
             assertThat(logs()).doesNotContain(CARD);
         } catch (Exception | AssertionError e) {
@@ -196,6 +201,13 @@ class PaymentsTest {
         assertThat(logs()).contains("failed with CONFLICT", "failed with INVALID");
     }
 
+    private void theClusterLosesAllRecords() throws Exception {
+        await("FLUSHALL succeeds", () -> idemd.primary().ask("FLUSHALL").equals("+OK"));
+        send("charge", 0, "last");
+        send("charge", 1, "delayed");
+        assertSettled();
+    }
+
     private void assertSettled() {
         broker.awaitAllCommitted();
         assertThat(ledger()).containsExactlyInAnyOrderElementsOf(expected);
@@ -237,8 +249,9 @@ class PaymentsTest {
         }
     }
 
-    private static String json(String id, int cents) {
-        return "{\"id\": \"" + id + "\", \"card\": \"" + CARD + "\", \"cents\": " + cents + "}";
+    private String json(String id, int cents) {
+        return "{\"id\": \"%s\", \"card\": \"%s\", \"cents\": %s, \"createdAt\": \"%s\"}"
+                .formatted(id, CARD, cents, createdAt);
     }
 
     /** Starts a service, and returns the gate before its listeners. */

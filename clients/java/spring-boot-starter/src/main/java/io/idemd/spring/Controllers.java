@@ -1,5 +1,6 @@
 package io.idemd.spring;
 
+import io.idemd.Call;
 import io.idemd.Fingerprints;
 import io.idemd.IdemException;
 import io.idemd.Outcome;
@@ -12,6 +13,7 @@ import java.io.Reader;
 import java.io.Writer;
 import java.lang.reflect.Method;
 import java.security.Principal;
+import java.time.Instant;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
@@ -143,10 +145,15 @@ final class Controllers {
         new TreeMap<>(request.getParameterMap())
                 .forEach((name, values) -> fingerprint.add(List.of(name, Arrays.asList(values))));
 
+        Call<Object> call = method.call(key, fingerprint, arguments);
+        if (method.hasCreatedAt()) {
+            call = withCreatedAt(call, method.createdAt(arguments));
+        }
+
         var nested = new AtomicReference<IdemException>();
         Outcome<Object> outcome;
         try {
-            outcome = method.executor().execute(method.call(key, fingerprint, arguments), () -> {
+            outcome = method.executor().execute(call, () -> {
                 try {
                     return CoveredMethod.proceed(invocation);
                 } catch (IdemException e) {
@@ -169,8 +176,17 @@ final class Controllers {
             return executed.value();
         }
         reject(outcome instanceof Outcome.Pending, Problem.PENDING);
+        reject(outcome instanceof Outcome.Abandoned<Object> abandoned && abandoned.forgotten(), Problem.FORGOTTEN);
         reject(outcome instanceof Outcome.Abandoned, Problem.ABANDONED);
         throw new Problem.Failure(Problem.CONFLICT, null);
+    }
+
+    private static Call<Object> withCreatedAt(Call<Object> call, Instant createdAt) {
+        try {
+            return call.createdAt(createdAt);
+        } catch (IdemException e) {
+            throw new Problem.Failure(Problem.CREATED_AT_INVALID, e);
+        }
     }
 
     private static String digest(Principal user) {
@@ -210,7 +226,7 @@ final class Controllers {
     private static RuntimeException translate(IdemException error) {
         return switch (error.kind()) {
             case STORE, KEY_UNAVAILABLE -> new Problem.Failure(Problem.STORE_UNAVAILABLE, error);
-            case ABANDONED -> new Problem.Failure(Problem.ABANDONED, error);
+            case ABANDONED -> new Problem.Failure(error.forgotten() ? Problem.FORGOTTEN : Problem.ABANDONED, error);
             case UNSETTLED -> new Problem.Failure(Problem.COMPLETION_UNKNOWN, error);
             case UNDECODABLE, KEY_DESTROYED -> new Problem.Failure(Problem.MALFORMED_ENVELOPE, error);
             case UNSTORABLE -> new Problem.Failure(Problem.UNSTORABLE, error);

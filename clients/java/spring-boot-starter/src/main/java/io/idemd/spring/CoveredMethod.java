@@ -9,6 +9,7 @@ import io.idemd.MemoryStore;
 import io.idemd.NoEffectException;
 import java.lang.reflect.Method;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -48,6 +49,8 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
     private final Idempotent annotation;
     private final KeyExpression key;
     private final List<KeyExpression> fingerprint;
+    private final TimeExpression createdAt;
+    private final Boolean keepUnresolved;
     private final Duration hold;
     private final Duration retention;
     private final Duration renewFor;
@@ -77,6 +80,8 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         Assert.isTrue(
                 fingerprint.stream().noneMatch(KeyExpression::isJoined),
                 "The fingerprint uses +. List its values separately.");
+        createdAt =
+                annotation.createdAt().isEmpty() ? null : new TimeExpression(annotation.createdAt(), annotated, beans);
         hold = duration("hold", annotation.hold());
         retention = duration("retention", annotation.retention());
         renewFor = duration("renewFor", annotation.renewFor());
@@ -87,12 +92,23 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         Signatures.checkResult(body());
         SelfCalls.reject(method, type);
         isController = AnnotatedElementUtils.hasAnnotation(type, Controller.class);
+        keepUnresolved = keepUnresolved(annotation.keepUnresolved());
         if (isController) {
             Assert.isTrue(
                     HAS_MVC, "The starter covers only the controllers of Spring MVC. Move the method to a service.");
             Controllers.check(method, type);
             Controllers.checkBodies(method, fingerprint);
         }
+    }
+
+    /** Null selects the executor's option. Any client can make a controller fail, so its records expire by default. */
+    private Boolean keepUnresolved(String text) {
+        if (text.isEmpty()) {
+            return isController ? Boolean.FALSE : null;
+        }
+        String value = String.valueOf(beans.resolveEmbeddedValue(text));
+        Assert.isTrue(value.matches("true|false"), "keepUnresolved must be true or false.");
+        return Boolean.valueOf(value);
     }
 
     private Duration duration(String attribute, String text) {
@@ -123,7 +139,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         }
         var executor = beans.getBean(IdemdAutoConfiguration.EXECUTOR, IdemExecutor.class);
         checkResolver();
-        checkTimes();
+        checkOptions();
         Codec<Object> json = JsonCodecs.of(body().getType(), method.getDeclaringClass(), type, beans);
         ResultTypes.check(body(), json);
         prepared = new Prepared(executor, isResponse() ? new ResponseCodec(json) : json);
@@ -138,14 +154,15 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         }
     }
 
-    /** The core checks a call's times only in a call, so this method makes one in memory. */
-    private void checkTimes() {
-        if (hold != null || retention != null || renewFor != null) {
+    /** The core checks a call's options only in a call, so this method makes one in memory. */
+    private void checkOptions() {
+        if (hold != null || retention != null || renewFor != null || hasCreatedAt()) {
             try (var store = new MemoryStore();
                     var trial = IdemdProperties.bind(beans.getBean(Environment.class))
                             .executor(store)
                             .build()) {
-                trial.run(withTimes(Call.of(name(), Codec.utf8())), () -> "");
+                Call<String> call = withOptions(Call.of(name(), Codec.utf8()));
+                trial.run(hasCreatedAt() ? call.createdAt(Instant.now()) : call, () -> "");
             } catch (IdemException e) {
                 Assert.isTrue(e.kind() != IdemException.Kind.INVALID, e.getMessage());
             }
@@ -164,7 +181,8 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
             return Controllers.invoke(this, invocation);
         }
         Object[] arguments = invocation.getArguments();
-        return executor().run(call(key(arguments), fingerprint(arguments), arguments), () -> proceed(invocation));
+        Call<Object> call = call(key(arguments), fingerprint(arguments), arguments);
+        return executor().run(hasCreatedAt() ? call.createdAt(createdAt(arguments)) : call, () -> proceed(invocation));
     }
 
     /** Frees the key after a failure before the body, such as a transaction that cannot begin. */
@@ -188,10 +206,20 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
                 .collect(Collectors.toCollection(ArrayList::new));
     }
 
+    boolean hasCreatedAt() {
+        return createdAt != null;
+    }
+
+    Instant createdAt(Object[] arguments) {
+        return createdAt.evaluate(arguments);
+    }
+
+    /** Returns the call without its creation time, because a controller reports a wrong time as the client's fault. */
     @SuppressWarnings("unchecked")
     Call<Object> call(String key, List<Object> fingerprint, Object[] arguments) {
         // The core rejects a null or empty key as INVALID, so the name must not hide it.
-        Call<Object> call = withTimes(Call.of(StringUtils.hasLength(key) ? name() + ":" + key : key, prepared.codec()));
+        Call<Object> call =
+                withOptions(Call.of(StringUtils.hasLength(key) ? name() + ":" + key : key, prepared.codec()));
         if (!fingerprint.isEmpty()) {
             call = call.fingerprint(Fingerprints.digest(fingerprint));
         }
@@ -202,7 +230,8 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         return call;
     }
 
-    private <T> Call<T> withTimes(Call<T> call) {
+    private <T> Call<T> withOptions(Call<T> call) {
+        call = keepUnresolved == null ? call : call.keepUnresolved(keepUnresolved);
         call = hold == null ? call : call.hold(hold);
         call = retention == null ? call : call.retention(retention);
         return renewFor == null ? call : call.renewFor(renewFor);

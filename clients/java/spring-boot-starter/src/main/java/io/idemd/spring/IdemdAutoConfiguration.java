@@ -91,7 +91,6 @@ public final class IdemdAutoConfiguration {
         var executor = properties
                 .executor(store)
                 .allowPlaintext(properties.allowPlaintext())
-                .keepAbandoned(true)
                 .guard(new ExecutorGuard(beans));
         Assert.isTrue(
                 ring.isEmpty() || properties.keyFile() == null,

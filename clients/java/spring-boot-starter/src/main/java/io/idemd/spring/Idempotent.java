@@ -10,7 +10,8 @@ import java.lang.annotation.Target;
  * Runs a bean's method once per key, and returns the stored result to each repeated call.
  *
  * <pre>
- * &#64;Idempotent(name = "charge", key = "#order.id", fingerprint = {"#order.card", "#order.cents"})
+ * &#64;Idempotent(name = "charge", key = "#order.id", createdAt = "#order.createdAt",
+ *         fingerprint = {"#order.card", "#order.cents"})
  * public Receipt charge(Order order) { ... }
  * </pre>
  *
@@ -55,6 +56,28 @@ public @interface Idempotent {
     String[] fingerprint() default {};
 
     /**
+     * Gives the time at which the operation was created. Without it, a repeated call runs the method again if the
+     * server has forgotten the record, as after the retention or a restore. With it, that call is abandoned instead.
+     *
+     * <p>The time is the same in each repeated call, so select a field of the payload. Null, or a time before 1970 or
+     * over 60 s in the future, fails the call with {@code INVALID}, and a controller's request with 400. This
+     * attribute needs {@link #keepUnresolved}.
+     *
+     * @return a SpEL expression that yields an {@code Instant}, an {@code OffsetDateTime}, a {@code ZonedDateTime}, a
+     *     {@code Date}, or Unix milliseconds as a {@code long}
+     * @see io.idemd.Call#createdAt
+     */
+    String createdAt() default "";
+
+    /**
+     * Overrides {@code idemd.keep-unresolved}: whether a record without a result stays until it is resolved. In a
+     * controller the default is always false, because any client can make a handler fail and so fill the server.
+     *
+     * @return {@code true}, {@code false} or a placeholder
+     */
+    String keepUnresolved() default "";
+
+    /**
      * Names the bean that decides about an abandoned attempt. Without one, such a call fails.
      *
      * @return the name of an {@link IdempotentResolver} bean
@@ -69,7 +92,7 @@ public @interface Idempotent {
     String hold() default "";
 
     /**
-     * Overrides {@code idemd.retention}: how long the server keeps the record.
+     * Overrides {@code idemd.retention}: how long the server keeps the result.
      *
      * @return a duration or a placeholder, from 1 ms to {@code idemd.max-retention}
      */

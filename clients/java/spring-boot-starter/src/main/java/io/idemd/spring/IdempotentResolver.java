@@ -3,8 +3,8 @@ package io.idemd.spring;
 import io.idemd.Resolution;
 
 /**
- * Decides about an attempt whose hold has ended without a result. {@link Idempotent#resolver} names
- * the bean.
+ * Decides about an attempt whose hold has ended without a result, or that the server may have
+ * forgotten. {@link Idempotent#resolver} names the bean.
  *
  * @param <T> the return type of the covered method, or {@link Void}
  */

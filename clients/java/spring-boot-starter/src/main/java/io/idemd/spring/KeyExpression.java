@@ -117,8 +117,7 @@ final class KeyExpression {
         return operands.size() > 1;
     }
 
-    /** Returns a string or a Long. Returns null or the empty string if one of the values is that. */
-    Object evaluate(Object[] arguments) {
+    private StandardEvaluationContext context(Object[] arguments) {
         var context = new StandardEvaluationContext();
         context.setBeanResolver(beans);
         context.addMethodResolver((unused, target, name, types) -> {
@@ -126,13 +125,24 @@ final class KeyExpression {
             return null;
         });
         variables.forEach((name, index) -> context.setVariable(name, arguments[index]));
+        return context;
+    }
+
+    /** Returns the value of an expression without +, in its own type. */
+    Object evaluateUnconverted(Object[] arguments) {
+        return value(operands.get(0), context(arguments));
+    }
+
+    /** Returns a string or a Long. Returns null or the empty string if one of the values is that. */
+    Object evaluate(Object[] arguments) {
+        var context = context(arguments);
         var joined = new StringBuilder();
         for (int i = 0; i < operands.size(); i++) {
             if (!isValue(i)) {
                 joined.append(literal(i));
                 continue;
             }
-            Object value = value(operands.get(i), context);
+            Object value = normalize(value(operands.get(i), context));
             if (!isJoined() || value == null || value.equals("")) {
                 return value;
             }
@@ -164,7 +174,7 @@ final class KeyExpression {
 
     private Object value(SpelNode node, StandardEvaluationContext context) {
         try {
-            return normalize(node.getValue(new ExpressionState(context)));
+            return node.getValue(new ExpressionState(context));
         } catch (IdemException e) {
             throw e;
         } catch (RuntimeException e) {
@@ -227,7 +237,7 @@ final class KeyExpression {
         Assert.isTrue(condition, () -> describe(problem));
     }
 
-    private String describe(String problem) {
+    String describe(String problem) {
         return "The expression \"" + text + "\" " + problem;
     }
 }

@@ -22,6 +22,11 @@ enum Problem {
             400,
             Kind.BAD_KEY,
             "The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted."),
+    CREATED_AT_INVALID(
+            400,
+            Kind.BAD_KEY,
+            "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7."
+                    + " The time must be from 1970 to 60 seconds in the future."),
     PENDING(
             409,
             Kind.IN_PROGRESS,
@@ -30,6 +35,11 @@ enum Problem {
             409,
             Kind.ABANDONED,
             "The first request did not finish and may have taken effect. Check its effect before you use a new key."),
+    FORGOTTEN(
+            409,
+            Kind.ABANDONED,
+            "An earlier request with this key may have been forgotten, and may have taken effect."
+                    + " The service must check its effect before it can run the request."),
     CONFLICT(
             409,
             Kind.REUSED,

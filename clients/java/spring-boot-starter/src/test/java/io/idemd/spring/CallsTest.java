@@ -19,9 +19,13 @@ import io.micrometer.observation.ObservationRegistry;
 import java.io.IOException;
 import java.math.BigDecimal;
 import java.time.Duration;
+import java.time.Instant;
+import java.time.LocalDateTime;
 import java.time.OffsetDateTime;
+import java.time.ZoneOffset;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Date;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -63,7 +67,12 @@ class CallsTest {
             return work.call();
         }
 
-        @Idempotent(name = "slow", key = "#id", hold = "${slow.hold:1h}", retention = "3h")
+        @Idempotent(
+                name = "slow",
+                key = "#id",
+                hold = "${slow.hold:1h}",
+                retention = "3h",
+                keepUnresolved = "${slow.keep:false}")
         public void slow(long id) throws IOException {
             throw new IOException();
         }
@@ -136,6 +145,7 @@ class CallsTest {
         assertStartFails(runner.withPropertyValues("slow.hold=4h"), "Payments.slow. hold");
         assertStartFails(runner.withPropertyValues("slow.hold=60"), "hold needs a unit");
         assertStartFails(runner.withPropertyValues("slow.hold=long"), "hold must be a duration");
+        assertStartFails(runner.withPropertyValues("slow.keep=yes"), "keepUnresolved must be true or false");
     }
 
     @Test
@@ -217,20 +227,50 @@ class CallsTest {
     }
 
     @Test
-    void retriesKeepAnAbandonedRecordBeyondItsRetention() {
-        runner().run(context -> {
-            var executor = context.getBean(IdemExecutor.class);
-            for (var call : List.of(
-                    Call.of("none", Codec.utf8()),
-                    Call.of("unknown", Codec.utf8()).resolver(old -> Resolution.unknown()),
-                    Call.of("failed", Codec.utf8()).resolver(old -> Resolution.completed(TIMEOUT.call())))) {
-                assertThatThrownBy(() -> executor.run(call, TIMEOUT::call)).matches(IdempotentMethods::isFailureOfWork);
-                for (int retry = 0; retry < 3; retry++) {
-                    context.getBean(MemoryStore.class).advance(Duration.ofHours(20));
-                    assertFails(Kind.ABANDONED, () -> executor.run(call, () -> "again"));
-                }
+    void anAbandonedRecordOutlivesItsRetentionUnlessThePropertyIsOff() {
+        Map.of("idemd.retention=1d", "kept/kept", "idemd.keep-unresolved=false", "again")
+                .forEach((property, expected) -> runner.withPropertyValues(property)
+                        .run(context -> {
+                            var payments = context.getBean(Payments.class);
+                            assertThatThrownBy(() -> payments.work("kept", TIMEOUT))
+                                    .matches(IdempotentMethods::isFailureOfWork);
+                            context.getBean(MemoryStore.class).advance(Duration.ofDays(30));
+                            assertThat(payments.work("kept", () -> "again")).isEqualTo(expected);
+                        }));
+    }
+
+    static class Dated {
+        @Idempotent(name = "dated", key = "#id", createdAt = "#time")
+        public String run(UUID id, Object time) {
+            return "ran";
+        }
+    }
+
+    private static List<Object> inEachType(Instant time) {
+        var zone = ZoneOffset.ofHours(9);
+        long unixMs = time.toEpochMilli();
+        return List.of(
+                time, time.atOffset(zone), time.atZone(zone), new Date(unixMs), new java.sql.Date(unixMs), unixMs);
+    }
+
+    @Test
+    void createdAtTakesEachTypeOfInstant() {
+        runner(Dated.class).run(context -> {
+            var dated = context.getBean(Dated.class);
+            // Nine tenths of the retention are 21.6 hours.
+            for (Object time : inEachType(Instant.now().minus(Duration.ofHours(21)))) {
+                assertThat(dated.run(UUID.randomUUID(), time)).isEqualTo("ran");
+            }
+            for (Object time : inEachType(Instant.now().minus(Duration.ofHours(22)))) {
+                assertFails(Kind.ABANDONED, () -> dated.run(UUID.randomUUID(), time));
+            }
+            for (Object time : Arrays.asList(null, LocalDateTime.now(), 1_700_000_000, "2026-01-02", Long.MAX_VALUE)) {
+                assertFails(Kind.INVALID, () -> dated.run(UUID.randomUUID(), time));
             }
         });
+        assertStartFails(
+                runner(Dated.class).withPropertyValues("idemd.keep-unresolved=false"),
+                "createdAt needs the option keepUnresolved");
     }
 
     static class Echo<T> {

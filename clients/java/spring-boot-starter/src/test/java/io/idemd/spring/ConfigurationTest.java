@@ -66,6 +66,7 @@ class ConfigurationTest {
                 "retention=8d",
                 "retention=86400",
                 "max-retention=91d",
+                "resume-for=1h",
                 "shards=hunter2",
                 "cluster-name=",
                 "deployment=x",

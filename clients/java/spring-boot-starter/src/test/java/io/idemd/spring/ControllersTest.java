@@ -42,6 +42,7 @@ import org.springframework.web.bind.annotation.PathVariable;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.bind.annotation.RequestHeader;
+import org.springframework.web.bind.annotation.RequestParam;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.bind.annotation.RestControllerAdvice;
 import org.springframework.web.context.WebApplicationContext;
@@ -199,6 +200,33 @@ class ControllersTest {
             assertThat(send("/find", "k").getContentAsString()).isEqualTo("k");
         };
         serve(test, Finder.class);
+    }
+
+    @RestController
+    static class Keeper {
+        @PostMapping("/keep")
+        @Idempotent(name = "keep", key = "#key", keepUnresolved = "true", createdAt = "#created")
+        public String pay(@RequestHeader("Idempotency-Key") String key, @RequestParam(required = false) Long created) {
+            throw new IllegalStateException();
+        }
+    }
+
+    @Test
+    void onlyAControllerWithTheOptionKeepsItsRecordsAndReadsTheirAge() {
+        Executable test = () -> {
+            long nowMs = System.currentTimeMillis();
+            assertThat(send("/fail", "k").getStatus()).isEqualTo(599);
+            assertThat(send("/keep?created=" + nowMs, "k").getStatus()).isEqualTo(599);
+            context.getBean(MemoryStore.class).advance(Duration.ofDays(2));
+            assertThat(send("/fail", "k").getStatus()).isEqualTo(599);
+            assertProblem(send("/keep?created=" + nowMs, "k"), 409, "did not finish", null);
+
+            assertProblem(send("/keep?created=1", "old"), 409, "forgotten", null);
+            for (String path : List.of("/keep", "/keep?created=-1", "/keep?created=" + 2 * nowMs)) {
+                assertProblem(send(path, "new"), 400, "problem:missing-or-invalid", null);
+            }
+        };
+        serve(test, Keeper.class, CatchAll.class);
     }
 
     @Test

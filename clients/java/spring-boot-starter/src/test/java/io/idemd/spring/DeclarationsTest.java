@@ -359,6 +359,20 @@ class DeclarationsTest {
         public void run(String id) {}
     }
 
+    @Fails("uses no parameter")
+    static class CreatedNow {
+        @Idempotent(name = "a", key = "#id", createdAt = "T(java.time.Instant).now()")
+        public void run(String id) {}
+    }
+
+    @Fails("createdAt needs the option keepUnresolved")
+    @RestController
+    static class ExpiringControllerWithCreatedAt {
+        @PostMapping
+        @Idempotent(name = "a", key = "#id", createdAt = "#time")
+        public void run(String id, long time) {}
+    }
+
     @Fails("@TransactionalEventListener")
     static class AfterCommit {
         @TransactionalEventListener

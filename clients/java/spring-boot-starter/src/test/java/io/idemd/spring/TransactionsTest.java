@@ -216,14 +216,14 @@ class TransactionsTest {
             assertThatThrownBy(() -> executor.run(Call.of("1", text), lost))
                     .isInstanceOf(UnexpectedRollbackException.class);
             assertFails(Kind.PENDING, () -> executor.run(Call.of("1", text), lost));
-            OperationWork<String, RuntimeException> steps = operation -> {
-                assertThatThrownBy(() -> template.execute(open -> operation.step("a", text, () -> "")))
-                        .isInstanceOf(IllegalTransactionStateException.class);
-                assertThatThrownBy(() -> operation.step("b", text, lost))
-                        .isInstanceOf(UnexpectedRollbackException.class);
-                return "booked";
-            };
-            assertThatThrownBy(() -> executor.runOperation(Call.of("2", text), steps))
+            // The work catches each refusal, which still ends the attempt.
+            OperationWork<String, RuntimeException> insideTransaction = operation ->
+                    "" + catchThrowable(() -> template.execute(open -> operation.step("a", text, () -> "")));
+            assertThatThrownBy(() -> executor.runOperation(Call.of("2", text), insideTransaction))
+                    .isInstanceOf(IllegalTransactionStateException.class);
+            OperationWork<String, RuntimeException> rolledBack =
+                    operation -> "" + catchThrowable(() -> operation.step("a", text, lost));
+            assertThatThrownBy(() -> executor.runOperation(Call.of("3", text), rolledBack))
                     .isInstanceOf(UnexpectedRollbackException.class);
         });
     }

@@ -1,0 +1,19 @@
+package io.idemd;
+
+/**
+ * Carries the exception of a step's work to the later steps and to the operation's caller. It is not a WorkFailure,
+ * because {@code abortOnError} must not free an operation whose step may have taken effect.
+ */
+final class StepFailure extends RuntimeException {
+    private static final long serialVersionUID = 1;
+
+    StepFailure(Throwable cause) {
+        super(null, cause, false, false);
+    }
+
+    /** The erased cast also passes a checked exception that the operation's work has caught. */
+    @SuppressWarnings("unchecked")
+    <E extends Throwable> E unwrap() {
+        return (E) getCause();
+    }
+}

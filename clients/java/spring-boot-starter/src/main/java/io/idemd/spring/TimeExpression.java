@@ -1,0 +1,46 @@
+package io.idemd.spring;
+
+import io.idemd.IdemException;
+import java.lang.reflect.Method;
+import java.time.Instant;
+import java.time.OffsetDateTime;
+import java.time.ZonedDateTime;
+import java.util.Date;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.util.Assert;
+
+/** The expression of {@link Idempotent#createdAt}. Like a key, it must read a parameter or a bean. */
+final class TimeExpression {
+    private final KeyExpression expression;
+
+    TimeExpression(String text, Method annotated, BeanFactory beans) {
+        expression = new KeyExpression(text, annotated, beans);
+        Assert.isTrue(!expression.isJoined(), "createdAt uses +. Select one time.");
+    }
+
+    /** Returns null if the value is null. */
+    Instant evaluate(Object[] arguments) {
+        Object value = expression.evaluateUnconverted(arguments);
+        if (value == null || value instanceof Instant) {
+            return (Instant) value;
+        }
+        if (value instanceof OffsetDateTime time) {
+            return time.toInstant();
+        }
+        if (value instanceof ZonedDateTime time) {
+            return time.toInstant();
+        }
+        if (value instanceof Date date) {
+            // java.sql.Date does not support toInstant.
+            return Instant.ofEpochMilli(date.getTime());
+        }
+        if (value instanceof Long unixMs) {
+            return Instant.ofEpochMilli(unixMs);
+        }
+        // A LocalDateTime depends on the JVM's time zone, and an int can hold only seconds.
+        throw IdemException.invalid(
+                expression.describe(
+                        "yields a " + value.getClass().getTypeName()
+                                + ". createdAt needs an Instant, an OffsetDateTime, a ZonedDateTime, a Date, or Unix ms as a long."));
+    }
+}
