@@ -6,8 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 )
+
+// forgottenSuffix ends the owner of a record that the server has written for an operation in doubt.
+const forgottenSuffix = "-forgotten"
 
 // claim is one owner token for a record.
 type claim struct {
@@ -15,10 +19,11 @@ type claim struct {
 	fingerprint string // The record's fingerprint can change during a migration.
 	owner       string
 	start       time.Time // The local hold starts before the server's hold.
-	deadline    time.Time // The local deadline ends after the server's deadline.
+	deadline    time.Time // The local deadline ends after the server's deadline. It does not apply to a kept record.
 	begins      int
 	unanswered  bool // A BEGIN with this token may still arrive.
 	fence       int64
+	grantedAge  grantedAge // Only a kept operation has it.
 }
 
 type beginReply struct {
@@ -45,7 +50,7 @@ func (r *record) newOwner() string {
 }
 
 func (c *claim) command(action string, args ...string) command {
-	words := append(make([]string, 0, 10), "IDEM", c.key, action, c.fingerprint, c.owner)
+	words := append(make([]string, 0, 13), "IDEM", c.key, action, c.fingerprint, c.owner)
 	return command{words: append(words, args...)}
 }
 
@@ -78,7 +83,7 @@ func (r *record) ask(ctx context.Context) (beginReply, error) {
 	for _, job := range unsettled {
 		if _, err := r.settler.try(ctx, job); err != nil {
 			if reply.state == "abandoned" {
-				reply.state = "pending"
+				reply = beginReply{state: "pending"}
 			}
 			return reply, nil
 		}
@@ -107,14 +112,24 @@ func (r *record) beginWithNewToken(ctx context.Context, retryEnd time.Time) (beg
 	}
 }
 
-func (c *claim) beginUntilAnswered(ctx context.Context, retryEnd time.Time) (beginReply, error) {
+func (c *claim) beginCommand() command {
 	begin := c.command("BEGIN", milliseconds(c.retention), "HOLD", milliseconds(c.hold))
+	if c.keepUnresolved {
+		begin.words = append(begin.words, "KEEP")
+	}
+	if c.age != nil {
+		begin.words = append(begin.words, "AGE", strconv.FormatInt(c.age.milliseconds(), 10))
+	}
 	if c.retryFor > 0 {
 		begin.words = append(begin.words, "RETRYABLE")
 	}
 	if c.wantsFence {
 		begin.words = append(begin.words, "FENCE")
 	}
+	return begin
+}
+
+func (c *claim) beginUntilAnswered(ctx context.Context, retryEnd time.Time) (beginReply, error) {
 	if err := c.cancelled(ctx); err != nil {
 		return beginReply{}, err
 	}
@@ -123,7 +138,7 @@ func (c *claim) beginUntilAnswered(ctx context.Context, retryEnd time.Time) (beg
 			c.start = time.Now()
 		}
 		c.begins++
-		raw, err := c.settler.store.send(ctx, begin)
+		raw, err := c.settler.store.send(ctx, c.beginCommand())
 		if err == nil {
 			return c.parseBegin(raw)
 		}
@@ -152,11 +167,16 @@ func (c *claim) parseBegin(raw any) (beginReply, error) {
 			length = 2
 			c.fence, err = strconv.ParseInt(item[string](raw, 1), 10, 64)
 		}
+		if c.wantsFence && c.keepUnresolved && err == nil {
+			length, c.grantedAge.arrival = 3, time.Now()
+			c.grantedAge.reportedMilliseconds, err = strconv.ParseInt(item[string](raw, 2), 10, 64)
+		}
 	case "abandoned":
 		var since int64
 		since, err = strconv.ParseInt(item[string](raw, 2), 10, 64)
 		length = 3
 		reply.abandoned = Attempt{Key: c.callKey, Step: c.step, Owner: item[string](raw, 1), Since: time.UnixMilli(since), prefix: c.prefix}
+		reply.abandoned.Forgotten = strings.HasSuffix(reply.abandoned.Owner, forgottenSuffix)
 	default:
 		err = errUnexpectedReply
 	}

@@ -3,7 +3,7 @@
 // Open a [Store], create an [Executor] with [New], and pass the work to [Run].
 // The first call with a key runs the work and stores its value. Later calls return that value.
 //
-// The hold is how long the work may take. The retention is how long the server keeps the record.
+// The hold is how long the work may take. The retention is how long the server keeps the result.
 // The fingerprint covers every field that affects the work; [Digest] computes one.
 //
 // # Contexts
@@ -15,8 +15,11 @@
 // # Failures
 //
 // Failed work may have taken effect, so its record stays pending. A panic propagates, and has the same result.
-// After the hold, the record is abandoned, and a [Resolver] or an operator decides about it.
+// After the hold, the record is abandoned, and a [Resolver] or an operator decides about it. It does not expire before that.
 // Work that certainly had no effect returns [NoEffect] to free the key.
+//
+// The server forgets a result after the retention, or when it loses data, as in a restore.
+// With [WithCreatedAt], a retry is then abandoned too. Without it, the retry runs the work again.
 //
 // Calls and constructors fail with an [*Error]. Stores and executors are safe for concurrent use.
 package idemd

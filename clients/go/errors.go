@@ -12,10 +12,10 @@ type Kind string
 // A retry can succeed after these errors.
 const (
 	ErrPending        Kind = "pending"         // Another attempt is running, or has failed and still has its hold.
-	ErrAbandoned      Kind = "abandoned"       // A hold has ended without a result. The record needs a resolution.
+	ErrAbandoned      Kind = "abandoned"       // A hold has ended without a result, or the operation is forgotten. It needs a resolution.
 	ErrStore          Kind = "store"           // BEGIN failed, was cancelled or was answered too late. The work did not run.
 	ErrWork           Kind = "work"            // The work failed. The Error wraps the work's error.
-	ErrNoEffect       Kind = "no_effect"       // The work returned the result of [NoEffect], and the executor has sent ABORT.
+	ErrNoEffect       Kind = "no_effect"       // The work returned the result of [NoEffect], and the executor has aborted that call or step.
 	ErrHoldLost       Kind = "hold_lost"       // The hold ended during the work, which may have taken effect.
 	ErrUnsettled      Kind = "unsettled"       // The work ran, and the executor still repeats COMPLETE.
 	ErrKeyUnavailable Kind = "key_unavailable" // The key ring failed. The work did not run.
@@ -46,6 +46,9 @@ var messages = map[Kind]string{
 	ErrKeyDestroyed:   "the encryption key was destroyed",
 }
 
+const forgottenMessage = "the server may have forgotten this operation, because it is older than nine tenths of its retention " +
+	"or than the server's horizon; decide about it with a resolver, or with idemctl resolve"
+
 // Error describes the kind.
 func (k Kind) Error() string { return messages[k] }
 
@@ -57,6 +60,8 @@ func (k Kind) Error() string { return messages[k] }
 type Error struct {
 	Kind Kind   // Kind says what happened.
 	Step string // Step names the failed step. It is empty for other errors.
+	// Forgotten is [Attempt.Forgotten] for [ErrAbandoned], and false for other kinds.
+	Forgotten bool
 
 	cause error
 	value func() any // A function keeps the result out of formatted output.
@@ -65,6 +70,9 @@ type Error struct {
 // Error describes the kind, the step and all causes.
 func (e *Error) Error() string {
 	text := e.Kind.Error()
+	if e.Forgotten {
+		text = forgottenMessage
+	}
 	if e.Step != "" {
 		text = fmt.Sprintf("step %q: %s", e.Step, text)
 	}

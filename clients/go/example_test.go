@@ -11,21 +11,28 @@ import (
 )
 
 func ExampleRun() {
-	charges, err := idemd.New(&idemd.MemoryStore{}, "charge:")
+	// Without a resolver, an abandoned or forgotten charge fails with ErrAbandoned until an operator resolves it.
+	charges, err := idemd.New(&idemd.MemoryStore{}, "charge:", idemd.WithRetention(7*24*time.Hour))
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer charges.Close()
 
-	for _, cents := range []int{1250, 1250, 9900} {
-		fingerprint, err := idemd.Digest([]any{"card-1", cents})
+	type order struct {
+		ID        string
+		Cents     int
+		CreatedAt time.Time // The producer sets this field once, so it is equal in every delivery.
+	}
+	createdAt := time.Now()
+	for _, o := range []order{{"order-17", 1250, createdAt}, {"order-17", 1250, createdAt}, {"order-17", 9900, createdAt}} {
+		fingerprint, err := idemd.Digest([]any{"card-1", o.Cents})
 		if err != nil {
 			log.Fatal(err)
 		}
-		receipt, err := idemd.Run(context.Background(), charges, "order-17", fingerprint, func(context.Context) (string, error) {
-			fmt.Println("charging", cents)
+		receipt, err := idemd.Run(context.Background(), charges, o.ID, fingerprint, func(context.Context) (string, error) {
+			fmt.Println("charging", o.Cents)
 			return "receipt-1", nil
-		})
+		}, idemd.WithCreatedAt(o.CreatedAt))
 		switch {
 		case err == nil:
 			fmt.Println("acknowledge:", receipt)
@@ -98,6 +105,20 @@ func ExampleWithResolver() {
 	// receipt for order-17 <nil>
 }
 
+func ExampleWithCreatedAt() {
+	charges, _ := idemd.New(&idemd.MemoryStore{}, "charge:", idemd.WithRetention(7*24*time.Hour))
+	defer charges.Close()
+	charge := func(context.Context) (string, error) { return "receipt-1", nil }
+
+	// A result from last month has expired, so the server cannot know whether this order was charged.
+	lastMonth := time.Now().AddDate(0, -1, 0)
+	_, err := idemd.Run(context.Background(), charges, "order-17", "1250", charge, idemd.WithCreatedAt(lastMonth))
+	if failure, ok := errors.AsType[*idemd.Error](err); ok {
+		fmt.Println(string(failure.Kind), failure.Forgotten)
+	}
+	// Output: abandoned true
+}
+
 func ExampleStep() {
 	store := &idemd.MemoryStore{}
 	payments, _ := idemd.New(store, "payment:", idemd.WithResumable())
@@ -135,6 +156,58 @@ func ExampleStep() {
 	// the first attempt failed
 	// posting approval-1
 	// entry-1 <nil>
+}
+
+func ExampleStep_fallback() {
+	payments, _ := idemd.New(&idemd.MemoryStore{}, "payment:", idemd.WithResumable())
+	defer payments.Close()
+
+	fmt.Println(idemd.RunOperation(context.Background(), payments, "order-17", "1250", func(ctx context.Context, _ idemd.Operation) (string, error) {
+		// An error would end the attempt. The refusal is a stored value instead, so each retry takes the same branch.
+		answer, err := idemd.Step(ctx, "bank-a", func(context.Context) (string, error) { return "declined", nil })
+		if err != nil || answer != "declined" {
+			return answer, err
+		}
+		return idemd.Step(ctx, "bank-b", func(context.Context) (string, error) { return "approval-1", nil })
+	}))
+	// Output: approval-1 <nil>
+}
+
+func ExampleResolveSteps() {
+	payouts, _ := idemd.New(&idemd.MemoryStore{}, "payout:", idemd.WithResumable())
+	defer payouts.Close()
+
+	findTransfer := func(_ context.Context, abandoned idemd.Attempt) (any, idemd.Resolution, error) {
+		// A real resolver asks the bank.
+		if abandoned.Step == "pay:ada" {
+			return "transfer-1", idemd.Completed, nil
+		}
+		return nil, idemd.RunAgain, nil
+	}
+	pay := func(ctx context.Context, _ idemd.Operation) (transfers []string, _ error) {
+		if err := idemd.ResolveSteps(ctx, findTransfer); err != nil {
+			return nil, err
+		}
+		for _, payee := range []string{"ada", "bob"} {
+			// The name has the payee's id. A counter would name another payee if a retry saw another order.
+			transfer, err := idemd.Step(ctx, "pay:"+payee, func(context.Context) (string, error) {
+				fmt.Println("paying", payee)
+				return "transfer-2", nil
+			})
+			if err != nil {
+				return nil, err
+			}
+			transfers = append(transfers, transfer)
+		}
+		return transfers, nil
+	}
+
+	// The batch is older than the results of its steps can be, so each step needs a decision.
+	lastMonth := time.Now().AddDate(0, -1, 0)
+	fmt.Println(idemd.RunOperation(context.Background(), payouts, "batch-3", idemd.NoFingerprint, pay, idemd.WithCreatedAt(lastMonth)))
+	// Output:
+	// paying bob
+	// [transfer-1 transfer-2] <nil>
 }
 
 func ExampleOpenCluster() {

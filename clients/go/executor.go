@@ -1,6 +1,7 @@
 package idemd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"reflect"
@@ -35,18 +36,16 @@ func New(store Store, prefix string, options ...Option) (*Executor, error) {
 	if prefix == "" {
 		return nil, invalid("the prefix is empty; pass a prefix that only this kind of work uses")
 	}
-	s := settings{hold: time.Minute, retention: day, maxRetention: week, settleFor: 30 * time.Second, codec: jsonCodec{}}
+	s := settings{hold: time.Minute, retention: day, maxRetention: week, settleFor: 30 * time.Second, keepUnresolved: true, codec: jsonCodec{}}
 	if store.hasFailover() {
 		s.retryFor = 15 * time.Second
 	}
 	for _, option := range options {
 		option.apply(&s)
 	}
-	checked := s
-	if err := checked.check(); err != nil {
+	if err := s.checkExecutor(); err != nil {
 		return nil, err
 	}
-	s.hasHold = false
 	return &Executor{prefix: prefix, defaults: s, settler: newSettler(store, s.logger)}, nil
 }
 
@@ -73,7 +72,8 @@ func Execute[T any](ctx context.Context, e *Executor, key, fingerprint string, w
 	return call(ctx, e, &record{callKey: key, fingerprint: fingerprint}, work, options)
 }
 
-// RunOperation is like [Run], and passes an [Operation] to the work. The prefix and the key must not contain '#'.
+// RunOperation is like [Run], and passes an [Operation] to the work, which can then use [Step].
+// The prefix and the key must not contain '#'.
 func RunOperation[T any](ctx context.Context, e *Executor, key, fingerprint string, work func(context.Context, Operation) (T, error), options ...CallOption) (T, error) {
 	return valueOf(ExecuteOperation(ctx, e, key, fingerprint, work, options...))
 }
@@ -90,8 +90,12 @@ func ExecuteOperation[T any](ctx context.Context, e *Executor, key, fingerprint 
 
 func call[T any](ctx context.Context, e *Executor, r *record, work func(context.Context) (T, error), options []CallOption) (Outcome[T], error) {
 	r.settings, r.settler, r.prefix, r.key = e.defaults, e.settler, e.prefix, e.prefix+r.callKey
+	r.callFingerprint = r.fingerprint
 	for _, option := range options {
 		option(&r.settings)
+	}
+	if r.createdAt != nil {
+		r.age = r.createdAt
 	}
 	outcome, err := traced(ctx, r.tracer, "idem_execute_once", func(ctx context.Context) (Outcome[T], *Error) {
 		if err := r.checkCall(); err != nil {
@@ -124,7 +128,11 @@ func (r *record) checkCall() *Error {
 	case r.resumable && !r.wantsFence:
 		return invalid("WithResumable needs work with steps; call RunOperation or ExecuteOperation")
 	case r.wantsFence && strings.Contains(r.key, "#"):
-		return fail(ErrInvalid, errSeparator)
+		return invalid("the prefix and the key of an operation must not contain #, which starts the name of a step")
+	case r.createdAt != nil && !r.keepUnresolved:
+		return invalid("WithCreatedAt needs WithKeepUnresolved(true), which is the default")
+	case r.createdAt != nil:
+		return cmp.Or(r.createdAt.check(), r.check())
 	}
 	return r.check()
 }

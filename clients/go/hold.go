@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 )
@@ -16,17 +15,19 @@ type scope struct {
 	cancel context.CancelCauseFunc
 	steps  sync.WaitGroup
 
-	mu         sync.Mutex
-	holds      []*hold
-	renewalEnd time.Time
-	lost       error
-	failure    *Error // the error of the step that has ended the attempt
-	returned   bool
-	names      map[string]context.CancelCauseFunc // The value is nil after the step.
+	mu           sync.Mutex
+	holds        map[*hold]struct{}
+	safeUntil    time.Time // No hold ends before this time.
+	renewalEnd   time.Time
+	lost         error
+	failure      *Error // the error of the step that has ended the attempt
+	returned     bool
+	stepResolver Resolver[any]
+	names        map[string]context.CancelCauseFunc // The value is nil after the step.
 }
 
 func newScope(root *claim, cancel context.CancelCauseFunc) *scope {
-	return &scope{root: root, cancel: cancel, renewalEnd: root.start.Add(root.renewFor)}
+	return &scope{root: root, cancel: cancel, holds: map[*hold]struct{}{}, renewalEnd: root.start.Add(root.renewFor)}
 }
 
 type scopeKey struct{}
@@ -63,11 +64,20 @@ func (s *scope) loss() error {
 	return s.lossLocked()
 }
 
+// lossLocked rarely scans the holds. Each step calls it, so a scan in each call would take quadratic time.
 func (s *scope) lossLocked() error {
-	for _, h := range s.holds {
-		if s.lost == nil && time.Until(h.lossAt) <= 0 {
-			s.loseLocked(cmp.Or(h.renewalError, errors.New("the work took too long; raise WithHold or WithRenewFor")))
+	now := time.Now()
+	if s.lost != nil || now.Before(s.safeUntil) || len(s.holds) == 0 {
+		return s.lost
+	}
+	var first *hold
+	for h := range s.holds {
+		if first == nil || h.lossAt.Before(first.lossAt) {
+			first = h
 		}
+	}
+	if s.safeUntil = first.lossAt; !now.Before(first.lossAt) {
+		s.loseLocked(cmp.Or(first.renewalError, errors.New("the work took too long; raise WithHold or WithRenewFor")))
 	}
 	return s.lost
 }
@@ -110,7 +120,10 @@ func (s *scope) startHold(c *claim) *hold {
 	h := &hold{scope: s, claim: c, lossAt: c.start.Add(c.usableHold())}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.holds = append(s.holds, h)
+	s.holds[h] = struct{}{}
+	if h.lossAt.Before(s.safeUntil) {
+		s.safeUntil = h.lossAt
+	}
 	h.timer = time.AfterFunc(time.Until(h.lossAt), func() { _ = s.loss() })
 	if c.renewFor > 0 {
 		ctx, cancel := context.WithCancel(c.settler.ctx)
@@ -137,7 +150,7 @@ func (h *hold) end() {
 	h.timer.Stop()
 	h.scope.mu.Lock()
 	defer h.scope.mu.Unlock()
-	h.scope.holds = slices.DeleteFunc(h.scope.holds, func(other *hold) bool { return other == h })
+	delete(h.scope.holds, h)
 }
 
 func (h *hold) renew(ctx context.Context) {

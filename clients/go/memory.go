@@ -13,7 +13,7 @@ import (
 )
 
 // MemoryStore is a [Store] for tests. It keeps records in the process, and only [MemoryStore.Advance] moves its clock.
-// The zero value is an empty store.
+// The zero value is an empty store. It loses no records, so it has no horizon.
 type MemoryStore struct {
 	// MaxRetention stands for the server's idem-max-ttl-ms. Zero means 7 days. Set it before the first call.
 	MaxRetention time.Duration
@@ -23,14 +23,27 @@ type MemoryStore struct {
 	records map[string]*memoryRecord
 }
 
+// latestTime is the deadline of a kept record, and the limit for AGE.
+const latestTime = 1<<48 - 1
+
 type memoryRecord struct {
 	fingerprint, owner, result string
 	completed                  bool
-	deadline, holdUntil        int64 // holdUntil is 0 without a hold.
+	released                   bool        // The record was aborted, and only the next BEGIN sees it.
+	deadline, holdUntil        int64       // holdUntil is 0 without a hold.
+	kept                       *keptFields // It is nil without KEEP, and after COMPLETE.
 }
+
+type keptFields struct {
+	ttl, created   int64
+	followsRelease bool
+}
+
+func (r *memoryRecord) isForgotten() bool { return r.kept != nil && r.deadline != latestTime }
 
 // Advance moves the clock by the whole milliseconds of d, which ends holds and retentions. It panics if d is negative.
 // The context of running work follows the real clock, as with a paused worker.
+// The age from [WithCreatedAt] does too, so pass an old time to test a forgotten operation.
 func (m *MemoryStore) Advance(d time.Duration) {
 	if d < 0 {
 		panic("idemd: Advance needs a duration of 0 or more")
@@ -67,7 +80,7 @@ func (m *MemoryStore) send(_ context.Context, c command) (any, error) {
 
 var (
 	// The least and the most words of each command.
-	arities  = map[string][2]int{"BEGIN": {6, 10}, "COMPLETE": {6, 6}, "ABORT": {5, 5}, "EXTEND": {7, 7}, "INSPECT": {3, 3}}
+	arities  = map[string][2]int{"BEGIN": {6, 13}, "COMPLETE": {6, 6}, "ABORT": {5, 5}, "EXTEND": {7, 7}, "INSPECT": {3, 3}}
 	errArity = errors.New("wrong number of arguments for IDEM")
 )
 
@@ -77,6 +90,9 @@ func (m *MemoryStore) run(words []string) (any, error) {
 	}
 	key, action := words[1], strings.ToUpper(words[2])
 	r := m.records[key]
+	if r != nil && r.released {
+		r = nil
+	}
 	switch arity, ok := arities[action]; {
 	case !ok:
 		return nil, errors.New("unknown action; expected BEGIN, COMPLETE, ABORT, EXTEND or INSPECT")
@@ -98,7 +114,7 @@ func (m *MemoryStore) run(words []string) (any, error) {
 		return m.extend(r, isPending, strings.ToLower(args[0]), args[1])
 	case "ABORT":
 		if isPending {
-			delete(m.records, key)
+			m.abort(key, r)
 		}
 		return isPending, nil
 	}
@@ -106,57 +122,32 @@ func (m *MemoryStore) run(words []string) (any, error) {
 		return nil, fmt.Errorf("result must have at most %d bytes", resultBytesMax)
 	}
 	if isPending {
-		r.completed, r.result, r.holdUntil = true, args[0], 0
+		if r.kept != nil {
+			r.deadline = m.now + r.kept.ttl
+		}
+		r.completed, r.result, r.holdUntil, r.kept = true, args[0], 0, nil
 	}
 	return isOwn && r.result == args[0], nil
 }
 
-func (m *MemoryStore) begin(key, fingerprint, owner string, args []string) (any, error) {
-	ttl, err := parseTime("ttl_ms", args[0], m.ttlMax())
-	var holdUntil int64
-	has := map[string]bool{}
-	for i := 1; i < len(args) && err == nil; i++ {
-		option := strings.ToUpper(args[i])
-		switch {
-		case has[option] || option != "HOLD" && option != "RETRYABLE" && option != "FENCE":
-			err = errors.New("syntax error; expected HOLD hold_ms, RETRYABLE or FENCE, each once")
-		case option == "HOLD" && i+1 == len(args):
-			err = errArity
-		case option == "HOLD":
-			i++
-			holdUntil, err = parseTime("hold_ms", args[i], ttl)
-			holdUntil += m.now
-		}
-		has[option] = true
+// abort leaves a released record if an earlier attempt may have run, so that the operation keeps its creation time.
+func (m *MemoryStore) abort(key string, r *memoryRecord) {
+	if r.kept != nil && (m.isAbandoned(r) || r.kept.followsRelease) {
+		r.released, r.deadline = true, m.now+r.kept.ttl
+	} else {
+		delete(m.records, key)
 	}
-	switch r := m.records[key]; {
-	case err != nil:
-		return nil, err
-	case r == nil:
-		m.records[key] = &memoryRecord{fingerprint: fingerprint, owner: owner, deadline: m.now + ttl, holdUntil: holdUntil}
-	case r.fingerprint != fingerprint:
-		return []any{"conflict"}, nil
-	case r.completed:
-		return []any{"completed", r.result}, nil
-	case m.isAbandoned(r) && has["HOLD"]:
-		return []any{"abandoned", r.owner, strconv.FormatInt(r.holdUntil, 10)}, nil
-	case m.isAbandoned(r) || !has["RETRYABLE"] || r.owner != owner:
-		return []any{"pending"}, nil
-	}
-	if has["FENCE"] {
-		return []any{"acquired", strconv.FormatInt(m.now, 10)}, nil
-	}
-	return []any{"acquired"}, nil
 }
 
 func (m *MemoryStore) extend(r *memoryRecord, isPending bool, kind, word string) (bool, error) {
 	if kind != "hold" && kind != "ttl" {
 		return false, errors.New("syntax error; expected HOLD hold_ms or TTL ttl_ms")
 	}
-	ms, err := parseTime(kind+"_ms", word, m.ttlMax())
+	ms, err := parseTime(kind+"_ms", word, 1, m.ttlMax())
 	switch end := m.now + ms; {
 	case err != nil || !isPending:
 		return false, err
+	case kind == "ttl" && r.kept != nil:
 	case kind == "ttl":
 		r.deadline = max(r.deadline, end)
 	case m.isAbandoned(r) || end > r.deadline:
@@ -180,6 +171,9 @@ func (m *MemoryStore) inspect(r *memoryRecord) any {
 	if r.holdUntil != 0 {
 		fields = append(fields, "hold_until_ms", r.holdUntil)
 	}
+	if r.kept != nil {
+		fields = append(fields, "created_ms", r.kept.created)
+	}
 	return fields
 }
 
@@ -189,10 +183,10 @@ func (m *MemoryStore) isAbandoned(r *memoryRecord) bool {
 
 func (m *MemoryStore) ttlMax() int64 { return cmp.Or(m.MaxRetention, week).Milliseconds() }
 
-func parseTime(name, word string, most int64) (int64, error) {
+func parseTime(name, word string, least, most int64) (int64, error) {
 	ms, _ := strconv.ParseInt(word, 10, 64)
-	if ms < 1 || ms > most || strconv.FormatInt(ms, 10) != word {
-		return 0, fmt.Errorf("value is not an integer or out of range: %s is 1 to %d", name, most)
+	if ms < least || ms > most || strconv.FormatInt(ms, 10) != word {
+		return 0, fmt.Errorf("value is not an integer or out of range: %s is %d to %d", name, least, most)
 	}
 	return ms, nil
 }

@@ -26,9 +26,11 @@ func (o executorOption) apply(s *settings) { o(s) }
 
 type settings struct {
 	hold, retention, maxRetention, renewFor time.Duration
-	retryFor, wait, settleFor               time.Duration
+	retryFor, wait, settleFor, resumeFor    time.Duration
 	abortOnError, resumable, allowPlaintext bool
-	hasHold, hasRing                        bool
+	keepUnresolved                          bool
+	hasHold, hasRing, hasResumeFor          bool
+	createdAt                               *creationTime
 	resolver                                any // a Resolver[T]
 	codec                                   Codec
 	ring                                    KeyRing
@@ -42,9 +44,19 @@ func WithHold(d time.Duration) CallOption {
 	return func(s *settings) { s.hold, s.hasHold = d, true }
 }
 
-// WithRetention sets how long the server keeps a record: 1 ms up to [WithMaxRetention]. The default is 24 hours.
-// A retry after the retention runs the work again.
+// WithRetention sets how long the server keeps a result: 1 ms up to [WithMaxRetention]. The default is 24 hours.
+// Without [WithCreatedAt], a retry after the retention runs the work again.
 func WithRetention(d time.Duration) CallOption { return func(s *settings) { s.retention = d } }
+
+// WithCreatedAt tells when the operation was created, so that the server does not take a late retry for a new operation.
+// If the server has no record and may have forgotten one, the call is abandoned with [Attempt.Forgotten].
+// That applies from nine tenths of the retention on, and to an operation from before a loss of records, such as a restore.
+//
+// The time must be the same in every delivery, and not after the first attempt, so take it from a field of the payload.
+// The range is from 1970 to 60 s in the future. It needs [WithKeepUnresolved], and [New] refuses it.
+func WithCreatedAt(t time.Time) CallOption {
+	return func(s *settings) { s.createdAt = &creationTime{t} }
+}
 
 // WithRenewFor renews the hold until the work has run for d. The sum of d and the hold is at most the retention.
 // The default, 0, turns renewal off.
@@ -53,7 +65,7 @@ func WithRenewFor(d time.Duration) CallOption { return func(s *settings) { s.ren
 // WithWait sets how long a duplicate waits for the result of a pending attempt: 0 to 90 days. The default is 0.
 func WithWait(d time.Duration) CallOption { return func(s *settings) { s.wait = d } }
 
-// WithAbortOnError frees the key after any error or panic of the work, unless the hold is lost.
+// WithAbortOnError frees the key after any error or panic of the work, unless the hold is lost or a step has failed.
 // Use it only if failed work never has an effect, even when it is cancelled. Otherwise use [NoEffect].
 func WithAbortOnError() CallOption { return func(s *settings) { s.abortOnError = true } }
 
@@ -75,6 +87,19 @@ func WithMaxRetention(d time.Duration) Option {
 	return executorOption(func(s *settings) { s.maxRetention = d })
 }
 
+// WithKeepUnresolved sets whether the server keeps a record without a result until it is resolved. The default is true.
+// With false, that record expires after the retention, and a retry then runs the work again. Steps and [WithCreatedAt] need true.
+func WithKeepUnresolved(keep bool) Option {
+	return executorOption(func(s *settings) { s.keepUnresolved = keep })
+}
+
+// WithResumeFor sets how long the server keeps the result of a step: from the executor's retention up to [WithMaxRetention].
+// The default is 7 days, within that range. A call with a longer retention gives that retention to its steps.
+// When an operation is older than nine tenths of this time, each step without a record needs a resolver.
+func WithResumeFor(d time.Duration) Option {
+	return executorOption(func(s *settings) { s.resumeFor, s.hasResumeFor = d, true })
+}
+
 // WithRetryFor sets how long a call repeats BEGIN during an outage: 0 to 90 days.
 // The default is 15 s for a cluster or shards, and otherwise 0.
 func WithRetryFor(d time.Duration) Option {
@@ -92,7 +117,8 @@ func WithKeyRing(ring KeyRing) Option {
 	return executorOption(func(s *settings) { s.ring, s.hasRing = ring, true })
 }
 
-// WithAllowPlaintext accepts records from before [WithKeyRing]. Remove it one retention after the migration.
+// WithAllowPlaintext accepts records from before [WithKeyRing].
+// Remove it when the retention and [WithResumeFor] have passed since the migration, and no older operation is pending.
 func WithAllowPlaintext() Option {
 	return executorOption(func(s *settings) { s.allowPlaintext = true })
 }
@@ -135,6 +161,23 @@ func (s *settings) check() *Error {
 		checkRange("WithWait", s.wait, 0, retentionMax, ""),
 		checkRange("WithSettleFor", s.settleFor, time.Millisecond, week, ""),
 	)
+}
+
+// checkExecutor checks the defaults of an executor, and completes them.
+func (s *settings) checkExecutor() *Error {
+	if s.createdAt != nil {
+		return invalid("WithCreatedAt describes one operation; pass it to the call, not to New")
+	}
+	// A call with a longer retention needs the hold before check has shortened it.
+	checked := *s
+	if err := checked.check(); err != nil {
+		return err
+	}
+	s.hasHold = false
+	if !s.hasResumeFor {
+		s.resumeFor = min(max(week, s.retention), s.maxRetention)
+	}
+	return checkRange("WithResumeFor", s.resumeFor, s.retention, s.maxRetention, "; WithRetention and WithMaxRetention set those limits")
 }
 
 func checkRange(option string, d, least, most time.Duration, note string) *Error {

@@ -26,7 +26,7 @@ type Replayed[T any] struct {
 // Pending means that another attempt is running, or has failed and still has its hold.
 type Pending[T any] struct{}
 
-// Abandoned means that the hold of an attempt has ended without a result.
+// Abandoned means that the hold of an attempt has ended without a result, or that the server may have forgotten an attempt.
 type Abandoned[T any] struct{ Attempt }
 
 // Conflict means that the key was used with another fingerprint.
@@ -47,11 +47,11 @@ func (Abandoned[T]) String() string { return "abandoned" }
 // String returns "conflict".
 func (Conflict[T]) String() string { return "conflict" }
 
-func (o Executed[T]) result() (T, *Error)       { return o.Value, nil }
-func (o Replayed[T]) result() (T, *Error)       { return o.Value, nil }
-func (Pending[T]) result() (zero T, _ *Error)   { return zero, fail(ErrPending, nil) }
-func (Abandoned[T]) result() (zero T, _ *Error) { return zero, fail(ErrAbandoned, nil) }
-func (Conflict[T]) result() (zero T, _ *Error)  { return zero, fail(ErrConflict, nil) }
+func (o Executed[T]) result() (T, *Error)         { return o.Value, nil }
+func (o Replayed[T]) result() (T, *Error)         { return o.Value, nil }
+func (Pending[T]) result() (zero T, _ *Error)     { return zero, fail(ErrPending, nil) }
+func (o Abandoned[T]) result() (zero T, _ *Error) { return zero, o.unresolved(nil) }
+func (Conflict[T]) result() (zero T, _ *Error)    { return zero, fail(ErrConflict, nil) }
 
 // Attempt describes an abandoned attempt.
 type Attempt struct {
@@ -59,8 +59,14 @@ type Attempt struct {
 	Step  string    // Step is the name of the step, or empty.
 	Owner string    // Owner is the attempt's token.
 	Since time.Time // Since is the end of the hold, on the server's clock.
+	// Forgotten means that the server has no record of an attempt, but may have lost one. The work may never have run.
+	Forgotten bool
 
 	prefix string
+}
+
+func (a Attempt) unresolved(cause error) *Error {
+	return &Error{Kind: ErrAbandoned, Forgotten: a.Forgotten, cause: cause}
 }
 
 // Derive returns the result of the attempt's [Operation.Derive].
@@ -69,6 +75,7 @@ func (a Attempt) Derive(name string) (string, error) { return derive(a.prefix+a.
 // Resolver finds out whether an abandoned attempt took effect. Its value counts only with [Completed].
 //
 // Its context ends after the time of [WithSettleFor]. After an error, the call fails with [ErrAbandoned] and wraps that error.
+// After [RunAgain], the call can find the operation forgotten, and then asks the resolver again.
 type Resolver[T any] func(ctx context.Context, abandoned Attempt) (T, Resolution, error)
 
 // Resolution is the decision of a [Resolver].

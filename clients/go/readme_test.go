@@ -13,6 +13,8 @@ import (
 func TestReadmeReachesAFirstCall(t *testing.T) {
 	t.Parallel()
 	server, dir := h.Node(t).Ready(), t.TempDir()
+	// The README's time has whole seconds, so it can precede the start of this server.
+	h.Equal(t, server.Ask("HORIZON", "CLEAR"), "OK")
 	// The default timeout is too short for a machine that stalls.
 	readme := strings.NewReplacer(`127.0.0.1:7379"`, server.Address+`", idemd.WithTimeout(100e9)`, "/path/to/idemd", h.Path(".")).Replace(h.Read("clients/go/README.md"))
 	block := func(language, start string) string {

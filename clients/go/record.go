@@ -12,20 +12,25 @@ type record struct {
 	settings
 	settler          *settler
 	prefix, callKey  string
+	callFingerprint  string // as the caller has passed it
 	key, fingerprint string // as the server stores them
 	otherFingerprint string // During a migration, BEGIN tries this fingerprint after a conflict.
 	encryption       *encryptionKey
 	wantsFence       bool
+	age              ageSource // If it is nil, BEGIN has no AGE.
 
 	// Only a step has these fields.
 	step   string
 	parent *scope
 }
 
+// resolutionsMax bounds the questions of one call. It needs two if the record that it aborts is older than the server's horizon.
+const resolutionsMax = 3
+
 func execute[T any](ctx context.Context, r *record, work func(context.Context) (T, error)) (Outcome[T], *Error) {
-	resolver, _ := r.resolver.(Resolver[T])
-	if r.resolver != nil && resolver == nil {
-		return nil, invalid("the resolver is nil or has another type than %T", resolver)
+	resolver, err := typedResolver[T](r.resolver)
+	if err != nil {
+		return nil, err
 	}
 	if work == nil {
 		return nil, invalid("the work is nil")
@@ -64,12 +69,33 @@ func execute[T any](ctx context.Context, r *record, work func(context.Context) (
 	return Pending[T]{}, nil
 }
 
-func resolve[T any](ctx context.Context, r *record, reply beginReply, resolver Resolver[T]) (beginReply, *Error) {
+// typedResolver returns nil if the option is not set.
+func typedResolver[T any](option any) (Resolver[T], *Error) {
+	resolver, _ := option.(Resolver[T])
+	if option != nil && resolver == nil {
+		return nil, invalid("the resolver is nil or has another type than %T", resolver)
+	}
+	return resolver, nil
+}
+
+// resolve asks the resolver about an abandoned record, and again about a forgotten record that replaces it.
+func resolve[T any](ctx context.Context, r *record, reply beginReply, resolver Resolver[T]) (_ beginReply, err *Error) {
+	for range resolutionsMax {
+		owner := reply.abandoned.Owner
+		reply, err = resolveOnce(ctx, r, reply, resolver)
+		if err != nil || !reply.abandoned.Forgotten || reply.abandoned.Owner == owner {
+			break
+		}
+	}
+	return reply, err
+}
+
+func resolveOnce[T any](ctx context.Context, r *record, reply beginReply, resolver Resolver[T]) (beginReply, *Error) {
 	limited, cancel := context.WithTimeout(ctx, r.settleFor)
 	defer cancel()
 	value, resolution, err := resolver(limited, reply.abandoned)
 	if err != nil {
-		return reply, fail(ErrAbandoned, fmt.Errorf("the resolver failed: %w", err))
+		return reply, reply.abandoned.unresolved(fmt.Errorf("the resolver failed: %w", err))
 	}
 	old := r.newClaim(reply.abandoned.Owner)
 	switch resolution {
@@ -78,7 +104,7 @@ func resolve[T any](ctx context.Context, r *record, reply beginReply, resolver R
 	case Completed:
 		result, _, err := encode(r, value)
 		if err != nil {
-			return reply, fail(ErrAbandoned, fmt.Errorf("the resolver's value cannot be stored: %w", err))
+			return reply, reply.abandoned.unresolved(fmt.Errorf("the resolver's value cannot be stored: %w", err))
 		}
 		stored, err := old.complete(result)
 		if err != nil {

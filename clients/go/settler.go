@@ -17,7 +17,7 @@ const (
 	jobOverheadBytes = 8 << 10 // mostly the stack of the job's goroutine
 )
 
-// settler repeats COMPLETE and ABORT until the server replies or the record expires. No caller's context reaches it.
+// settler repeats COMPLETE and ABORT until the server replies, or until [claim.settleEnd]. No caller's context reaches it.
 type settler struct {
 	store      Store
 	logger     *slog.Logger
@@ -54,9 +54,18 @@ func newSettler(store Store, logger *slog.Logger) *settler {
 	return &settler{store: store, logger: logger, ctx: ctx, stop: stop, jobs: map[string][]*job{}, warned: map[string]time.Time{}}
 }
 
+// settleEnd returns the end of the repeats for a command that is first tried now.
+// A kept record never expires, but the backlog must not grow without end.
+func (c *claim) settleEnd() time.Time {
+	if c.keepUnresolved {
+		return time.Now().Add(c.retention)
+	}
+	return c.deadline
+}
+
 // complete reports whether the result is stored. After settleFor it fails, and the repeats continue.
 func (c *claim) complete(result string) (bool, error) {
-	complete, end := c.command("COMPLETE", result), time.Now().Add(c.settleFor)
+	complete, end, deadline := c.command("COMPLETE", result), time.Now().Add(c.settleFor), c.settleEnd()
 	stored, err := sendForBool(context.Background(), c.settler.store, complete.until(end))
 	// A resolver has sent no BEGIN with this token, and loses no result.
 	if err == nil && !stored && c.begins > 0 {
@@ -65,7 +74,7 @@ func (c *claim) complete(result string) (bool, error) {
 	if err == nil || isFinal(err) {
 		return stored, err
 	}
-	j := &job{command: complete, deadline: c.deadline}
+	j := &job{command: complete, deadline: deadline}
 	c.settler.start(j, err)
 	select {
 	case <-j.done:
@@ -86,7 +95,7 @@ func (c *claim) abort() bool {
 }
 
 func (c *claim) abortJob() *job {
-	j := &job{command: c.command("ABORT"), deadline: c.deadline}
+	j := &job{command: c.command("ABORT"), deadline: c.settleEnd()}
 	if c.unanswered {
 		j.pauses = []time.Duration{time.Second, 2 * time.Second, 7 * time.Second}
 		j.mayReturn = c.begins > 1

@@ -7,15 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strings"
 )
 
 const nameBytesMax = 64
 
 var (
-	namePattern  = regexp.MustCompile(`^[\w.:-]{1,64}$`)
-	errName      = errors.New("a name must have 1 to 64 characters of A-Za-z0-9_.:-")
-	errSeparator = errors.New("the prefix and the key of an operation must not contain #, which starts the name of a step")
+	namePattern = regexp.MustCompile(`^[\w.:-]{1,64}$`)
+	errName     = errors.New("a name must have 1 to 64 characters of A-Za-z0-9_.:-")
 )
 
 // Operation describes the running attempt of [RunOperation].
@@ -42,42 +40,29 @@ func derive(fullKey, name string) (string, error) {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:16]), nil
 }
 
-// StepOption configures a [Step].
-type StepOption func(*stepSettings)
-
-type stepSettings struct {
-	repeatable bool
-	resolver   any
-}
-
-// Repeatable lets a later attempt run a failed or abandoned step again.
-// The provider must deduplicate, or the effect must be harmless twice, even at the same time.
-func Repeatable() StepOption { return func(s *stepSettings) { s.repeatable = true } }
-
-// WithStepResolver decides about an abandoned step. It excludes [Repeatable]. A step with another T fails with [ErrInvalid].
-func WithStepResolver[T any](resolver Resolver[T]) StepOption {
-	return func(s *stepSettings) { s.resolver = resolver }
-}
-
-// Step returns the value of work, which runs in this attempt or ran in an earlier attempt of the same call.
+// Step returns the value of work, which runs in this attempt or ran in an earlier attempt of the same operation.
 //
-// ctx must derive from the context of a call's work. The prefix and the key of that call must not contain '#'.
-// The name has 1 to 64 characters of A-Za-z0-9_.:-, and an attempt may use it once. A renamed step runs again.
-// Steps may run concurrently, but the call's work must wait for them.
+// ctx must derive from the context of the work of [RunOperation] or [ExecuteOperation], and the executor needs [WithKeepUnresolved].
+// The name has 1 to 64 characters of A-Za-z0-9_.:-, and an attempt may use it once. A renamed step runs again,
+// so a loop must name its steps by the item's id, not by a counter.
+// Steps may run concurrently, but the operation's work must wait for them.
 //
-// The call's work can handle [ErrWork] and [ErrNoEffect]. Any other error ends the attempt:
-// no further step begins, and the call fails with that error even if its work returns a value.
+// Any error or panic ends the attempt, because a retry could take another branch and repeat an effect.
+// No further step begins, and the call fails with the first such error even if its work returns a value.
+// If a fallback should follow a failure, return that failure as the step's value.
 func Step[T any](ctx context.Context, name string, work func(context.Context) (T, error), options ...StepOption) (value T, _ error) {
 	s := scopeOf(ctx)
 	if s == nil {
-		return value, invalid("Step needs the context that Run or RunOperation has passed to the work")
+		return value, invalid("Step needs the context that RunOperation or ExecuteOperation has passed to the work")
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if err := s.enterStep(name, cancel); err != nil {
 		return value, err
 	}
-	defer s.leaveStep(name)
+	// This failure remains after a panic or runtime.Goexit, so work that recovers cannot continue.
+	failure := fail(ErrWork, errDidNotReturn)
+	defer func() { s.leaveStep(name, failure) }()
 
 	outcome, err := traced(ctx, s.root.tracer, "idem_step", func(ctx context.Context) (Outcome[T], *Error) {
 		return executeStep(ctx, s, name, work, options)
@@ -85,35 +70,23 @@ func Step[T any](ctx context.Context, name string, work func(context.Context) (T
 	if err == nil {
 		value, err = outcome.result()
 	}
-	if err != nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return value, s.failLocked(name, err)
+	if failure = err; err != nil {
+		return value, err
 	}
 	return value, nil
 }
 
 func executeStep[T any](ctx context.Context, s *scope, name string, work func(context.Context) (T, error), options []StepOption) (Outcome[T], *Error) {
-	var step stepSettings
-	for _, option := range options {
-		option(&step)
+	step, err := newStepSettings(options)
+	if err != nil {
+		return nil, err
 	}
-	if step.repeatable {
-		if step.resolver != nil {
-			return nil, invalid("Repeatable excludes WithStepResolver")
-		}
-		step.resolver = Resolver[T](runAgain[T])
-	}
-	r := *s.root.record
-	r.parent, r.step, r.key = s, name, r.key+"#"+name
-	r.resolver, r.abortOnError, r.wait = step.resolver, step.repeatable, r.hold
-	r.resumable, r.wantsFence = false, false
-	r.fingerprint = sha256Hex("step\x00" + r.fingerprint)
-	if r.otherFingerprint != "" {
-		r.otherFingerprint = sha256Hex("step\x00" + r.otherFingerprint)
+	r := s.newStepRecord(name, step.fingerprint)
+	if r.resolver, err = resolverOfStep[T](s, step); err != nil {
+		return nil, err
 	}
 
-	outcome, err := execute(ctx, &r, work)
+	outcome, err := execute(ctx, r, work)
 	if executed, ok := outcome.(Executed[T]); ok && !executed.Stored {
 		return nil, fail(ErrHoldLost, errRecordGone)
 	}
@@ -121,6 +94,31 @@ func executeStep[T any](ctx context.Context, s *scope, name string, work func(co
 		return nil, fail(ErrHoldLost, s.loss())
 	}
 	return outcome, err
+}
+
+// newStepRecord takes the fingerprint of the step's input, which is empty if the step has none.
+func (s *scope) newStepRecord(name, input string) *record {
+	r := *s.root.record
+	r.parent, r.step, r.key = s, name, r.key+"#"+name
+	r.retention, r.wait, r.age = max(r.resumeFor, r.retention), r.hold, s.root.grantedAge
+	r.abortOnError, r.resumable, r.wantsFence = false, false, false
+
+	storedOperation := r.storedForm(r.callFingerprint)
+	stored, plain := stepFingerprint(storedOperation, r.storedForm(input)), stepFingerprint(r.callFingerprint, input)
+	// An operation from before a migration to a key ring has kept its plain fingerprint, so its steps try that form first.
+	if r.fingerprint == storedOperation {
+		r.setFingerprints(stored, plain)
+	} else {
+		r.setFingerprints(plain, stored)
+	}
+	return &r
+}
+
+func stepFingerprint(operation, input string) string {
+	if input == "" {
+		return sha256Hex("step\x00" + operation)
+	}
+	return sha256Hex("step\x00" + operation + "\x00" + input)
 }
 
 func (s *scope) enterStep(name string, cancel context.CancelCauseFunc) *Error {
@@ -134,8 +132,10 @@ func (s *scope) enterStep(name string, cancel context.CancelCauseFunc) *Error {
 		return &Error{Kind: ErrInvalid, Step: name, cause: errors.New("the call's work has ended; wait for each step in that work")}
 	case !namePattern.MatchString(name):
 		return s.failLocked(name, fail(ErrInvalid, errName))
-	case strings.Contains(s.root.key, "#"):
-		return s.failLocked(name, fail(ErrInvalid, errSeparator))
+	case !s.root.keepUnresolved:
+		return s.failLocked(name, invalid("a step needs WithKeepUnresolved(true), or KeepUnresolved in idemhttp.Config"))
+	case !s.root.wantsFence: // Only the reply to FENCE has the operation's age.
+		return s.failLocked(name, invalid("a step needs an operation; call RunOperation or ExecuteOperation"))
 	case isUsed:
 		return s.failLocked(name, invalid("this attempt has already used the name; give each effect its own name"))
 	}
@@ -147,19 +147,20 @@ func (s *scope) enterStep(name string, cancel context.CancelCauseFunc) *Error {
 	return nil
 }
 
-func (s *scope) leaveStep(name string) {
+func (s *scope) leaveStep(name string, failure *Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if failure != nil {
+		s.failLocked(name, failure)
+	}
 	s.names[name] = nil
 	s.steps.Done()
 }
 
-// failLocked records the error of a step. It drops the value, which the caller would take for the value of the call.
+// failLocked ends the attempt with the error of a step. It drops the value, which the caller would take for the value of the call.
 func (s *scope) failLocked(name string, err *Error) *Error {
 	err.Step, err.value = name, nil
-	if err.Kind != ErrWork && err.Kind != ErrNoEffect {
-		s.failure = cmp.Or(s.failure, err)
-	}
+	s.failure = cmp.Or(s.failure, err)
 	if err.Kind == ErrHoldLost {
 		s.loseLocked(err.cause)
 	}
@@ -191,5 +192,5 @@ func (s *scope) finish(workError error) *Error {
 		return s.failure
 	}
 	// In an errgroup, the work's error is the reason why the step was cancelled.
-	return &Error{Kind: s.failure.Kind, Step: s.failure.Step, cause: errors.Join(s.failure.cause, workError)}
+	return &Error{Kind: s.failure.Kind, Step: s.failure.Step, Forgotten: s.failure.Forgotten, cause: errors.Join(s.failure.cause, workError)}
 }

@@ -124,7 +124,7 @@ func TestKeyPerCustomer(t *testing.T) {
 	ring, store := customerRing{}, &MemoryStore{}
 	e := newExecutor(t, store, WithKeyRing(ring))
 	for _, name := range []string{"ada", "bob", "eve"} {
-		is(t, try(e, name+":1", func(ctx context.Context) (int, error) { return Step(ctx, "s", returning(7)) }), nil)
+		is(t, operate(e, name+":1", func(ctx context.Context) (int, error) { return Step(ctx, "s", returning(7)) }), nil)
 		id, _ := parseHeader([]byte(store.records["payments:"+name+":1#s"].result))
 		h.Equal(t, id, name)
 	}

@@ -38,6 +38,13 @@ type Config struct {
 	// RetryFor overrides the default of [idemd.WithRetryFor].
 	RetryFor *time.Duration
 
+	// KeepUnresolved keeps an unfinished request until Resolve or an operator decides. [idemd.Step] and CreatedAt need it.
+	// By default, such a record expires after Retention, because any client that makes a handler fail could fill the server's memory.
+	KeepUnresolved bool
+	// CreatedAt returns the time for [idemd.WithCreatedAt], which must be equal for all retries of a request.
+	// It gets the key without quotes, and may read the body. The zero time, or a time that is out of range, causes a 400.
+	CreatedAt func(r *http.Request, key string) time.Time
+
 	// MaxRequestBytes and MaxResponseBytes limit the bodies: 1 byte to 1 MiB. The default is 64 KiB.
 	MaxRequestBytes, MaxResponseBytes int
 	// MaxDetached limits the requests in flight, which outlive their clients. Further ones get 503. The default is 1024.
@@ -62,7 +69,7 @@ type Config struct {
 	// ReleaseStatuses free the key, so that a retry runs. The range is 200 to 599. By default, every status is stored.
 	// List a status only if the handler then had no effect.
 	ReleaseStatuses []int
-	// Resolve decides about an abandoned request, like an [idemd.Resolver]. For [idemd.Completed], it writes the response to w.
+	// Resolve decides about an abandoned or forgotten request, like an [idemd.Resolver]. For [idemd.Completed], it writes the response to w.
 	// It serves all routes of the middleware. Without it, or after an error, the client gets 409.
 	Resolve func(w http.ResponseWriter, r *http.Request, since time.Time) (idemd.Resolution, error)
 
@@ -115,6 +122,8 @@ func (c *Config) check() error {
 	switch marker := strings.ToLower(c.ReplayMarker); {
 	case c.ResponseTimeout < 0 || c.ResponseTimeout > 7*24*time.Hour || c.ResponseTimeout%time.Millisecond != 0:
 		return errors.New("ResponseTimeout must be whole milliseconds from 1 ms to 7 days")
+	case c.CreatedAt != nil && !c.KeepUnresolved:
+		return errors.New("CreatedAt needs KeepUnresolved")
 	case c.MaxRequestBytes < 1 || c.MaxRequestBytes > bodyBytesMax:
 		return errors.New("MaxRequestBytes must be 1 to 1048576")
 	case c.MaxResponseBytes < 1 || c.MaxResponseBytes > bodyBytesMax:
@@ -139,6 +148,7 @@ func (c *Config) executorOptions() []idemd.Option {
 	options := []idemd.Option{
 		idemd.WithRetention(c.Retention), idemd.WithMaxRetention(c.MaxRetention), idemd.WithHold(c.Hold),
 		idemd.WithWait(c.Wait), idemd.WithSettleFor(c.ResponseTimeout), idemd.WithLogger(c.Logger),
+		idemd.WithKeepUnresolved(c.KeepUnresolved),
 	}
 	if c.RetryFor != nil {
 		options = append(options, idemd.WithRetryFor(*c.RetryFor))

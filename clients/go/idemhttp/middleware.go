@@ -5,18 +5,17 @@
 package idemhttp
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"reflect"
 	"runtime"
 	"runtime/debug"
 	"sync/atomic"
+	"time"
 
 	"idemd.example/idemd"
 )
@@ -105,12 +104,13 @@ func onlyRedirects(handler http.Handler, r *http.Request) bool {
 // exchange is one covered request.
 type exchange struct {
 	*Middleware
-	w     http.ResponseWriter
-	r     *http.Request
-	next  http.Handler
-	body  []byte
-	first *response // the handler's response
-	cause error     // for the log
+	w         http.ResponseWriter
+	r         *http.Request
+	next      http.Handler
+	body      []byte
+	createdAt time.Time // from Config.CreatedAt
+	first     *response // the handler's response
+	cause     error     // for the log
 }
 
 func (x *exchange) serve(ctx context.Context) (_ *response, p *problem) {
@@ -134,7 +134,7 @@ func (x *exchange) serve(ctx context.Context) (_ *response, p *problem) {
 
 	afterPanic = panicked
 	ctx = context.WithValue(ctx, operationKey{}, op)
-	outcome, err := idemd.Execute(ctx, x.executor, op.key, op.fingerprint(), x.handle, idemd.WithResolver(x.resolve))
+	outcome, err := x.execute(ctx, op)
 	switch outcome := outcome.(type) {
 	case idemd.Executed[idemd.Raw]:
 		if !outcome.Stored {
@@ -147,16 +147,32 @@ func (x *exchange) serve(ctx context.Context) (_ *response, p *problem) {
 	case idemd.Pending[idemd.Raw]:
 		return nil, pending
 	case idemd.Abandoned[idemd.Raw]:
-		return nil, abandoned
+		return nil, unresolved(outcome.Forgotten)
 	case idemd.Conflict[idemd.Raw]:
 		return nil, conflict
 	}
-	if errors.Is(err, idemd.ErrNoEffect) || errors.Is(err, errUnknownEffect) {
+	// The no-effect error of a step frees only that step, and leaves the request pending.
+	failure := err.(*idemd.Error)
+	if failure.Kind == idemd.ErrNoEffect && failure.Step == "" || errors.Is(err, errUnknownEffect) {
 		x.first.outcome = "not_stored"
 		return x.first, nil
 	}
 	x.cause = err
-	return nil, problemFor(err.(*idemd.Error))
+	return nil, problemFor(failure)
+}
+
+func (x *exchange) execute(ctx context.Context, op operation) (idemd.Outcome[idemd.Raw], error) {
+	options := []idemd.CallOption{idemd.WithResolver(x.resolve)}
+	if x.config.CreatedAt != nil {
+		options = append(options, idemd.WithCreatedAt(x.createdAt))
+	}
+	if !x.config.KeepUnresolved {
+		return idemd.Execute(ctx, x.executor, op.key, op.fingerprint(), x.handle, options...)
+	}
+	// The handler may have steps, which need an operation.
+	return idemd.ExecuteOperation(ctx, x.executor, op.key, op.fingerprint(), func(ctx context.Context, _ idemd.Operation) (idemd.Raw, error) {
+		return x.handle(ctx)
+	}, options...)
 }
 
 // describePanic omits a value of the application, which can contain a response.
@@ -188,7 +204,7 @@ func (x *exchange) resolve(ctx context.Context, attempt idemd.Attempt) (_ idemd.
 	if err = cmp.Or(err, ctx.Err(), captureError); err != nil || resolution != idemd.Completed {
 		return nil, resolution, err
 	}
-	// A stored response is final, so a forgotten one must not become an empty 200.
+	// A stored response is final, so a missing one must not become an empty 200.
 	if response.isImplicit {
 		return nil, idemd.Unknown, errors.New("the function Resolve returned Completed without writing a response")
 	}
@@ -202,10 +218,7 @@ func (x *exchange) resolve(ctx context.Context, attempt idemd.Attempt) (_ idemd.
 func (x *exchange) capture(ctx context.Context, handler http.Handler) (*response, error) {
 	limited, cancel := context.WithTimeout(ctx, x.config.ResponseTimeout)
 	defer cancel()
-	r := x.r.Clone(limited)
-	if x.r.Body != http.NoBody {
-		r.Body = io.NopCloser(bytes.NewReader(x.body))
-	}
+	r := x.copyRequest(limited)
 	r.Header.Set("Accept-Encoding", "identity")
 	if !x.config.ForwardKey {
 		// Any handler may be a proxy. With these headers, http.Transport resends a request after a lost response.

@@ -35,11 +35,12 @@ var (
 	nested              = refused(500, "The service is misconfigured: this route has two idempotency layers.")
 	wrongScope          = refused(500, "The service is misconfigured: the scope is empty or too long.")
 	principalTooLong    = refused(500, "The service is misconfigured: the principal is too long.")
-	callerPanicked      = refused(500, "The callback for the principal or the scope panicked. The handler did not run.")
+	callerPanicked      = refused(500, "The callback for the principal, the scope or the creation time panicked. The handler did not run.")
 	keyMissing          = badKey("Send one Idempotency-Key header.")
 	keyRepeated         = badKey("There is more than one Idempotency-Key header.")
 	keyEmpty            = badKey("The Idempotency-Key is empty.")
 	keyInvalid          = badKey("The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted.")
+	creationTimeInvalid = badKey("This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 1970 to 60 seconds in the future.")
 	pathTooLong         = refused(400, "The path is longer than 8192 bytes.")
 	queryTooLong        = refused(400, "The query is longer than 8192 bytes.")
 	contentTypeTooLong  = refused(400, "The Content-Type is longer than 8192 bytes.")
@@ -57,6 +58,8 @@ var (
 		"The first request is still running or has failed. Retry later with the same key and request."}
 	abandoned = &problem{"abandoned", 409, "abandoned", "A request with this Idempotency-Key was abandoned",
 		"The first request did not finish and may have taken effect. Check its effect before you use a new key."}
+	forgotten = &problem{"abandoned", 409, "abandoned", "A request with this Idempotency-Key was abandoned",
+		"An earlier request with this key may have been forgotten, and may have taken effect. The service must check its effect before it can run the request."}
 	conflict = &problem{"conflict", 409, "reused", "Idempotency-Key was used for another request",
 		"The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."}
 
@@ -87,6 +90,13 @@ var (
 	stepFailed     = failed("The handler ran, but one of its steps did not finish.")
 )
 
+func unresolved(isForgotten bool) *problem {
+	if isForgotten {
+		return forgotten
+	}
+	return abandoned
+}
+
 func problemFor(err *idemd.Error) *problem {
 	if p, ok := errors.AsType[*problem](err); ok {
 		return p
@@ -98,7 +108,7 @@ func problemFor(err *idemd.Error) *problem {
 	case idemd.ErrStore:
 		return storeUnavailable
 	case idemd.ErrAbandoned:
-		return abandoned
+		return unresolved(err.Forgotten)
 	case idemd.ErrKeyUnavailable:
 		return keyUnavailable
 	case idemd.ErrKeyDestroyed:

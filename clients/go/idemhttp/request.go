@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 const keyPrefix = "idem:http:v1:"
@@ -71,7 +72,7 @@ func hashFields(fields ...any) string {
 	return hex.EncodeToString(hash.Sum(nil))
 }
 
-// accept checks the method, the login, the key and the body, in this order.
+// accept checks the method, the login, the key, the body and the creation time, in this order.
 func (x *exchange) accept() (op operation, _ *problem) {
 	r := x.r
 	if r.Context().Value(operationKey{}) != nil {
@@ -102,6 +103,11 @@ func (x *exchange) accept() (op operation, _ *problem) {
 	if x.body, p = readBody(r, int64(x.config.MaxRequestBytes)); p != nil {
 		return op, p
 	}
+	if x.config.CreatedAt != nil {
+		if x.createdAt, p = x.readCreationTime(key); p != nil {
+			return op, p
+		}
+	}
 	fields = append(append(fields, x.body), callerFields(x.namespace, principal, scope)...)
 	// With these headers, frameworks run a POST as another method.
 	for _, name := range []string{"x-http-method-override", "x-http-method", "x-method-override"} {
@@ -111,6 +117,24 @@ func (x *exchange) accept() (op operation, _ *problem) {
 	}
 	fingerprint := hashFields(fields...)
 	return operation{StorageKey(x.namespace, principal, scope, key)[len(keyPrefix):], func() string { return fingerprint }}, nil
+}
+
+// readCreationTime checks the range of [idemd.WithCreatedAt] itself, because a wrong time is the client's fault.
+func (x *exchange) readCreationTime(key string) (time.Time, *problem) {
+	createdAt := x.config.CreatedAt(x.copyRequest(x.r.Context()), key)
+	if createdAt.Before(time.Unix(0, 0)) || time.Until(createdAt) > time.Minute {
+		return createdAt, creationTimeInvalid
+	}
+	return createdAt, nil
+}
+
+// copyRequest returns the request with an unread body.
+func (x *exchange) copyRequest(ctx context.Context) *http.Request {
+	r := x.r.Clone(ctx)
+	if x.r.Body != http.NoBody {
+		r.Body = io.NopCloser(bytes.NewReader(x.body))
+	}
+	return r
 }
 
 var (

@@ -99,6 +99,7 @@ func TestWrongOptionsAreNamed(t *testing.T) {
 		"Retention": {Retention: 8 * 24 * time.Hour}, "Hold": {Hold: 48 * time.Hour}, "ResponseTimeout": {ResponseTimeout: 30},
 		"MaxRequestBytes": {MaxRequestBytes: 1<<20 + 1}, "MaxResponseBytes": {MaxResponseBytes: -1}, "MaxDetached": {MaxDetached: -1},
 		"KeyHeader": {KeyHeader: "a b"}, "ReplayMarker": {ReplayMarker: "ETag"}, "AllowPlaintext": {AllowPlaintext: true},
+		"KeepUnresolved": {CreatedAt: createdAtOfBody},
 	} {
 		check(word, config)
 	}
@@ -176,12 +177,61 @@ func TestResolver(t *testing.T) {
 	})
 }
 
+func TestOnlyKeepUnresolvedOutlastsTheRetention(t *testing.T) {
+	for keep, status := range map[bool]int{false: 500, true: 409} {
+		a := (&app{config: Config{KeepUnresolved: keep}, handler: func(http.ResponseWriter, *http.Request) { panic("the worker dies") }}).build(t)
+		a.expectProblem(500, panicked)
+		a.store.(*idemd.MemoryStore).Advance(25 * time.Hour)
+		h.Equal(t, a.send().StatusCode, status)
+	}
+}
+
+// createdAtOfBody returns the zero time unless the body has a time.
+func createdAtOfBody(r *http.Request, _ string) time.Time {
+	createdAt, _ := time.Parse(time.RFC3339, string(h.Must(io.ReadAll(r.Body))))
+	return createdAt
+}
+
+func TestCreatedAt(t *testing.T) {
+	after := func(d time.Duration) string { return time.Now().Add(d).Format(time.RFC3339) }
+	a := (&app{config: Config{KeepUnresolved: true,
+		CreatedAt: func(r *http.Request, key string) time.Time {
+			h.Equal(t, key, "k")
+			return createdAtOfBody(r, key)
+		},
+		Resolve: func(_ http.ResponseWriter, r *http.Request, _ time.Time) (idemd.Resolution, error) {
+			switch r.Header.Get("Decision") {
+			case "again":
+				return idemd.RunAgain, nil
+			case "error":
+				return idemd.Unknown, io.EOF
+			}
+			return idemd.Unknown, nil
+		}}}).build(t)
+	for _, wrong := range []string{"no time", "1969-12-31T23:59:59Z", after(time.Hour)} {
+		h.Contains(t, a.expectProblem(400, creationTimeInvalid, body(wrong)).text, "missing-or-invalid")
+	}
+	young, old := after(30*time.Second), after(-23*time.Hour)
+	a.expect("201 first "+young, body(young), key(`"k"`), header("User", "bob"))
+	a.expectProblem(409, forgotten, body(old))
+	a.expectProblem(409, forgotten, body(old), header("Decision", "error"))
+	h.Equal(t, a.runs.Load(), 1)
+	a.expect("201 first "+old, body(old), header("Decision", "again"))
+}
+
 func TestFailedStepStoresNoResponse(t *testing.T) {
-	a := (&app{config: Config{ForwardKey: true}, handler: func(w http.ResponseWriter, r *http.Request) {
-		value, _ := idemd.Step(r.Context(), r.Header.Get("Idempotency-Key"), func(context.Context) (string, error) { return "ok", nil })
+	handler := func(w http.ResponseWriter, r *http.Request) {
+		name := r.Header.Get("Idempotency-Key")
+		value, _ := idemd.Step(r.Context(), name, func(context.Context) (string, error) {
+			return "ok", map[string]error{"failed": io.EOF, "unreachable": idemd.NoEffect(io.EOF)}[name]
+		})
 		io.WriteString(w, value)
-	}}).build(t)
+	}
+	a := (&app{config: Config{ForwardKey: true, KeepUnresolved: true}, handler: handler}).build(t)
 	a.expect("200 first ok")
-	a.expectProblem(500, stepFailed, key("bad/name"))
-	a.expectProblem(409, pending, key("bad/name"))
+	for _, name := range []string{"bad/name", "failed", "unreachable"} {
+		a.expectProblem(500, stepFailed, key(name))
+		a.expectProblem(409, pending, key(name))
+	}
+	(&app{config: Config{ForwardKey: true}, handler: handler}).build(t).expectProblem(500, stepFailed)
 }

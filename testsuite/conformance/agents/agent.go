@@ -27,6 +27,10 @@ type request struct {
 	Operation, Repeatable, Resolver bool
 	ValueOnly                       bool         `json:"value_only"`
 	Retention                       *json.Number `json:"retention_ms"`
+	StepResolver                    bool         `json:"step_resolver"`
+	RepeatUnlimited                 bool         `json:"repeat_unlimited"`
+	RepeatFor                       *json.Number `json:"repeat_for_ms"`
+	CreatedAt                       *int64       `json:"created_at_ms"`
 	Block                           *json.Number `json:"block_ms"`
 	Options                         fields
 	Store                           struct {
@@ -97,6 +101,9 @@ func describe(err error) fields {
 	if failure.Step != "" {
 		described["step"] = failure.Step
 	}
+	if failure.Kind == idemd.ErrAbandoned {
+		described["forgotten"] = failure.Forgotten
+	}
 	return described
 }
 
@@ -149,6 +156,7 @@ func (c *call) open() error {
 			"wait_ms":          idemd.WithWait(d),
 			"settle_for_ms":    idemd.WithSettleFor(d),
 			"renew_for_ms":     idemd.WithRenewFor(d),
+			"resume_for_ms":    idemd.WithResumeFor(d),
 			"abort_on_error":   idemd.WithAbortOnError(),
 			"resumable":        idemd.WithResumable(),
 			"allow_plaintext":  idemd.WithAllowPlaintext(),
@@ -156,6 +164,9 @@ func (c *call) open() error {
 		if option != nil && value != nil && value != false {
 			options = append(options, option)
 		}
+	}
+	if keep, ok := c.Options["keep_unresolved"].(bool); ok {
+		options = append(options, idemd.WithKeepUnresolved(keep))
 	}
 	if path, ok := c.Options["key_file"].(string); ok {
 		ring, err := idemd.ReadKeyFile(path)
@@ -197,11 +208,19 @@ func (c *call) run() (err error) {
 	if c.Retention != nil {
 		options = append(options, idemd.WithRetention(duration(*c.Retention)))
 	}
+	if c.CreatedAt != nil {
+		options = append(options, idemd.WithCreatedAt(time.UnixMilli(*c.CreatedAt)))
+	}
 	if c.executor().hasResolver {
 		options = append(options, idemd.WithResolver(c.resolve))
 	}
 	work := func(ctx context.Context) (any, error) { return c.work(ctx, idemd.Operation{}, fields{}) }
 	operate := func(ctx context.Context, op idemd.Operation) (any, error) {
+		if c.StepResolver {
+			if err := idemd.ResolveSteps(ctx, c.resolveAnyStep); err != nil {
+				return nil, err
+			}
+		}
 		return c.work(ctx, op, fields{"key": op.Key, "fence": strconv.FormatInt(op.Fence, 10)})
 	}
 	var result any
@@ -224,7 +243,7 @@ func (c *call) run() (err error) {
 	case idemd.Replayed[any]:
 		c.print("replayed", fields{"value": result.Value})
 	case idemd.Abandoned[any]:
-		c.print("abandoned", fields{"owner": result.Owner})
+		c.print("abandoned", fields{"owner": result.Owner, "forgotten": result.Forgotten})
 	case idemd.Outcome[any]:
 		c.print(result.String(), fields{})
 	default:
@@ -234,7 +253,15 @@ func (c *call) run() (err error) {
 }
 
 func (c *call) resolve(_ context.Context, abandoned idemd.Attempt) (any, idemd.Resolution, error) {
-	c.print("resolving", fields{"owner": abandoned.Owner})
+	return c.decide(fields{"owner": abandoned.Owner, "forgotten": abandoned.Forgotten})
+}
+
+func (c *call) resolveAnyStep(_ context.Context, abandoned idemd.Attempt) (any, idemd.Resolution, error) {
+	return c.decide(fields{"owner": abandoned.Owner, "forgotten": abandoned.Forgotten, "step": abandoned.Step})
+}
+
+func (c *call) decide(resolving fields) (any, idemd.Resolution, error) {
+	c.print("resolving", resolving)
 	next := <-c.instructions
 	return next.Value, map[string]idemd.Resolution{"return": idemd.Completed, "run_again": idemd.RunAgain}[next.Do], nil
 }
@@ -276,6 +303,15 @@ func (c *call) step(ctx context.Context, op idemd.Operation, step request) error
 	var options []idemd.StepOption
 	if step.Repeatable {
 		options = append(options, idemd.Repeatable())
+	}
+	if step.RepeatFor != nil {
+		options = append(options, idemd.WithRepeatFor(duration(*step.RepeatFor)))
+	}
+	if step.RepeatUnlimited {
+		options = append(options, idemd.WithRepeatFor(idemd.Forever))
+	}
+	if step.Fingerprint != nil {
+		options = append(options, idemd.WithStepFingerprint(*step.Fingerprint))
 	}
 	if step.Resolver {
 		options = append(options, idemd.WithStepResolver(c.resolve))

@@ -1,0 +1,108 @@
+package idemd
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+)
+
+// memoryBegin has the arguments of a BEGIN for a [MemoryStore]. All durations are milliseconds.
+type memoryBegin struct {
+	fingerprint, owner string
+	ttl, hold, age     int64
+	has                map[string]bool // by option
+}
+
+var errBeginSyntax = errors.New("syntax error; expected HOLD hold_ms, KEEP, AGE age_ms, RETRYABLE or FENCE, each once; KEEP needs HOLD, and AGE needs KEEP")
+
+// parse reads the words after the owner.
+func (b *memoryBegin) parse(args []string, ttlMax int64) (err error) {
+	b.has = map[string]bool{}
+	b.ttl, err = parseTime("ttl_ms", args[0], 1, ttlMax)
+	for i := 1; i < len(args) && err == nil; i++ {
+		option := strings.ToUpper(args[i])
+		switch {
+		case b.has[option]:
+			err = errBeginSyntax
+		case (option == "HOLD" || option == "AGE") && i+1 == len(args):
+			err = errArity
+		case option == "HOLD":
+			i++
+			b.hold, err = parseTime("hold_ms", args[i], 1, b.ttl)
+		case option == "AGE":
+			i++
+			b.age, err = parseTime("age_ms", args[i], 0, latestTime)
+		case option != "KEEP" && option != "RETRYABLE" && option != "FENCE":
+			err = errBeginSyntax
+		}
+		b.has[option] = true
+	}
+	if err == nil && (b.has["KEEP"] && !b.has["HOLD"] || b.has["AGE"] && !b.has["KEEP"]) {
+		return errBeginSyntax
+	}
+	return err
+}
+
+func (m *MemoryStore) begin(key, fingerprint, owner string, args []string) (any, error) {
+	b := memoryBegin{fingerprint: fingerprint, owner: owner}
+	if err := b.parse(args, m.ttlMax()); err != nil {
+		return nil, err
+	}
+	r := m.records[key]
+	if r == nil || r.released {
+		r = m.newRecord(b, r)
+		m.records[key] = r
+		if !r.isForgotten() {
+			return m.acquired(b, r), nil
+		}
+	}
+	switch {
+	case r.fingerprint != fingerprint:
+		return []any{"conflict"}, nil
+	case r.completed:
+		return []any{"completed", r.result}, nil
+	case m.isAbandoned(r) && b.has["HOLD"]:
+		return []any{"abandoned", r.owner, strconv.FormatInt(r.holdUntil, 10)}, nil
+	case m.isAbandoned(r) || !b.has["RETRYABLE"] || r.owner != owner:
+		return []any{"pending"}, nil
+	}
+	return m.acquired(b, r), nil
+}
+
+// newRecord returns the record for a key that has no record, or only a released one.
+func (m *MemoryStore) newRecord(b memoryBegin, released *memoryRecord) *memoryRecord {
+	r := &memoryRecord{fingerprint: b.fingerprint, owner: b.owner, deadline: m.now + b.ttl}
+	if b.has["HOLD"] {
+		r.holdUntil = m.now + b.hold
+	}
+	if !b.has["KEEP"] {
+		return r
+	}
+	r.kept = &keptFields{ttl: b.ttl, created: max(m.now-b.age, 0), followsRelease: released != nil}
+	if released != nil {
+		r.kept.created = min(r.kept.created, released.kept.created)
+	}
+	isLifted := released != nil && released.fingerprint == b.fingerprint
+	if isInDoubt := b.age*10 > b.ttl*9; isInDoubt && !isLifted {
+		r.owner = b.owner[:min(len(b.owner), tokenBytesMax-len(forgottenSuffix))] + forgottenSuffix
+		r.holdUntil = m.now
+	} else {
+		r.deadline = latestTime
+	}
+	return r
+}
+
+func (m *MemoryStore) acquired(b memoryBegin, r *memoryRecord) []any {
+	reply := []any{"acquired"}
+	if b.has["FENCE"] {
+		reply = append(reply, strconv.FormatInt(m.now, 10))
+	}
+	if b.has["FENCE"] && b.has["KEEP"] {
+		var age int64
+		if r.kept != nil {
+			age = m.now - r.kept.created
+		}
+		reply = append(reply, strconv.FormatInt(age, 10))
+	}
+	return reply
+}
