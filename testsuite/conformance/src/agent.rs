@@ -7,7 +7,7 @@ use std::process::ChildStdin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use idem_harness::process::Daemon;
 use idem_harness::wait::TIMEOUT;
@@ -151,7 +151,13 @@ impl Executor {
     /// Asserts that the work of a call with an operation begins.
     #[track_caller]
     pub fn operating(&self, key: &str) -> Call {
-        let mut call = self.operate(key);
+        self.operating_with(key, json!({}))
+    }
+
+    /// Like [`Executor::operating`], with further `fields` of the request `run`.
+    #[track_caller]
+    pub fn operating_with(&self, key: &str, fields: Value) -> Call {
+        let mut call = self.run_with(key, merged(json!({"operation": true}), fields));
         call.expect("began");
         call
     }
@@ -202,7 +208,21 @@ impl Call {
     /// Makes the work begin a step. `flag` is empty, `repeatable` or `resolver`.
     pub fn step(&mut self, name: &str, flag: &str) -> &mut Call {
         let (repeatable, resolver) = (flag == "repeatable", flag == "resolver");
-        self.send(json!({"do": "step", "name": name, "repeatable": repeatable, "resolver": resolver}));
+        self.step_with(name, json!({"repeatable": repeatable, "resolver": resolver}))
+    }
+
+    /// Makes the work begin a step with further `fields` of the instruction.
+    pub fn step_with(&mut self, name: &str, fields: Value) -> &mut Call {
+        self.send(merged(json!({"do": "step", "name": name}), fields));
+        self
+    }
+
+    /// Asserts that the work of a step runs, and that the library stores `value`.
+    #[track_caller]
+    pub fn runs(&mut self, name: &str, value: u32) -> &mut Call {
+        self.step(name, "").returns(value);
+        self.expect(&format!("began {name}"));
+        self.expect(&format!("stepped {name} {value}"));
         self
     }
 
@@ -308,6 +328,22 @@ pub fn summary(event: &Value) -> String {
     let unstored = (event["stored"] == false).then(|| "unstored".to_owned());
     let words = names.into_iter().chain([value.map(Value::to_string), unstored]);
     Vec::from_iter(words.flatten()).join(" ")
+}
+
+/// The system clock in Unix milliseconds, for `created_at_ms`.
+pub fn now_ms() -> u64 {
+    let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap();
+    since_1970.as_millis().try_into().unwrap()
+}
+
+/// Asserts the error `invalid` with the name of an argument in its message, in the spelling of any language.
+#[track_caller]
+pub(crate) fn assert_invalid(error: &Value, name: &str) {
+    let letters = |text: &str| text.to_lowercase().replace('_', "");
+    assert!(
+        error["kind"] == "invalid" && letters(&error["message"].to_string()).contains(&letters(name)),
+        "expected `invalid` for {name}, got {error}"
+    );
 }
 
 /// Adds the fields of the object `more` to `base`.

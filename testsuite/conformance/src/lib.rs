@@ -9,7 +9,7 @@
 pub mod agent;
 mod cases;
 pub mod library;
-mod proxy;
+pub mod proxy;
 mod runner;
 mod scene;
 

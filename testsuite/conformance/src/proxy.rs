@@ -59,6 +59,28 @@ impl Command {
     pub(crate) fn rest(&self) -> String {
         Vec::from_iter((5..self.0.len()).map(|index| self.word(index))).join(" ")
     }
+
+    /// A BEGIN's `ttl_ms` and options in a fixed order, without the value of AGE: `60000 HOLD 5000 KEEP AGE`.
+    pub(crate) fn terms(&self) -> String {
+        let hold = self.after("HOLD").map(|hold_ms| format!("HOLD {hold_ms}"));
+        let flags = ["KEEP", "AGE", "RETRYABLE", "FENCE"].map(str::to_owned);
+        let flags = flags.into_iter().filter(|flag| self.position(flag).is_some());
+        Vec::from_iter([self.word(5)].into_iter().chain(hold).chain(flags)).join(" ")
+    }
+
+    /// The value of a BEGIN's AGE.
+    #[track_caller]
+    pub(crate) fn age_ms(&self) -> u64 {
+        self.after("AGE").expect("BEGIN has AGE").parse().unwrap()
+    }
+
+    fn position(&self, option: &str) -> Option<usize> {
+        (6..self.0.len()).find(|index| self.word(*index) == option)
+    }
+
+    fn after(&self, option: &str) -> Option<String> {
+        self.position(option).map(|index| self.word(index + 1))
+    }
 }
 
 #[derive(Debug)]
@@ -79,7 +101,7 @@ struct State {
 
 /// The faults and the record of one case, for any number of nodes. Its listeners run until the process ends.
 #[derive(Clone, Default)]
-pub(crate) struct Proxy(Arc<Mutex<State>>);
+pub struct Proxy(Arc<Mutex<State>>);
 
 impl Proxy {
     fn state(&self) -> MutexGuard<'_, State> {
@@ -87,7 +109,7 @@ impl Proxy {
     }
 
     /// Returns a new address that leads to `target`.
-    pub(crate) fn listen(&self, target: SocketAddr) -> SocketAddr {
+    pub fn listen(&self, target: SocketAddr) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, proxy, mut state) = (listener.local_addr().unwrap(), self.clone(), self.state());
         let index = state.targets.len();
@@ -107,7 +129,7 @@ impl Proxy {
     }
 
     /// Leads the first address to another server, as a host name that moves. Closes all connections.
-    pub(crate) fn point_to(&self, target: SocketAddr) {
+    pub fn point_to(&self, target: SocketAddr) {
         let mut state = self.state();
         state.targets[0] = target;
         for client in state.clients.drain(..) {

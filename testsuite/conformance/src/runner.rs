@@ -21,6 +21,8 @@ pub fn run(runs: &[(Library, Case)]) -> Vec<bool> {
     static ONLY_RUN: Mutex<()> = Mutex::new(());
     let _only_run = ONLY_RUN.lock();
     let (server, agents) = (Node::primary(options()), Mutex::new(HashMap::new()));
+    // Cases invent operations that are older than this server. A case about the horizon starts its own.
+    assert_eq!(server.ask("HORIZON CLEAR"), "OK");
     let (next, passed) = (AtomicUsize::new(0), Mutex::new(vec![false; runs.len()]));
     let run_one = |index: usize| {
         let (library, case) = runs[index];

@@ -128,6 +128,12 @@ impl Scene {
         record.entry(field.as_bytes()).map_or("missing".to_owned(), text)
     }
 
+    /// A numeric field of INSPECT.
+    #[track_caller]
+    pub(crate) fn number(&self, key: &str, field: &str) -> u64 {
+        self.field(key, field)[1..].parse().unwrap()
+    }
+
     /// `missing`, `pending` or `completed`.
     pub(crate) fn state(&self, key: &str) -> String {
         self.field(key, "state")
@@ -164,8 +170,23 @@ impl Scene {
     /// Leaves the record of a worker `dead`, without a fingerprint.
     #[track_caller]
     pub(crate) fn abandon(&self, key: &str) {
-        self.ask(&format!("IDEM {key} BEGIN - dead 600000 HOLD 1"));
+        self.ask(&format!("IDEM {key} BEGIN - dead 600000 HOLD 1 KEEP"));
         self.wait_until_abandoned(key);
+    }
+
+    /// Leaves the step `s` of a worker `dead` that holds it for `hold_ms`. The operation has no fingerprint.
+    pub(crate) fn plant_step(&self, key: &str, hold_ms: u64) {
+        let fingerprint = vectors("/operations/0/step_fingerprint");
+        let fingerprint = fingerprint.as_str().unwrap();
+        self.ask(&format!(
+            "IDEM {key}#s BEGIN {fingerprint} dead 600000 HOLD {hold_ms} KEEP"
+        ));
+    }
+
+    #[track_caller]
+    pub(crate) fn abandon_step(&self, key: &str) {
+        self.plant_step(key, 1);
+        self.wait_until_abandoned(&format!("{key}#s"));
     }
 
     #[track_caller]

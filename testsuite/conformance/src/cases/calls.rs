@@ -6,7 +6,7 @@ use idem_harness::wait::TIMEOUT;
 use serde_json::{Value, json};
 
 use super::case::list;
-use crate::agent::summary;
+use crate::agent::{assert_invalid, now_ms, summary};
 use crate::library::Library;
 use crate::scene::{Scene, vector_list};
 
@@ -31,12 +31,17 @@ fn a_run_takes_two_commands_and_a_repeat_one(scene: &mut Scene) {
     once.run("k").expect("replayed 7");
     let begins = scene.proxy.commands("BEGIN");
     assert_eq!(
-        [begins[0].word(3), begins[0].rest()],
-        ["-", "86400000 HOLD 60000"]
+        [begins[0].word(3), begins[0].terms()],
+        ["-", "86400000 HOLD 60000 KEEP"]
     );
     assert!(begins[0].0[4].len() >= 16 && begins[0].0[4] != begins[1].0[4]);
     once.idle().expect("idle");
     assert_eq!(scene.proxy.take(), "BEGIN COMPLETE BEGIN");
+    // The age needs no command of its own, and a step takes two as well.
+    let mut call = once.operating_with("aged", json!({"created_at_ms": now_ms()}));
+    call.runs("s", 1).returns(7).expect("executed 7");
+    once.idle().expect("idle");
+    assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s COMPLETE#s COMPLETE");
 }
 
 fn duplicates_do_not_run(scene: &mut Scene) {
@@ -67,15 +72,16 @@ fn options_reach_the_server(scene: &mut Scene) {
         (
             json!({"hold_ms": 30_000, "retention_ms": 90_000}),
             None,
-            "90000 HOLD 30000",
+            "90000 HOLD 30000 KEEP",
         ),
-        (json!({"hold_ms": 30_000}), Some(25_000), "25000 HOLD 25000"),
-        (json!({"retention_ms": 40_000}), None, "40000 HOLD 40000"),
+        (json!({"hold_ms": 30_000}), Some(25_000), "25000 HOLD 25000 KEEP"),
+        (json!({"retention_ms": 40_000}), None, "40000 HOLD 40000 KEEP"),
+        (json!({"keep_unresolved": false}), None, "86400000 HOLD 60000"),
         // This hold overflows a timer of 32 bits.
         (
             json!({"hold_ms": month, "retention_ms": quarter, "max_retention_ms": quarter}),
             None,
-            "7776000000 HOLD 2592000000",
+            "7776000000 HOLD 2592000000 KEEP",
         ),
     ] {
         let fields = json!({"fingerprint": "é", "retention_ms": retention_ms});
@@ -83,7 +89,7 @@ fn options_reach_the_server(scene: &mut Scene) {
         call.expect("began");
         let begin = scene.proxy.commands("BEGIN").pop().unwrap();
         assert_eq!(
-            [begin.word(1), begin.word(3), begin.rest()],
+            [begin.word(1), begin.word(3), begin.terms()],
             [&format!("{}{times}", scene.prefix), "é", times]
         );
         call.returns(7).expect("executed 7");
@@ -91,13 +97,6 @@ fn options_reach_the_server(scene: &mut Scene) {
 }
 
 fn invalid_input_sends_nothing(scene: &mut Scene) {
-    let check = |error: Value, word: &str| {
-        assert_eq!(summary(&error), "error invalid");
-        assert!(
-            error["message"].as_str().unwrap().to_lowercase().contains(word),
-            "{error}"
-        );
-    };
     for (options, word) in [
         (json!({"prefix": ""}), "prefix"),
         (json!({"retention_ms": 0}), "retention"),
@@ -106,8 +105,10 @@ fn invalid_input_sends_nothing(scene: &mut Scene) {
         (json!({"hold_ms": 0}), "hold"),
         (json!({"hold_ms": 2000, "retention_ms": 1000}), "hold"),
         (json!({"settle_for_ms": 0}), "settle"),
+        (json!({"resume_for_ms": 86_399_999}), "resume_for"),
+        (json!({"resume_for_ms": 604_800_001}), "resume_for"),
     ] {
-        check(scene.try_open(options).err().unwrap(), word);
+        assert_invalid(&scene.try_open(options).err().unwrap(), word);
     }
     let once = scene.open(json!({}));
     for (key, fields, word) in [
@@ -116,9 +117,14 @@ fn invalid_input_sends_nothing(scene: &mut Scene) {
         ("k", json!({"fingerprint": "é".repeat(65)}), "digest"),
         ("k", json!({"retention_ms": 0}), "retention"),
         ("k", json!({"retention_ms": 604_800_001}), "retention"),
+        ("k", json!({"created_at_ms": -1}), "created_at"),
+        ("k", json!({"created_at_ms": now_ms() + 90_000}), "created_at"),
     ] {
-        check(once.run_with(key, fields).outcome(), word);
+        assert_invalid(&once.run_with(key, fields).outcome(), word);
     }
+    let expiring = scene.open(json!({"keep_unresolved": false}));
+    let mut call = expiring.run_with("k", json!({"created_at_ms": now_ms()}));
+    assert_invalid(&call.outcome(), "keep_unresolved");
     assert_eq!(scene.proxy.connections(), 0);
 }
 

@@ -15,6 +15,7 @@ use crate::scene::{Scene, vector_list, vectors};
 
 list!(encryption:
     the_format_equals_the_vectors,
+    step_inputs_equal_the_vectors,
     no_file_contains_a_result,
     a_missing_key_is_an_error_and_never_a_second_run,
     a_moved_or_damaged_result_is_an_error,
@@ -78,6 +79,27 @@ fn the_format_equals_the_vectors(scene: &mut Scene) {
     let mut call = encrypting(scene).run_with("k", fields);
     call.step("s", "").expect("began");
     call.expect("stepped s 1");
+}
+
+fn step_inputs_equal_the_vectors(scene: &mut Scene) {
+    let executors = [
+        (scene.open(json!({})), "step_fingerprint"),
+        (encrypting(scene), "step_fingerprint_with_ring"),
+    ];
+    for (index, vector) in vector_list("/step_inputs").iter().enumerate() {
+        for (once, field) in &executors {
+            let key = format!("{field}-{index}");
+            once.operating_with(&key, json!({"fingerprint": vector["fingerprint"]}))
+                .step_with("s", json!({"fingerprint": vector["input"]}))
+                .returns(1)
+                .expect("began s");
+            assert_eq!(
+                vector[field],
+                scene.field(&format!("{key}#s"), "fingerprint"),
+                "{key}"
+            );
+        }
+    }
 }
 
 fn no_file_contains_a_result(scene: &mut Scene) {
@@ -208,8 +230,12 @@ fn plaintext_needs_the_migration_option(scene: &mut Scene) {
 fn a_migration_finds_the_steps_of_a_plain_attempt(scene: &mut Scene) {
     let fields = json!({"operation": true, "fingerprint": "f"});
     let mut call = scene.open(json!({})).run_with("k", fields.clone());
-    call.step("s", "").returns(1);
-    for event in ["began", "began s", "stepped s 1"] {
+    let input = json!({"fingerprint": "input"});
+    call.step("s", "")
+        .returns(1)
+        .step_with("t", input.clone())
+        .returns(2);
+    for event in ["began", "began s", "stepped s 1", "began t", "stepped t 2"] {
         call.expect(event);
     }
     scene.resolve("k", None);
@@ -217,6 +243,7 @@ fn a_migration_finds_the_steps_of_a_plain_attempt(scene: &mut Scene) {
     let mut call = migrating.run_with("k", fields);
     call.step("s", "").expect("began");
     call.expect("stepped s 1");
+    call.step_with("t", input).expect("stepped t 2");
 }
 
 fn a_bad_key_file_is_refused(scene: &mut Scene) {

@@ -4,6 +4,7 @@ mod calls;
 mod case;
 mod connections;
 mod encryption;
+mod forgetting;
 mod holds;
 mod renewal;
 mod retries;
@@ -17,6 +18,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
     let files = [
         renewal::CASES,
         connections::CASES,
+        forgetting::CASES,
         retries::CASES,
         steps::CASES,
         settling::CASES,

@@ -103,7 +103,7 @@ fn a_killed_worker_is_abandoned_within_one_hold(scene: &mut Scene) {
     let agent = scene.use_own_agent(scene.library);
     // Work without an operation is renewed too.
     let _call = renewing(scene, 4500).began("k");
-    let number = |field| scene.field("k", field)[1..].parse::<u64>().unwrap();
+    let number = |field| scene.number("k", field);
     let (first_end_ms, deadline_ms) = (number("hold_until_ms"), number("deadline_ms"));
     scene.proxy.wait_for("EXTEND", 2);
     agent.process.signal(Signal::KILL);

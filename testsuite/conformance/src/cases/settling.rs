@@ -1,6 +1,6 @@
 //! Lost replies must leave no key pending, and must never free a key whose work has run.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 
@@ -18,6 +18,7 @@ list!(settling:
     a_rejected_complete_is_final,
     a_result_survives_a_restart_during_the_work,
     settling_ends_at_the_deadline,
+    a_kept_record_is_settled_for_one_retention,
     a_silent_server_causes_a_timeout,
 );
 
@@ -127,12 +128,25 @@ fn a_result_survives_a_restart_during_the_work(scene: &mut Scene) {
 }
 
 fn settling_ends_at_the_deadline(scene: &mut Scene) {
-    let once = scene.open(json!({"retention_ms": 3000, "settle_for_ms": 200}));
+    let once = scene.open(json!({"retention_ms": 3000, "settle_for_ms": 200, "keep_unresolved": false}));
     scene.proxy.always("COMPLETE", Fault::LoseCommand);
     let mut call = once.run("k");
     call.returns(7).expect("began");
     call.expect("error unsettled 7");
     once.idle().expect("idle");
+}
+
+/// A kept record has no deadline. A settler that counts from BEGIN stops 3 s after the first COMPLETE, instead of 5 s.
+fn a_kept_record_is_settled_for_one_retention(scene: &mut Scene) {
+    let once = scene.open(json!({"retention_ms": 5000, "settle_for_ms": 200}));
+    scene
+        .proxy
+        .once("BEGIN", Fault::Delay(Duration::ZERO, Duration::from_secs(2)));
+    scene.proxy.always("COMPLETE", Fault::LoseCommand);
+    let (mut call, returned) = (once.began("k"), Instant::now());
+    call.returns(7).expect("error unsettled 7");
+    once.idle().expect("idle");
+    assert!(returned.elapsed() > Duration::from_secs(4));
 }
 
 fn a_silent_server_causes_a_timeout(scene: &mut Scene) {

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::case::list;
-use crate::agent::{Call, Executor};
+use crate::agent::{Executor, assert_invalid};
 use crate::library::Library;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vector_list};
@@ -26,35 +26,15 @@ list!(steps:
     an_abandoned_step_needs_a_decision,
     an_unstored_step_ends_the_attempt,
     a_step_of_another_request_is_a_conflict,
-    only_a_repeatable_step_is_aborted_after_a_failure,
+    a_step_with_another_input_is_a_conflict,
+    a_failed_step_ends_the_attempt,
+    a_running_step_is_stored_after_another_has_failed,
     no_effect_aborts_only_the_innermost_record,
     keys_equal_the_vectors,
     bad_names_are_refused,
+    bad_options_are_refused,
     resumable_needs_steps,
 );
-
-/// Asserts that the step runs, and stores `value`.
-#[track_caller]
-fn runs(call: &mut Call, name: &str, value: u32) {
-    call.step(name, "")
-        .returns(value)
-        .expect(&format!("began {name}"));
-    call.expect(&format!("stepped {name} {value}"));
-}
-
-/// Leaves the step `s` of a worker that holds it for `hold_ms`.
-fn plant_step(scene: &Scene, key: &str, hold_ms: u64) {
-    let fingerprint = vector_list("/operations")[0]["step_fingerprint"].clone();
-    let fingerprint = fingerprint.as_str().unwrap();
-    scene.ask(&format!(
-        "IDEM {key}#s BEGIN {fingerprint} dead 600000 HOLD {hold_ms}"
-    ));
-}
-
-fn abandon_step(scene: &Scene, key: &str) {
-    plant_step(scene, key, 1);
-    scene.wait_until_abandoned(&format!("{key}#s"));
-}
 
 fn fence(began: &Value) -> u64 {
     began["fence"].as_str().unwrap().parse().unwrap()
@@ -93,7 +73,8 @@ fn a_token_keeps_63_bits(scene: &mut Scene) {
     let token = (1 << 63) - 1;
     let reply = format!("*2\r\n$8\r\nacquired\r\n$19\r\n{token}\r\n");
     scene.proxy.once("BEGIN", Fault::Reply(reply));
-    assert_eq!(fence(&scene.open(json!({})).operate("k").expect("began")), token);
+    let once = scene.open(json!({"keep_unresolved": false}));
+    assert_eq!(fence(&once.operate("k").expect("began")), token);
 }
 
 fn a_paused_worker_begins_no_step_and_has_a_lower_token(scene: &mut Scene) {
@@ -111,7 +92,7 @@ fn a_paused_worker_begins_no_step_and_has_a_lower_token(scene: &mut Scene) {
     agent.process.signal(Signal::CONT);
     assert_eq!(old.outcome()["kind"], "hold_lost");
     assert_eq!(scene.proxy.commands("BEGIN#s"), []);
-    runs(&mut new, "s", 1);
+    new.runs("s", 1);
 }
 
 fn another_language_resumes_after_a_kill(scene: &mut Scene) {
@@ -120,13 +101,13 @@ fn another_language_resumes_after_a_kill(scene: &mut Scene) {
     let mut old = scene
         .open(json!({"hold_ms": 4000, "resumable": true}))
         .operating("k");
-    runs(&mut old, "first", 1);
+    old.runs("first", 1);
     agent.process.signal(Signal::KILL);
     scene.wait_until_abandoned("k");
     scene.proxy.take();
     let mut call = successor.operating("k");
     call.step("first", "").expect("stepped first 1");
-    runs(&mut call, "second", 2);
+    call.runs("second", 2);
     call.returns(7).expect("executed 7");
     assert_eq!(
         scene.proxy.take(),
@@ -145,21 +126,21 @@ fn a_step_is_aborted_unrun_after_the_hold(scene: &mut Scene) {
     scene.proxy.once("COMPLETE#first", delay.clone());
     scene.proxy.once("BEGIN#late", delay);
     let mut call = scene.open(json!({"hold_ms": 4300})).operating("k");
-    runs(&mut call, "first", 1);
+    call.runs("first", 1);
     assert_eq!(call.step("late", "").outcome()["kind"], "hold_lost");
     scene.proxy.wait_for("ABORT#late", 1);
     scene.wait_for("k#late", "missing");
 }
 
 fn a_step_waits_for_its_twin(scene: &mut Scene) {
-    plant_step(scene, "k", 600_000);
+    scene.plant_step("k", 600_000);
     let mut call = scene.open(json!({})).operating("k");
     call.step("s", "repeatable");
     scene.proxy.wait_for("BEGIN#s", 3);
     scene.resolve("k#s", Some("8"));
     call.expect("stepped s 8");
 
-    plant_step(scene, "slow", 600_000);
+    scene.plant_step("slow", 600_000);
     let mut call = scene
         .open(json!({"hold_ms": 4500, "renew_for_ms": 600_000}))
         .operating("slow");
@@ -167,7 +148,7 @@ fn a_step_waits_for_its_twin(scene: &mut Scene) {
 }
 
 fn an_abandoned_step_ends_the_attempt(scene: &mut Scene) {
-    abandon_step(scene, "k");
+    scene.abandon_step("k");
     let once = scene.open(json!({"resumable": true}));
     let error = once
         .operating("k")
@@ -181,7 +162,7 @@ fn an_abandoned_step_ends_the_attempt(scene: &mut Scene) {
 
 /// The step may have had its effect, so its operation must stay visible.
 fn abort_on_error_ignores_the_error_of_a_step(scene: &mut Scene) {
-    abandon_step(scene, "k");
+    scene.abandon_step("k");
     let once = scene.open(json!({"abort_on_error": true}));
     once.operating("k").step("s", "").returns(7).outcome();
     once.idle().expect("idle");
@@ -192,7 +173,7 @@ fn an_abandoned_step_needs_a_decision(scene: &mut Scene) {
     // The resolver of the operation knows nothing about its steps.
     let once = scene.open(json!({"resolver": true}));
     let reach = |key, flag, next| {
-        abandon_step(scene, key);
+        scene.abandon_step(key);
         let mut call = once.operating(key);
         call.step("s", flag).expect(next);
         call
@@ -210,7 +191,7 @@ fn an_abandoned_step_needs_a_decision(scene: &mut Scene) {
     reach("unknown", "resolver", "resolving")
         .tell("unknown")
         .ends("error abandoned s");
-    abandon_step(scene, "plain");
+    scene.abandon_step("plain");
     once.operating("plain").step("s", "").ends("error abandoned s");
 }
 
@@ -241,24 +222,68 @@ fn an_unstored_step_ends_the_attempt(scene: &mut Scene) {
 
 fn a_step_of_another_request_is_a_conflict(scene: &mut Scene) {
     let once = scene.open(json!({}));
-    runs(&mut once.operating("k"), "s", 1);
+    once.operating("k").runs("s", 1);
     scene.resolve("k", None);
     let mut call = once.run_with("k", json!({"operation": true, "fingerprint": "another amount"}));
     call.expect("began");
     call.step("s", "").ends("error conflict s");
 }
 
-fn only_a_repeatable_step_is_aborted_after_a_failure(scene: &mut Scene) {
-    let mut call = scene.open(json!({})).operating("k");
-    for (name, flag, state) in [("once", "", "pending"), ("again", "repeatable", "missing")] {
-        call.step(name, flag)
-            .tell("fail")
-            .expect(&format!("began {name}"));
-        assert_eq!(call.expect_any("step_error")["kind"], "work");
-        assert_eq!(scene.state(&format!("k#{name}")), state);
+/// A loop numbers its steps, and the next attempt sees its items in another order.
+fn a_step_with_another_input_is_a_conflict(scene: &mut Scene) {
+    let once = scene.open(json!({}));
+    let mut first = once.operating("k");
+    for (name, payee) in [("payout-0", "ann"), ("payout-1", "bob")] {
+        first.step_with(name, json!({"fingerprint": payee})).returns(1);
+        first.expect(&format!("began {name}"));
+        first.expect(&format!("stepped {name} 1"));
     }
-    // The work may handle the failure of its own code.
-    call.returns(7).expect("executed 7");
+    scene.resolve("k", None);
+    let mut second = once.operating("k");
+    second
+        .step_with("payout-0", json!({"fingerprint": "ann"}))
+        .expect("stepped payout-0 1");
+    second
+        .step_with("payout-1", json!({"fingerprint": "eve"}))
+        .ends("error conflict payout-1");
+}
+
+/// The work catches the failure of one bank, and tries another. The next attempt would charge the first bank too.
+fn a_failed_step_ends_the_attempt(scene: &mut Scene) {
+    let once = scene.open(json!({"abort_on_error": true}));
+    for (flag, failure, last, kind, commands) in [
+        ("", "no_effect", "return", "no_effect", "BEGIN BEGIN#a ABORT#a"),
+        ("", "no_effect", "fail", "no_effect", "BEGIN BEGIN#a ABORT#a"),
+        ("", "fail", "no_effect", "work", "BEGIN BEGIN#a"),
+        ("", "fail", "return", "work", "BEGIN BEGIN#a"),
+        ("repeatable", "fail", "rethrow", "work", "BEGIN BEGIN#a"),
+    ] {
+        let mut call = once.operating(&format!("{failure}-{last}"));
+        call.step("a", flag).tell(failure).expect("began a");
+        let error = call.step("b", "").tell(last).outcome();
+        // Some libraries pass the work's own exception on, which has no room for the step.
+        let is_first_step = error["step"] == "a" || error["step"].is_null();
+        assert!(
+            error["event"] == "error" && error["kind"] == kind && is_first_step,
+            "{failure}, then {last}: {error}"
+        );
+        once.idle().expect("idle");
+        assert_eq!(scene.proxy.take(), commands, "{failure}, then {last}");
+    }
+}
+
+/// An agent's work does one thing at a time, so the failing step runs inside the other one.
+fn a_running_step_is_stored_after_another_has_failed(scene: &mut Scene) {
+    let mut call = scene.open(json!({})).operating("k");
+    call.step("outer", "").expect("began outer");
+    call.step("inner", "").tell("fail").expect("began inner");
+    call.returns(1).returns(7);
+    scene.wait_for("k#outer", "completed");
+    let mut event = call.outcome();
+    if event["event"] == "stepped" {
+        event = call.outcome();
+    }
+    assert_eq!([&event["kind"], &json!(scene.state("k"))], ["work", "pending"]);
 }
 
 fn no_effect_aborts_only_the_innermost_record(scene: &mut Scene) {
@@ -268,8 +293,7 @@ fn no_effect_aborts_only_the_innermost_record(scene: &mut Scene) {
     assert_eq!(scene.proxy.take(), "BEGIN ABORT BEGIN ABORT");
     let mut call = once.operating("k");
     call.step("s", "").tell("no_effect").expect("began s");
-    call.expect("step_error no_effect s");
-    call.tell("rethrow").expect_any("error");
+    assert_eq!(call.tell("rethrow").outcome()["kind"], "no_effect");
     once.idle().expect("idle");
     assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s ABORT#s");
 }
@@ -285,13 +309,13 @@ fn keys_equal_the_vectors(scene: &mut Scene) {
         assert_eq!(call.expect("began")["key"], vector["key"]);
         call.send(json!({"do": "derive", "name": name}));
         call.expect(&format!("derived {}", vector["derived"]));
-        runs(&mut call, name, 1);
+        call.runs(name, 1);
         let step = scene.proxy.commands(&format!("BEGIN#{name}")).remove(0);
         assert_eq!(
             [&vector["step_key"], &vector["step_fingerprint"]],
             [&step.word(1), &step.word(3)]
         );
-        assert_eq!(step.rest(), "70000 HOLD 50000");
+        assert_eq!(step.terms(), "604800000 HOLD 50000 KEEP AGE");
     }
 }
 
@@ -308,7 +332,7 @@ fn bad_names_are_refused(scene: &mut Scene) {
         .enumerate()
     {
         let mut call = once.operating(&key.to_string());
-        runs(&mut call, "twice", 1);
+        call.runs("twice", 1);
         assert_eq!(
             call.step(name, "").returns(7).outcome()["kind"],
             "invalid",
@@ -316,7 +340,19 @@ fn bad_names_are_refused(scene: &mut Scene) {
         );
         assert_eq!(scene.proxy.take(), "BEGIN BEGIN#twice COMPLETE#twice");
     }
-    runs(&mut once.operating("longest"), &"x".repeat(64), 1);
+    once.operating("longest").runs(&"x".repeat(64), 1);
+}
+
+fn bad_options_are_refused(scene: &mut Scene) {
+    for (options, step, name) in [
+        (json!({"keep_unresolved": false}), json!({}), "keep_unresolved"),
+        (json!({}), json!({"repeat_for_ms": 60_000}), "repeatable"),
+        (json!({}), json!({"fingerprint": "x".repeat(129)}), "fingerprint"),
+    ] {
+        let mut call = scene.open(options).operating(name);
+        assert_invalid(&call.step_with("s", step).returns(7).outcome(), name);
+        assert_eq!(scene.proxy.take(), "BEGIN");
+    }
 }
 
 /// Each of these set-ups could repeat an effect. A library refuses it at construction, or at the call.
