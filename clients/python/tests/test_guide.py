@@ -4,6 +4,7 @@ import os
 import re
 import sqlite3
 import subprocess
+import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -13,7 +14,7 @@ from support import ROOT, example, fail, until
 import idemd
 
 PAGE = "docs/guides/long-operations.md"
-ORDER = SimpleNamespace(id="1001", cents=500)
+ORDER = SimpleNamespace(id="1001", cents=500, created_at=time.time())
 
 
 def load(server, *names, **module):
@@ -50,7 +51,7 @@ def test_a_batch_is_renewed_and_a_second_run_has_the_same_keys(server):
             raise TimeoutError
 
     payouts = load(server, "payouts.py", bank=SimpleNamespace(transfer=transfer))
-    batch = SimpleNamespace(id="7", payouts=[SimpleNamespace(id=number) for number in range(3)])
+    batch = SimpleNamespace(id="7", created_at=time.time(), payouts=[SimpleNamespace(id=n) for n in range(3)])
     with pytest.raises(TimeoutError):
         payouts.pay_out(batch)
     server.redis.delete("payments:batch:7")
