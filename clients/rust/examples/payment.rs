@@ -28,7 +28,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .build()?;
 
     let paid = once.run_operation(order, None, None, |op| async move {
-        // The bank deduplicates by this key, so the step may run again after a crash.
+        // The bank deduplicates by this key, so the step may run again after a crash, for 23 hours.
         let key = op.derive("bank")?;
         let authorize = || effect(format!("the bank authorizes the card for the key {key}"));
         op.repeatable_step("authorize", authorize).await?;

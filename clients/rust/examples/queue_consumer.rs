@@ -31,7 +31,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Must cover the longest run.
 const HOLD: Duration = Duration::from_secs(60);
 /// Must cover the last redelivery.
-const RETENTION: Duration = Duration::from_secs(86_400);
+const RETENTION: Duration = Duration::from_secs(7 * 86_400);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The action to take on a delivered message.

@@ -1,30 +1,35 @@
 //! Charges an order once, even if the program runs many times.
 //!
 //! ```text
-//! cargo run -p idem-client --example run_once -- redis://127.0.0.1:7379 order-17 1200
+//! created_at=$(date +%s)
+//! cargo run -p idem-client --example run_once -- redis://127.0.0.1:7379 order-17 1200 $created_at
 //! ```
 //!
-//! Prints `executed`, `replayed`, `pending`, `abandoned` or `conflict`, and the receipt. A second run with the same order replays
+//! The arguments stand for the fields of a message: the order's id, its amount, and its creation time in Unix seconds.
+//!
+//! Prints `executed`, `replayed`, `pending`, `abandoned`, `forgotten` or `conflict`, and the receipt. A second run with the same order replays
 //! the receipt; a different amount is a conflict. The exit code is 0 if there is a receipt, and 1 otherwise.
 
 use std::error::Error;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use idem_client::{IdempotentExecutor, NotCompleted, OwnerToken, RedisStore};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<ExitCode, Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [store, order, amount] = arguments.as_slice() else {
-        eprintln!("usage: run_once STORE ORDER AMOUNT");
+    let [store, order, amount, created_at] = arguments.as_slice() else {
+        eprintln!("usage: run_once STORE ORDER AMOUNT CREATED_AT");
         return Ok(ExitCode::from(2));
     };
     let amount: u64 = amount.parse()?;
-    // Hold for a minute, keep for a day. These are also the defaults.
+    let created_at = UNIX_EPOCH.checked_add(Duration::from_secs(created_at.parse()?));
+    let created_at = created_at.ok_or("CREATED_AT must be in Unix seconds")?;
+    // Without `resolve_abandoned`, an abandoned or forgotten order waits for `idemctl resolve`.
     let once = IdempotentExecutor::builder(RedisStore::open(store.as_str())?, "example:charge:")
         .hold(Duration::from_secs(60))
-        .retention(Duration::from_secs(86_400))
+        .retention(Duration::from_secs(7 * 86_400))
         .build()?;
 
     // The order id is the key, and the amount is the fingerprint. For a larger request, pass a digest.
@@ -34,10 +39,11 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
         label = "executed";
         charge(amount)
     };
-    let result = once.run_once(order, &fingerprint, None, work).await;
+    let result = once.run_once(order, &fingerprint, created_at, work).await;
     match &result {
         Ok(receipt) => println!("{label} {receipt}"),
         Err(NotCompleted::Pending) => println!("pending"),
+        Err(NotCompleted::Abandoned { forgotten: true, .. }) => println!("forgotten"),
         Err(NotCompleted::Abandoned { .. }) => println!("abandoned"),
         Err(NotCompleted::Conflict) => println!("conflict"),
         Err(NotCompleted::Failed(error)) => eprintln!("{error}"),

@@ -1,25 +1,30 @@
 //! The Rust client for idemd: an executor that runs work once per key, and typed commands for the `redis` crate.
 //!
 //! ```
+//! use std::time::{Duration, SystemTime};
 //! use idem_client::{IdempotentExecutor, MemoryStore, NotCompleted};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! // In production, use RedisStore::open("redis://127.0.0.1:6379")?
 //! let store = MemoryStore::new();
-//! // The defaults: hold for a minute, keep for a day.
-//! let once = IdempotentExecutor::builder(store, "billing:charge:").build()?;
+//! // Without `resolve_abandoned`, the order of a dead worker stays abandoned until an operator resolves it.
+//! let once = IdempotentExecutor::builder(store, "billing:charge:")
+//!     .retention(Duration::from_secs(7 * 86_400))
+//!     .build()?;
 //!
+//! # struct Order { created_at: SystemTime }
+//! # let order = Order { created_at: SystemTime::now() };
 //! let charge = || async { Ok::<_, std::io::Error>("receipt 42".to_owned()) };
-//! let first = once.run_once("order-17", "sha256:9f86d081", None, charge).await?;
+//! let first = once.run_once("order-17", "sha256:9f86d081", order.created_at, charge).await?;
 //! assert_eq!(first, "receipt 42");
 //!
 //! // A repeat returns the stored value and does not run the work.
-//! let again = once.run_once("order-17", "sha256:9f86d081", None, charge).await?;
+//! let again = once.run_once("order-17", "sha256:9f86d081", order.created_at, charge).await?;
 //! assert_eq!(again, "receipt 42");
 //!
 //! // Another request has another fingerprint, so it cannot get this order's receipt.
-//! let other = once.run_once("order-17", "sha256:60303ae2", None, charge).await;
+//! let other = once.run_once("order-17", "sha256:60303ae2", order.created_at, charge).await;
 //! assert!(matches!(other, Err(NotCompleted::Conflict)));
 //! # Ok(()) }
 //! ```
@@ -28,8 +33,9 @@
 //! * The *key* identifies an operation.
 //! * The *fingerprint* identifies the request's contents. The same key with a different fingerprint is a conflict.
 //! * The *owner* identifies one attempt, never a worker.
-//! * The *retention* is the lifetime of the record, counted from BEGIN.
+//! * The *retention* is the lifetime of a result. A pending record stays until it is resolved.
 //! * The *hold* is the time that the work may take. After it, a pending operation is *abandoned*.
+//! * An operation is *forgotten* if it has no record, but is so old that the server may have lost one. It counts as abandoned.
 //! * A *store* holds the records: [`RedisStore`] for a server or a cluster, [`MemoryStore`] for tests.
 //!
 //! # Main types
@@ -90,8 +96,8 @@ pub use connect::ServerAddress;
 pub use encryption::{Encryption, Key, KeyError, KeyFile, KeyRing, Secret};
 pub use error::{Error, ErrorKind};
 pub use executor::{
-    AbandonedOperation, ExecuteError, ExecutorBuilder, IdempotentExecutor, NotCompleted, Operation, Outcome,
-    SharedError, StepError, WorkError,
+    AbandonedOperation, CallOptions, ExecuteError, ExecutorBuilder, IdempotentExecutor, NotCompleted,
+    Operation, Outcome, SharedError, Step, StepError, WorkError,
 };
 pub use fingerprint::{Fingerprint, digest};
 pub use identity::Identity;
@@ -100,7 +106,7 @@ pub use memory::MemoryStore;
 pub use outcome::{Abandoned, Begin, BeginOptions, Inspection, State};
 pub use owner::OwnerToken;
 pub use redis_store::RedisStore;
-pub use settler::{Admission, Attempt, Claim, Resolution, Settler, SettlerOptions};
+pub use settler::{Admission, Age, Attempt, Claim, RESOLUTIONS_MAX, Resolution, Settler, SettlerOptions};
 pub use store::Store;
 pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_CEILING, RETENTION_MAX, TOKEN_BYTES};
 

@@ -8,8 +8,10 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use idem_protocol::idem::keep::{self, KeptBegin};
 use idem_protocol::idem::transition::{self, Abort, BeginFlags, Complete, Extend, Extension, Pending};
 use idem_protocol::idem::{IdemRecord, IdemState, fencing_token};
+use idem_protocol::{Deadline, UnixMs};
 
 use crate::error::Error;
 use crate::outcome::{Abandoned, Begin, BeginOptions, Inspection, State};
@@ -20,6 +22,8 @@ use crate::validate;
 const SWEEP_RECORDS: usize = 1024;
 
 /// An in-memory store for tests that replies like a server. Clones share their records.
+///
+/// It has no horizon, so only an operation that is older than nine tenths of its retention counts as forgotten.
 #[derive(Clone)]
 pub struct MemoryStore {
     shared: Arc<Shared>,
@@ -108,7 +112,9 @@ impl MemoryStore {
     pub fn inspect(&self, key: &[u8]) -> Option<Inspection> {
         let now = (self.shared.clock)();
         let mut records = self.lock();
-        let entry = records.live(key, now)?;
+        let entry = records
+            .live(key, now)
+            .filter(|entry| !entry.state.is_released())?;
         Some(Inspection {
             state: if entry.state.is_pending() {
                 State::Pending
@@ -121,6 +127,7 @@ impl MemoryStore {
             ttl: Duration::from_millis(entry.deadline_ms - now),
             result_bytes: u64::try_from(entry.result.len()).unwrap_or(u64::MAX),
             hold_until_ms: entry.state.hold_until_ms(),
+            created_ms: entry.state.origin().map(|origin| origin.created_ms),
         })
     }
 
@@ -145,47 +152,47 @@ impl Store for MemoryStore {
             .hold
             .map(|hold| validate::hold_ms(hold, ttl))
             .transpose()?;
+        let age_ms = validate::age_ms(options, owner)?;
         let mut records = self.lock();
         // Read under the lock, so that tokens never fall and an ended hold stays ended.
         let now = (self.shared.clock)();
-        let acquired = || {
-            let fence = options.fence.then(|| fencing_token(0, now)).transpose();
-            let fence = fence.map_err(|error| Error::invalid(error.to_string()));
-            fence.map(|fence| Begin::Acquired { fence })
-        };
         let live = records.live(key, now).map(|entry| entry.record());
-        Ok(match transition::begin(live, fingerprint) {
+        match transition::begin(live, fingerprint) {
             transition::Begin::Pending => {
                 let record = live.expect("only a live record is pending");
-                let flags = BeginFlags {
-                    has_hold: hold_ms.is_some(),
-                    is_retryable: options.retryable,
-                };
-                match transition::pending(record, owner, flags, now) {
-                    Pending::Reacquired => acquired()?,
-                    Pending::Running | Pending::TooLate { .. } => Begin::Pending,
-                    Pending::Abandoned { since_ms } => Abandoned::new(record.owner.to_vec(), since_ms)
-                        .map_or(Begin::Pending, Begin::Abandoned),
-                }
+                answer_pending(record, owner, options, now)
             }
-            transition::Begin::Conflict => Begin::Conflict,
-            transition::Begin::Completed { result } => Begin::Completed(result.to_vec()),
+            transition::Begin::Conflict => Ok(Begin::Conflict),
+            transition::Begin::Completed { result } => Ok(Begin::Completed(result.to_vec())),
             transition::Begin::Acquire => {
-                let reply = acquired()?;
-                let entry = Entry {
+                let mut entry = Entry {
                     fingerprint: fingerprint.to_vec(),
                     owner: owner.to_vec(),
-                    state: hold_ms.map_or(IdemState::Pending, |hold_ms| IdemState::Held {
-                        until_ms: now.saturating_add(hold_ms),
-                    }),
+                    state: IdemState::pending(hold_ms.map(|hold_ms| now.saturating_add(hold_ms))),
                     result: Vec::new(),
                     deadline_ms: now.saturating_add(ttl_ms),
                 };
+                if let Some(hold_ms) = hold_ms.filter(|_| options.keep) {
+                    let begin = KeptBegin {
+                        fingerprint,
+                        ttl_ms,
+                        hold_ms,
+                        age_ms,
+                    };
+                    let (kept, deadline) = keep::begin(begin, live, None, UnixMs::new(now));
+                    (entry.state, entry.deadline_ms) = (IdemState::Kept(kept), deadline.get());
+                }
+                let reply = if entry.state.is_forgotten() {
+                    entry.owner = keep::forgotten_owner(owner);
+                    answer_pending(entry.record(), owner, options, now)?
+                } else {
+                    acquired(entry.state, options, now)?
+                };
                 records.sweep(now);
                 records.by_key.insert(key.to_vec(), entry);
-                reply
+                Ok(reply)
             }
-        })
+        }
     }
 
     async fn complete(
@@ -205,6 +212,9 @@ impl Store for MemoryStore {
         Ok(
             match transition::complete(Some(entry.record()), fingerprint, owner, result) {
                 Complete::Store => {
+                    let deadline = Deadline::at(entry.deadline_ms);
+                    entry.deadline_ms =
+                        keep::completed_deadline(entry.state, deadline, UnixMs::new(now)).get();
                     entry.state = IdemState::Completed;
                     entry.result = result.to_vec();
                     true
@@ -247,12 +257,47 @@ impl Store for MemoryStore {
         validate::attempt(key, fingerprint, owner)?;
         let now = (self.shared.clock)();
         let mut records = self.lock();
-        let live = records.live(key, now).map(|entry| entry.record());
-        Ok(match transition::abort(live, fingerprint, owner) {
-            Abort::Remove => records.by_key.remove(key).is_some(),
-            Abort::Refused => false,
-        })
+        let Some(entry) = records.live(key, now) else {
+            return Ok(false);
+        };
+        if transition::abort(Some(entry.record()), fingerprint, owner) == Abort::Refused {
+            return Ok(false);
+        }
+        match keep::abort(entry.state, Deadline::at(entry.deadline_ms), UnixMs::new(now)) {
+            (IdemState::Aborted, _) => drop(records.by_key.remove(key)),
+            (released, deadline) => (entry.state, entry.deadline_ms) = (released, deadline.get()),
+        }
+        Ok(true)
     }
+}
+
+/// The reply to a BEGIN that finds the pending `record` with its fingerprint.
+fn answer_pending(
+    record: IdemRecord<'_>,
+    owner: &[u8],
+    options: BeginOptions,
+    now: u64,
+) -> Result<Begin, Error> {
+    let flags = BeginFlags {
+        has_hold: options.hold.is_some(),
+        is_retryable: options.retryable,
+    };
+    Ok(match transition::pending(record, owner, flags, now) {
+        Pending::Reacquired => acquired(record.state, options, now)?,
+        Pending::Running | Pending::TooLate { .. } => Begin::Pending,
+        Pending::Abandoned { since_ms } => {
+            Abandoned::new(record.owner.to_vec(), since_ms).map_or(Begin::Pending, Begin::Abandoned)
+        }
+    })
+}
+
+fn acquired(state: IdemState, options: BeginOptions, now: u64) -> Result<Begin, Error> {
+    let fence = options.fence.then(|| fencing_token(0, now)).transpose();
+    let origin = state.origin().filter(|_| options.fence && options.keep);
+    Ok(Begin::Acquired {
+        fence: fence.map_err(|error| Error::invalid(error.to_string()))?,
+        age: origin.map(|origin| Duration::from_millis(now.saturating_sub(origin.created_ms))),
+    })
 }
 
 impl Records {
@@ -284,6 +329,11 @@ mod tests {
     use super::MemoryStore;
     use crate::{Begin, Store};
 
+    const ACQUIRED: Begin = Begin::Acquired {
+        fence: None,
+        age: None,
+    };
+
     fn store_with_manual_clock() -> (MemoryStore, Arc<AtomicU64>) {
         let now = Arc::new(AtomicU64::new(1_000));
         let clock = Arc::clone(&now);
@@ -305,7 +355,7 @@ mod tests {
                 .await
                 .unwrap()
         };
-        assert_eq!(begin(b"a").await, Begin::Acquired { fence: None });
+        assert_eq!(begin(b"a").await, ACQUIRED);
         now.store(1_049, Ordering::SeqCst);
         assert_eq!(begin(b"b").await, Begin::Pending);
         assert_eq!(store.inspect(b"k").unwrap().ttl, Duration::from_millis(1));
@@ -313,7 +363,7 @@ mod tests {
         assert_eq!(store.inspect(b"k"), None);
         // The first owner loses the record in the same millisecond in which the second can acquire it.
         assert!(!store.complete(b"k", b"f", b"a", b"late").await.unwrap());
-        assert_eq!(begin(b"b").await, Begin::Acquired { fence: None });
+        assert_eq!(begin(b"b").await, ACQUIRED);
         assert!(!store.abort(b"k", b"f", b"a").await.unwrap());
         assert!(store.complete(b"k", b"f", b"b", b"").await.unwrap());
         assert_eq!(begin(b"c").await, Begin::Completed(Vec::new()));
@@ -333,7 +383,7 @@ mod tests {
                     BeginOptions::default(),
                 )
                 .await;
-            assert_eq!(reply.unwrap(), Begin::Acquired { fence: None });
+            assert_eq!(reply.unwrap(), ACQUIRED);
             now.fetch_add(1, Ordering::SeqCst);
         }
         assert!(store.lock().by_key.len() <= 2 * super::SWEEP_RECORDS);

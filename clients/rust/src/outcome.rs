@@ -3,11 +3,19 @@
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use idem_protocol::idem::keep::FORGOTTEN_SUFFIX;
+
 /// The options of `IDEM key BEGIN`. The default has none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BeginOptions {
     /// `HOLD`: how long the work may take, 1 ms to the ttl. Only a BEGIN with a hold can get [`Begin::Abandoned`].
     pub hold: Option<Duration>,
+    /// `KEEP`: the record does not expire while it is pending, and the ttl counts from COMPLETE. Needs `hold`.
+    pub keep: bool,
+    /// `AGE`: the time since the operation was created, below 2^48 ms and rounded down to whole milliseconds. Needs `keep`.
+    ///
+    /// If the server has no record but may have had one, it answers as for an earlier attempt; see [`Abandoned::is_forgotten`].
+    pub age: Option<Duration>,
     /// `RETRYABLE`: the record's owner gets [`Begin::Acquired`] again until its hold ends. Set it only before the work
     /// has begun, and never after ABORT with the same owner.
     pub retryable: bool,
@@ -34,6 +42,9 @@ pub enum Begin {
         /// With [`BeginOptions::fence`], the fencing token: below 2^63, and never lower than an earlier one of this key. It
         /// is higher if the earlier attempt's hold or record had ended.
         fence: Option<u64>,
+        /// With both `fence` and [`keep`](BeginOptions::keep), the time since the operation was created, in whole milliseconds. It
+        /// includes earlier attempts that were abandoned and then aborted.
+        age: Option<Duration>,
     },
     /// An earlier attempt has not completed. The caller must not run the work.
     Pending,
@@ -60,6 +71,12 @@ impl Abandoned {
         let since = UNIX_EPOCH.checked_add(Duration::from_millis(hold_until_ms))?;
         Some(Abandoned { owner, since })
     }
+
+    /// Whether the server has no record of an attempt, but cannot rule one out. The operation is older than nine tenths of
+    /// its retention, or older than the server's horizon, before which the log may be incomplete.
+    pub fn is_forgotten(&self) -> bool {
+        self.owner.ends_with(FORGOTTEN_SUFFIX)
+    }
 }
 
 /// Omits the owner token, because it allows completing the record.
@@ -67,6 +84,7 @@ impl fmt::Debug for Abandoned {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Abandoned")
             .field("since", &self.since)
+            .field("forgotten", &self.is_forgotten())
             .finish_non_exhaustive()
     }
 }
@@ -81,7 +99,7 @@ pub struct Inspection {
     pub fingerprint: Vec<u8>,
     /// The owner token from BEGIN: 1 to 128 bytes.
     pub owner: Vec<u8>,
-    /// The expiry time in Unix milliseconds, by the server's clock.
+    /// The expiry time in Unix milliseconds, by the server's clock. A kept record does not expire, and has 2^48 − 1.
     pub deadline_ms: u64,
     /// The time until expiry, in whole milliseconds.
     pub ttl: Duration,
@@ -89,6 +107,8 @@ pub struct Inspection {
     pub result_bytes: u64,
     /// The end of the hold in Unix milliseconds, if the record is pending and has a hold.
     pub hold_until_ms: Option<u64>,
+    /// The operation's creation time in Unix milliseconds, by the server's clock, if the record is pending and was begun with KEEP.
+    pub created_ms: Option<u64>,
 }
 
 /// Omits the owner token, because it allows completing the record.
@@ -100,6 +120,7 @@ impl fmt::Debug for Inspection {
             .field("ttl", &self.ttl)
             .field("result_bytes", &self.result_bytes)
             .field("hold_until_ms", &self.hold_until_ms)
+            .field("created_ms", &self.created_ms)
             .finish_non_exhaustive()
     }
 }

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use idem_protocol::idem::keep::{AGE_MS_MAX, is_own_forgotten_owner};
 use idem_protocol::idem::{RESULT_BYTES_MAX, TOKEN_BYTES_MAX, TTL_MS_CEILING, TTL_MS_MAX};
 use idem_protocol::limit::{BUCKET_MAX, CALLS_MAX};
 
 use crate::error::Error;
 use crate::limit::LimitMode;
+use crate::outcome::BeginOptions;
 
 /// Maximum key length in bytes: 16 MiB, the default `proto-max-bulk-len`. On a longer key, the server would close the
 /// connection and so fail all other calls on it.
@@ -108,6 +110,30 @@ pub(crate) fn hold_ms(hold: Duration, ttl: Duration) -> Result<u64, Error> {
             "the hold is {hold:?}, expected 1 ms to the retention ({ttl:?}) in whole milliseconds"
         ))
     })
+}
+
+/// Checks KEEP and AGE, and converts the age to milliseconds. An age is measured and not configured, so it may have a fraction.
+pub(crate) fn age_ms(options: BeginOptions, owner: &[u8]) -> Result<Option<u64>, Error> {
+    if options.keep && options.hold.is_none() {
+        return Err(Error::invalid("the option keep needs a hold"));
+    }
+    let Some(age) = options.age else {
+        return Ok(None);
+    };
+    if !options.keep {
+        return Err(Error::invalid("the option age needs keep"));
+    }
+    if is_own_forgotten_owner(owner) {
+        return Err(Error::invalid(
+            "with an age, an owner that ends with -forgotten must have 1 to 127 bytes",
+        ));
+    }
+    match u64::try_from(age.as_millis()) {
+        Ok(age_ms) if age_ms <= AGE_MS_MAX => Ok(Some(age_ms)),
+        _ => Err(Error::invalid(format!(
+            "the age is {age:?}, expected 0 to {AGE_MS_MAX} ms"
+        ))),
+    }
 }
 
 /// Checks the name of a step or of a derived key.

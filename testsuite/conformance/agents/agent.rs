@@ -7,12 +7,12 @@ use std::error::Error;
 use std::fmt::{Debug, Display};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use idem_client::redis::Client;
 use idem_client::{
-    AbandonedOperation, Encryption, ExecuteError, IdempotentExecutor, KeyFile, NotCompleted, Operation,
-    Outcome, RedisStore, Resolution, ServerAddress, StepError, WorkError,
+    AbandonedOperation, CallOptions, Encryption, ExecuteError, IdempotentExecutor, KeyFile, NotCompleted,
+    Operation, Outcome, RedisStore, Resolution, ServerAddress, Step, StepError, WorkError,
 };
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -73,6 +73,15 @@ fn duration(value: &Value) -> Option<Duration> {
     value.as_u64().map(Duration::from_millis)
 }
 
+fn time(unix_ms: i64) -> SystemTime {
+    let distance = Duration::from_millis(unix_ms.unsigned_abs());
+    if unix_ms < 0 {
+        UNIX_EPOCH - distance
+    } else {
+        UNIX_EPOCH + distance
+    }
+}
+
 fn open(store: &Value, options: &Value) -> Result<Executor, Box<dyn Error>> {
     let mut nodes = Vec::new();
     for url in store["urls"].as_array().unwrap() {
@@ -106,6 +115,8 @@ fn open(store: &Value, options: &Value) -> Result<Executor, Box<dyn Error>> {
             ("wait_ms", Some(time), _) => builder.wait(time),
             ("settle_for_ms", Some(time), _) => builder.settle_for(time),
             ("renew_for_ms", Some(time), _) => builder.renew_for(time),
+            ("resume_for_ms", Some(time), _) => builder.resume_for(time),
+            ("keep_unresolved", ..) => builder.keep_unresolved(value == true),
             ("abort_on_error", ..) => builder.abort_on_error(value == true),
             ("resumable", ..) => builder.resumable(value == true),
             ("key_file", _, Some(path)) => {
@@ -117,7 +128,9 @@ fn open(store: &Value, options: &Value) -> Result<Executor, Box<dyn Error>> {
         };
     }
     if options["resolver"] == true {
-        return Ok(builder.resolve_abandoned(resolve).build()?);
+        return Ok(builder
+            .resolve_abandoned(|abandoned| resolve(None, abandoned))
+            .build()?);
     }
     Ok(builder.build()?)
 }
@@ -127,26 +140,30 @@ async fn answer(once: Executor, request: Value) -> Value {
         once.idle().await;
         return json!({"event": "idle"});
     }
-    let (key, retention) = (
-        request["key"].as_str().unwrap(),
-        duration(&request["retention_ms"]),
-    );
+    let key = request["key"].as_str().unwrap();
+    let options = CallOptions {
+        created_at: request["created_at_ms"].as_i64().map(time),
+        retention: duration(&request["retention_ms"]),
+    };
     let fingerprint = request["fingerprint"].as_str().map(str::as_bytes);
-    let with_operation = |operation: Operation<_>| {
+    let with_operation = |mut operation: Operation<_>| {
+        if request["step_resolver"] == true {
+            operation.resolve_steps(|name, abandoned| resolve(Some(name), abandoned));
+        }
         let began =
             json!({"key": String::from_utf8_lossy(operation.key()), "fence": operation.fence().to_string()});
         work(Some(operation), began)
     };
     let plain = || work(None, json!({}));
     match (request["operation"] == true, request["value_only"] == true) {
-        (false, false) => outcome(once.execute_once(key, fingerprint, retention, plain).await),
-        (false, true) => value(once.run_once(key, fingerprint, retention, plain).await),
+        (false, false) => outcome(once.execute_once(key, fingerprint, options, plain).await),
+        (false, true) => value(once.run_once(key, fingerprint, options, plain).await),
         (true, false) => outcome(
-            once.execute_operation(key, fingerprint, retention, with_operation)
+            once.execute_operation(key, fingerprint, options, with_operation)
                 .await,
         ),
         (true, true) => value(
-            once.run_operation(key, fingerprint, retention, with_operation)
+            once.run_operation(key, fingerprint, options, with_operation)
                 .await,
         ),
     }
@@ -192,12 +209,25 @@ fn work(operation: Option<Operation<RedisStore>>, mut began: Value) -> Work {
 
 async fn step(operation: &Operation<RedisStore>, name: &str, flags: &Value) -> Result<(), StepError> {
     let inner = || work(Some(operation.clone()), json!({"step": name}));
-    let result = if flags["repeatable"] == true {
-        operation.repeatable_step(name, inner).await
-    } else if flags["resolver"] == true {
-        operation.step_with_resolver(name, resolve, inner).await
+    let mut step = Step::new(name);
+    if let Some(fingerprint) = flags["fingerprint"].as_str() {
+        step = step.fingerprint(fingerprint);
+    }
+    if flags["repeatable"] == true {
+        step = step.repeatable();
+    }
+    if let Some(repeat_for) = duration(&flags["repeat_for_ms"]) {
+        step = step.repeat_for(repeat_for);
+    }
+    if flags["repeat_unlimited"] == true {
+        step = step.repeat_for(Duration::MAX);
+    }
+    let result = if flags["resolver"] == true {
+        operation
+            .step_with_resolver(step, |abandoned| resolve(None, abandoned), inner)
+            .await
     } else {
-        operation.step(name, inner).await
+        operation.step(step, inner).await
     };
     print(match &result {
         Ok(value) => json!({"event": "stepped", "step": name, "value": value}),
@@ -208,8 +238,13 @@ async fn step(operation: &Operation<RedisStore>, name: &str, flags: &Value) -> R
     result.map(drop)
 }
 
-async fn resolve(abandoned: AbandonedOperation) -> Resolution<Value> {
-    print(json!({"event": "resolving", "owner": String::from_utf8_lossy(&abandoned.owner)}));
+async fn resolve(step: Option<String>, abandoned: AbandonedOperation) -> Resolution<Value> {
+    let owner = String::from_utf8_lossy(&abandoned.owner);
+    let mut event = json!({"event": "resolving", "owner": owner, "forgotten": abandoned.forgotten});
+    if let Some(step) = step {
+        event["step"] = step.into();
+    }
+    print(event);
     let mut next = instruction().await;
     match next["do"].as_str().unwrap() {
         "return" => Resolution::Completed(next["value"].take()),
@@ -226,8 +261,8 @@ fn outcome<E: Debug + Display>(result: Result<Outcome<Value>, ExecuteError<Value
         Ok(Outcome::Replayed { value }) => json!({"event": "replayed", "value": value}),
         Ok(Outcome::Pending) => json!({"event": "pending"}),
         Ok(Outcome::Conflict) => json!({"event": "conflict"}),
-        Ok(Outcome::Abandoned { owner, .. }) => {
-            json!({"event": "abandoned", "owner": String::from_utf8_lossy(&owner)})
+        Ok(Outcome::Abandoned { owner, forgotten, .. }) => {
+            json!({"event": "abandoned", "owner": String::from_utf8_lossy(&owner), "forgotten": forgotten})
         }
         Err(error) => value(Err(NotCompleted::Failed(error))),
     }
@@ -239,8 +274,15 @@ fn value<E: Debug + Display>(result: Result<Value, NotCompleted<Value, E>>) -> V
         Err(error) => error,
     };
     let mut event = failure(error.kind(), &error);
-    if let NotCompleted::Failed(ExecuteError::Step { name, .. }) = &error {
-        event["step"] = name.as_str().into();
+    match &error {
+        NotCompleted::Abandoned { forgotten, .. } => event["forgotten"] = (*forgotten).into(),
+        NotCompleted::Failed(ExecuteError::Step { name, reason }) => {
+            event["step"] = name.as_str().into();
+            if let NotCompleted::Abandoned { forgotten, .. } = **reason {
+                event["forgotten"] = forgotten.into();
+            }
+        }
+        _ => {}
     }
     event["value"] = error.into_value().into();
     event

@@ -47,7 +47,7 @@ pub trait AsyncIdempotencyCommands: Send {
     /// Sends any command. An error reply can arrive as `Value::ServerError`.
     fn send_command(&mut self, command: &Cmd) -> impl Future<Output = Result<Value, Error>> + Send;
 
-    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold] [RETRYABLE] [FENCE]`: tries to acquire an operation.
+    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold [KEEP [AGE age]]] [RETRYABLE] [FENCE]`: tries to acquire an operation.
     ///
     /// `fingerprint` and `owner` have 1 to 128 bytes. `ttl` is 1 ms to 90 days in whole milliseconds.
     /// The server rejects a `ttl` above its `idem-max-ttl-ms` (default: 7 days).
@@ -123,7 +123,7 @@ pub trait AsyncIdempotencyCommands: Send {
 
     /// `IDEM key EXTEND fingerprint owner TTL ttl`: keeps a pending record for at least `ttl` from now. Its hold stays.
     ///
-    /// `ttl` has the range of BEGIN's `ttl`. The reply is false if this owner has no pending record. A repeat is safe.
+    /// A record that was begun with KEEP does not change. `ttl` has the range of BEGIN's `ttl`. The reply is false if this owner has no pending record. A repeat is safe.
     fn idempotency_extend_ttl(
         &mut self,
         key: impl AsRef<[u8]>,

@@ -35,10 +35,12 @@ impl FromRedisValue for Begin {
         let mut items = items.into_iter();
         let word = items.next().and_then(into_bytes).ok_or_else(unexpected)?;
         match (word.as_slice(), items.next(), items.next()) {
-            (b"acquired", None, None) => Ok(Begin::Acquired { fence: None }),
-            (b"acquired", Some(token), None) => {
-                let token = into_decimal(token).ok_or_else(unexpected)?;
-                Ok(Begin::Acquired { fence: Some(token) })
+            (b"acquired", token, age_ms) if items.len() == 0 => {
+                let number = |value| into_decimal(value).ok_or_else(unexpected);
+                Ok(Begin::Acquired {
+                    fence: token.map(number).transpose()?,
+                    age: age_ms.map(number).transpose()?.map(Duration::from_millis),
+                })
             }
             (b"pending", None, None) => Ok(Begin::Pending),
             (b"conflict", None, None) => Ok(Begin::Conflict),
@@ -77,6 +79,10 @@ fn into_inspection(value: Value) -> Option<Inspection> {
         ttl: Duration::from_millis(into_count(&take("ttl_ms")?)?),
         result_bytes: into_count(&take("result_bytes")?)?,
         hold_until_ms: match take("hold_until_ms") {
+            Some(value) => Some(into_count(&value)?),
+            None => None,
+        },
+        created_ms: match take("created_ms") {
             Some(value) => Some(into_count(&value)?),
             None => None,
         },
@@ -139,12 +145,15 @@ mod tests {
 
     #[test]
     fn begin_replies() {
+        let acquired = |fence, age_ms: Option<u64>| {
+            let age = age_ms.map(Duration::from_millis);
+            Some(Begin::Acquired { fence, age })
+        };
         for (wire, expected) in [
-            ("*1\r\n$8\r\nacquired\r\n", Some(Begin::Acquired { fence: None })),
-            (
-                "*2\r\n+acquired\r\n$2\r\n17\r\n",
-                Some(Begin::Acquired { fence: Some(17) }),
-            ),
+            ("*1\r\n$8\r\nacquired\r\n", acquired(None, None)),
+            ("*2\r\n+acquired\r\n$2\r\n17\r\n", acquired(Some(17), None)),
+            ("*3\r\n+acquired\r\n+17\r\n+5\r\n", acquired(Some(17), Some(5))),
+            ("*3\r\n+acquired\r\n+17\r\n+-5\r\n", None),
             ("*1\r\n$7\r\npending\r\n", Some(Begin::Pending)),
             ("*1\r\n$8\r\nconflict\r\n", Some(Begin::Conflict)),
             (
@@ -191,6 +200,7 @@ mod tests {
             ttl: Duration::from_millis(7),
             result_bytes: 0,
             hold_until_ms: None,
+            created_ms: None,
         };
         for head in ["*12\r\n", "%6\r\n"] {
             assert_eq!(read(&fields(head)), Some(Some(expected.clone())), "{head}");

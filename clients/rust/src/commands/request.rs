@@ -30,6 +30,13 @@ pub(super) fn begin(
     if let Some(hold) = options.hold {
         cmd.arg("HOLD").arg(validate::hold_ms(hold, ttl)?);
     }
+    let age_ms = validate::age_ms(options, owner)?;
+    if options.keep {
+        cmd.arg("KEEP");
+    }
+    if let Some(age_ms) = age_ms {
+        cmd.arg("AGE").arg(age_ms);
+    }
     if options.retryable {
         cmd.arg("RETRYABLE");
     }

@@ -50,7 +50,9 @@ impl Encryption {
         }
     }
 
-    /// Also accepts the records that were written without a ring. Enable it for one retention. Default: off.
+    /// Also accepts the records that were written without a ring. Default: off.
+    ///
+    /// Enable it for one retention, or for `resume_for` if the work has steps, and until no older operation is pending.
     #[must_use]
     pub fn allow_plaintext(mut self, allow_plaintext: bool) -> Encryption {
         self.allows_plaintext = allow_plaintext;

@@ -44,6 +44,8 @@ impl<S: Store> IdempotentExecutor<S> {
                 retention: DEFAULT_RETENTION,
                 max_retention: validate::RETENTION_MAX,
                 hold: Some(DEFAULT_HOLD),
+                keep_unresolved: true,
+                resume_for: None,
                 renew_for: Duration::ZERO,
                 abort_on_error: false,
                 resumable: false,
@@ -63,6 +65,9 @@ impl<S: Store> IdempotentExecutor<S> {
 impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
     /// Sets how long results are kept, unless a call overrides it: 1 ms to `max_retention` in whole milliseconds.
     /// Default: one day.
+    ///
+    /// With [`created_at`](crate::CallOptions::created_at), a call that is older than nine tenths of the retention needs a resolver,
+    /// so the retention should cover the longest backlog.
     pub fn retention(mut self, retention: Duration) -> Self {
         self.options.retention = retention;
         self
@@ -83,6 +88,25 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
     pub fn hold(mut self, hold: impl Into<Option<Duration>>) -> Self {
         self.options.hold = hold.into();
         self.options.is_hold_default = false;
+        self
+    }
+
+    /// Keeps a pending or abandoned operation until it is resolved, and counts the retention from COMPLETE. Default: on. It
+    /// has no effect without a hold.
+    ///
+    /// If it is off, an abandoned operation expires one retention after its BEGIN, and **a retry then runs it again.** The executor
+    /// then refuses [`created_at`](crate::CallOptions::created_at) and steps.
+    pub fn keep_unresolved(mut self, keep_unresolved: bool) -> Self {
+        self.options.keep_unresolved = keep_unresolved;
+        self
+    }
+
+    /// Sets how long the values of steps are kept: the retention to `max_retention` in whole milliseconds. Default: 7 days, within
+    /// that range. A call with a longer retention gives its steps that retention.
+    ///
+    /// Once an operation is older than nine tenths of this time, each step without a record needs a resolver.
+    pub fn resume_for(mut self, resume_for: Duration) -> Self {
+        self.options.resume_for = Some(resume_for);
         self
     }
 
@@ -136,7 +160,7 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
     }
 
     /// Releases the key when the work fails, panics or is dropped within its hold, so that a retry can run
-    /// immediately. Default: off.
+    /// immediately. Default: off. An operation with a failed step stays pending.
     ///
     /// Enable this only if failed work has no effect. An error can occur after the card was charged.
     pub fn abort_on_error(mut self, abort_on_error: bool) -> Self {
@@ -146,7 +170,8 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
 
     /// Sets a callback that finds out whether abandoned work took effect, for example by asking the payment provider.
     ///
-    /// Each call runs the callback at most once, without a time limit. Several calls may run it for the same operation.
+    /// The callback has no time limit. Several calls may run it for the same operation. One call runs it a second time if, after
+    /// `RunAgain`, the server may have forgotten a later attempt.
     /// A completed value must decode as the value type of the call. Read the warning at [`Resolution::RunAgain`].
     pub fn resolve_abandoned<U, F>(
         self,
@@ -196,6 +221,7 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
             return Err(Error::invalid("settle_for must be greater than zero"));
         }
         options.check_renewal(options.retention)?;
+        options.check_resume_for()?;
         if options.resumable && (options.abort_on_error || self.resolver.is_some()) {
             return Err(Error::invalid(
                 "resumable excludes abort_on_error and resolve_abandoned; give a step its own resolver",

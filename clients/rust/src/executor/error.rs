@@ -36,7 +36,7 @@ pub enum ExecuteError<T, E> {
         #[source]
         cause: Option<Error>,
     },
-    /// A step could not run, or could not store its value. The operation stays pending.
+    /// A step has failed, could not run, or could not store its value. The operation stays pending.
     #[error("the step `{name}`: {reason}")]
     Step {
         /// The name of the step. Its key is the operation's key, `#` and this name.
@@ -54,7 +54,7 @@ pub enum ExecuteError<T, E> {
         error: CodecError,
     },
     /// The work succeeded, but the server did not accept COMPLETE within `settle_for`. The executor keeps repeating
-    /// COMPLETE until the record expires.
+    /// COMPLETE for up to one retention.
     #[error("the work ran, but its value may not be stored: {error}")]
     Complete {
         /// The return value of the work.
@@ -148,6 +148,10 @@ impl<T, E: fmt::Debug> fmt::Debug for ExecuteError<T, E> {
     }
 }
 
+const ABANDONED: &str = "the operation was abandoned; find out whether it took effect, and resolve it";
+const FORGOTTEN: &str = "the server may have forgotten this operation, because it is older than nine tenths of its \
+    retention or than the server's horizon; give it a resolver, or use idemctl resolve";
+
 /// The reason why [`run_once`](super::IdempotentExecutor::run_once) has no value. Do not acknowledge the message.
 #[derive(thiserror::Error)]
 pub enum NotCompleted<T, E> {
@@ -155,12 +159,14 @@ pub enum NotCompleted<T, E> {
     #[error("the operation is pending; retry later")]
     Pending,
     /// An earlier call did not complete within its hold. Its work may have taken effect.
-    #[error("the operation was abandoned; find out whether it took effect, and resolve it")]
+    #[error("{}", if *forgotten { FORGOTTEN } else { ABANDONED })]
     Abandoned {
         /// The owner token of that call.
         owner: Vec<u8>,
         /// The end of its hold, by the server's clock.
         since: SystemTime,
+        /// The server has no record of an attempt, but cannot rule one out; see [`CallOptions::created_at`](crate::CallOptions::created_at).
+        forgotten: bool,
     },
     /// The key was used with another fingerprint. A retry does not help.
     #[error("the key was used with another fingerprint or key ring; only a new request may use a new key")]
@@ -193,7 +199,15 @@ impl<T, E> NotCompleted<T, E> {
         match result {
             Ok(Outcome::Executed { value, .. } | Outcome::Replayed { value }) => Ok(value),
             Ok(Outcome::Pending) => Err(NotCompleted::Pending),
-            Ok(Outcome::Abandoned { owner, since }) => Err(NotCompleted::Abandoned { owner, since }),
+            Ok(Outcome::Abandoned {
+                owner,
+                since,
+                forgotten,
+            }) => Err(NotCompleted::Abandoned {
+                owner,
+                since,
+                forgotten,
+            }),
             Ok(Outcome::Conflict) => Err(NotCompleted::Conflict),
             Err(error) => Err(NotCompleted::Failed(error)),
         }
@@ -202,7 +216,15 @@ impl<T, E> NotCompleted<T, E> {
     pub(super) fn without_value(self) -> NotCompleted<(), E> {
         match self {
             NotCompleted::Pending => NotCompleted::Pending,
-            NotCompleted::Abandoned { owner, since } => NotCompleted::Abandoned { owner, since },
+            NotCompleted::Abandoned {
+                owner,
+                since,
+                forgotten,
+            } => NotCompleted::Abandoned {
+                owner,
+                since,
+                forgotten,
+            },
             NotCompleted::Conflict => NotCompleted::Conflict,
             NotCompleted::Failed(error) => NotCompleted::Failed(error.without_value()),
         }
@@ -214,9 +236,10 @@ impl<T, E: fmt::Debug> fmt::Debug for NotCompleted<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             NotCompleted::Pending => f.write_str("Pending"),
-            NotCompleted::Abandoned { since, .. } => f
+            NotCompleted::Abandoned { since, forgotten, .. } => f
                 .debug_struct("Abandoned")
                 .field("since", since)
+                .field("forgotten", forgotten)
                 .finish_non_exhaustive(),
             NotCompleted::Conflict => f.write_str("Conflict"),
             NotCompleted::Failed(error) => f.debug_tuple("Failed").field(error).finish(),

@@ -20,31 +20,35 @@
 //! * Each call has a new owner token.
 
 mod builder;
+mod call_options;
 mod error;
 mod hold;
 mod operation;
 mod outcome;
+mod progress;
 mod runner;
 mod settings;
+mod step;
 mod work_error;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use builder::ExecutorBuilder;
+pub use call_options::CallOptions;
 pub use error::{ExecuteError, NotCompleted, SharedError};
 pub use operation::Operation;
 pub use outcome::Outcome;
 pub use settings::AbandonedOperation;
+pub use step::Step;
 pub use work_error::{StepError, WorkError};
 
 use crate::codec::{Codec, Json};
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::fingerprint::Fingerprint;
-use crate::settler::{Resolution, count_outcome};
+use crate::settler::{Age, Resolution, count_outcome};
 use crate::store::Store;
 use crate::validate;
 use runner::{Grant, Plan, Renewal, Runner};
@@ -66,7 +70,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
     ///
     /// * `key` identifies the operation and must not be empty. With the prefix, it has at most 16 MiB.
     /// * `fingerprint` identifies the request's contents in 1 to 128 bytes. Pass `None` if the key alone is enough.
-    /// * `retention` overrides [`ExecutorBuilder::retention`], unless it is `None`.
+    /// * `options` are the `SystemTime` at which the operation was created, `None`, or [`CallOptions`].
     ///
     /// Dropping the future cancels the work; see [`ExecutorBuilder::abort_on_error`]. Dropping it during BEGIN or
     /// COMPLETE leaves no key pending. A panic in `work` propagates to the caller.
@@ -77,7 +81,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         &self,
         key: impl AsRef<[u8]>,
         fingerprint: impl Into<Fingerprint<'_>>,
-        retention: impl Into<Option<Duration>>,
+        options: impl Into<CallOptions>,
         work: W,
     ) -> Result<T, NotCompleted<T, E>>
     where
@@ -86,7 +90,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         W: FnOnce() -> F,
         F: Future<Output = Result<T, E>>,
     {
-        NotCompleted::unless_done(self.execute_once(key, fingerprint, retention, work).await)
+        NotCompleted::unless_done(self.execute_once(key, fingerprint, options, work).await)
     }
 
     /// Like [`run_once`](Self::run_once), but returns the [`Outcome`]. **`Ok` does not mean that the work ran.**
@@ -98,7 +102,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         &self,
         key: impl AsRef<[u8]>,
         fingerprint: impl Into<Fingerprint<'_>>,
-        retention: impl Into<Option<Duration>>,
+        options: impl Into<CallOptions>,
         work: W,
     ) -> Result<Outcome<T>, ExecuteError<T, E>>
     where
@@ -112,7 +116,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
             return Err(ExecuteError::Refused(Error::invalid(text)));
         }
         let plan = self
-            .plan(key.as_ref(), fingerprint.into(), retention.into())
+            .plan(key.as_ref(), fingerprint.into(), options.into())
             .await?;
         self.run(plan, |_| async { work().await.map_err(work_error::classify) })
             .await
@@ -144,14 +148,14 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         &self,
         key: impl AsRef<[u8]>,
         fingerprint: impl Into<Fingerprint<'_>>,
-        retention: impl Into<Option<Duration>>,
+        options: impl Into<CallOptions>,
         work: impl FnOnce(Operation<S, C>) -> F,
     ) -> Result<T, NotCompleted<T, SharedError>>
     where
         T: Serialize + DeserializeOwned,
         F: Future<Output = Result<T, WorkError>>,
     {
-        NotCompleted::unless_done(self.execute_operation(key, fingerprint, retention, work).await)
+        NotCompleted::unless_done(self.execute_operation(key, fingerprint, options, work).await)
     }
 
     /// Like [`run_operation`](Self::run_operation), but returns the [`Outcome`]. **`Ok` does not mean that the work ran.**
@@ -162,27 +166,26 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         &self,
         key: impl AsRef<[u8]>,
         fingerprint: impl Into<Fingerprint<'_>>,
-        retention: impl Into<Option<Duration>>,
+        options: impl Into<CallOptions>,
         work: impl FnOnce(Operation<S, C>) -> F,
     ) -> Result<Outcome<T>, ExecuteError<T, SharedError>>
     where
         T: Serialize + DeserializeOwned,
         F: Future<Output = Result<T, WorkError>>,
     {
-        let (key, options) = (key.as_ref(), &self.settings.options);
+        let (key, call, options) = (key.as_ref(), options.into(), &self.settings.options);
         if options.hold.is_none() || key.contains(&b'#') || options.key_prefix.contains(&b'#') {
             let text = "an operation needs a hold, and a key and a prefix without `#`, which marks its steps";
             return Err(ExecuteError::Refused(Error::invalid(text)));
         }
-        let mut plan = self.plan(key, fingerprint.into(), retention.into()).await?;
+        let mut plan = self.plan(key, fingerprint.into(), call).await?;
         (plan.claim.fence, plan.claim.is_resumable) = (true, options.resumable);
         let work = |grant: Grant| async move {
-            let Some((fence, hold)) = grant.fence.zip(grant.hold) else {
-                let error = Error::new(ErrorKind::Protocol, "the store has sent no fencing token", true);
-                return Err(ExecuteError::Begin(error));
-            };
-            let operation = Operation::new(self.runner.clone(), grant.claim, fence, hold);
-            operation.finish(work(operation.clone()).await)
+            let operation = Operation::new(self.runner.clone(), grant, options.resume_for());
+            let operation = operation.map_err(ExecuteError::Begin)?;
+            let progress = Arc::clone(&operation.progress);
+            let result = work(operation).await;
+            progress.finish(result)
         };
         self.run(plan, work).await
     }
@@ -197,22 +200,35 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         &self,
         key: &[u8],
         fingerprint: Fingerprint<'_>,
-        retention: Option<Duration>,
+        call: CallOptions,
     ) -> Result<Plan, ExecuteError<T, E>> {
         let (options, fingerprint) = (&self.settings.options, fingerprint.as_bytes());
-        let retention = retention.unwrap_or(options.retention);
+        let retention = call.retention.unwrap_or(options.retention);
         validate_key(&options.key_prefix, key)
             .and_then(|()| validate::token("fingerprint", fingerprint))
             .and_then(|()| validate::retention_ms(retention, options.max_retention))
             .and_then(|_| options.check_renewal(retention))
+            .map_err(ExecuteError::Refused)?;
+        if call.created_at.is_some() && !options.keeps() {
+            let text = "created_at needs keep_unresolved and a hold";
+            return Err(ExecuteError::Refused(Error::invalid(text)));
+        }
+        let age = call
+            .created_at
+            .map(Age::since)
+            .transpose()
             .map_err(ExecuteError::Refused)?;
         let key = [&options.key_prefix, key].concat();
         let claim = self
             .runner
             .settler
             .claim(&key, fingerprint, retention, options.hold);
+        let mut claim = claim.await.map_err(ExecuteError::Begin)?;
+        if options.keeps() {
+            claim.keep(age);
+        }
         Ok(Plan {
-            claim: claim.await.map_err(ExecuteError::Begin)?,
+            claim,
             renewal: Renewal::For(options.renew_for),
             abort_on_error: options.abort_on_error,
             span: tracing::info_span!("idem_execute_once", outcome = tracing::field::Empty),

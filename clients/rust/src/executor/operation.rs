@@ -1,25 +1,32 @@
 //! The operation that the work receives: its fencing token, its derived keys and its steps.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::future::ready;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::future::Ready;
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::error::{ExecuteError, NotCompleted, SharedError};
 use super::hold::Hold;
 use super::outcome::Outcome;
-use super::runner::{Plan, Renewal, Runner};
+use super::progress::{Progress, RunningStep};
+use super::runner::{Decision, Grant, Plan, Renewal, Runner};
 use super::settings::AbandonedOperation;
+use super::step::Step;
 use super::work_error::{StepError, WorkError};
 use crate::codec::{Codec, Json};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::fingerprint::{hex, sha256};
-use crate::settler::{Claim, Resolution};
+use crate::settler::{Age, Claim, Resolution, StepClaim};
 use crate::store::Store;
 use crate::validate;
+
+type StepResolver = dyn Fn(String, AbandonedOperation) -> BoxFuture<'static, Decision> + Send + Sync;
+type NoResolver<T> = fn(AbandonedOperation) -> Ready<Resolution<T>>;
 
 /// One attempt of an operation; see [`run_operation`](super::IdempotentExecutor::run_operation). Cheap to clone.
 ///
@@ -29,16 +36,12 @@ pub struct Operation<S, C = Json> {
     runner: Runner<S, C>,
     claim: Claim,
     fence: u64,
+    age: Option<Age>,
     hold: Arc<Hold>,
-    steps: Arc<Mutex<Steps>>,
-}
-
-#[derive(Default)]
-struct Steps {
-    /// Each name of this attempt. The step runs as long as its future keeps the `Arc`.
-    names: BTreeMap<String, Weak<()>>,
-    /// The first error that has ended the attempt, with its step.
-    failure: Option<(String, NotCompleted<(), SharedError>)>,
+    step_retention: Duration,
+    /// Clones do not share it. A resolver that owns a clone would otherwise never be freed.
+    step_resolver: Option<Arc<StepResolver>>,
+    pub(super) progress: Arc<Progress>,
 }
 
 impl<S, C> fmt::Debug for Operation<S, C> {
@@ -48,14 +51,24 @@ impl<S, C> fmt::Debug for Operation<S, C> {
 }
 
 impl<S: Store, C: Codec> Operation<S, C> {
-    pub(super) fn new(runner: Runner<S, C>, claim: Claim, fence: u64, hold: Arc<Hold>) -> Self {
-        Operation {
+    pub(super) fn new(runner: Runner<S, C>, grant: Grant, resume_for: Duration) -> Result<Self, Error> {
+        let Some((fence, hold)) = grant.fence.zip(grant.hold) else {
+            return Err(Error::new(
+                ErrorKind::Protocol,
+                "the store has sent no fencing token",
+                true,
+            ));
+        };
+        Ok(Operation {
             runner,
-            claim,
+            step_retention: resume_for.max(grant.claim.retention),
+            claim: grant.claim,
             fence,
+            age: grant.age,
             hold,
-            steps: Arc::default(),
-        }
+            step_resolver: None,
+            progress: Arc::new(Progress::new(grant.abort_veto)),
+        })
     }
 
     /// The key of the call, without the executor's prefix.
@@ -83,45 +96,92 @@ impl<S: Store, C: Codec> Operation<S, C> {
             .join("-"))
     }
 
-    /// Runs `work` once, and returns its stored value in every later attempt.
+    /// Sets the resolver for each step that has no resolver of its own. It gets the step's name. Call this before the first
+    /// step, and before the operation is cloned for a task.
     ///
-    /// `name` has 1 to 64 characters of `A-Za-z0-9_.:-`, and an attempt uses it only once. A renamed step runs again. If a worker
-    /// has died in this step, the call fails until an operator resolves the key `KEY#name`.
+    /// After a restore, or after nine tenths of [`resume_for`](crate::ExecutorBuilder::resume_for), even a step that never began is
+    /// abandoned and `forgotten`. A completed value must decode as the value type of its step.
+    ///
+    /// ```
+    /// # use idem_client::{MemoryStore, Operation, Resolution};
+    /// # async fn find_transfer(key: String) -> std::io::Result<Option<u64>> { Ok(None) }
+    /// # fn work(mut op: Operation<MemoryStore>) {
+    /// let keys = op.clone();
+    /// op.resolve_steps(move |step, _| {
+    ///     let key = keys.derive(&step).expect("a step has a valid name");
+    ///     async move {
+    ///         match find_transfer(key).await {
+    ///             Ok(Some(transfer)) => Resolution::Completed(transfer),
+    ///             Ok(None) => Resolution::RunAgain,
+    ///             Err(_) => Resolution::Unknown,
+    ///         }
+    ///     }
+    /// });
+    /// # }
+    /// ```
+    pub fn resolve_steps<V, F>(
+        &mut self,
+        resolver: impl Fn(String, AbandonedOperation) -> F + Send + Sync + 'static,
+    ) where
+        V: Serialize + 'static,
+        F: Future<Output = Resolution<V>> + Send + 'static,
+    {
+        let codec = self.runner.codec.clone();
+        self.step_resolver = Some(Arc::new(move |name, abandoned| {
+            let codec = codec.clone();
+            let encode = move |resolution: Resolution<V>| resolution.map(|value| codec.encode(&value));
+            resolver(name, abandoned).map(encode).boxed()
+        }));
+    }
+
+    /// Runs `work` once, and returns its stored value in every later attempt. `step` is a name, or a [`Step`] with options.
+    ///
+    /// If the step is abandoned and no resolver decides, the call fails until an operator resolves the key `KEY#name`.
     ///
     /// # Errors
-    /// See [`StepError`].
-    pub async fn step<T, E, F>(&self, name: &str, work: impl FnOnce() -> F) -> Result<T, StepError>
+    /// **Any error ends the attempt,** and so does a step that panics or is dropped. For a fallback, let the step *return* its
+    /// failure as a value. Steps need [`keep_unresolved`](crate::ExecutorBuilder::keep_unresolved).
+    pub async fn step<T, E, F>(
+        &self,
+        step: impl Into<Step<'_>>,
+        work: impl FnOnce() -> F,
+    ) -> Result<T, StepError>
     where
         T: Serialize + DeserializeOwned,
         E: Into<WorkError>,
         F: Future<Output = Result<T, E>>,
     {
-        self.run(name, false, |_| ready(Resolution::Unknown), work).await
+        self.run(step.into(), None::<NoResolver<T>>, work).await
     }
 
-    /// Like [`step`](Self::step), but runs again after a failure or a crash.
+    /// Like [`step`](Self::step) with [`Step::repeatable`].
     ///
     /// **Use it only if the provider deduplicates, or if the effect is harmless twice, even at the same time.**
     ///
     /// # Errors
-    /// See [`StepError`].
-    pub async fn repeatable_step<T, E, F>(&self, name: &str, work: impl FnOnce() -> F) -> Result<T, StepError>
+    /// See [`step`](Self::step).
+    pub async fn repeatable_step<T, E, F>(
+        &self,
+        step: impl Into<Step<'_>>,
+        work: impl FnOnce() -> F,
+    ) -> Result<T, StepError>
     where
         T: Serialize + DeserializeOwned,
         E: Into<WorkError>,
         F: Future<Output = Result<T, E>>,
     {
-        self.run(name, true, |_| ready(Resolution::RunAgain), work).await
+        self.step(step.into().repeatable(), work).await
     }
 
-    /// Like [`step`](Self::step), but `resolver` finds out whether an abandoned run of the step took effect.
+    /// Like [`step`](Self::step), but `resolver` finds out whether an abandoned run of the step took effect. A repeatable step
+    /// asks it only after [`Step::repeat_for`].
     ///
     /// # Errors
-    /// See [`StepError`].
+    /// See [`step`](Self::step).
     pub async fn step_with_resolver<T, E, D, F>(
         &self,
-        name: &str,
-        resolver: impl FnOnce(AbandonedOperation) -> D,
+        step: impl Into<Step<'_>>,
+        resolver: impl FnMut(AbandonedOperation) -> D,
         work: impl FnOnce() -> F,
     ) -> Result<T, StepError>
     where
@@ -130,14 +190,13 @@ impl<S: Store, C: Codec> Operation<S, C> {
         D: Future<Output = Resolution<T>>,
         F: Future<Output = Result<T, E>>,
     {
-        self.run(name, false, resolver, work).await
+        self.run(step.into(), Some(resolver), work).await
     }
 
     async fn run<T, E, D, F>(
         &self,
-        name: &str,
-        is_repeatable: bool,
-        resolver: impl FnOnce(AbandonedOperation) -> D,
+        step: Step<'_>,
+        mut own_resolver: Option<impl FnMut(AbandonedOperation) -> D>,
         work: impl FnOnce() -> F,
     ) -> Result<T, StepError>
     where
@@ -146,38 +205,42 @@ impl<S: Store, C: Codec> Operation<S, C> {
         D: Future<Output = Resolution<T>>,
         F: Future<Output = Result<T, E>>,
     {
-        let running = Arc::new(());
-        let result = match self.admit(name, Arc::downgrade(&running)) {
-            Ok(()) => {
-                let plan = Plan {
-                    claim: self.claim.step(name),
-                    renewal: Renewal::With(Arc::clone(&self.hold)),
-                    abort_on_error: is_repeatable,
-                    span: tracing::info_span!("idem_step", outcome = tracing::field::Empty),
-                };
-                let resolver = |abandoned| async {
-                    let abandoned = AbandonedOperation {
-                        key: self.key().to_vec(),
-                        ..{ abandoned }
-                    };
-                    resolver(abandoned)
-                        .await
-                        .map(|value| self.runner.codec.encode(&value))
-                };
-                let work = |_| async {
-                    // Another step can end the attempt while this one waits for BEGIN.
-                    if self.steps().failure.is_some() {
-                        return Err(ExecuteError::NoEffect(
-                            Arc::new(StepError::AttemptEnded) as SharedError
-                        ));
-                    }
-                    work().await.map_err(|error| error.into().into_execute_error())
-                };
-                self.runner.run(plan, resolver, work).await
-            }
-            Err(error) => Err(error),
+        let name = step.name;
+        let (running, age) = match self.admit(&step) {
+            Ok(admitted) => admitted,
+            Err(error) => return Err(self.end_attempt(name, NotCompleted::Failed(error)).await),
         };
-        let reason = match result {
+        let resolver = |mut abandoned: AbandonedOperation| {
+            abandoned.key = self.key().to_vec();
+            let repeats = step.repeats_at(age.now());
+            let own_resolver = own_resolver.as_mut().filter(|_| !repeats);
+            let own_resolution = own_resolver.map(|resolver| resolver(abandoned.clone()));
+            async move {
+                match (own_resolution, &self.step_resolver) {
+                    _ if repeats => Resolution::RunAgain,
+                    (Some(resolution), _) => resolution.await.map(|value| self.runner.codec.encode(&value)),
+                    (None, Some(resolver)) => resolver(name.to_owned(), abandoned).await,
+                    (None, None) => Resolution::Unknown,
+                }
+            }
+        };
+        let work = |_| async {
+            // Another step can end the attempt while this one waits for BEGIN.
+            if self.progress.has_failed() {
+                return Err(ExecuteError::NoEffect(
+                    Arc::new(StepError::AttemptEnded) as SharedError
+                ));
+            }
+            // The attempt ends at once. Otherwise another step could begin while this one waits for its ABORT.
+            work().await.map_err(|error| {
+                let error: WorkError = error.into();
+                self.progress
+                    .fail(name, NotCompleted::Failed(error.clone().into_execute_error()));
+                error.into_execute_error()
+            })
+        };
+        let plan = self.plan(&step, age);
+        let reason = match self.runner.run(plan, resolver, work).await {
             // Another attempt may have stored another value.
             Ok(Outcome::Executed { stored: false, .. }) => {
                 NotCompleted::Failed(ExecuteError::HoldExpired { cause: None })
@@ -185,53 +248,56 @@ impl<S: Store, C: Codec> Operation<S, C> {
             Err(ExecuteError::Work(error)) => return Err(StepError::Work(name.to_owned(), error)),
             Err(ExecuteError::NoEffect(error)) => return Err(StepError::NoEffect(name.to_owned(), error)),
             result => match NotCompleted::unless_done(result) {
-                Ok(value) => return Ok(value),
+                Ok(value) => {
+                    running.succeed();
+                    return Ok(value);
+                }
                 Err(reason) => reason.without_value(),
             },
         };
-        if let NotCompleted::Failed(ExecuteError::HoldExpired { cause }) = &reason {
-            self.hold.lose(cause.clone());
-        }
-        self.steps().failure.get_or_insert((name.to_owned(), reason));
-        // After a lost hold, the executor drops the work here.
-        tokio::task::yield_now().await;
-        Err(StepError::AttemptEnded)
+        Err(self.end_attempt(name, reason).await)
     }
 
-    fn admit<T>(&self, name: &str, running: Weak<()>) -> Result<(), ExecuteError<T, SharedError>> {
-        let mut steps = self.steps();
+    fn admit<'a>(&'a self, step: &Step<'a>) -> Result<(RunningStep<'a>, Age), ExecuteError<(), SharedError>> {
         if self.hold.is_lost() {
             return Err(ExecuteError::HoldExpired { cause: None });
         }
-        validate::name(name).map_err(ExecuteError::Refused)?;
-        let reason = match steps.failure.is_some() {
-            true => "an earlier step has ended the attempt",
-            false if steps.names.insert(name.to_owned(), running).is_none() => return Ok(()),
-            false => {
-                "the attempt has used this name before; give each effect its own name, and leave retries to the next attempt"
-            }
+        step.check().map_err(ExecuteError::Refused)?;
+        if !self.claim.keep {
+            let text = "a step needs keep_unresolved, because an expired operation would repeat its steps";
+            return Err(ExecuteError::Refused(Error::invalid(text)));
+        }
+        let Some(age) = self.age else {
+            let text = "the store has not sent the age of the operation";
+            return Err(ExecuteError::Begin(Error::new(ErrorKind::Protocol, text, false)));
         };
-        Err(ExecuteError::Refused(Error::invalid(reason)))
+        let running = self.progress.start(step.name).map_err(ExecuteError::Refused)?;
+        Ok((running, age))
     }
 
-    /// Combines the end of the work with the failures of its steps. Work that ignores one must not complete the operation.
-    pub(super) fn finish<T>(&self, result: Result<T, WorkError>) -> Result<T, ExecuteError<T, SharedError>> {
-        let running = |steps: &Steps| {
-            let (name, _) = steps.names.iter().find(|(_, step)| step.strong_count() > 0)?;
-            let error = Error::invalid("the work has returned before this step; await its task");
-            Some((name.clone(), NotCompleted::Failed(ExecuteError::Refused(error))))
+    fn plan(&self, step: &Step<'_>, age: Age) -> Plan {
+        let step = StepClaim {
+            name: step.name,
+            input: step.fingerprint,
+            retention: self.step_retention,
+            age,
         };
-        let failure = self.steps().failure.take();
-        match failure.or_else(|| running(&self.steps()).filter(|_| result.is_ok())) {
-            None => result.map_err(WorkError::into_execute_error),
-            Some((name, reason)) => Err(ExecuteError::Step {
-                name,
-                reason: Box::new(reason),
-            }),
+        Plan {
+            claim: self.runner.settler.claim_step(&self.claim, &step),
+            renewal: Renewal::With(Arc::clone(&self.hold)),
+            // A failed repeatable step stays pending too. Otherwise it would run again after `repeat_for`.
+            abort_on_error: false,
+            span: tracing::info_span!("idem_step", outcome = tracing::field::Empty),
         }
     }
 
-    fn steps(&self) -> MutexGuard<'_, Steps> {
-        self.steps.lock().unwrap_or_else(PoisonError::into_inner)
+    async fn end_attempt(&self, name: &str, reason: NotCompleted<(), SharedError>) -> StepError {
+        if let NotCompleted::Failed(ExecuteError::HoldExpired { cause }) = &reason {
+            self.hold.lose(cause.clone());
+        }
+        self.progress.fail(name, reason);
+        // After a lost hold, the executor drops the work here.
+        tokio::task::yield_now().await;
+        StepError::AttemptEnded
     }
 }

@@ -27,6 +27,8 @@ pub enum Outcome<T> {
         owner: Vec<u8>,
         /// The end of its hold, by the server's clock.
         since: SystemTime,
+        /// The server has no record of an attempt, but cannot rule one out; see [`CallOptions::created_at`](crate::CallOptions::created_at).
+        forgotten: bool,
     },
     /// The key was used with another fingerprint.
     Conflict,

@@ -15,8 +15,7 @@ use super::hold::Hold;
 use super::outcome::Outcome;
 use super::settings::AbandonedOperation;
 use crate::codec::{Codec, CodecError};
-use crate::outcome::Abandoned;
-use crate::settler::{Admission, Attempt, Claim, Resolution, Settler};
+use crate::settler::{AbortVeto, Admission, Age, Attempt, Claim, RESOLUTIONS_MAX, Resolution, Settler};
 use crate::store::Store;
 use crate::validate;
 
@@ -43,7 +42,9 @@ pub(super) enum Renewal {
 pub(super) struct Grant {
     pub(super) claim: Claim,
     pub(super) fence: Option<u64>,
+    pub(super) age: Option<Age>,
     pub(super) hold: Option<Arc<Hold>>,
+    pub(super) abort_veto: AbortVeto,
 }
 
 #[derive(Clone, Debug)]
@@ -57,7 +58,7 @@ impl<S: Store, C: Codec> Runner<S, C> {
     pub(super) async fn run<T, E, D, F>(
         &self,
         plan: Plan,
-        resolver: impl FnOnce(AbandonedOperation) -> D,
+        resolver: impl FnMut(AbandonedOperation) -> D,
         work: impl FnOnce(Grant) -> F,
     ) -> Result<Outcome<T>, ExecuteError<T, E>>
     where
@@ -80,7 +81,7 @@ impl<S: Store, C: Codec> Runner<S, C> {
     async fn run_in_span<T, E, D, F>(
         &self,
         mut plan: Plan,
-        resolver: impl FnOnce(AbandonedOperation) -> D,
+        resolver: impl FnMut(AbandonedOperation) -> D,
         work: impl FnOnce(Grant) -> F,
     ) -> Result<Outcome<T>, ExecuteError<T, E>>
     where
@@ -91,8 +92,12 @@ impl<S: Store, C: Codec> Runner<S, C> {
         let attempt = match self.begin(&mut plan.claim, resolver).await? {
             Admission::Acquired(attempt) => attempt,
             Admission::Pending => return Ok(Outcome::Pending),
-            Admission::Abandoned(Abandoned { owner, since }) => {
-                return Ok(Outcome::Abandoned { owner, since });
+            Admission::Abandoned(abandoned) => {
+                return Ok(Outcome::Abandoned {
+                    forgotten: abandoned.is_forgotten(),
+                    owner: abandoned.owner,
+                    since: abandoned.since,
+                });
             }
             Admission::Conflict => return Ok(Outcome::Conflict),
             Admission::Completed(bytes) => {
@@ -121,32 +126,31 @@ impl<S: Store, C: Codec> Runner<S, C> {
     async fn begin<T: DeserializeOwned, E, D: Future<Output = Decision>>(
         &self,
         claim: &mut Claim,
-        resolver: impl FnOnce(AbandonedOperation) -> D,
+        mut resolver: impl FnMut(AbandonedOperation) -> D,
     ) -> Result<Admission<S>, ExecuteError<T, E>> {
-        let admission = self
-            .settler
-            .begin(claim)
-            .await
-            .map_err(ExecuteError::from_begin)?;
-        let Admission::Abandoned(abandoned) = &admission else {
-            return Ok(admission);
-        };
-        let decision = resolver(AbandonedOperation {
-            key: claim.key[self.prefix_bytes..].to_vec(),
-            fingerprint: claim.fingerprint.clone(),
-            owner: abandoned.owner.clone(),
-            since: abandoned.since,
-        });
-        let resolution = match decision.await {
-            Resolution::Completed(encoded) => match self.storable::<T>(encoded) {
-                Ok(result) => Resolution::Completed(result),
-                Err(error) => return Err(ExecuteError::Undecodable { error }),
-            },
-            Resolution::RunAgain => Resolution::RunAgain,
-            Resolution::Unknown => Resolution::Unknown,
-        };
-        let resolved = self.settler.resolve(claim, abandoned, resolution).await;
-        resolved.map_err(ExecuteError::from_begin)
+        let mut admission = self.settler.begin(claim).await;
+        for _ in 0..RESOLUTIONS_MAX {
+            let Ok(Admission::Abandoned(abandoned)) = &admission else {
+                break;
+            };
+            let decision = resolver(AbandonedOperation {
+                key: claim.key[self.prefix_bytes..].to_vec(),
+                fingerprint: claim.fingerprint.clone(),
+                owner: abandoned.owner.clone(),
+                since: abandoned.since,
+                forgotten: abandoned.is_forgotten(),
+            });
+            let resolution = match decision.await {
+                Resolution::Completed(encoded) => match self.storable::<T>(encoded) {
+                    Ok(result) => Resolution::Completed(result),
+                    Err(error) => return Err(ExecuteError::Undecodable { error }),
+                },
+                Resolution::RunAgain => Resolution::RunAgain,
+                Resolution::Unknown => break,
+            };
+            admission = self.settler.resolve(claim, abandoned, resolution).await;
+        }
+        admission.map_err(ExecuteError::from_begin)
     }
 
     /// Checks an encoded value. Storing an undecodable one would make every repeat fail until the record expires.
@@ -187,7 +191,9 @@ async fn run_work<S: Store, T, E, F: Future<Output = Result<T, ExecuteError<T, E
     let grant = Grant {
         claim: plan.claim,
         fence: attempt.fence(),
+        age: attempt.age(),
         hold: hold.clone(),
+        abort_veto: attempt.abort_veto.clone(),
     };
     // This future is dropped before the attempt, so the work has stopped when ABORT is sent.
     let work = AssertUnwindSafe(async { work(grant).await }).catch_unwind();
@@ -210,9 +216,7 @@ async fn run_work<S: Store, T, E, F: Future<Output = Result<T, ExecuteError<T, E
     };
     let aborts = match failure {
         Ok(ExecuteError::NoEffect(_)) => true,
-        // An abandoned or unsettled step may have had its effect.
-        Ok(ExecuteError::Step { .. }) => false,
-        _ => may_abort,
+        _ => may_abort && !attempt.abort_veto.is_set(),
     };
     attempt.set_abort_on_drop(aborts);
     if aborts {

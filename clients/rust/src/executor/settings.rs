@@ -11,6 +11,9 @@ use serde::Serialize;
 use crate::codec::{Codec, CodecError};
 use crate::error::Error;
 use crate::settler::{Resolution, SettlerOptions};
+use crate::validate;
+
+const DEFAULT_RESUME_FOR: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// The argument of the [`resolve_abandoned`](crate::ExecutorBuilder::resolve_abandoned) callback.
 #[derive(Clone)]
@@ -24,6 +27,9 @@ pub struct AbandonedOperation {
     pub owner: Vec<u8>,
     /// The end of that attempt's hold, by the server's clock.
     pub since: SystemTime,
+    /// The server has no record of an attempt, but cannot rule one out. The work may have completed long ago, or may never
+    /// have begun; see [`CallOptions::created_at`](crate::CallOptions::created_at).
+    pub forgotten: bool,
 }
 
 /// Omits the key and the tokens.
@@ -31,6 +37,7 @@ impl fmt::Debug for AbandonedOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AbandonedOperation")
             .field("since", &self.since)
+            .field("forgotten", &self.forgotten)
             .finish_non_exhaustive()
     }
 }
@@ -63,6 +70,8 @@ pub(super) struct Options {
     pub(super) retention: Duration,
     pub(super) max_retention: Duration,
     pub(super) hold: Option<Duration>,
+    pub(super) keep_unresolved: bool,
+    pub(super) resume_for: Option<Duration>,
     pub(super) renew_for: Duration,
     pub(super) abort_on_error: bool,
     pub(super) resumable: bool,
@@ -71,6 +80,32 @@ pub(super) struct Options {
 }
 
 impl Options {
+    /// Whether BEGIN has KEEP. Without a hold, a kept record would stay pending for ever.
+    pub(super) fn keeps(&self) -> bool {
+        self.keep_unresolved && self.hold.is_some()
+    }
+
+    /// The operation raises it to the retention of its call.
+    pub(super) fn resume_for(&self) -> Duration {
+        self.resume_for
+            .unwrap_or(DEFAULT_RESUME_FOR.min(self.max_retention))
+    }
+
+    pub(super) fn check_resume_for(&self) -> Result<(), Error> {
+        let (retention, max_retention) = (self.retention, self.max_retention);
+        match self.resume_for {
+            Some(resume_for)
+                if resume_for < retention || validate::ttl_ms(resume_for, max_retention).is_err() =>
+            {
+                Err(Error::invalid(format!(
+                    "resume_for is {resume_for:?}, expected the retention ({retention:?}) to max_retention \
+                     ({max_retention:?}) in whole milliseconds"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The server refuses a hold that would outlast its record, so the last renewal must fit.
     pub(super) fn check_renewal(&self, retention: Duration) -> Result<(), Error> {
         let (renew_for, hold) = (self.renew_for, self.hold.unwrap_or(Duration::MAX));

@@ -8,14 +8,15 @@ use std::mem::take;
 use super::error::{ExecuteError, SharedError};
 
 /// The failure of work. `?` converts any error into it. An operation's work must return this type, and other work may.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct WorkError {
     error: SharedError,
     has_no_effect: bool,
 }
 
 impl WorkError {
-    /// The work certainly had no effect. The executor aborts this step or call, so that a retry can run it at once.
+    /// The work certainly had no effect. The executor aborts this step or call, so that a retry can run it.
+    /// After an aborted step, that retry follows the operation's hold.
     ///
     /// A timeout is not such an error. A definite answer, such as a declined card, is a value and not an error.
     pub fn no_effect(error: impl Into<Box<dyn Error + Send + Sync>>) -> WorkError {
@@ -69,17 +70,18 @@ impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for WorkError {
     }
 }
 
-/// The reason why a step has no value. Returning it never aborts the operation, whose other steps may have had effects.
+/// The reason why a step has no value. The attempt has ended: no further step runs, the operation stays pending, and the
+/// call fails with [`ExecuteError::Step`], whatever the work returns.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StepError {
-    /// The step's work failed. Its record stays pending, unless the step is repeatable.
+    /// The step's work failed. Its record stays pending.
     #[error("the step `{0}` failed: {1}")]
     Work(String, #[source] SharedError),
     /// The step's work returned [`WorkError::no_effect`], and its record is aborted.
     #[error("the step `{0}` had no effect: {1}")]
     NoEffect(String, #[source] SharedError),
-    /// No further step runs, and the call fails with the reason, whatever the work returns.
+    /// The step could not run or could not store its value. The error of the call has the reason.
     #[error("the attempt has ended; the error of the call has the reason")]
     AttemptEnded,
 }

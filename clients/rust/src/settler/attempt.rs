@@ -10,9 +10,11 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
+use super::age::Age;
 use super::command::{Action, Command, Record};
 use super::pauses::Pauses;
 use super::repeat::{BeginInFlight, Repeater};
+use super::veto::AbortVeto;
 use crate::encryption::Key;
 use crate::error::{Error, ErrorKind};
 use crate::outcome::{Begin, BeginOptions};
@@ -25,14 +27,18 @@ pub struct Attempt<S: Store> {
     /// A future may be dropped outside of its runtime.
     runtime: Handle,
     record: Arc<Record>,
-    /// Counted from the reply to BEGIN, so the record expires first.
+    /// The end of the repeats. Counted from the reply to BEGIN, so the record expires first. A kept record does not
+    /// expire, so its time counts from the first COMPLETE or ABORT.
     deadline: Instant,
+    is_settling: bool,
     hold_until: Option<Instant>,
     fence: Option<u64>,
+    age: Option<Age>,
     encryption_key: Option<Key>,
     /// A BEGIN with RETRYABLE has no reply. It may arrive after an ABORT, and create the record again.
     has_lost_begin: bool,
     on_drop: Option<Action>,
+    pub(crate) abort_veto: AbortVeto,
 }
 
 impl<S: Store> fmt::Debug for Attempt<S> {
@@ -100,6 +106,11 @@ impl<S: Store> Attempt<S> {
         self.fence
     }
 
+    /// The operation's age according to the server, if the claim has KEEP and has asked for a fencing token.
+    pub(crate) fn age(&self) -> Option<Age> {
+        self.age
+    }
+
     /// Sends EXTEND once.
     pub(crate) async fn extend(&self, hold: Duration) -> Result<bool, Error> {
         let Record {
@@ -124,12 +135,15 @@ impl<S: Store> Attempt<S> {
             repeater,
             runtime: Handle::try_current().map_err(|_| Error::invalid("the call needs a tokio runtime"))?,
             deadline: Instant::now() + record.retention,
+            is_settling: false,
             record: Arc::new(record),
             hold_until: None,
             fence: None,
+            age: None,
             encryption_key,
             has_lost_begin: false,
             on_drop: None,
+            abort_veto: AbortVeto::default(),
         })
     }
 
@@ -142,16 +156,23 @@ impl<S: Store> Attempt<S> {
     }
 
     /// Sends BEGIN, and repeats it after each of the `pauses` while no primary answers.
-    pub(super) async fn begin(&mut self, options: BeginOptions, pauses: &mut Pauses) -> Result<Begin, Error> {
+    pub(super) async fn begin(
+        &mut self,
+        mut options: BeginOptions,
+        age: Option<Age>,
+        pauses: &mut Pauses,
+    ) -> Result<Begin, Error> {
         loop {
+            options.age = age.map(Age::now);
             // The server counts the hold from the first BEGIN that it executes.
             if !self.has_lost_begin {
                 self.hold_until = options.hold.map(|hold| Instant::now() + hold);
             }
             let error = match self.send_begin(options).await {
                 Ok(reply) => {
-                    if let Begin::Acquired { fence } = reply {
+                    if let Begin::Acquired { fence, age } = reply {
                         (self.on_drop, self.fence) = (None, fence);
+                        self.age = age.map(Age::reported);
                     }
                     return Ok(reply);
                 }
@@ -188,6 +209,7 @@ impl<S: Store> Attempt<S> {
 
     /// Sends the command once. A final reply leaves nothing to do on drop, unless a lost BEGIN can undo an ABORT.
     async fn send(&mut self, action: &Action) -> Result<bool, Error> {
+        self.start_settling();
         let reply = timeout(self.repeater.settle_for, self.repeater.send(&self.record, action))
             .await
             .map_err(|_| Error::new(ErrorKind::Timeout, "the server did not reply in time", true))?;
@@ -198,7 +220,19 @@ impl<S: Store> Attempt<S> {
         reply
     }
 
-    fn spawn(&self, action: Action, begin: Option<BeginInFlight>) -> JoinHandle<Option<Result<bool, Error>>> {
+    fn start_settling(&mut self) {
+        if self.record.is_kept && !self.is_settling {
+            self.deadline = Instant::now() + self.record.retention;
+        }
+        self.is_settling = true;
+    }
+
+    fn spawn(
+        &mut self,
+        action: Action,
+        begin: Option<BeginInFlight>,
+    ) -> JoinHandle<Option<Result<bool, Error>>> {
+        self.start_settling();
         let action = match action {
             Action::Complete(_) => action,
             _ if self.has_lost_begin => Action::UndoBegins,
@@ -216,8 +250,10 @@ impl<S: Store> Attempt<S> {
 
 impl<S: Store> Drop for Attempt<S> {
     fn drop(&mut self) {
-        if let Some(action) = self.on_drop.take() {
-            self.spawn(action, None);
+        match self.on_drop.take() {
+            Some(Action::AbortFailedWork) if self.abort_veto.is_set() => {}
+            Some(action) => drop(self.spawn(action, None)),
+            None => {}
         }
     }
 }

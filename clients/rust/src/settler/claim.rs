@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::encryption::Key;
+use super::age::Age;
+use crate::encryption::{Encryption, Key};
 use crate::fingerprint::{hex, sha256};
 use crate::validate;
 
@@ -15,14 +16,28 @@ pub struct Claim {
     pub(crate) fingerprint: Vec<u8>,
     /// During the migration to encryption: the fingerprint to try after `conflict`.
     pub(super) other_fingerprint: Option<Vec<u8>>,
+    /// Whether `fingerprint` and `other_fingerprint` have changed places.
+    pub(super) is_swapped: bool,
     pub(crate) retention: Duration,
     /// At most the retention.
     pub(crate) hold: Option<Duration>,
+    pub(crate) keep: bool,
+    /// Only with `keep`.
+    pub(super) age: Option<Age>,
     /// How long the call asks again after `pending`.
     pub(super) wait: Duration,
     pub(crate) fence: bool,
     pub(crate) is_resumable: bool,
     pub(super) encryption_key: Option<Key>,
+}
+
+/// What the claim of a step does not inherit from its operation.
+pub(crate) struct StepClaim<'a> {
+    pub(crate) name: &'a str,
+    /// The caller's own fingerprint of the step's input.
+    pub(crate) input: Option<&'a [u8]>,
+    pub(crate) retention: Duration,
+    pub(crate) age: Age,
 }
 
 /// The key of the operation and the name, if `key` has the form of a step's key.
@@ -38,18 +53,49 @@ impl Claim {
         &self.fingerprint
     }
 
+    /// Adds KEEP, so that the record does not expire while it is pending. With `age`, also adds AGE, so that the server does
+    /// not grant an operation that it may have forgotten. BEGIN fails if the claim has no hold.
+    pub fn keep(&mut self, age: Option<Age>) {
+        (self.keep, self.age) = (true, age);
+    }
+
     /// The claim of this operation's step.
-    pub(crate) fn step(&self, name: &str) -> Claim {
-        // A collision with the key of another request is thus a conflict, and never a wrong result.
-        let of_step = |fingerprint: &[u8]| hex(&sha256(&[b"step\0", fingerprint])).into_bytes();
+    pub(super) fn step(&self, step: &StepClaim<'_>, encryption: Option<&Encryption>) -> Claim {
+        let hidden_input = step
+            .input
+            .zip(encryption)
+            .map(|(input, ring)| ring.fingerprint(input));
+        // A migration has two candidates, in which both parts are hidden or both are plain. The next attempt may begin the
+        // operation with its other fingerprint, and would miss a step that has mixed them.
+        let (mut input, mut other_input) = (hidden_input.as_deref().or(step.input), step.input);
+        if self.is_swapped {
+            std::mem::swap(&mut input, &mut other_input);
+        }
+        let fingerprint = step_fingerprint(&self.fingerprint, input);
+        let other_operation = self.other_fingerprint.as_ref().unwrap_or(&self.fingerprint);
+        let other_fingerprint = encryption
+            .filter(|encryption| encryption.allows_plaintext)
+            .map(|_| step_fingerprint(other_operation, other_input));
         Claim {
-            key: [&self.key, &b"#"[..], name.as_bytes()].concat().into(),
-            fingerprint: of_step(&self.fingerprint),
-            other_fingerprint: self.other_fingerprint.as_deref().map(of_step),
+            key: [&self.key, &b"#"[..], step.name.as_bytes()].concat().into(),
+            other_fingerprint: other_fingerprint.filter(|other| *other != fingerprint),
+            fingerprint,
+            retention: step.retention,
+            keep: true,
+            age: Some(step.age),
             wait: self.hold.unwrap_or_default(),
             fence: false,
             is_resumable: false,
             ..self.clone()
         }
     }
+}
+
+/// It depends on the operation's fingerprint. A collision with the key of another request is thus a conflict, and never a wrong result.
+fn step_fingerprint(operation: &[u8], input: Option<&[u8]>) -> Vec<u8> {
+    let hash = match input {
+        Some(input) => sha256(&[b"step\0", operation, b"\0", input]),
+        None => sha256(&[b"step\0", operation]),
+    };
+    hex(&hash).into_bytes()
 }

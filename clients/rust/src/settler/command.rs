@@ -15,6 +15,8 @@ pub(super) struct Record {
     pub(super) fingerprint: Vec<u8>,
     pub(super) owner: Vec<u8>,
     pub(super) retention: Duration,
+    /// The record does not expire while it is pending.
+    pub(super) is_kept: bool,
 }
 
 #[derive(Clone)]

@@ -16,6 +16,7 @@
 //! * A command enters the backlog before its caller returns or is dropped, so `idle` cannot miss it.
 //! * A call whose commands get replies spawns no task and does not enter the backlog.
 
+mod age;
 mod attempt;
 mod backlog;
 mod claim;
@@ -23,6 +24,7 @@ mod command;
 mod pauses;
 mod repeat;
 mod report;
+mod veto;
 
 use std::fmt;
 use std::sync::Arc;
@@ -31,10 +33,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
+pub use age::Age;
 pub use attempt::Attempt;
+pub(crate) use claim::StepClaim;
 pub use claim::{Claim, split_step_key};
 pub(crate) use pauses::Pauses;
 pub(crate) use report::count_outcome;
+pub(crate) use veto::AbortVeto;
 
 use crate::encryption::{Encryption, is_encrypted};
 use crate::error::{Error, ErrorKind};
@@ -48,6 +53,10 @@ use repeat::Repeater;
 
 /// Covers several response timeouts and a failover.
 const CLUSTER_RETRY_FOR: Duration = Duration::from_secs(15);
+
+/// How often one call asks its resolver. After the first [`Resolution::RunAgain`], the server may have forgotten a later attempt,
+/// so BEGIN can reply `abandoned` a second time.
+pub const RESOLUTIONS_MAX: usize = 2;
 
 /// The settings of a [`Settler`].
 #[derive(Clone, Debug)]
@@ -111,7 +120,8 @@ impl<T> Resolution<T> {
 ///
 /// The executor and the HTTP layer are built on it. Clones share their state. Calls need a tokio runtime with timers.
 ///
-/// A background task repeats each unanswered command until a reply or the record's deadline. While 1,024 operations or
+/// A background task repeats each unanswered command until a reply or the record's deadline. A kept record has no deadline, so
+/// the task then stops one retention after the first try. While 1,024 operations or
 /// 64 MiB wait, [`begin`](Settler::begin) fails. Operations that have already begun are always settled.
 #[derive(Clone)]
 pub struct Settler<S> {
@@ -186,8 +196,11 @@ impl<S: Store> Settler<S> {
             key: key.into(),
             fingerprint: fingerprint.to_vec(),
             other_fingerprint: None,
+            is_swapped: false,
             retention,
             hold: hold.map(|hold| hold.min(retention)),
+            keep: false,
+            age: None,
             wait: self.wait,
             fence: false,
             is_resumable: false,
@@ -203,6 +216,10 @@ impl<S: Store> Settler<S> {
         Ok(claim)
     }
 
+    pub(crate) fn claim_step(&self, operation: &Claim, step: &StepClaim<'_>) -> Claim {
+        operation.step(step, self.encryption.as_ref())
+    }
+
     /// Sends BEGIN with a new owner token. After `pending`, asks again until `wait` has passed.
     ///
     /// # Errors
@@ -216,6 +233,7 @@ impl<S: Store> Settler<S> {
                 Admission::Conflict => match claim.other_fingerprint.as_mut().filter(|_| !has_tried_both) {
                     Some(other) => {
                         std::mem::swap(other, &mut claim.fingerprint);
+                        claim.is_swapped = !claim.is_swapped;
                         has_tried_both = true;
                     }
                     None => return Ok(Admission::Conflict),
@@ -258,7 +276,8 @@ impl<S: Store> Settler<S> {
 
     /// Sends COMPLETE or ABORT in the name of the abandoned record's owner. Begins again, unless the result was stored.
     ///
-    /// Of several concurrent callers, at most one acquires the operation.
+    /// Of several concurrent callers, at most one acquires the operation. The new BEGIN can find another abandoned
+    /// record; see [`RESOLUTIONS_MAX`].
     ///
     /// # Errors
     /// See [`Attempt::complete`], [`Attempt::abort`] and [`Settler::begin`].
@@ -287,6 +306,8 @@ impl<S: Store> Settler<S> {
     async fn begin_once(&self, claim: &Claim) -> Result<Admission<S>, Error> {
         let options = BeginOptions {
             hold: claim.hold,
+            keep: claim.keep,
+            age: None,
             retryable: !self.retry_for.is_zero(),
             fence: claim.fence,
         };
@@ -299,7 +320,7 @@ impl<S: Store> Settler<S> {
         loop {
             let owner = marks.before(OwnerToken::random()?);
             let mut attempt = self.attempt(claim, &owner)?;
-            match attempt.begin(options, &mut pauses).await? {
+            match attempt.begin(options, claim.age, &mut pauses).await? {
                 // The hold has ended. Another caller may already have resolved the record and run the work.
                 Begin::Acquired { .. } if attempt.has_hold_ended() => {}
                 Begin::Abandoned(abandoned) if abandoned.owner == owner => {}
@@ -326,6 +347,7 @@ impl<S: Store> Settler<S> {
             fingerprint: claim.fingerprint.clone(),
             owner: owner.to_vec(),
             retention: claim.retention,
+            is_kept: claim.keep,
         };
         Attempt::new(Arc::clone(&self.repeater), record, claim.encryption_key.clone())
     }

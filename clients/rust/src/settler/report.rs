@@ -33,7 +33,7 @@ impl Reporter {
         }
     }
 
-    /// `reply` is `None` if the record's deadline came first.
+    /// `reply` is `None` if the deadline of the repeats came first.
     pub(super) fn settled(&self, action: &Action, reply: Option<&Result<bool, Error>>) {
         let result = match reply {
             Some(Ok(true)) => "applied",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use idem_client::{AsyncIdempotencyCommands, Begin, Error, ErrorKind, Inspection, Limit, LimitMode, State};
 
-use crate::support::Server;
+use crate::support::{ACQUIRED, Server};
 
 const TTL: Duration = Duration::from_secs(60);
 const WINDOW: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ async fn check_all_commands(connection: &mut impl AsyncIdempotencyCommands, serv
             .idempotency_begin(&key, b"f\x00", "a", TTL, None)
             .await
             .unwrap(),
-        Begin::Acquired { fence: None }
+        ACQUIRED
     );
     assert_eq!(
         connection
@@ -70,7 +70,7 @@ async fn check_all_commands(connection: &mut impl AsyncIdempotencyCommands, serv
             .idempotency_begin(&key, "f", "a", TTL, None)
             .await
             .unwrap(),
-        Begin::Acquired { fence: None }
+        ACQUIRED
     );
     assert!(connection.idempotency_abort(&key, "f", "a").await.unwrap());
 

@@ -14,8 +14,9 @@ use idem_protocol::resp::value::Value;
 
 use crate::support::{Server, patient};
 
-const FILES: [&str; 10] = [
+const FILES: [&str; 12] = [
     "abort.case",
+    "age.case",
     "begin.case",
     "complete.case",
     "errors.case",
@@ -23,11 +24,12 @@ const FILES: [&str; 10] = [
     "fence.case",
     "hold.case",
     "inspect.case",
+    "keep.case",
     "results.case",
     "retryable.case",
 ];
 /// Guards against skipping most cases by accident.
-const CASES_MIN: usize = 40;
+const CASES_MIN: usize = 60;
 
 pub(crate) trait InspectableStore: Store {
     async fn lookup(&self, key: &[u8]) -> Result<Option<Inspection>, Error>;
@@ -53,6 +55,7 @@ async fn memory_store_passes_the_contract_cases() {
 #[tokio::test]
 async fn redis_store_passes_the_contract_cases() {
     let server = Server::find("redis_store_passes_the_contract_cases");
+    server.clear_horizon();
     run_cases(&server.store(), server.prefix()).await;
 }
 
@@ -169,8 +172,12 @@ fn millis(text: &[u8]) -> Option<Duration> {
 
 fn begin_reply(begin: Begin) -> Value {
     Value::Array(match begin {
-        Begin::Acquired { fence: None } => vec![word("acquired")],
-        Begin::Acquired { fence: Some(token) } => vec![word("acquired"), word(&token.to_string())],
+        Begin::Acquired { fence, age } => {
+            let mut words = vec![word("acquired")];
+            words.extend(fence.map(|token| word(&token.to_string())));
+            words.extend(age.map(|age| word(&age.as_millis().to_string())));
+            words
+        }
         Begin::Pending => vec![word("pending")],
         Begin::Abandoned(abandoned) => {
             let since_ms = abandoned.since.duration_since(UNIX_EPOCH).unwrap().as_millis();
@@ -203,6 +210,11 @@ fn inspect_reply(found: Inspection) -> Value {
             .hold_until_ms
             .map(|until_ms| (word("hold_until_ms"), int(until_ms))),
     );
+    fields.extend(
+        found
+            .created_ms
+            .map(|created_ms| (word("created_ms"), int(created_ms))),
+    );
     Value::Map(fields)
 }
 
@@ -212,6 +224,8 @@ fn begin_options(words: &[Vec<u8>]) -> Option<BeginOptions> {
     while let Some(word) = words.next() {
         match word.to_ascii_uppercase().as_slice() {
             b"HOLD" if options.hold.is_none() => options.hold = Some(millis(words.next()?)?),
+            b"KEEP" if !options.keep => options.keep = true,
+            b"AGE" if options.age.is_none() => options.age = Some(millis(words.next()?)?),
             b"RETRYABLE" if !options.retryable => options.retryable = true,
             b"FENCE" if !options.fence => options.fence = true,
             _ => return None,

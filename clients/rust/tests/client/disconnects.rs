@@ -4,10 +4,10 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use idem_client::{AsyncIdempotencyCommands, Begin, BeginOptions, ErrorKind, State, Store};
+use idem_client::{AsyncIdempotencyCommands, BeginOptions, ErrorKind, State, Store};
 
 use crate::failures::{TTL, store_at};
-use crate::support::Server;
+use crate::support::{ACQUIRED, Server};
 
 /// A proxy that closes its first connection instead of forwarding `acquired`.
 fn proxy_dropping_reply(server: SocketAddr) -> SocketAddr {
@@ -102,7 +102,7 @@ async fn a_disconnect_at_any_byte_is_a_transient_error() {
             .begin(key.as_bytes(), b"f", b"o", TTL, BeginOptions::default())
             .await
         {
-            Ok(begun) => break assert_eq!(begun, Begin::Acquired { fence: None }),
+            Ok(begun) => break assert_eq!(begun, ACQUIRED),
             Err(error) => error,
         };
         assert_eq!(

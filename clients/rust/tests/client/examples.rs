@@ -1,6 +1,7 @@
 //! Runs the examples as processes.
 
 use std::process::{Command, Output, Stdio};
+use std::time::UNIX_EPOCH;
 
 use idem_harness::process::binaries::example;
 use idem_harness::process::kill::{Process, read_lines};
@@ -23,8 +24,13 @@ fn run(command: &mut Command) -> (Option<i32>, String) {
 fn run_once() {
     let server = Server::start("run_once");
     let url = format!("redis://{}/", server.address());
-    let start =
-        |order: &str, amount: &str| run(Command::new(example("run_once")).args([&url, order, amount]));
+    // In whole seconds, the creation time can precede the server's start.
+    server.clear_horizon();
+    let now = UNIX_EPOCH.elapsed().unwrap().as_secs().to_string();
+    let start_at = |order: &str, amount: &str, created_at: &str| {
+        run(Command::new(example("run_once")).args([&url, order, amount, created_at]))
+    };
+    let start = |order: &str, amount: &str| start_at(order, amount, &now);
     let (code, first) = start("order-17", "1200");
     assert_eq!(code, Some(0), "{first}");
     let receipt = first
@@ -35,6 +41,10 @@ fn run_once() {
         (Some(0), format!("replayed {receipt}"))
     );
     assert_eq!(start("order-17", "1300"), (Some(1), "conflict".to_owned()));
+    assert_eq!(
+        start_at("order-1", "1200", "0"),
+        (Some(1), "forgotten".to_owned())
+    );
     assert_eq!(start("order-17", "much").0, Some(1));
     assert_eq!(run(&mut Command::new(example("run_once"))).0, Some(2));
 }

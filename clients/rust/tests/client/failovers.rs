@@ -18,7 +18,7 @@ use rustix::process::Signal;
 use tokio::task::JoinHandle;
 
 use crate::contract::{check_concurrent, run_cases};
-use crate::support::{Server, patient};
+use crate::support::{ACQUIRED, Server, patient};
 
 fn store_for(nodes: &[SocketAddr]) -> RedisStore {
     patient(RedisStore::open_cluster("idem", nodes.iter().map(|node| format!("redis://{node}/1"))).unwrap())
@@ -73,6 +73,7 @@ async fn the_contract_holds_across_a_switchover_and_a_crash() {
     let events: [(&str, &dyn Fn() -> usize); 2] =
         [("switchover", &|| cluster.move_primary()), ("crash", &crash)];
 
+    assert_eq!(cluster[cluster.wait_until_whole()].ask("HORIZON CLEAR"), "OK");
     run_cases(&store, "before").await;
     let mut values = Vec::new();
     for (key, event) in events {
@@ -158,10 +159,7 @@ async fn a_begin_with_a_lost_reply_is_not_resent() {
     let [paused, running] = cluster.others(old);
     // The store learns the other addresses from this node.
     let store = store_for(&[cluster[running].address]);
-    assert_eq!(
-        outcome(begin(&store, "before")).await,
-        Ok(Begin::Acquired { fence: None })
-    );
+    assert_eq!(outcome(begin(&store, "before")).await, Ok(ACQUIRED));
 
     cluster.pause(paused);
     let lsn = cluster[old].number("wal_lsn");
@@ -185,10 +183,7 @@ async fn clients_leave_an_isolated_primary() {
     let cluster = cluster.start();
     let old = cluster.primary();
     let store = store_for(&cluster.addresses());
-    assert_eq!(
-        outcome(begin(&store, "before")).await,
-        Ok(Begin::Acquired { fence: None })
-    );
+    assert_eq!(outcome(begin(&store, "before")).await, Ok(ACQUIRED));
 
     network.isolate(old, Traffic::All);
     cluster.allow_failover(old);

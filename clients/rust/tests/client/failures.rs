@@ -11,7 +11,7 @@ use idem_harness::require::skip;
 use idem_harness::testdir::TestDir;
 use idem_harness::wait::{TIMEOUT, assert_within};
 
-use crate::support::{Server, options, start_idemd};
+use crate::support::{ACQUIRED, Server, options, start_idemd};
 
 pub(crate) const TTL: Duration = Duration::from_secs(60);
 
@@ -49,7 +49,7 @@ async fn calls_fail_fast_until_the_server_starts() {
             .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
             .await
             .unwrap(),
-        Begin::Acquired { fence: None }
+        ACQUIRED
     );
 }
 
@@ -71,7 +71,7 @@ async fn killed_while_idle() {
             .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
             .await
             .unwrap(),
-        Begin::Acquired { fence: None }
+        ACQUIRED
     );
     for _ in 0..3 {
         server.restart();
@@ -90,11 +90,7 @@ async fn killed_while_idle() {
 fn a_store_outlives_the_runtime() {
     let server = Server::find("a_store_outlives_the_runtime");
     let (store, key) = (server.store(), server.key("k"));
-    for (owner, expected) in [
-        (b"a", Begin::Acquired { fence: None }),
-        (b"b", Begin::Pending),
-        (b"c", Begin::Pending),
-    ] {
+    for (owner, expected) in [(b"a", ACQUIRED), (b"b", Begin::Pending), (b"c", Begin::Pending)] {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let begun = runtime.block_on(store.begin(key.as_bytes(), b"f", owner, TTL, BeginOptions::default()));
         assert_eq!(begun.unwrap(), expected);
@@ -119,7 +115,7 @@ fn each_runtime_has_its_own_connection() {
         })
     };
     let (idle, other) = (current(), current());
-    assert_eq!(begin(&idle, b"a"), Begin::Acquired { fence: None });
+    assert_eq!(begin(&idle, b"a"), ACQUIRED);
     for owner in [b"b", b"c", b"d"] {
         assert_eq!(begin(&other, owner), Begin::Pending);
     }
@@ -162,10 +158,7 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
     let long_timeout = server.store();
     let begin =
         |store: RedisStore| async move { store.begin(b"k", b"f", b"o", TTL, BeginOptions::default()).await };
-    assert_eq!(
-        begin(long_timeout.clone()).await.unwrap(),
-        Begin::Acquired { fence: None }
-    );
+    assert_eq!(begin(long_timeout.clone()).await.unwrap(), ACQUIRED);
     // A busy machine can miss the short timeout.
     while store.inspect(b"k").await.is_err() {}
 
@@ -229,7 +222,7 @@ async fn real_error_replies_are_classified() {
             .idempotency_begin(&key, "f", "o", TTL, None)
             .await
             .unwrap(),
-        Begin::Acquired { fence: None }
+        ACQUIRED
     );
     redis::cmd("PERSIST")
         .arg(&key)
@@ -363,6 +356,6 @@ async fn with_replicas_every_connection_waits_for_a_replica() {
             .begin(b"c", b"f", b"o", TTL, BeginOptions::default())
             .await
             .unwrap(),
-        Begin::Acquired { fence: None }
+        ACQUIRED
     );
 }

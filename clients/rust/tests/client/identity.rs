@@ -10,6 +10,8 @@ use idem_harness::nodes::{Node, options};
 use idem_harness::shards::{Shard, Shards, key_in};
 use idem_harness::wait::TIMEOUT;
 
+use crate::support::ACQUIRED;
+
 fn url(node: &Node) -> String {
     format!("redis://{}", node.address)
 }
@@ -55,7 +57,7 @@ async fn a_new_cluster_with_the_same_name_and_addresses_is_refused() {
     let ids = cluster.nodes.iter().map(|node| node.ask("DEPLOYMENT"));
     assert_eq!(std::collections::BTreeSet::from_iter(ids).len(), 1);
     let store = RedisStore::open_cluster("idem", cluster.nodes.iter().map(url)).unwrap();
-    assert_eq!(begin(&store, "k").await, Ok(Begin::Acquired { fence: None }));
+    assert_eq!(begin(&store, "k").await, Ok(ACQUIRED));
     cluster.kill_together(0..3);
     cluster.nodes.iter().for_each(Node::wipe);
     cluster[0].start();
@@ -88,7 +90,7 @@ async fn a_new_deployment_at_the_address_of_a_removed_shard_gets_no_command() {
     let store = RedisStore::open_shards([1, 0].map(|index| url(shards[index].primary()))).unwrap();
     let keys = Vec::from_iter((0..40).map(|number| format!("op:{number}")));
     for key in &keys {
-        assert_eq!(begin(&store, key).await, Ok(Begin::Acquired { fence: None }));
+        assert_eq!(begin(&store, key).await, Ok(ACQUIRED));
     }
     shards.rebalance(&[1]);
     shards.run("shards remove @0 @1");
@@ -129,7 +131,7 @@ async fn a_connection_to_the_wrong_shard_is_replaced_at_once() {
     name.point_to(shards[1].primary().address);
     assert_eq!(begin(&store, &key).await, Err(ErrorKind::NotWritable));
     name.point_to(own);
-    assert_eq!(begin(&store, &key).await, Ok(Begin::Acquired { fence: None }));
+    assert_eq!(begin(&store, &key).await, Ok(ACQUIRED));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -1,12 +1,20 @@
 //! Steps with futures and tasks. The conformance suite has the rules that all languages share.
 
 use std::future::pending;
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
 
 use futures_util::FutureExt;
-use idem_client::{IdempotentExecutor, MemoryStore, Outcome, StepError};
+use futures_util::future::try_join_all;
+use idem_client::{IdempotentExecutor, MemoryStore, Outcome, StepError, WorkError};
 use tokio::sync::{Barrier, oneshot};
+use tokio::time::{sleep, timeout};
 
-use crate::executor::{OutOfStock, never_run, succeed};
+use crate::executor::{OutOfStock, aborting, never_run, succeed};
+use crate::recording::{Fault, RecordingStore};
+use crate::support::{Server, patient};
+
+const SECOND: Duration = Duration::from_secs(1);
 
 fn executor() -> IdempotentExecutor<MemoryStore> {
     IdempotentExecutor::builder(MemoryStore::new(), "p:")
@@ -22,19 +30,91 @@ async fn is_pending(once: &IdempotentExecutor<MemoryStore>) -> bool {
 }
 
 #[tokio::test]
-async fn steps_run_side_by_side_and_the_work_can_drop_one() {
+async fn steps_run_side_by_side() {
     let (once, both) = (executor(), Barrier::new(2));
     let meet = async || Ok::<_, OutOfStock>(both.wait().await.is_leader());
     let call = once.run_operation("k", None, None, async |op| {
-        assert!(
-            op.step("dropped", pending::<Result<(), OutOfStock>>)
-                .now_or_never()
-                .is_none()
-        );
         let (first, second) = tokio::try_join!(op.step("a", meet), op.step("b", meet))?;
         Ok(first != second)
     });
     assert!(call.await.unwrap());
+}
+
+#[tokio::test]
+async fn a_thousand_steps_run_side_by_side() {
+    const STEPS: usize = 1000;
+    let server = Server::find("a_thousand_steps_run_side_by_side");
+    let builder = IdempotentExecutor::builder(patient(server.store()), server.key("p:"));
+    let (once, all) = (builder.hold(30 * SECOND).build().unwrap(), Barrier::new(STEPS));
+    let meet = async || Ok::<_, OutOfStock>(all.wait().await.is_leader());
+    let call = once.run_operation("k", None, None, async |op| {
+        let names = Vec::from_iter((0..STEPS).map(|item| format!("item-{item}")));
+        Ok(try_join_all(names.iter().map(|name| op.step(name, meet)))
+            .await?
+            .len())
+    });
+    assert_eq!(call.await.unwrap(), STEPS);
+}
+
+/// The first bank may have charged the card. The next attempt would ask it again, whatever the second bank has done.
+#[tokio::test(start_paused = true)]
+async fn a_dropped_step_ends_the_attempt() {
+    let store = RecordingStore::new();
+    let once = aborting(&store);
+    let hang = pending::<Result<u32, OutOfStock>>;
+    let fallback = once.run_operation("fallback", None, None, async |op| {
+        assert!(timeout(SECOND, op.step("bank-a", hang)).await.is_err());
+        Ok(op.step("bank-b", never_run).await?)
+    });
+    let message = fallback.await.unwrap_err().to_string();
+    assert!(
+        message.contains("`bank-a`") && message.contains("dropped"),
+        "{message}"
+    );
+
+    let gives_up = once.run_operation("gives up", None, None, async |op| {
+        Ok(timeout(SECOND, op.step("bank-a", hang)).await??)
+    });
+    let message = gives_up.await.unwrap_err().to_string();
+    assert!(
+        message.contains("`bank-a`") && message.contains("elapsed"),
+        "{message}"
+    );
+    once.idle().await;
+    assert_eq!(store.take_names(), ["begin"; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn abort_on_error_ignores_a_panic_or_a_dropped_call_after_a_failed_step() {
+    let store = RecordingStore::new();
+    let once = aborting(&store);
+    let panicking = once.run_operation("panics", None, None, async |op| {
+        Ok(op.step("s", never_run).await?)
+    });
+    assert!(AssertUnwindSafe(panicking).catch_unwind().await.is_err());
+
+    let hanging = once.run_operation("hangs", None, None, async |op| {
+        let failed = op.step("s", async || Err::<u32, _>(OutOfStock)).await;
+        assert!(matches!(failed, Err(StepError::Work(..))));
+        pending::<Result<u32, WorkError>>().await
+    });
+    assert!(timeout(SECOND, hanging).await.is_err());
+    once.idle().await;
+    assert_eq!(store.take_names(), ["begin"; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_step_begins_while_a_failed_one_waits_for_its_abort() {
+    let store = RecordingStore::new();
+    store.fail_next("abort", Fault::Slow(2 * SECOND));
+    let once = aborting(&store);
+    let call = once.run_operation("k", None, None, async |op| {
+        let unsent = op.step("a", async || Err::<u32, _>(WorkError::no_effect(OutOfStock)));
+        let later = sleep(SECOND).then(|()| op.step("b", never_run));
+        Ok(tokio::join!(unsent, later).1?)
+    });
+    assert_eq!(call.await.unwrap_err().kind(), "no_effect");
+    assert_eq!(store.take_names(), ["begin", "begin", "abort"]);
 }
 
 #[tokio::test]

@@ -5,13 +5,14 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use idem_client::{
-    Admission, Begin, BeginOptions, ErrorKind, ExecuteError, IdempotentExecutor, RESULT_BYTES, Settler,
+    Admission, BeginOptions, ErrorKind, ExecuteError, IdempotentExecutor, RESULT_BYTES, Settler,
     SettlerOptions, Store,
 };
 use tokio::time::sleep;
 
 use crate::executor::{DAY, OutOfStock, aborting, executor, never_run, succeed};
 use crate::recording::{Fault, RecordingStore};
+use crate::support::ACQUIRED;
 
 const SECOND: Duration = Duration::from_secs(1);
 const DOWN: Fault = Fault::Refused(ErrorKind::Connection);
@@ -36,7 +37,7 @@ pub(crate) async fn deliver_late_begin(store: &RecordingStore) {
             BeginOptions::default(),
         )
         .await;
-    assert_eq!(reply.unwrap(), Begin::Acquired { fence: None });
+    assert_eq!(reply.unwrap(), ACQUIRED);
 }
 
 #[tokio::test(start_paused = true)]

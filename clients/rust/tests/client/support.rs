@@ -3,12 +3,18 @@
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 
-use idem_client::RedisStore;
+use idem_client::{Begin, RedisStore};
 use idem_harness::process::{Daemon, Idemd, IdemdOptions};
 use idem_harness::test_server::TestServer;
 pub(crate) use idem_harness::test_server::options;
 use idem_harness::testdir::TestDir;
 use idem_harness::wait::{TIMEOUT, wait_until};
+
+/// The reply to a BEGIN without FENCE.
+pub(crate) const ACQUIRED: Begin = Begin::Acquired {
+    fence: None,
+    age: None,
+};
 
 /// Adds this crate's clients to the server under test.
 pub(crate) struct Server(TestServer);
@@ -52,6 +58,12 @@ impl Server {
 
     pub(crate) fn store(&self) -> RedisStore {
         RedisStore::open(format!("redis://{}/", self.address())).unwrap()
+    }
+
+    /// Otherwise each operation that was created before the server's first start is forgotten.
+    pub(crate) fn clear_horizon(&self) {
+        let mut connection = self.client(false).get_connection().unwrap();
+        redis::cmd("HORIZON").arg("CLEAR").exec(&mut connection).unwrap();
     }
 
     /// Puts a process on the port of the stopped server. It replies `LOADING` for ever, because its primary is missing.
