@@ -25,6 +25,11 @@ use idem_http::{IdempotencyLayer, Principal, storage_key};
 use tokio::runtime::Runtime;
 use tower::ServiceExt;
 
+const ACQUIRED: Begin = Begin::Acquired {
+    fence: None,
+    age: None,
+};
+
 /// Replies immediately: `completed` if `replay` is set, and `acquired` otherwise.
 #[derive(Clone, Default)]
 struct StubStore {
@@ -42,10 +47,7 @@ impl Store for StubStore {
         _: BeginOptions,
     ) -> Result<Begin, Error> {
         self.commands.fetch_add(1, Ordering::Relaxed);
-        Ok(self
-            .replay
-            .clone()
-            .map_or(Begin::Acquired { fence: None }, Begin::Completed))
+        Ok(self.replay.clone().map_or(ACQUIRED, Begin::Completed))
     }
 
     async fn complete(&self, _: &[u8], _: &[u8], _: &[u8], _: &[u8]) -> Result<bool, Error> {
@@ -178,10 +180,7 @@ fn server(criterion: &mut Criterion) {
         bencher.iter(|| {
             runtime.block_on(async {
                 let key = fresh();
-                assert_eq!(
-                    begin(&key).await.expect("the server is reachable"),
-                    Begin::Acquired { fence: None }
-                );
+                assert_eq!(begin(&key).await.expect("the server is reachable"), ACQUIRED);
                 let done = store
                     .complete(key.as_bytes(), &fingerprint, token.as_bytes(), b"1024")
                     .await;

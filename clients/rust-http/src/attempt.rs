@@ -28,7 +28,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response, response};
 use http_body::Body;
-use idem_client::{Admission, Attempt, Claim, Error, ErrorKind, Resolution, Store};
+use idem_client::{Admission, Age, Attempt, Claim, Error, ErrorKind, RESOLUTIONS_MAX, Resolution, Store};
 use idem_http_format::envelope::{StoredResponse, first_response};
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
@@ -40,7 +40,14 @@ use crate::observe::Outcome;
 use crate::operation::OperationKey;
 use crate::policy::{Policy, Settings};
 use crate::problem::Problem;
-use crate::resolver::AbandonedRequest;
+use crate::resolver::{AbandonedRequest, Resolver};
+
+/// A valid request with its buffered body.
+pub(crate) struct Accepted {
+    pub(crate) operation: OperationKey,
+    pub(crate) age: Option<Age>,
+    pub(crate) request: Request<Bytes>,
+}
 
 /// The result of an attempt.
 pub(crate) struct Finished<B> {
@@ -73,9 +80,8 @@ enum Handled<B> {
 /// An error from the inner service's `poll_ready` or `call` is returned unchanged.
 pub(crate) async fn run<S, Inner, RequestBody, B>(
     policy: Arc<Policy<S>>,
-    operation: OperationKey,
+    accepted: Accepted,
     inner: Inner,
-    mut request: Request<Bytes>,
 ) -> Result<Finished<B>, Inner::Error>
 where
     S: Store,
@@ -84,9 +90,17 @@ where
 {
     let settings = &policy.settings;
     let problem = |outcome, problem| Ok(Finished::problem(outcome, problem, settings));
-    match admit(&policy, &operation, &mut request).await {
+    let Accepted {
+        operation,
+        age,
+        mut request,
+    } = accepted;
+    match admit(&policy, &operation, age, &mut request).await {
         Ok(Admission::Acquired(attempt)) => run_handler(settings, attempt, inner, request).await,
         Ok(Admission::Pending) => problem(Outcome::Pending, Problem::Pending),
+        Ok(Admission::Abandoned(abandoned)) if abandoned.is_forgotten() => {
+            problem(Outcome::Abandoned, Problem::Forgotten)
+        }
         Ok(Admission::Abandoned(_)) => problem(Outcome::Abandoned, Problem::Abandoned),
         Ok(Admission::Conflict) => {
             let mut response = Problem::Reused.response(settings);
@@ -108,6 +122,7 @@ where
 async fn admit<S: Store>(
     policy: &Policy<S>,
     key: &OperationKey,
+    age: Option<Age>,
     request: &mut Request<Bytes>,
 ) -> Result<Admission<S>, (Outcome, Problem)> {
     let settings = &policy.settings;
@@ -129,31 +144,52 @@ async fn admit<S: Store>(
         Some(settings.effective_hold()),
     );
     let mut claim = claim.await.map_err(|error| refused("BEGIN", error))?;
-    let admission = policy.settler.begin(&mut claim).await;
-    let admission = admission.map_err(|error| refused("BEGIN", error))?;
+    if settings.keep_unresolved {
+        claim.keep(age);
+    }
+    let begun = policy.settler.begin(&mut claim).await;
+    let mut admission = begun.map_err(|error| refused("BEGIN", error))?;
     request.extensions_mut().insert(operation(&claim));
-    let (Admission::Abandoned(abandoned), Some(resolver)) = (&admission, &settings.resolver) else {
-        return Ok(admission);
-    };
-    let found = AbandonedRequest {
-        operation: operation(&claim),
-        request: request.clone(),
-        since: abandoned.since,
-    };
+    for _ in 0..RESOLUTIONS_MAX {
+        let (Admission::Abandoned(abandoned), Some(resolver)) = (&admission, &settings.resolver) else {
+            break;
+        };
+        let found = AbandonedRequest {
+            operation: operation(&claim),
+            request: request.clone(),
+            since: abandoned.since,
+            forgotten: abandoned.is_forgotten(),
+        };
+        let resolution = match decide(settings, resolver, found).await {
+            Ok(Resolution::Unknown) => break,
+            Ok(resolution) => resolution,
+            Err(problem) => return Err((Outcome::Failed, problem)),
+        };
+        let resolved = policy.settler.resolve(&mut claim, abandoned, resolution).await;
+        admission = resolved.map_err(|error| refused("resolve", error))?;
+        request.extensions_mut().insert(operation(&claim));
+    }
+    Ok(admission)
+}
+
+/// Asks the resolver, and encodes its response for the store.
+async fn decide(
+    settings: &Settings,
+    resolver: &Resolver,
+    found: AbandonedRequest,
+) -> Result<Resolution<Bytes>, Problem> {
     let resolving = resolver(found, settings.max_response_bytes);
-    let resolution = match timeout(settings.response_timeout, resolving).await {
+    match timeout(settings.response_timeout, resolving).await {
         Ok(Ok(Resolution::Completed((parts, body)))) => {
             let stored = StoredResponse::new(&parts, body, &settings.replay_headers);
-            let stored = stored.map_err(|error| (Outcome::Failed, Problem::Envelope(error)))?;
-            Resolution::Completed(stored.encode().into())
+            Ok(Resolution::Completed(
+                stored.map_err(Problem::Envelope)?.encode().into(),
+            ))
         }
-        Ok(Ok(Resolution::RunAgain)) => Resolution::RunAgain,
-        Ok(Ok(Resolution::Unknown)) | Err(_) => Resolution::Unknown,
-        Ok(Err(error)) => return Err((Outcome::Failed, Problem::Unstorable(error))),
-    };
-    let admission = policy.settler.resolve(&mut claim, abandoned, resolution).await;
-    request.extensions_mut().insert(operation(&claim));
-    admission.map_err(|error| refused("resolve", error))
+        Ok(Ok(Resolution::RunAgain)) => Ok(Resolution::RunAgain),
+        Ok(Ok(Resolution::Unknown)) | Err(_) => Ok(Resolution::Unknown),
+        Ok(Err(error)) => Err(Problem::Unstorable(error)),
+    }
 }
 
 async fn run_handler<S, Inner, RequestBody, B>(
@@ -200,8 +236,8 @@ where
 
 /// The time that the handler may take, and the problem that reports an overrun.
 fn time_limit<S: Store>(settings: &Settings, attempt: &Attempt<S>) -> (Duration, Problem) {
-    // A record that is held for its whole retention expires without being abandoned.
-    let can_be_abandoned = settings.effective_hold() < settings.retention;
+    // Unless it is kept, a record that is held for its whole retention expires without being abandoned.
+    let can_be_abandoned = settings.keep_unresolved || settings.effective_hold() < settings.retention;
     match attempt
         .hold_until()
         .map(|end| end.saturating_duration_since(Instant::now()))

@@ -20,6 +20,8 @@ pub(crate) enum KeyError {
     Repeated,
     Empty,
     Invalid,
+    /// The callback `created_at` has returned no time, or a time out of range.
+    CreationTime,
 }
 
 /// Reads the request's only key: 1 to 128 printable ASCII characters without spaces. A quoted structured-field string

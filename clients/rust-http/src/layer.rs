@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Response, StatusCode};
@@ -130,7 +130,8 @@ impl<S> fmt::Debug for Builder<S> {
 
 impl<S: Store> Builder<S> {
     /// Sets how long a response is kept after the first request: 1 ms to `max_retention` in whole milliseconds.
-    /// Default: 24 hours. A failed attempt blocks its key for the same time, unless it is resolved.
+    /// Default: 24 hours. A failed attempt blocks its key for the same time, unless it is resolved; see
+    /// [`keep_unresolved`](Self::keep_unresolved).
     pub fn retention(mut self, retention: Duration) -> Self {
         self.settings.retention = retention;
         self
@@ -152,6 +153,28 @@ impl<S: Store> Builder<S> {
         self
     }
 
+    /// Keeps the record of a failed attempt until it is resolved, and counts the retention from the stored response. Without
+    /// this, a retry runs again after the retention. Default: off, because any caller who can make a handler fail could fill the store.
+    pub fn keep_unresolved(mut self, keep_unresolved: bool) -> Self {
+        self.settings.keep_unresolved = keep_unresolved;
+        self
+    }
+
+    /// Sets the callback that finds out when an operation was created, from the request and its unquoted key. [`uuidv7_time`](crate::uuidv7_time)
+    /// reads the time from a key. Needs [`keep_unresolved`](Self::keep_unresolved). Default: none.
+    ///
+    /// A request without a record then counts as abandoned if the store may have forgotten it: it is older than nine tenths of the
+    /// retention, or than the store's horizon. **The time must be the same in every retry, and not after the first request.**
+    ///
+    /// `None`, a time before 1970, or a time more than 60 s in the future gives 400. A panic gives 500.
+    pub fn created_at<F>(mut self, created_at: F) -> Self
+    where
+        F: Fn(&Parts, &str) -> Option<SystemTime> + Send + Sync + 'static,
+    {
+        self.settings.created_at = Some(Box::new(created_at));
+        self
+    }
+
     /// Sets the callback that finds out whether an abandoned request took effect. Default: none, so retries get 409.
     ///
     /// * [`Resolution::Completed`]: the layer stores this response in the name of the old attempt and replays it.
@@ -160,7 +183,8 @@ impl<S: Store> Builder<S> {
     ///   this only if that worker can no longer act, or if the provider deduplicates by operation key.
     /// * [`Resolution::Unknown`], or no decision within the response timeout: 409.
     ///
-    /// Concurrent retries each call `resolve`, and one decision takes effect. A panic or an unstorable response gives
+    /// Concurrent retries each call `resolve`, and one decision takes effect. After `RunAgain`, a request calls it a second time
+    /// if the store may have forgotten a later attempt. A panic or an unstorable response gives
     /// 500, and the operation stays abandoned.
     pub fn resolve_abandoned<F, Fut, B>(mut self, resolve: F) -> Self
     where

@@ -71,6 +71,7 @@ mod principal;
 mod problem;
 mod resolver;
 mod service;
+mod uuid;
 
 pub use extensions::{Effect, Reused, Unfinished};
 pub use idem_client::{Encryption, KeyFile, RETENTION_CEILING, RETENTION_MAX, Resolution};
@@ -86,3 +87,4 @@ pub use principal::Principal;
 pub use problem::problem_document;
 pub use resolver::AbandonedRequest;
 pub use service::{IdempotencyService, ResponseFuture};
+pub use uuid::uuidv7_time;

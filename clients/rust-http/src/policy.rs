@@ -4,7 +4,7 @@
 //! request.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -56,6 +56,9 @@ pub enum ConfigError {
     /// The hold is out of range or has a fraction of a millisecond.
     #[error("hold is {0:?}, expected 1 ms to the retention in whole milliseconds")]
     Hold(Duration),
+    /// `created_at` is set, but `keep_unresolved` is off.
+    #[error("created_at needs keep_unresolved")]
+    CreatedAt,
     /// The request body limit is out of range.
     #[error("max_request_bytes is {0}, expected 1 to {BODY_BYTES_MAX}")]
     MaxRequestBytes(usize),
@@ -81,6 +84,7 @@ pub enum ConfigError {
 
 pub(crate) type PrincipalFn = Box<dyn Fn(&Parts) -> Option<Principal> + Send + Sync>;
 pub(crate) type ScopeFn = Box<dyn Fn(&Parts) -> String + Send + Sync>;
+pub(crate) type CreatedAtFn = Box<dyn Fn(&Parts, &str) -> Option<SystemTime> + Send + Sync>;
 pub(crate) type StatusFilter = Box<dyn Fn(StatusCode) -> bool + Send + Sync>;
 
 /// The optional settings. [`Builder`](crate::Builder) documents each one.
@@ -88,6 +92,8 @@ pub(crate) struct Settings {
     pub(crate) retention: Duration,
     pub(crate) max_retention: Duration,
     pub(crate) hold: Option<Duration>,
+    pub(crate) keep_unresolved: bool,
+    pub(crate) created_at: Option<CreatedAtFn>,
     pub(crate) resolver: Option<Resolver>,
     pub(crate) max_request_bytes: usize,
     pub(crate) max_response_bytes: usize,
@@ -114,6 +120,8 @@ impl Default for Settings {
             retention: Duration::from_secs(24 * 60 * 60),
             max_retention: RETENTION_MAX,
             hold: None,
+            keep_unresolved: false,
+            created_at: None,
             resolver: None,
             max_request_bytes: 64 * 1024,
             max_response_bytes: 64 * 1024,
@@ -157,6 +165,9 @@ impl Settings {
         }
         if let Some(hold) = self.hold.filter(|hold| !is_valid(*hold, self.retention)) {
             return Err(ConfigError::Hold(hold));
+        }
+        if self.created_at.is_some() && !self.keep_unresolved {
+            return Err(ConfigError::CreatedAt);
         }
         if !(1..=BODY_BYTES_MAX).contains(&self.max_request_bytes) {
             return Err(ConfigError::MaxRequestBytes(self.max_request_bytes));

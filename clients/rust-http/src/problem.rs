@@ -28,7 +28,7 @@ pub(crate) enum Problem {
     Unauthenticated,
     InvalidPrincipal,
     InvalidScope,
-    /// The closure for the principal or the scope panicked.
+    /// The closure for the principal, the scope or the creation time panicked.
     CallerPanicked,
     Key(KeyError),
     FieldTooLong(Field),
@@ -43,6 +43,8 @@ pub(crate) enum Problem {
     Pending,
     /// The hold of the first attempt has ended, and its effect is unknown.
     Abandoned,
+    /// The store has no record, but may have lost one.
+    Forgotten,
     Reused,
     Envelope(EnvelopeError),
     /// The handler ran, but its response cannot be stored.
@@ -136,7 +138,9 @@ impl Problem {
             | Problem::KeyUnavailable
             | Problem::Interrupted => StatusCode::SERVICE_UNAVAILABLE,
             Problem::Reused if settings.profile == Profile::Ietf => StatusCode::UNPROCESSABLE_ENTITY,
-            Problem::Pending | Problem::Abandoned | Problem::Reused => StatusCode::CONFLICT,
+            Problem::Pending | Problem::Abandoned | Problem::Forgotten | Problem::Reused => {
+                StatusCode::CONFLICT
+            }
             Problem::NestedLayer
             | Problem::InvalidPrincipal
             | Problem::InvalidScope
@@ -157,7 +161,7 @@ impl Problem {
             Problem::Key(_) => Some("missing-or-invalid"),
             Problem::Reused => Some("reused"),
             Problem::Pending => Some("in-progress"),
-            Problem::Abandoned => Some("abandoned"),
+            Problem::Abandoned | Problem::Forgotten => Some("abandoned"),
             _ => None,
         }
     }
@@ -168,7 +172,7 @@ impl Problem {
             Problem::Key(_) => "Idempotency-Key is missing or invalid",
             Problem::Reused => "Idempotency-Key was used for another request",
             Problem::Pending => "A request with this Idempotency-Key is in progress",
-            Problem::Abandoned => "A request with this Idempotency-Key was abandoned",
+            Problem::Abandoned | Problem::Forgotten => "A request with this Idempotency-Key was abandoned",
             _ => status.canonical_reason().unwrap_or("Error"),
         }
     }
@@ -181,13 +185,16 @@ impl Problem {
             Problem::InvalidScope => "The service is misconfigured: the scope is empty or too long.",
             Problem::InvalidPrincipal => "The service is misconfigured: the principal is too long.",
             Problem::CallerPanicked => {
-                "The callback for the principal or the scope panicked. The handler did not run."
+                "The callback for the principal, the scope or the creation time panicked. The handler did not run."
             }
             Problem::Key(KeyError::Missing) => "Send one Idempotency-Key header.",
             Problem::Key(KeyError::Repeated) => "There is more than one Idempotency-Key header.",
             Problem::Key(KeyError::Empty) => "The Idempotency-Key is empty.",
             Problem::Key(KeyError::Invalid) => {
                 "The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted."
+            }
+            Problem::Key(KeyError::CreationTime) => {
+                "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 1970 to 60 seconds in the future."
             }
             Problem::FieldTooLong(Field::Path) => "The path is longer than 8192 bytes.",
             Problem::FieldTooLong(Field::Query) => "The query is longer than 8192 bytes.",
@@ -212,6 +219,9 @@ impl Problem {
             }
             Problem::Abandoned => {
                 "The first request did not finish and may have taken effect. Check its effect before you use a new key."
+            }
+            Problem::Forgotten => {
+                "An earlier request with this key may have been forgotten, and may have taken effect. The service must check its effect before it can run the request."
             }
             Problem::Reused => {
                 "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."

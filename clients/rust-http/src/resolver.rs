@@ -23,6 +23,8 @@ pub struct AbandonedRequest {
     pub request: Request<Bytes>,
     /// The end of the hold, by the server's clock.
     pub since: SystemTime,
+    /// The store has no record of an attempt, but cannot rule one out; see [`created_at`](crate::Builder::created_at).
+    pub forgotten: bool,
 }
 
 type Resolving =

@@ -1,6 +1,6 @@
 //! The service: validates a request and spawns its [`attempt`].
 //!
-//! The checks run in this order: method, login, key, body. The service reads the body only if the other checks pass.
+//! The checks run in this order: method, login, key, creation time, body. The service reads the body only if the other checks pass.
 //!
 //! The service is always ready. An attempt waits for the inner service only when the handler must run. An inner
 //! concurrency limit therefore does not delay replays or rejections, and slow uploads do not count against it.
@@ -12,20 +12,19 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response};
 use http_body::Body;
-use idem_client::Store;
+use idem_client::{Age, Store};
 use idem_http_format::limits::FIELD_BYTES_MAX;
 use tower_service::Service;
 use tracing::Instrument;
 
-use crate::attempt::{self, Finished};
+use crate::attempt::{self, Accepted, Finished};
 use crate::body::read_request;
 use crate::fingerprint::{Fingerprint, original_uri, too_long};
-use crate::key;
+use crate::key::{self, KeyError};
 use crate::layer_body::LayerBody;
 use crate::observe::{Outcome, OutcomeRecorder};
 use crate::operation::OperationKey;
@@ -117,7 +116,7 @@ where
 {
     let reply = |problem: Problem| Ok(problem.response(&policy.settings).map(LayerBody::buffered));
     let mut recorder = OutcomeRecorder::new(policy.settings.instrumented);
-    let (operation, request) = match accept(&policy, request).await {
+    let accepted = match accept(&policy, request).await {
         Ok(accepted) => accepted,
         Err(problem) => {
             recorder.set(Outcome::Refused);
@@ -135,7 +134,7 @@ where
         async move {
             // An attempt counts as failed until another outcome is set.
             recorder.set(Outcome::Failed);
-            let finished = attempt::run(policy, operation, inner, request).await;
+            let finished = attempt::run(policy, accepted, inner).await;
             if let Ok(Finished { outcome, .. }) = &finished {
                 recorder.set(*outcome);
             }
@@ -156,10 +155,7 @@ where
 struct CoveredKey(String);
 
 /// Validates a request, buffers its body and computes its operation key.
-async fn accept<S, B>(
-    policy: &Policy<S>,
-    request: Request<B>,
-) -> Result<(OperationKey, Request<Bytes>), Problem>
+async fn accept<S, B>(policy: &Policy<S>, request: Request<B>) -> Result<Accepted, Problem>
 where
     B: Body,
 {
@@ -170,6 +166,7 @@ where
     let (principal, scope) =
         catch_unwind(AssertUnwindSafe(|| caller(policy, &parts))).unwrap_or(Err(Problem::CallerPanicked))?;
     let key = key::parse(&parts.headers, &policy.settings.key_header).map_err(Problem::Key)?;
+    let age = age(policy, &parts, &key)?;
     let content_type = content_type(&parts)?;
     if let Some(field) = too_long(original_uri(&parts), content_type) {
         return Err(Problem::FieldTooLong(field));
@@ -208,7 +205,11 @@ where
     parts
         .headers
         .insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
-    Ok((operation, Request::from_parts(parts, body)))
+    Ok(Accepted {
+        operation,
+        age,
+        request: Request::from_parts(parts, body),
+    })
 }
 
 /// Extracts and validates the principal and the scope.
@@ -224,6 +225,19 @@ fn caller<S>(policy: &Policy<S>, parts: &Parts) -> Result<(Principal, String), P
         return Err(Problem::InvalidScope);
     }
     Ok((principal, scope))
+}
+
+/// Returns `None` if the layer has no `created_at`. With that callback, a request without a time would run unprotected.
+fn age<S>(policy: &Policy<S>, parts: &Parts, key: &str) -> Result<Option<Age>, Problem> {
+    let Some(created_at) = &policy.settings.created_at else {
+        return Ok(None);
+    };
+    let time =
+        catch_unwind(AssertUnwindSafe(|| created_at(parts, key))).map_err(|_| Problem::CallerPanicked)?;
+    match time.map(Age::since) {
+        Some(Ok(age)) => Ok(Some(age)),
+        Some(Err(_)) | None => Err(Problem::Key(KeyError::CreationTime)),
+    }
 }
 
 /// Rejects a repeated `Content-Type`, because the handler could use either value.

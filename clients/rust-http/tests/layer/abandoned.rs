@@ -14,7 +14,7 @@ use crate::support::{FullResponse, Runs, builder, marked, numbered, numbered_ser
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn store() -> MemoryStore {
+pub(crate) fn store() -> MemoryStore {
     let started = Instant::now();
     MemoryStore::with_clock(move || started.elapsed().as_millis().try_into().unwrap())
 }

@@ -10,6 +10,7 @@ mod callbacks;
 mod codings;
 mod concurrent;
 mod failover;
+mod forgetting;
 mod instrumentation;
 mod killed_worker;
 mod options;

@@ -261,7 +261,7 @@ async fn an_unreadable_envelope_gives_500_without_a_rerun() {
             .begin(&key, &record.fingerprint, b"o", ttl, BeginOptions::default())
             .await
             .unwrap();
-        assert_eq!(begun, Begin::Acquired { fence: None });
+        assert!(matches!(begun, Begin::Acquired { .. }));
         assert!(
             store
                 .memory
