@@ -17,14 +17,14 @@ use http::uri::Authority;
 use http::{HeaderValue, Method, Request, StatusCode};
 use idem_http::{
     ConfigError, Effect, Encryption, IdempotencyLayer, KeyFile, LayerBody, OperationKey, RETENTION_CEILING,
-    Unfinished,
+    Unfinished, uuidv7_time,
 };
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower::{Layer, ServiceExt};
 
 use crate::caller::{Caller, Callers};
-use crate::config::Options;
+use crate::config::{CreatedAt, Options};
 use crate::headers::{self, OPERATION, Peer};
 use crate::redirects::{Redirects, Released};
 use crate::reply::{Problem, Reply, boxed};
@@ -77,6 +77,7 @@ impl Covered {
         .profile(options.profile)
         .max_retention(RETENTION_CEILING)
         .retention(options.retention)
+        .keep_unresolved(options.keep_unresolved)
         .wait(options.wait)
         .response_timeout(options.response_timeout)
         .max_request_bytes(options.max_request_bytes)
@@ -85,6 +86,9 @@ impl Covered {
         .instrument(true);
         if let Some(hold) = options.hold {
             builder = builder.hold(hold);
+        }
+        if let Some(CreatedAt::Uuidv7) = options.created_at {
+            builder = builder.created_at(|_, key| uuidv7_time(key));
         }
         if let Some(retry_for) = options.retry_for {
             builder = builder.retry_for(retry_for);

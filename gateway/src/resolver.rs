@@ -66,6 +66,7 @@ impl Resolver {
             "principal": caller.principal.as_ref().map(idem_http::Principal::subject),
             "method": request.method().as_str(),
             "uri": request.uri().path_and_query().map(|target| target.as_str()),
+            "forgotten": abandoned.forgotten,
         });
         let question = Request::post(self.server.url())
             .header(CONTENT_TYPE, "application/json")

@@ -13,7 +13,7 @@ use idem_options::toml::{self, Entry, Words};
 use idem_options::{file, generate};
 
 pub(crate) use self::options::Options;
-pub(crate) use self::values::{PrincipalSource, Scope};
+pub(crate) use self::values::{CreatedAt, PrincipalSource, Scope};
 
 pub(crate) enum Invocation {
     Run(Box<Options>),
@@ -98,6 +98,9 @@ fn check(options: &Options) -> Result<(), &'static str> {
     }
     if options.allow_plaintext && options.encryption_key_file.is_none() {
         return Err("--allow-plaintext needs --encryption-key-file");
+    }
+    if options.created_at.is_some() && !options.keep_unresolved {
+        return Err("--created-at needs --keep-unresolved");
     }
     if options.store.len() > 1 && options.cluster_name.is_none() && !options.store_shards {
         return Err("several --store addresses need --cluster-name or --store-shards");

@@ -12,7 +12,7 @@ use idem_client::DeploymentId;
 use idem_http::Profile;
 use ipnet::IpNet;
 
-use super::values::{self, PrincipalSource, Scope};
+use super::values::{self, CreatedAt, PrincipalSource, Scope};
 
 /// A reverse proxy that runs each request with an Idempotency-Key once, and replays its response to retries
 #[derive(Parser)]
@@ -71,6 +71,13 @@ pub(crate) struct Options {
     /// Ask this URL about the outcome of an abandoned operation
     #[arg(long, value_name = "URL", value_parser = values::url)]
     pub(crate) resolve_url: Option<Uri>,
+    /// Keep an abandoned operation until it is resolved. Otherwise a retry runs again after retention-ms. Any caller who can make the backend fail can then fill the store
+    #[arg(long, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
+          default_missing_value = "yes", value_parser = values::switch)]
+    pub(crate) keep_unresolved: bool,
+    /// With uuidv7, read each operation's creation time from its key, and reply 400 to any other key. A retry that the store may have forgotten is then abandoned, and does not run again. Needs --keep-unresolved
+    #[arg(long, value_name = "SOURCE", value_parser = values::created_at)]
+    pub(crate) created_at: Option<CreatedAt>,
     /// The request header that has the key
     #[arg(long, value_name = "NAME", default_value = "Idempotency-Key")]
     pub(crate) key_header: HeaderName,
@@ -90,7 +97,7 @@ pub(crate) struct Options {
     /// Encrypt the stored responses and the fingerprints with the keys in this JSON file. The gateway reads it only at its start
     #[arg(long, value_name = "FILE")]
     pub(crate) encryption_key_file: Option<PathBuf>,
-    /// Also accept the records that were written without --encryption-key-file. Set it for one retention
+    /// Also accept the records that were written without --encryption-key-file. Set it for one retention, and until no older operation is pending
     #[arg(long, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
           default_missing_value = "yes", value_parser = values::switch)]
     pub(crate) allow_plaintext: bool,

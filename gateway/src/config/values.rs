@@ -23,6 +23,19 @@ pub(crate) enum Scope {
     Fixed(String),
 }
 
+/// `--created-at`
+#[derive(Clone, Copy)]
+pub(crate) enum CreatedAt {
+    Uuidv7,
+}
+
+pub(super) fn created_at(text: &str) -> Result<CreatedAt, String> {
+    match text {
+        "uuidv7" => Ok(CreatedAt::Uuidv7),
+        _ => Err("expected uuidv7".to_owned()),
+    }
+}
+
 pub(super) fn principal(text: &str) -> Result<PrincipalSource, String> {
     match text.split_once('=') {
         Some(("auth-url", text)) => url(text).map(PrincipalSource::AuthUrl),

@@ -9,6 +9,7 @@ mod contract;
 mod deployment;
 mod differential;
 mod encryption;
+mod forgetting;
 mod hostile;
 mod http2;
 mod kills;

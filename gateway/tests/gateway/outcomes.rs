@@ -228,7 +228,7 @@ fn the_resolve_url_decides_about_an_abandoned_operation() {
     assert_eq!(fields["principal"].take().as_str().unwrap().len(), 64);
     assert_eq!(
         fields,
-        json!({"operation": operations[0], "principal": null, "method": "PUT", "uri": "/pay?a=1"})
+        json!({"operation": operations[0], "principal": null, "method": "PUT", "uri": "/pay?a=1", "forgotten": false})
     );
     assert_eq!(question.start, "POST /resolve?v=1 HTTP/1.1");
     assert_eq!(question.header("x-scope").unwrap(), "shop.example");

@@ -71,6 +71,8 @@ fn an_invalid_option_is_named() {
         ),
         ("--retention-ms 5 --hold-ms 6", "--hold-ms: hold is 6ms"),
         ("--response-timeout-ms 0", "--response-timeout-ms"),
+        ("--created-at uuidv7", "--created-at needs --keep-unresolved"),
+        ("--created-at uuidv4 --keep-unresolved", "expected uuidv7"),
         ("--allow-plaintext yes", "needs --encryption-key-file"),
         (
             "--encryption-key-file missing.json",

@@ -1,0 +1,76 @@
+//! `--keep-unresolved` and `--created-at`.
+
+use std::time::UNIX_EPOCH;
+
+use idem_harness::wait::wait_until;
+use serde_json::Value;
+
+use crate::backend::{Scripted, response};
+use crate::support::{Gateway, store};
+use crate::wire::Message;
+
+fn uuidv7(unix_ms: u128) -> String {
+    format!(
+        "{:08x}-{:04x}-7cc3-98c4-dc0c0c07398f",
+        unix_ms >> 16,
+        unix_ms & 0xffff
+    )
+}
+
+#[test]
+fn only_a_kept_request_outlives_its_retention() {
+    let (backend, store) = (Scripted::start(), store());
+    let keeping = Gateway::start(&store, backend.address, "--retention-ms 3000 --keep-unresolved");
+    let expiring = Gateway::start(&store, backend.address, "--retention-ms 3000");
+    let [kept, expired] = ["kept", "expired"].map(|key| Message::post("/", key, ""));
+    for (gateway, request) in [(&keeping, &kept), (&expiring, &expired)] {
+        backend
+            .exchange(gateway, request, "")
+            .1
+            .assert_problem(502, "outcome unknown");
+    }
+    wait_until("one record has expired", || store.ask("DBSIZE") == ":1");
+    keeping.call(&kept).assert_problem(409, "problem:abandoned");
+    let (_, again) = backend.exchange(&expiring, &expired, &response(201, "", "paid"));
+    assert_eq!(again.status(), 201);
+}
+
+#[test]
+fn a_request_whose_response_was_lost_does_not_run_again() {
+    let (backend, resolver, store) = (Scripted::start(), Scripted::start(), store());
+    // The time in the key is a minute old, so the horizon must move only with the flush.
+    assert_eq!(store.ask("HORIZON CLEAR"), "OK");
+    let flags = "--keep-unresolved --created-at uuidv7 --hold-ms 3000";
+    let gateway = Gateway::start(&store, backend.address, flags);
+    let now_ms = UNIX_EPOCH.elapsed().unwrap().as_millis();
+    for key in ["8e03978e-40d5-43e8-bc93-6894a57f9324", &uuidv7(now_ms + 600_000)] {
+        gateway
+            .call(&Message::post("/", key, ""))
+            .assert_problem(400, "UUIDv7");
+    }
+    let request = Message::post("/", &uuidv7(now_ms - 60_000), "");
+    let (sent, first) = backend.exchange(&gateway, &request, &response(201, "", "paid"));
+    assert_eq!(first.status(), 201);
+
+    assert_eq!(store.ask("FLUSHALL"), "OK");
+    gateway
+        .call_until_settled(&request)
+        .assert_problem(409, "forgotten");
+
+    let flags = format!("{flags} --resolve-url http://{}/", resolver.address);
+    let resolving = Gateway::start(&store, backend.address, &flags);
+    let answer = response(
+        200,
+        "",
+        r#"{"outcome": "completed", "status": 201, "body": "paid"}"#,
+    );
+    let (question, resolved) = resolver.exchange(&resolving, &request, &answer);
+    let question: Value = serde_json::from_str(&question.body).unwrap();
+    assert_eq!(
+        question["operation"],
+        sent.header("idempotency-operation").unwrap()
+    );
+    assert_eq!(question["forgotten"], true);
+    assert!(resolved.is_replay() && resolved.body == "paid");
+    backend.assert_idle();
+}
