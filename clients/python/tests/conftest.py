@@ -23,6 +23,8 @@ def shared_server(tmp_path_factory):
 @pytest.fixture
 def server(shared_server):
     shared_server.redis.flushall()
+    # The start and the flush set the horizon, which would put each earlier `created_at` in doubt.
+    shared_server.redis.execute_command("HORIZON", "CLEAR")
     yield shared_server
     shared_server.process.send_signal(signal.SIGCONT)
     if shared_server.process.poll() is not None:

@@ -188,9 +188,9 @@ class Awaited:
 
     def __getattr__(self, method):
         def call(key, work, *args, **options):
-            async def async_work():
+            async def async_work(*operation):
                 await asyncio.sleep(0)
-                return work()
+                return work(*operation)
 
             return asyncio.run(getattr(self._once, method)(key, async_work, *args, **options))
 

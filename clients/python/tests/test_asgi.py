@@ -3,6 +3,7 @@
 import asyncio
 import gzip
 import json
+import time
 from functools import partial
 from types import SimpleNamespace
 
@@ -397,6 +398,34 @@ def test_abandoned_requests(server, decision, status):
         check(call(layer(server, never, resolve_abandoned=undecided)), Problem.ABANDONED)
     assert call(layer(server, raw(201), resolve_abandoned=resolve)).status == status
     assert call(layer(server, never)).status == status
+
+
+def test_keep_unresolved_is_off_by_default(server):
+    for options, is_kept in [({}, False), ({"keep_unresolved": True}, True)]:
+        assert call(layer(server, raises, **options)).error
+        assert ("created_ms" in server.inspect(KEY)) == is_kept
+        server.redis.delete(KEY)
+    with pytest.raises(ValueError, match="created_at needs keep_unresolved"):
+        policy(server, created_at=never)
+
+
+def test_created_at_can_read_the_key_and_the_body(server):
+    async def created_at(request, key):
+        assert key in ("new", "old")
+        return await request.json()
+
+    def post(key, seconds, app=never, **options):
+        covered = layer(server, app, keep_unresolved=True, created_at=created_at, on_outcome=outcomes.append, **options)
+        return call(covered, key=f'"{key}"', chunks=[json.dumps(seconds).encode()])
+
+    outcomes = []
+    for invalid in (None, -1, time.time() + 3600):
+        check(post("new", invalid), Problem.CREATED_AT)
+    assert server.redis.dbsize() == 0
+    assert post("new", time.time(), raw(201)).status == 201
+    check(post("old", 0), Problem.FORGOTTEN)
+    assert post("old", 0, raw(201), resolve_abandoned=lambda _, old: old.forgotten and RunAgain()).status == 201
+    assert outcomes == ["refused"] * 3 + ["executed", "abandoned", "executed"]
 
 
 def test_authorization_behind_the_middleware_is_rejected(server):

@@ -15,12 +15,13 @@ from support import LONG, ROOT, until
 from idemd import Abandoned, Acquired, Completed, MemoryStore, Store, StoreError
 
 TOKEN = re.compile(r'"([^"]*)"(?:\*(\d+))?|([^\s,]+)')
-FILES = ["abort", "begin", "complete", "errors", "extend", "fence", "hold", "restart", "results", "retryable"]
+FILES = "abort age begin complete errors extend fence hold keep restart results retryable"
+VALUED_OPTIONS = {"hold": "hold_ms", "age": "age_ms"}
 EFFECT = re.compile(r"> (SET|HSET|DEL|PERSIST|PEXPIRE|SELECT|IDEM .* TTL) ", re.IGNORECASE)
 
 
 def cases(*, with_effects):
-    for name in FILES:
+    for name in FILES.split():
         for case in (ROOT / f"protocol/testdata/contract/{name}.case").read_text().split("\n== ")[1:]:
             title, *lines = case.splitlines()
             if "> MULTI" not in lines and (with_effects or not EFFECT.search(case)):
@@ -43,10 +44,10 @@ def begin_options(words):
     """Returns `None` for words that the method `begin` cannot express."""
     options, words = {}, iter(words)
     for word in (each.decode().lower() for each in words):
-        name, value = ("hold_ms", next(words, None)) if word == "hold" else (word, True)
-        if word not in ("hold", "retryable", "fence") or name in options or value is None:
+        name, value = (VALUED_OPTIONS[word], next(words, None)) if word in VALUED_OPTIONS else (word, True)
+        if word not in (*VALUED_OPTIONS, "keep", "retryable", "fence") or name in options or value is None:
             return None
-        options[name] = number(value) if word == "hold" else value
+        options[name] = number(value) if word in VALUED_OPTIONS else value
     return options
 
 
@@ -80,6 +81,8 @@ def check(reply, pattern):
         case Abandoned(owner, since):
             since_ms = b"%d" % round(since.timestamp() * 1000)
             assert tokens(pattern[1:-1]) in ([b"abandoned", owner, b"any"], [b"abandoned", owner, since_ms])
+        case Acquired(int(), int(age_ms)):
+            assert pattern in ('["acquired", any, any]', f'["acquired", any, "{age_ms}"]')
         case Acquired(int()):
             assert pattern == '["acquired", any]'
         case _:

@@ -88,8 +88,39 @@ def test_durations_are_seconds_or_a_timedelta(executor, server, options, differe
         record = server.inspect(key)
         return record["deadline_ms"] - record["hold_until_ms"]
 
-    assert executor(server.url, **options).run_once("a", lambda: difference("t:a")) == difference_ms
-    assert executor(server.url).run_once("b", lambda: difference("t:b"), **options) == difference_ms
+    expiring = functools.partial(executor, server.url, keep_unresolved=False)
+    assert expiring(**options).run_once("a", lambda: difference("t:a")) == difference_ms
+    assert expiring().run_once("b", lambda: difference("t:b"), **options) == difference_ms
+
+
+@pytest.mark.parametrize("method", ["run_once", "execute_once", "run_operation", "execute_operation"])
+def test_created_at_is_an_aware_datetime_or_unix_seconds(executor, proxy, method):
+    seconds = time.time() - 3600
+    for created_at in (seconds, datetime.datetime.fromtimestamp(seconds, datetime.timezone.max)):
+        getattr(executor(proxy.url), method)(str(created_at), lambda *_: 1, created_at=created_at)
+        begin = proxy.commands[-2]
+        assert 3_600_000 <= int(begin[begin.index(b"AGE") + 1]) <= 1000 * (time.time() - seconds)
+
+
+def test_other_types_and_units_of_created_at_send_nothing(executor, proxy):
+    naive = datetime.datetime.now()
+    for created_at in (naive, naive.date(), naive.isoformat(), time.time() * 1000, 10**400, float("nan"), True):
+        with pytest.raises((TypeError, ValueError), match=r"created_at .* from 1970 to 60 seconds in the future"):
+            executor(proxy.url).run_once("k", never, created_at=created_at)
+    assert proxy.actions == []
+
+
+def test_a_task_takes_created_at_from_its_arguments():
+    once = Executor(idemd.MemoryStore(), prefix="t:")
+    charge = once.task("{order}", created_at=lambda order, created: created)(lambda order, created: order)
+    assert charge("new", time.time()) == "new"
+    with pytest.raises(idemd.AbandonedError) as raised:
+        charge("old", created=0)
+    assert pickle.loads(pickle.dumps(raised.value)).forgotten
+    with pytest.raises(TypeError, match="created_at function returned None"):
+        charge("undated", None)
+    with pytest.raises(ValueError, match="keep_unresolved"):
+        Executor(idemd.MemoryStore(), prefix="t:", keep_unresolved=False).task("{order}", created_at=never)
 
 
 def test_invalid_arguments_send_nothing(executor, proxy):

@@ -1,5 +1,6 @@
 """Orders of decorators, and frameworks on top of Flask. Each set-up works, or fails before the work."""
 
+import time
 from dataclasses import dataclass, replace
 from functools import partial, wraps
 
@@ -279,3 +280,14 @@ def test_a_handler_cannot_mark_its_body_as_filtered(policy, server):
     app.post("/pay")(idempotent(policy)(lambda: (PAYMENT, {"Idemd-Filtered": "true"})))
     post(app)
     assert b"idemd-" not in server.redis.get(*server.redis.keys())
+
+
+def test_created_at_gets_the_request_and_the_key(policy):
+    def created_at(request, key):
+        return time.time() if key == "new" else request.args.get("created", type=float)
+
+    app = flask.Flask("shop")
+    app.post("/pay")(idempotent(replace(policy, keep_unresolved=True, created_at=created_at))(lambda: "paid"))
+    assert post(app).status_code == 400
+    assert "forgotten" in post(app, "/pay?created=0").json["detail"]
+    assert post(app, **{"Idempotency-Key": "new"}).text == "paid"

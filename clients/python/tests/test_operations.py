@@ -6,8 +6,9 @@ import inspect
 import pickle
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from types import SimpleNamespace
 
@@ -46,16 +47,17 @@ def test_the_examples_of_the_manual():
     exec(example("test_charge.py", ""), {})
     store, effects = MemoryStore(), []
     module = {"store": store, "bank": SimpleNamespace(authorize=lambda _, key: effects.append(key) or "auth")}
+    order = {"id": "a", "created_at": time.time()}
     module["ledger"] = SimpleNamespace(post=lambda *_, fence: effects.append(fence))
     module["mail"] = SimpleNamespace(send=lambda _: fail(idemd.NoEffect))
     exec(example("payment.py", "URL").replace('"URL"', "store"), module)
     with pytest.raises(idemd.AbortedError, match="step 'receipt'"):
-        module["pay"]({"id": "a"})
+        module["pay"](order)
     store.advance(30)
     module["mail"].send = effects.append
-    assert (module["pay"]({"id": "a"}), len(effects)) == ("auth", 3)
-    store.advance(86_400)
-    assert (module["pay"]({"id": "a"}), len(effects)) == ("auth", 6)
+    assert (module["pay"](order), len(effects)) == ("auth", 3)
+    with pytest.raises(idemd.AbandonedError, match=r"step 'authorize'.*forgotten"):
+        module["pay"]({"id": "old", "created_at": 0})
 
 
 def test_a_call_without_renewal_starts_no_thread(server, monkeypatch):
@@ -165,7 +167,7 @@ def test_an_operation_ends_with_its_work():
     [
         (lambda op: op.step("s", asyncio.sleep), "invalid"),
         (lambda op: op.step("s", lambda op: 1), "invalid"),
-        (lambda op: op.step("s", never, repeatable=True, resolve_abandoned=never), "invalid"),
+        (lambda op: op.step("s", never, repeatable=True, repeat_for=float("nan")), "invalid"),
         (lambda op: op.step("s", object), "unstorable"),
         (lambda op: op.step("outer", lambda: op.step("s", lambda: fail(idemd.NoEffect))), "no_effect"),
     ],
@@ -212,7 +214,7 @@ def test_a_lost_hold_cancels_the_steps_of_other_tasks():
     asyncio.run(main())
 
 
-def test_cancelling_a_call_ends_its_renewal_and_aborts_a_repeatable_step():
+def test_cancelling_a_call_ends_its_renewal_and_leaves_a_repeatable_step_pending():
     store = MemoryStore()
 
     async def cancel():
@@ -224,9 +226,44 @@ def test_cancelling_a_call_ends_its_renewal_and_aborts_a_repeatable_step():
         with pytest.raises(asyncio.CancelledError):
             await asyncio.create_task(once.run_operation("k", lambda op: op.step("s", cancel, repeatable=True)))
         assert await once.idle(PATIENCE)
-        assert (len(asyncio.all_tasks()), list(store._records)) == (1, [b"t:k"])
+        assert (len(asyncio.all_tasks()), list(store._records)) == (1, [b"t:k", b"t:k#s"])
 
     asyncio.run(main())
+
+
+def test_a_step_that_times_out_ends_the_attempt():
+    """The first bank may have charged the card, and the next attempt would not take the fallback."""
+
+    async def work(op):
+        async def hang():
+            timeout.reschedule(0)
+            await asyncio.Event().wait()
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(None) as timeout:
+                return await op.step("bank-a", hang)
+        return await op.step("bank-b", never)
+
+    store = MemoryStore()
+    with pytest.raises(idemd.StepInterruptedError, match="step 'bank-a'"):
+        asyncio.run(AsyncExecutor(store, prefix="t:", abort_on_error=True).run_operation("k", work))
+    assert list(store._records) == [b"t:k", b"t:k#bank-a"]
+
+
+def test_a_task_group_fails_with_the_error_of_its_first_failed_step():
+    async def work(op):
+        both_running = asyncio.Barrier(2)
+
+        async def effect(then):
+            await both_running.wait()
+            await then()
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(op.step("cancelled", lambda: effect(asyncio.Event().wait)))
+            group.create_task(op.step("failed", lambda: effect(lambda: 1 / 0)))
+
+    with pytest.raises(ZeroDivisionError):
+        asyncio.run(AsyncExecutor(MemoryStore(), prefix="t:").run_operation("k", work))
 
 
 def test_the_queue_does_not_see_the_operation():

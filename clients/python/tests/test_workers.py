@@ -7,6 +7,7 @@ import shutil
 import signal
 import sys
 import time
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -17,6 +18,8 @@ import rq
 from support import PATIENCE, example, free_port, lose_command, lose_reply, never, until
 
 from idemd import ConflictError, NotStoredError, PendingError
+
+NOW = time.time()
 
 
 @pytest.fixture
@@ -44,7 +47,7 @@ def test_worker(server, page):
 
     charged, acknowledged = [], []
     orders = [("a", 5), ("a", 5), ("b", 5), ("a", 6)]
-    queue = Queue(SimpleNamespace(id=name, card="visa", cents=cents) for name, cents in orders)
+    queue = Queue(SimpleNamespace(id=name, card="visa", cents=cents, created_at=NOW) for name, cents in orders)
     code = example("worker.py", server.url, page=page)
     with pytest.raises(ConflictError):
         exec(code, {"queue": queue, "charge": lambda order: charged.append(order.id)})
@@ -55,9 +58,9 @@ def test_async_worker(server):
     module = {}
     exec(example("async_worker.py", server.url), module)
     for module["charge"] in (lambda _: asyncio.sleep(0, "receipt"), never):
-        assert asyncio.run(module["handle"]({"id": "a", "cents": 5})) == "receipt"
+        assert asyncio.run(module["handle"]({"id": "a", "cents": 5, "created_at": NOW})) == "receipt"
     with pytest.raises(ConflictError):
-        asyncio.run(module["handle"]({"id": "a", "cents": 6}))
+        asyncio.run(module["handle"]({"id": "a", "cents": 6, "created_at": NOW}))
 
 
 def test_a_worker_is_killed_after_the_charge(server, spawn, charges):
@@ -140,7 +143,7 @@ def test_celery(server, proxy, redis_url, spawn, charges, tmp_path):
     task = runpy.run_path(str(tmp_path / "tasks.py"), run_name="tasks")["charge_order"]
 
     def results(*orders):
-        ids = [task.delay(order, cents=5).id for order in orders]
+        ids = [task.delay(order, cents=5, created=datetime.now(UTC)).id for order in orders]
         return [
             until(
                 lambda id=id: (
@@ -154,7 +157,7 @@ def test_celery(server, proxy, redis_url, spawn, charges, tmp_path):
     # A retry would end with another error, or only after it had run the work again.
     assert isinstance(results("unstorable")[0], NotStoredError)
     with pytest.raises(ConflictError):
-        task("a", cents=6)
+        task("a", cents=6, created=NOW)
     assert charges() == ["a", "rich", "unstorable"]
 
 
@@ -162,8 +165,8 @@ def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
     (tmp_path / "jobs.py").write_text(example("jobs.py", proxy.url))
     module = runpy.run_path(str(tmp_path / "jobs.py"), run_name="jobs")
     queue = rq.Queue(connection=redis.from_url(redis_url))
-    jobs = [module["enqueue"](queue, "a", 5) for _ in range(3)]
-    permanent = [module["enqueue"](queue, "unstorable", 5), module["enqueue"](queue, "a", 6)]
+    jobs = [module["enqueue"](queue, "a", 5, NOW) for _ in range(3)]
+    permanent = [module["enqueue"](queue, "unstorable", 5, NOW), module["enqueue"](queue, "a", 6, NOW)]
     proxy.once("BEGIN", lose_reply)
     proxy.once("ABORT", slowly_lose_command)
     assert spawn(sys.executable, "-m", "rq.cli", "worker", "--burst", "--url", redis_url).wait(PATIENCE) == 0
@@ -184,7 +187,7 @@ once = idemd.Executor({server.url!r}, prefix="t:")
 def pay(operation, order):
     operation.step("charge", lambda: shop.charge(order))
     if not os.path.exists("died"):
-        hold_until = lambda: redis.from_url({server.url!r}, protocol=2).execute_command("IDEM", "t:a", "INSPECT")[-1]
+        hold_until = lambda: redis.from_url({server.url!r}, protocol=2).execute_command("IDEM", "t:a", "INSPECT")[-3]
         first = hold_until()
         while hold_until() == first:
             time.sleep(0.05)

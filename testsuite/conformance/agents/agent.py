@@ -7,6 +7,7 @@ import asyncio
 import inspect
 import json
 import logging
+import math
 import os
 import queue
 import sys
@@ -23,6 +24,7 @@ import idemd  # noqa: E402
 
 BLOCKING = {"blocking": True, "asyncio": False}[sys.argv[1]]
 TLS_OPTIONS = {"ca": "ssl_ca_certs", "cert": "ssl_certfile", "key": "ssl_keyfile"}
+ERROR_FIELDS = ("step", "value", "forgotten")
 executors, requests, printing = {}, {}, threading.Lock()
 # An executor's resolver must find the request that called it.
 current = ContextVar("request")
@@ -56,7 +58,7 @@ def options(fields, *names):
 
 def describe(error):
     kind = getattr(error, "kind", "invalid" if isinstance(error, ValueError | TypeError) else "work")
-    fields = {name: getattr(error, name) for name in ("step", "value") if getattr(error, name, None) is not None}
+    fields = {name: getattr(error, name) for name in ERROR_FIELDS if getattr(error, name, None) is not None}
     return {"kind": kind, "message": "".join(traceback.format_exception(error, limit=0)), **fields}
 
 
@@ -99,16 +101,19 @@ class Request:
     async def run(self, executor, key, operation=False, value_only=False, **fields):
         method = f"{'run' if value_only else 'execute'}_{'operation' if operation else 'once'}"
         call = getattr(executors[executor], method)
-        outcome = await awaited(call(key, native(self.begin), **options(fields, "fingerprint", "retention_ms")))
+        given = options(fields, "fingerprint", "retention_ms", "created_at_ms")
+        outcome = await awaited(call(key, native(self.begin), **given))
         if value_only:
             self.print("value", value=outcome)
         elif isinstance(outcome, idemd.Abandoned):
-            self.print("abandoned", owner=outcome.owner.decode())
+            self.print("abandoned", owner=outcome.owner.decode(), forgotten=outcome.forgotten)
         else:
             self.print(type(outcome).__name__.lower(), **vars(outcome))
 
     async def begin(self, operation=None):
         self.operation = operation
+        if self.fields.get("step_resolver"):
+            operation.resolve_steps(native(lambda name, key, abandoned: self.resolve(key, abandoned, step=name)))
         return await self.work(**({"key": operation.key, "fence": str(operation.fence)} if operation else {}))
 
     async def work(self, **began):
@@ -129,17 +134,20 @@ class Request:
                 case {"do": "rethrow"}:
                     raise self.step_error
 
-    async def step(self, name, repeatable=False, resolver=False, **_):
+    async def step(self, name, resolver=False, repeat_unlimited=False, **fields):
         work, resolve = native(lambda: self.work(step=name)), native(self.resolve) if resolver else None
+        given = options(fields, "fingerprint", "repeatable", "repeat_for_ms")
+        if repeat_unlimited:
+            given["repeat_for"] = math.inf
         try:
-            value = await awaited(self.operation.step(name, work, repeatable=repeatable, resolve_abandoned=resolve))
+            value = await awaited(self.operation.step(name, work, resolve_abandoned=resolve, **given))
             self.print("stepped", step=name, value=value)
         except Exception as error:
             self.step_error = error
             self.print("step_error", **{"step": name} | describe(error))
 
-    async def resolve(self, key, abandoned):
-        self.print("resolving", owner=abandoned.owner.decode())
+    async def resolve(self, key, abandoned, **step):
+        self.print("resolving", owner=abandoned.owner.decode(), forgotten=abandoned.forgotten, **step)
         decision = await self.next()
         return {"return": idemd.Completed(decision.get("value")), "run_again": idemd.RunAgain()}.get(decision["do"])
 

@@ -19,6 +19,7 @@ from time import monotonic
 from typing import TypeAlias
 
 from . import _validate as validate
+from ._age import Age, growing_age
 from ._encryption import Encryption, EncryptionKey
 from ._errors import StoreError
 from ._memory import MemoryStore
@@ -33,6 +34,9 @@ RECHECKS = (1.0, 2.0, 7.0)
 # The pauses between two BEGINs or EXTENDs. The last one repeats.
 PAUSES = (0.01, 0.02, 0.04, 0.08, 0.16, 0.25)
 RETRY_FOR_CLUSTER = 15
+# An ABORT lifts the doubt about an operation, unless the aborted record is older than the horizon. The next BEGIN then
+# finds the operation forgotten, and the second ABORT lifts that doubt.
+RESOLUTIONS_MAX = 2
 
 StoreLike: TypeAlias = Store | MemoryStore | str | Sequence[str] | ClusterClient
 Resolver: TypeAlias = Callable[[Abandoned], Awaitable[Resolution[bytes]]]
@@ -48,8 +52,10 @@ class Attempt:
     retention_ms: int
     hold_ms: int
     renew_for_ms: int = 0
-    other_fingerprint: bytes | None = None
-    """During the migration to encryption: the fingerprint to try after `conflict`."""
+    stored_forms: Sequence[bytes] = ()
+    """The forms of the fingerprint to try, in order. Only the migration to encryption has more than one."""
+    keep: bool = False
+    age: Age | None = None
     fenced: bool = False
     resumable: bool = False
     step: str | None = None
@@ -58,6 +64,8 @@ class Attempt:
     encryption_key: EncryptionKey | None = None
     owner: bytes = b""
     fence: int | None = None
+    server_age: Age | None = None
+    """The age according to `acquired`. The server also knows it without `created_at`, from the first attempt."""
     tries: int = 0
     unanswered: bool = False
     """A BEGIN with this owner token got no reply, and may still arrive."""
@@ -69,6 +77,10 @@ class Attempt:
     def hold_until(self) -> float:
         """A renewed hold ends a twentieth early, because timers are late and clocks differ."""
         return self.hold_start + self.hold_ms / 1000 * (0.95 if self.renew_for_ms else 1)
+
+    def settle_until(self) -> float:
+        """Returns the time at which the repeats of a new COMPLETE or ABORT end. A kept record has no deadline."""
+        return monotonic() + self.retention_ms / 1000 if self.keep else self.deadline
 
     def new_owner(self, ring_mark: bytes) -> None:
         """idemctl needs the marks before the random part to resolve the record correctly."""
@@ -90,7 +102,7 @@ class Attempts:
         wait: validate.Duration,
     ) -> None:
         self.runtime = runtime
-        self._encryption = encryption
+        self.encryption = encryption
         self.settler = Settler(settle_for)
         self.settle_for = settle_for
         self.store = store
@@ -113,16 +125,15 @@ class Attempts:
         wait = attempt.hold_ms / 1000
         # A step has the encryption key of its operation, and fingerprints that are already hidden.
         if attempt.step is None:
-            wait, plain = self._wait, attempt.fingerprint
-            attempt.encryption_key = await self._encryption.current(attempt.key)
-            attempt.fingerprint = self._encryption.fingerprint(plain)
-            if self._encryption.allow_plaintext and attempt.fingerprint != plain:
-                attempt.other_fingerprint = plain
-        reply = await self._begin_and_wait(attempt, resolve, wait)
-        if isinstance(reply, Conflict) and attempt.other_fingerprint:
-            attempt.fingerprint, attempt.other_fingerprint = attempt.other_fingerprint, attempt.fingerprint
-            return await self._begin_and_wait(attempt, resolve, wait)
-        return reply
+            wait = self._wait
+            attempt.encryption_key = await self.encryption.current(attempt.key)
+            attempt.stored_forms = self.encryption.stored_forms(attempt.fingerprint)
+        for fingerprint in attempt.stored_forms:
+            attempt.fingerprint = fingerprint
+            reply = await self._begin_and_wait(attempt, resolve, wait)
+            if not isinstance(reply, Conflict):
+                return reply
+        return Conflict()
 
     async def _begin_and_wait(self, attempt: Attempt, resolve: Resolver, wait: float) -> Begin:
         until, pauses = monotonic() + wait, growing_pauses()
@@ -133,21 +144,23 @@ class Attempts:
 
     async def _begin_or_resolve(self, attempt: Attempt, resolve: Resolver) -> Begin:
         reply = await self._begin(attempt)
-        if not isinstance(reply, Abandoned):
-            return reply
-        abandoned = replace(attempt, owner=reply.owner, unanswered=False)
-        match await resolve(reply):
-            case None:
-                return reply
-            case Completed(result):
-                if await self.complete(abandoned, result, own_result=False):
-                    return Completed(result)
-            case RunAgain():
-                await self._abort(abandoned)
-            case _:
-                raise TypeError("resolve_abandoned must return Completed(value), RunAgain() or None")
-        # Another caller may have resolved the operation first.
-        return await self._begin(attempt)
+        for resolutions in range(RESOLUTIONS_MAX):
+            if not isinstance(reply, Abandoned) or (resolutions > 0 and not reply.forgotten):
+                break
+            abandoned = replace(attempt, owner=reply.owner, unanswered=False)
+            match await resolve(reply):
+                case None:
+                    break
+                case Completed(result):
+                    if await self.complete(abandoned, result, own_result=False):
+                        return Completed(result)
+                case RunAgain():
+                    await self._abort(abandoned)
+                case _:
+                    raise TypeError("resolve_abandoned must return Completed(value), RunAgain() or None")
+            # Another caller may have resolved the operation first.
+            reply = await self._begin(attempt)
+        return reply
 
     async def complete(self, attempt: Attempt, result: bytes, *, own_result: bool = True) -> bool:
         """Returns the reply, or raises `StoreError`. After a transient error, the repeats continue."""
@@ -155,7 +168,8 @@ class Attempts:
             result = attempt.encryption_key.encrypt(attempt.key, attempt.fingerprint, result)
         command = partial(self.store.complete, attempt.key, attempt.fingerprint, attempt.owner, result)
         size_bytes = len(attempt.key) + len(result)
-        return await self._settle(Settlement(attempt.key, command, size_bytes, attempt.deadline, own_result=own_result))
+        settlement = Settlement(attempt.key, command, size_bytes, attempt.settle_until(), own_result=own_result)
+        return await self._settle(settlement)
 
     async def abort(self, attempt: Attempt) -> bool:
         """Waits only for the first try, and returns whether that try removed the record."""
@@ -208,7 +222,7 @@ class Attempts:
         while True:
             if attempt.check:
                 attempt.check()
-            attempt.new_owner(self._encryption.mark())
+            attempt.new_owner(self.encryption.mark())
             reply = await self._repeat_begin(attempt, until)
             if isinstance(reply, Acquired):
                 if monotonic() < attempt.hold_until:
@@ -217,7 +231,7 @@ class Attempts:
                 if attempt.unanswered:
                     self._give_back(attempt, self._open_abort(attempt))
                 if isinstance(reply, Completed):
-                    return Completed(await self._encryption.decrypt(attempt.key, attempt.fingerprint, reply.value))
+                    return Completed(await self.encryption.decrypt(attempt.key, attempt.fingerprint, reply.value))
                 return reply
             # The record is this token's, but its hold has ended. Another caller may already be resolving it.
             if attempt.tries == 1:
@@ -258,13 +272,19 @@ class Attempts:
             if not attempt.unanswered:
                 attempt.hold_start = monotonic()
             claim = attempt.key, attempt.fingerprint, attempt.owner, attempt.retention_ms, attempt.hold_ms
+            age_ms = attempt.age() if attempt.age else None
             try:
-                return self.store.begin(*claim, retryable=self._retry_for > 0, fence=attempt.fenced)
+                reply = self.store.begin(
+                    *claim, retryable=self._retry_for > 0, fence=attempt.fenced, keep=attempt.keep, age_ms=age_ms
+                )
             except BaseException as error:
                 attempt.unanswered |= not isinstance(error, StoreError) or error.reply_lost
                 raise
             finally:
                 attempt.deadline = monotonic() + attempt.retention_ms / 1000
+            if isinstance(reply, Acquired) and reply.age_ms is not None:
+                attempt.server_age = growing_age(reply.age_ms, received=monotonic())
+            return reply
 
         earlier = [each for each in self.settler.waiting() if each.key == attempt.key]
         reply = send()
@@ -289,7 +309,7 @@ class Attempts:
             self.settler.finish(abort, False)
 
     def _give_back(self, attempt: Attempt, abort: Settlement) -> None:
-        abort.deadline = attempt.deadline
+        abort.deadline = attempt.settle_until()
         if attempt.unanswered:
             abort.rechecks, abort.recheck_after_1 = list(RECHECKS), self._retry_for > 0
         self.settler.schedule(abort, 0)
@@ -302,7 +322,7 @@ class Attempts:
 
     def _abort_command(self, attempt: Attempt) -> Settlement:
         command = partial(self.store.abort, attempt.key, attempt.fingerprint, attempt.owner)
-        return Settlement(attempt.key, command, len(attempt.key), attempt.deadline)
+        return Settlement(attempt.key, command, len(attempt.key), attempt.settle_until())
 
 
 def open_store(store: StoreLike, deployment: str | None) -> Store | MemoryStore:

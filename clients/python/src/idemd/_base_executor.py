@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any, ClassVar, NamedTuple
 
 from . import _validate as validate
+from ._age import Instant, age_since
 from ._attempts import Attempt, Attempts, StoreLike, open_store
 from ._codec import Codec, Json
 from ._encryption import Encryption
@@ -31,6 +32,7 @@ class CallOptions(NamedTuple):
     resumable: bool | None = None
     operation: type[BaseOperation] | None = None
     """The class of the work's argument, if the work takes one."""
+    created_at: Instant | None = None
 
 
 class BaseExecutor:
@@ -45,6 +47,8 @@ class BaseExecutor:
         hold: Duration | None = None,
         retention: Duration = DAY,
         max_retention: Duration = WEEK,
+        keep_unresolved: bool = True,
+        resume_for: Duration | None = None,
         renew_for: Duration = 0,
         retry_for: Duration | None = None,
         wait: Duration = 0,
@@ -65,15 +69,20 @@ class BaseExecutor:
             prefix: Precedes every key. No other executor's prefix may start with it.
             deployment: The only deployment id to accept, as for `Store`.
             hold: How long the work may take without a renewal: 60 s by default, at most the retention.
-            retention: How long the server keeps the record, from BEGIN.
+            retention: How long the server keeps a result, from COMPLETE.
             max_retention: The upper bound of every retention: at most 90 days. The server's `idem-max-ttl-ms` must
                 allow it too.
+            keep_unresolved: Keeps a record without a result until it is resolved. With `False`, every record expires
+                one retention after BEGIN, and the work can then run again. `created_at` and steps need `True`.
+            resume_for: How long the server keeps the result of a step: from the retention to `max_retention`, and by
+                default 7 days within those bounds.
             renew_for: How long a call renews its hold while the work runs. With the hold, at most the retention.
             retry_for: How long a call repeats BEGIN during an outage: 15 s for a cluster or shards, otherwise 0.
             wait: How long a call asks again while the operation is pending.
             settle_for: How long a call waits for repeats of COMPLETE.
             abort_on_error: Frees the key when the work raises or is cancelled. A retry then runs the work again.
-            resolve_abandoned: Gets the key without the prefix, and finds out whether abandoned work took effect.
+            resolve_abandoned: Gets the key without the prefix, and finds out whether abandoned or forgotten work took
+                effect.
             resumable: Promises that all effects are in steps, so a call takes an abandoned operation over.
             codec: Replaces JSON.
             key_ring: Encrypts results, and hides fingerprints.
@@ -84,6 +93,8 @@ class BaseExecutor:
         self._prefix = validate.text("prefix", prefix)
         self._max_retention_ms = validate.max_retention_ms(max_retention)
         self._retention_ms = validate.retention_ms(retention, self._max_retention_ms)
+        self._keep_unresolved = validate.flag("keep_unresolved", keep_unresolved)
+        self._resume_for_ms = validate.resume_for_ms(resume_for, self._retention_ms, self._max_retention_ms)
         self._hold_ms = HOLD_MS_DEFAULT if hold is None else validate.hold_ms(hold, HOLD_MS_DEFAULT, self._retention_ms)
         first_hold_ms = min(self._hold_ms, self._retention_ms)
         self._renew_for_ms = validate.renew_for_ms(renew_for, 0, first_hold_ms, self._retention_ms)
@@ -143,12 +154,17 @@ class BaseExecutor:
         if options.operation and b"#" in storage_key:
             raise ValueError("the key or the prefix of an operation contains #, which is reserved for its steps")
         durations_ms = self._durations_ms(options)
-        return Attempt(storage_key, validate.fingerprint(fingerprint), *durations_ms, fenced=bool(options.operation))
+        attempt = Attempt(storage_key, validate.fingerprint(fingerprint), *durations_ms)
+        attempt.keep, attempt.fenced = self._keep_unresolved, bool(options.operation)
+        if options.created_at is not None:
+            validate.needs_keep("created_at", self._keep_unresolved)
+            attempt.age = age_since(options.created_at)
+        return attempt
 
     async def _run(self, attempt: Attempt, key: str, work: Callable[..., Any], options: CallOptions) -> Outcome[Any]:
         runner, hold = self._runner, Hold()
         if options.operation:
-            run = partial(options.operation(runner, key, attempt, hold)._run, work)
+            run = partial(options.operation(runner, key, attempt, hold, self._resume_for_ms)._run, work)
         else:
             run = partial(self._attempts.runtime.call, work, hold)
         return await runner.complete(attempt, await runner.work(attempt, hold, run, self._abort_on_error))

@@ -68,6 +68,11 @@ class Encryption:
             return fingerprint
         return hmac.digest(self._fingerprint_secret, fingerprint, "sha256").hex().encode()
 
+    def stored_forms(self, fingerprint: bytes) -> list[bytes]:
+        """Returns the form for a new record, and then the plain form if a record from before the ring may have it."""
+        hidden = self.fingerprint(fingerprint)
+        return [hidden, fingerprint] if self.allow_plaintext and hidden != fingerprint else [hidden]
+
     def mark(self) -> bytes:
         """The start of each owner token."""
         return b"" if self._ring is None else b"enc-%s-" % self.fingerprint(b"owner")[:8]

@@ -32,13 +32,18 @@ class ConflictError(NotCompleted):
 
 
 class AbandonedError(NotCompleted):
-    """An earlier call's hold ended without a result. Its work may have taken effect."""
+    """An earlier call's hold ended without a result, or the server may have forgotten one. It may have taken effect."""
 
     kind = "abandoned"
 
     def __init__(self, message: str, abandoned: Abandoned | None = None) -> None:
         super().__init__(message)
         self.abandoned = abandoned
+
+    @property
+    def forgotten(self) -> bool:
+        """See `Abandoned.forgotten`."""
+        return self.abandoned is not None and self.abandoned.forgotten
 
 
 class HoldExpiredError(NotCompleted):
@@ -114,6 +119,10 @@ class AbortedError(NotCompleted):
     """The work raised `NoEffect`, and the executor has sent ABORT. This error aborts no outer step or call."""
 
     kind = "no_effect"
+
+
+class StepInterruptedError(NotCompleted):
+    """A step was cancelled, as by `asyncio.timeout`, and the operation's work continued. It may have taken effect."""
 
 
 class InvalidStepError(IdemError, ValueError):

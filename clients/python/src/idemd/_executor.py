@@ -6,6 +6,7 @@ from functools import partial, wraps
 from typing import Any, Concatenate, Literal, ParamSpec, TypeVar, overload
 
 from . import _validate as validate
+from ._age import Instant
 from ._base_executor import BaseExecutor, CallOptions
 from ._decorators import reject_decorators
 from ._operation import AsyncOperation, Operation
@@ -32,6 +33,7 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        created_at: Instant | None = None,
         renew_for: Duration | None = None,
     ) -> T:
         """Returns the value of `work`, from now or from an earlier call.
@@ -39,8 +41,14 @@ class Executor(BaseExecutor):
         Raises an `IdemError` or the work's exception.
         `fingerprint` has 1 to 128 bytes and identifies the request; see `digest`. The value passes through the codec.
         The executor cannot stop blocking work when the hold ends, so the work needs its own timeouts.
+
+        `created_at` is the time at which the operation was created: an aware `datetime` or Unix seconds, from 1970 to a
+        minute in the future. It must be the same in every delivery, and not after the first attempt. With it, an
+        operation that the server may have forgotten is abandoned, instead of running again.
         """
-        return value_of(self.execute_once(key, work, fingerprint, hold, retention, renew_for=renew_for))
+        return value_of(
+            self.execute_once(key, work, fingerprint, hold, retention, created_at=created_at, renew_for=renew_for)
+        )
 
     def execute_once(
         self,
@@ -50,10 +58,11 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        created_at: Instant | None = None,
         renew_for: Duration | None = None,
     ) -> Outcome[T]:
         """Like `run_once`, but returns the outcome. Only `Executed` and `Replayed` mean that the work is done."""
-        options = CallOptions(hold, retention, renew_for)
+        options = CallOptions(hold, retention, renew_for, created_at=created_at)
         return Blocking.run(self._execute(key, work, fingerprint, options))
 
     def run_operation(
@@ -64,12 +73,15 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        created_at: Instant | None = None,
         renew_for: Duration | None = None,
         resumable: bool | None = None,
     ) -> T:
         """Like `run_once`, but `work` gets an `Operation`. Neither the key nor the prefix may contain `#`."""
         return value_of(
-            self.execute_operation(key, work, fingerprint, hold, retention, renew_for=renew_for, resumable=resumable)
+            self.execute_operation(
+                key, work, fingerprint, hold, retention, created_at=created_at, renew_for=renew_for, resumable=resumable
+            )
         )
 
     def execute_operation(
@@ -80,11 +92,12 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        created_at: Instant | None = None,
         renew_for: Duration | None = None,
         resumable: bool | None = None,
     ) -> Outcome[T]:
         """Like `run_operation`, but returns the outcome. A step that fails still raises its error."""
-        options = CallOptions(hold, retention, renew_for, resumable, Operation)
+        options = CallOptions(hold, retention, renew_for, resumable, Operation, created_at)
         return Blocking.run(self._execute(key, work, fingerprint, options))
 
     @overload
@@ -93,6 +106,7 @@ class Executor(BaseExecutor):
         key: str | Callable[..., str],
         *,
         fingerprint: Callable[..., str | bytes] | None = None,
+        created_at: Callable[..., Instant] | None = None,
         hold: Duration | None = None,
         retention: Duration | None = None,
         renew_for: Duration | None = None,
@@ -106,6 +120,7 @@ class Executor(BaseExecutor):
         key: str | Callable[..., str],
         *,
         fingerprint: Callable[..., str | bytes] | None = None,
+        created_at: Callable[..., Instant] | None = None,
         hold: Duration | None = None,
         retention: Duration | None = None,
         renew_for: Duration | None = None,
@@ -118,6 +133,7 @@ class Executor(BaseExecutor):
         key: str | Callable[..., str],
         *,
         fingerprint: Callable[..., str | bytes] | None = None,
+        created_at: Callable[..., Instant] | None = None,
         hold: Duration | None = None,
         retention: Duration | None = None,
         renew_for: Duration | None = None,
@@ -127,13 +143,16 @@ class Executor(BaseExecutor):
         """Decorates a Celery or RQ task with `run_once`, or with `run_operation` if `operation` is true.
 
         `key` is a format string over the task's parameters, such as `"charge:{order_id}"`, or a function.
-        That function and `fingerprint` get the task's arguments.
+        That function, `fingerprint` and `created_at` get the task's arguments.
         With `operation`, the function's first parameter is the `Operation`. The queue does not see that parameter.
         """
         if isinstance(key, str) and all(field is None for _, field, _, _ in KeyFormatter().parse(key)):
             raise ValueError(f"all calls would share the key {key!r}; name a parameter, as in 'charge:{{order_id}}'")
         validate.callback("key", None if isinstance(key, str) else key)
         validate.callback("fingerprint", fingerprint)
+        validate.callback("created_at", created_at)
+        if created_at:
+            validate.needs_keep("created_at", self._keep_unresolved)
         self._resolver(resumable, validate.flag("operation", operation))
         options = CallOptions(hold, retention, renew_for, resumable, Operation if operation else None)
         self._durations_ms(options)
@@ -163,12 +182,16 @@ class Executor(BaseExecutor):
                 token = fingerprint(*call.args, **call.kwargs) if fingerprint else None
                 if fingerprint and token is None:
                     raise TypeError("the fingerprint function returned None; return idemd.digest(request)")
+                created = created_at(*call.args, **call.kwargs) if created_at else None
+                if created_at and created is None:
+                    raise TypeError("the created_at function returned None; return an aware datetime or Unix seconds")
+                call_options = options._replace(created_at=created)
 
                 def work(*first: Operation) -> T:
                     return function(*first, *args, **kwargs)
 
                 try:
-                    outcome: Outcome[T] = Blocking.run(self._execute(name, work, token, options))
+                    outcome: Outcome[T] = Blocking.run(self._execute(name, work, token, call_options))
                     return value_of(outcome)
                 except BaseException:
                     # RQ and Celery end their children with os._exit, which skips atexit and kills the settler.
@@ -200,10 +223,13 @@ class AsyncExecutor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        created_at: Instant | None = None,
         renew_for: Duration | None = None,
     ) -> T:
         """Like `Executor.run_once`, but cancels the work and raises `HoldExpiredError` when the hold is lost."""
-        return value_of(await self.execute_once(key, work, fingerprint, hold, retention, renew_for=renew_for))
+        return value_of(
+            await self.execute_once(key, work, fingerprint, hold, retention, created_at=created_at, renew_for=renew_for)
+        )
 
     async def execute_once(
         self,
@@ -213,10 +239,11 @@ class AsyncExecutor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        created_at: Instant | None = None,
         renew_for: Duration | None = None,
     ) -> Outcome[T]:
         """Like `run_once`, but returns the outcome. Only `Executed` and `Replayed` mean that the work is done."""
-        options = CallOptions(hold, retention, renew_for)
+        options = CallOptions(hold, retention, renew_for, created_at=created_at)
         return await self._execute(key, work, fingerprint, options)
 
     async def run_operation(
@@ -227,13 +254,14 @@ class AsyncExecutor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        created_at: Instant | None = None,
         renew_for: Duration | None = None,
         resumable: bool | None = None,
     ) -> T:
         """Like `run_once`, but `work` gets an `AsyncOperation`. Neither the key nor the prefix may contain `#`."""
         return value_of(
             await self.execute_operation(
-                key, work, fingerprint, hold, retention, renew_for=renew_for, resumable=resumable
+                key, work, fingerprint, hold, retention, created_at=created_at, renew_for=renew_for, resumable=resumable
             )
         )
 
@@ -245,11 +273,12 @@ class AsyncExecutor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        created_at: Instant | None = None,
         renew_for: Duration | None = None,
         resumable: bool | None = None,
     ) -> Outcome[T]:
         """Like `run_operation`, but returns the outcome. A step that fails still raises its error."""
-        options = CallOptions(hold, retention, renew_for, resumable, AsyncOperation)
+        options = CallOptions(hold, retention, renew_for, resumable, AsyncOperation, created_at)
         return await self._execute(key, work, fingerprint, options)
 
     async def idle(self, timeout: float | None = None) -> bool:

@@ -7,8 +7,29 @@ from time import time_ns
 
 from . import _validate as validate
 from ._errors import StoreError
-from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending
+from ._outcomes import FORGOTTEN_SUFFIX, Abandoned, Acquired, Begin, Completed, Conflict, Pending
 from ._store import SERVER_TIMEOUT
+
+# The server's times have 48 bits. A kept record has this deadline.
+TIME_MS_MAX = 2**48 - 1
+
+
+@dataclass(frozen=True)
+class _Kept:
+    """What a BEGIN with KEEP adds to its record."""
+
+    ttl_ms: int
+    created_ms: int
+    replaces_released: bool
+
+
+@dataclass(frozen=True)
+class _Released:
+    """The trace of an aborted record. It counts as no record, and lifts the doubt about its fingerprint."""
+
+    fingerprint: bytes
+    created_ms: int
+    deadline_ms: int
 
 
 @dataclass
@@ -17,6 +38,7 @@ class _Record:
     owner: bytes
     deadline_ms: int
     hold_until_ms: int | None
+    kept: _Kept | None = None
     result: bytes | None = None
 
 
@@ -24,6 +46,7 @@ class MemoryStore:
     """Keeps records in this process, and has the methods of `Store`. Executors, policies and threads can share it.
 
     Its clock stands still, so only `advance` ends holds and retentions. The timers of an executor use real time.
+    So does the age from `created_at`: to test a late retry, pass an old `created_at`. The store has no horizon.
     `max_retention` stands for the server's `idem-max-ttl-ms`.
     """
 
@@ -33,7 +56,7 @@ class MemoryStore:
     def __init__(self, *, max_retention: validate.Duration = validate.WEEK) -> None:
         self._max_ttl_ms = validate.max_retention_ms(max_retention)
         self._now_ms = time_ns() // 1_000_000
-        self._records: dict[bytes, _Record] = {}
+        self._records: dict[bytes, _Record | _Released] = {}
         self._lock = threading.Lock()
 
     def advance(self, duration: validate.Duration) -> None:
@@ -52,17 +75,25 @@ class MemoryStore:
         hold_ms: int | None = None,
         retryable: bool = False,
         fence: bool = False,
+        keep: bool = False,
+        age_ms: int | None = None,
     ) -> Begin:
         _check_tokens(fingerprint, owner)
         _check_time("ttl_ms", ttl_ms, self._max_ttl_ms)
         if hold_ms is not None:
             _check_time("hold_ms", hold_ms, ttl_ms)
+        _check_keep(hold_ms, keep, age_ms)
         with self._lock:
             now_ms, record = self._now_ms, self._records.get(key)
-            acquired = Acquired(now_ms if fence else None)
-            if record is None:
-                self._records[key] = _Record(fingerprint, owner, now_ms + ttl_ms, hold_ms and now_ms + hold_ms)
-                return acquired
+            if not isinstance(record, _Record):
+                released = record
+                record = _Record(fingerprint, owner, now_ms + ttl_ms, hold_ms and now_ms + hold_ms)
+                if keep:
+                    self._keep(record, ttl_ms, age_ms or 0, released)
+                self._records[key] = record
+                is_forgotten = record.hold_until_ms == now_ms
+                if not is_forgotten:
+                    return self._acquired(record, fence, keep)
             if record.fingerprint != fingerprint:
                 return Conflict()
             if record.result is not None:
@@ -70,7 +101,7 @@ class MemoryStore:
             if record.hold_until_ms is not None and record.hold_until_ms <= now_ms:
                 since = datetime.fromtimestamp(record.hold_until_ms / 1000, UTC)
                 return Pending() if hold_ms is None else Abandoned(record.owner, since)
-            return acquired if retryable and record.owner == owner else Pending()
+            return self._acquired(record, fence, keep) if retryable and record.owner == owner else Pending()
 
     def complete(self, key: bytes, fingerprint: bytes, owner: bytes, result: bytes) -> bool:
         if len(result) > validate.RESULT_BYTES_MAX:
@@ -79,6 +110,8 @@ class MemoryStore:
             record = self._owned(key, fingerprint, owner)
             if record and record.result is None:
                 record.result = result
+                if record.kept:
+                    record.deadline_ms = self._now_ms + record.kept.ttl_ms
             return record is not None and record.result == result
 
     def abort(self, key: bytes, fingerprint: bytes, owner: bytes) -> bool:
@@ -86,7 +119,11 @@ class MemoryStore:
             record = self._owned(key, fingerprint, owner)
             if record is None or record.result is not None:
                 return False
-            del self._records[key]
+            kept, hold_has_ended = record.kept, (record.hold_until_ms or TIME_MS_MAX) <= self._now_ms
+            if kept and (hold_has_ended or kept.replaces_released):
+                self._records[key] = _Released(fingerprint, kept.created_ms, self._now_ms + kept.ttl_ms)
+            else:
+                del self._records[key]
             return True
 
     def extend(self, key: bytes, fingerprint: bytes, owner: bytes, hold_ms: int) -> bool:
@@ -104,10 +141,30 @@ class MemoryStore:
     def close(self) -> None:
         """Does nothing. The records stay, as they do on a server."""
 
+    def _keep(self, record: _Record, ttl_ms: int, age_ms: int, released: _Released | None) -> None:
+        """Makes a new record kept, or forgotten if an earlier record of its operation may have expired."""
+        created_ms = max(0, self._now_ms - age_ms)
+        if released:
+            created_ms = min(created_ms, released.created_ms)
+        record.kept = _Kept(ttl_ms, created_ms, replaces_released=released is not None)
+        may_have_expired = age_ms * 10 > ttl_ms * 9
+        if may_have_expired and not (released and released.fingerprint == record.fingerprint):
+            record.owner = record.owner[: validate.TOKEN_BYTES_MAX - len(FORGOTTEN_SUFFIX)] + FORGOTTEN_SUFFIX
+            record.hold_until_ms = self._now_ms
+        else:
+            record.deadline_ms = TIME_MS_MAX
+
+    def _acquired(self, record: _Record, fence: bool, keep: bool) -> Acquired:
+        if not fence:
+            return Acquired()
+        return Acquired(self._now_ms, self._now_ms - record.kept.created_ms if keep and record.kept else None)
+
     def _owned(self, key: bytes, fingerprint: bytes, owner: bytes) -> _Record | None:
         _check_tokens(fingerprint, owner)
         record = self._records.get(key)
-        return record if record and (record.fingerprint, record.owner) == (fingerprint, owner) else None
+        if isinstance(record, _Record) and (record.fingerprint, record.owner) == (fingerprint, owner):
+            return record
+        return None
 
 
 def _check_tokens(fingerprint: bytes, owner: bytes) -> None:
@@ -116,6 +173,15 @@ def _check_tokens(fingerprint: bytes, owner: bytes) -> None:
             raise StoreError(f"{name} must have 1 to {validate.TOKEN_BYTES_MAX} bytes", transient=False)
 
 
-def _check_time(name: str, ms: int, max_ms: int) -> None:
-    if not (isinstance(ms, int) and 1 <= ms <= max_ms):
-        raise StoreError(f"value is not an integer or out of range: {name} is 1 to {max_ms}", transient=False)
+def _check_keep(hold_ms: int | None, keep: bool, age_ms: int | None) -> None:
+    if keep and hold_ms is None:
+        raise StoreError("syntax error: KEEP needs HOLD", transient=False)
+    if age_ms is not None:
+        _check_time("age_ms", age_ms, TIME_MS_MAX, min_ms=0)
+        if not keep:
+            raise StoreError("syntax error: AGE needs KEEP", transient=False)
+
+
+def _check_time(name: str, ms: int, max_ms: int, min_ms: int = 1) -> None:
+    if not (isinstance(ms, int) and min_ms <= ms <= max_ms):
+        raise StoreError(f"value is not an integer or out of range: {name} is {min_ms} to {max_ms}", transient=False)

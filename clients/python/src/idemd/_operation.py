@@ -1,32 +1,50 @@
 """The operation that work receives, and the rules of its steps. Each step is a record of its own."""
 
-import asyncio
 import hashlib
 import re
 from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, TypeAlias, TypeVar, cast
 from uuid import UUID
 
 from . import _validate as validate
+from ._age import Age
 from ._attempts import Attempt
-from ._errors import HoldExpiredError, InvalidStepError, NotStoredError, UnsettledError, name_step
+from ._errors import InvalidStepError, NotStoredError, StepInterruptedError, UnsettledError, name_step
 from ._hold import Hold
-from ._outcomes import Abandoned, Resolution
-from ._runner import ResolveAbandoned, Runner, run_again, value_of
+from ._outcomes import Abandoned, Outcome, Resolution, RunAgain
+from ._runner import ResolveAbandoned, Runner, value_of
 from ._runtime import Blocking
 from ._tracing import Span
+from ._validate import Duration
 
 T = TypeVar("T")
+ResolveSteps: TypeAlias = Callable[[str, str, Abandoned], Resolution[Any] | Awaitable[Resolution[Any]]]
+
+
+@dataclass(eq=False)
+class Step:
+    """The unchecked arguments of `step`."""
+
+    name: str
+    work: Callable[[], Any]
+    fingerprint: str | bytes | None
+    repeatable: bool
+    repeat_for: Duration | None
+    resolver: ResolveAbandoned | None
 
 
 class BaseOperation:
-    def __init__(self, runner: Runner, key: str, attempt: Attempt, hold: Hold) -> None:
+    def __init__(self, runner: Runner, key: str, attempt: Attempt, hold: Hold, resume_for_ms: int) -> None:
         self._runner, self._key, self._attempt, self._hold = runner, key, attempt, hold
         self._runtime = runner.attempts.runtime
+        self._may_be_async = not isinstance(self._runtime, Blocking)
+        self._resume_for_ms = resume_for_ms
+        self._step_resolver: ResolveSteps | None = None
         self._steps: dict[str, Attempt] = {}
         self._unfinished: set[str] = set()
-        self._working: set[str] = set()
+        self._working: set[Step] = set()
         self._ended = False
 
     @property
@@ -81,93 +99,110 @@ class BaseOperation:
         while self._working and not self._hold.lost:
             await self._runtime.sleep(0.01)
 
-    def _step(
-        self, name: str, work: Callable[[], Any], repeatable: bool, resolver: ResolveAbandoned | None
-    ) -> Coroutine[Any, Any, Any]:
+    def _step(self, step: Step) -> Coroutine[Any, Any, Any]:
         """The step counts as unfinished from this call on, so a missing `await` cannot complete the operation."""
 
         async def run() -> Any:
             try:
-                return await self._traced_step(name, work, repeatable, resolver)
+                return await self._traced_step(step)
             finally:
-                self._unfinished.discard(str(name))
+                self._working.discard(step)
+                self._unfinished.discard(str(step.name))
 
-        self._unfinished.add(str(name))
+        self._unfinished.add(str(step.name))
         return run()
 
-    async def _traced_step(
-        self, name: str, work: Callable[[], Any], repeatable: bool, resolver: ResolveAbandoned | None
-    ) -> Any:
+    async def _traced_step(self, step: Step) -> Any:
+        """Every failure ends the attempt. No record has it, so the next attempt could take another branch."""
         with Span("idem_step") as traced:
             traced.outcome = "work"
             try:
-                attempt = self._new_step(name, work, repeatable, resolver)
-                if outcome := await self._runner.begin(attempt, self._key, run_again if repeatable else resolver):
-                    traced.outcome = "replayed"
-                    return value_of(outcome)
-                try:
-                    self._check_step()
-                except Exception:
-                    await self._runner.attempts.abort(attempt)
-                    raise
+                outcome = await self._execute_step(step)
+                traced.outcome = type(outcome).__name__.lower()
+                return value_of(outcome)
             except Exception as error:
-                self._end(name, error)
+                self._end(step.name, error)
                 raise
-            self._working.add(name)
-            try:
-                value = await self._run_step(name, attempt, work, repeatable)
-            except (HoldExpiredError, asyncio.CancelledError) as error:
+            except BaseException:
                 if self._hold.lost:
                     traced.outcome = "hold_lost"
-                    self._end(name, error if isinstance(error, HoldExpiredError) else self._hold.error())
+                    self._end(step.name, self._hold.error())
+                else:
+                    self._end(step.name, StepInterruptedError("it was interrupted, and may have taken effect"))
                 raise
-            finally:
-                self._working.discard(name)
-            traced.outcome = "executed"
-            return value
 
-    async def _run_step(self, name: str, attempt: Attempt, work: Callable[[], Any], repeatable: bool) -> Any:
+    async def _execute_step(self, step: Step) -> Outcome[Any]:
         runner, hold = self._runner, self._hold
-        value = await runner.work(attempt, hold, partial(self._runtime.call, work, hold), repeatable)
+        attempt, resolver = self._prepare(step)
+        if outcome := await runner.begin(attempt, self._key, resolver):
+            return outcome
         try:
-            executed = await runner.complete(attempt, value)
-            if not executed.stored:
-                hold.lose(attempt.key)
-                raise hold.error()
-        except Exception as error:
-            self._end(name, error)
+            self._check_step()
+        except Exception:
+            await runner.attempts.abort(attempt)
             raise
-        return executed.value
+        self._working.add(step)
+        value = await runner.work(attempt, hold, partial(self._runtime.call, step.work, hold), abort_on_error=False)
+        executed = await runner.complete(attempt, value)
+        if not executed.stored:
+            hold.lose(attempt.key)
+            raise hold.error()
+        return executed
 
-    def _new_step(
-        self, name: str, work: Callable[[], Any], repeatable: bool, resolver: ResolveAbandoned | None
-    ) -> Attempt:
-        parent, may_be_async = self._attempt, not isinstance(self._runtime, Blocking)
+    def _prepare(self, step: Step) -> tuple[Attempt, ResolveAbandoned]:
+        """Checks the arguments, and claims the name."""
+        parent = self._attempt
         try:
-            key = b"%s#%s" % (parent.key, _name(name))
-            validate.work(work, may_be_async=may_be_async)
-            validate.arguments(work, takes_operation=False)
-            validate.callback("resolve_abandoned", resolver, may_be_async=may_be_async)
-            if validate.flag("repeatable", repeatable) and resolver:
-                raise ValueError("a repeatable step never asks resolve_abandoned; remove one of them")
+            validate.needs_keep("a step", parent.keep)
+            key = b"%s#%s" % (parent.key, _name(step.name))
+            validate.work(step.work, may_be_async=self._may_be_async)
+            validate.arguments(step.work, takes_operation=False)
+            validate.callback("resolve_abandoned", step.resolver, may_be_async=self._may_be_async)
+            repeat_for_ms = validate.repeat_for_ms(step.repeat_for, step.repeatable)
+            stored_forms = self._stored_forms(step.fingerprint)
         except (TypeError, ValueError) as error:
             raise InvalidStepError(str(error)) from None
         attempt = Attempt(
             key,
-            _step_fingerprint(parent.fingerprint),
-            parent.retention_ms,
+            stored_forms[0],
+            max(self._resume_for_ms, parent.retention_ms),
             parent.hold_ms,
             renew_for_ms=parent.renew_for_ms,
-            other_fingerprint=parent.other_fingerprint and _step_fingerprint(parent.other_fingerprint),
-            step=name,
+            stored_forms=stored_forms,
+            keep=True,
+            age=parent.server_age,
+            step=step.name,
             check=self._check_step,
             encryption_key=parent.encryption_key,
         )
         # `setdefault` lets only one of several threads win.
-        if self._steps.setdefault(name, attempt) is not attempt:
+        if self._steps.setdefault(step.name, attempt) is not attempt:
             advice = "give each effect its own name, and leave retries to the next attempt"
             raise InvalidStepError(f"this attempt has used the name before; {advice}")
-        return attempt
+        return attempt, partial(self._resolve, step, repeat_for_ms)
+
+    def _stored_forms(self, fingerprint: str | bytes | None) -> list[bytes]:
+        """During the migration to encryption, an earlier attempt may have stored either part in its plain form."""
+        parent, inputs = self._attempt, [b""]
+        if fingerprint is not None:
+            encryption = self._runner.attempts.encryption
+            inputs = [b"\0" + each for each in encryption.stored_forms(validate.fingerprint(fingerprint))]
+        current, plain = parent.fingerprint + inputs[0], parent.stored_forms[-1] + inputs[-1]
+        forms = dict.fromkeys([current, plain, *(each + inputs[0] for each in parent.stored_forms)])
+        return [hashlib.sha256(b"step\0" + each).hexdigest().encode() for each in forms]
+
+    def _resolve(
+        self, step: Step, repeat_for_ms: float, key: str, abandoned: Abandoned
+    ) -> Resolution[Any] | Awaitable[Resolution[Any]]:
+        if cast(Age, self._attempt.server_age)() < repeat_for_ms:
+            return RunAgain()
+        if step.resolver:
+            return step.resolver(key, abandoned)
+        return self._step_resolver(step.name, key, abandoned) if self._step_resolver else None
+
+    def _resolve_steps(self, resolver: ResolveSteps) -> None:
+        validate.callback("the resolver of resolve_steps", resolver, may_be_async=self._may_be_async)
+        self._step_resolver = resolver
 
     def _check_step(self) -> None:
         if self._ended:
@@ -193,17 +228,35 @@ class Operation(BaseOperation):
         name: str,
         work: Callable[[], T],
         *,
+        fingerprint: str | bytes | None = None,
         repeatable: bool = False,
+        repeat_for: Duration | None = None,
         resolve_abandoned: Callable[[str, Abandoned], Resolution[T]] | None = None,
     ) -> T:
         """Returns the value of `work`, from this attempt or from an earlier one.
 
-        `name` has 1 to 64 characters of `A-Za-z0-9_.:-`, and an attempt uses it once. An abandoned step runs again only
-        if it is `repeatable`, or if `resolve_abandoned` says so. That function gets the operation's key.
+        Any exception ends the attempt and fails the whole call, even if the caller catches it. For a fallback, let
+        `work` return its failure as a value.
 
-        The caller may handle the exception of `work`, and `AbortedError`. Any other error also fails the whole call.
+        Args:
+            name: Has 1 to 64 characters of `A-Za-z0-9_.:-`. An attempt uses it once.
+            work: A function without arguments.
+            fingerprint: Identifies the step's input with 1 to 128 bytes. Another input raises `ConflictError`.
+            repeatable: An abandoned step runs again, as long as the operation is younger than `repeat_for`.
+            repeat_for: How long the provider deduplicates: 23 hours by default, at most 90 days, or `math.inf`.
+            resolve_abandoned: Gets the operation's key, and decides about an abandoned step that does not repeat.
         """
-        return cast(T, Blocking.run(self._step(name, work, repeatable, resolve_abandoned)))
+        return cast(
+            T, Blocking.run(self._step(Step(name, work, fingerprint, repeatable, repeat_for, resolve_abandoned)))
+        )
+
+    def resolve_steps(self, resolver: Callable[[str, str, Abandoned], Resolution[Any]]) -> None:
+        """Sets the resolver for all later steps that have no `resolve_abandoned`.
+
+        `resolver` gets the step's name, the operation's key and the `Abandoned`. After the server may have forgotten
+        steps, the resolver is also asked about steps that never began.
+        """
+        self._resolve_steps(resolver)
 
 
 class AsyncOperation(BaseOperation):
@@ -214,15 +267,17 @@ class AsyncOperation(BaseOperation):
         name: str,
         work: Callable[[], Awaitable[T]],
         *,
+        fingerprint: str | bytes | None = None,
         repeatable: bool = False,
+        repeat_for: Duration | None = None,
         resolve_abandoned: Callable[[str, Abandoned], Resolution[T] | Awaitable[Resolution[T]]] | None = None,
     ) -> Coroutine[Any, Any, T]:
-        """Like `Operation.step`. The executor cancels `work` when the hold is lost."""
-        return self._step(name, work, repeatable, resolve_abandoned)
+        """Like `Operation.step`. The executor cancels `work` when the hold is lost. A cancelled step has failed."""
+        return self._step(Step(name, work, fingerprint, repeatable, repeat_for, resolve_abandoned))
 
-
-def _step_fingerprint(of_operation: bytes) -> bytes:
-    return hashlib.sha256(b"step\0" + of_operation).hexdigest().encode()
+    def resolve_steps(self, resolver: ResolveSteps) -> None:
+        """Like `Operation.resolve_steps`. The resolver may be async."""
+        self._resolve_steps(resolver)
 
 
 def _name(name: str) -> bytes:

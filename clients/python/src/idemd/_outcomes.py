@@ -6,6 +6,8 @@ from typing import Generic, TypeAlias, TypeVar
 
 T = TypeVar("T")
 
+FORGOTTEN_SUFFIX = b"-forgotten"
+
 
 @dataclass(frozen=True)
 class Executed(Generic[T]):
@@ -34,6 +36,11 @@ class Abandoned:
     owner: bytes
     since: datetime
 
+    @property
+    def forgotten(self) -> bool:
+        """The server has no record of a worker, but may have forgotten one. The work may also never have begun."""
+        return self.owner.endswith(FORGOTTEN_SUFFIX)
+
 
 @dataclass(frozen=True)
 class Conflict:
@@ -42,9 +49,13 @@ class Conflict:
 
 @dataclass(frozen=True)
 class Acquired:
-    """The sender of BEGIN owns the record and may run the work. `fence` is the fencing token, if requested."""
+    """The sender of BEGIN owns the record and may run the work.
+
+    `fence` is the fencing token, if requested. With `keep`, the token comes with the operation's age on the server.
+    """
 
     fence: int | None = None
+    age_ms: int | None = None
 
 
 @dataclass(frozen=True)

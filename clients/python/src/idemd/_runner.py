@@ -113,7 +113,7 @@ class Runner:
 
 
 def run_again(key: str, abandoned: Abandoned) -> RunAgain:
-    """The resolver of a resumable operation and of a repeatable step."""
+    """The resolver of a resumable operation."""
     return RunAgain()
 
 
@@ -123,6 +123,12 @@ def value_of(outcome: Outcome[T]) -> T:
             return outcome.value
         case Pending():
             raise PendingError("another call is running the work or has failed; retry later")
+        case Abandoned(forgotten=True):
+            raise AbandonedError(
+                "the server may have forgotten this operation, because it is older than nine tenths of its retention "
+                "or than the server's horizon; give it a resolver (resolve_abandoned), or use idemctl resolve",
+                outcome,
+            )
         case Abandoned():
             raise AbandonedError("an earlier call left no result; check its effect in resolve_abandoned", outcome)
         case Conflict():

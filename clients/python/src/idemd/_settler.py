@@ -1,4 +1,4 @@
-"""Repeats COMPLETE and ABORT until the server replies or the record expires.
+"""Repeats COMPLETE and ABORT until the server replies or a retention has passed.
 
 The repeats run in one thread, so they survive a cancelled task and a closed event loop. The thread exists only while
 commands wait. Both commands name their owner, so a repeat is harmless, even from two threads at once.

@@ -99,12 +99,20 @@ class Store:
         hold_ms: int | None = None,
         retryable: bool = False,
         fence: bool = False,
+        keep: bool = False,
+        age_ms: int | None = None,
     ) -> Begin:
         """Tries to acquire the record. The reply can be `Abandoned` only with `hold_ms`.
 
         With `retryable`, the owner of a pending record gets `Acquired` again. With `fence`, that reply has a token.
+        With `keep`, which needs `hold_ms`, the record does not expire while it is pending.
+        `age_ms` needs `keep`. With it, the server does not grant an operation that it may have forgotten.
         """
         options: list[str | int] = [] if hold_ms is None else ["HOLD", hold_ms]
+        if keep:
+            options.append("KEEP")
+        if age_ms is not None:
+            options += ["AGE", age_ms]
         if retryable:
             options.append("RETRYABLE")
         if fence:
@@ -112,8 +120,10 @@ class Store:
         match self._send(key, "BEGIN", fingerprint, owner, ttl_ms, *options):
             case [b"acquired"] if not fence:
                 return Acquired()
-            case [b"acquired", bytes(token)]:
+            case [b"acquired", bytes(token)] if not keep:
                 return Acquired(int(token))
+            case [b"acquired", bytes(token), bytes(age)]:
+                return Acquired(int(token), int(age))
             case [b"completed", bytes(result)]:
                 return Completed(result)
             case [b"pending"]:
@@ -129,7 +139,7 @@ class Store:
         return bool(self._send(key, "COMPLETE", fingerprint, owner, result) == 1)
 
     def abort(self, key: bytes, fingerprint: bytes, owner: bytes) -> bool:
-        """Returns whether the server removed this owner's pending record."""
+        """Returns whether the server freed the key of this owner's pending record."""
         return bool(self._send(key, "ABORT", fingerprint, owner) == 1)
 
     def extend(self, key: bytes, fingerprint: bytes, owner: bytes, hold_ms: int) -> bool:

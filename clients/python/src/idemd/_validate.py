@@ -13,8 +13,12 @@ WEEK = timedelta(days=7)
 DAY_MS = 86_400_000
 DURATION_MS_MAX = 7 * DAY_MS
 RETENTION_MS_CEILING = 90 * DAY_MS
+RESUME_FOR_MS_DEFAULT = 7 * DAY_MS
+# Providers forget their idempotency keys too, Stripe after 24 hours.
+REPEAT_FOR_MS_DEFAULT = 23 * 3_600_000
 TOKEN_BYTES_MAX = 128
 RESULT_BYTES_MAX = 4 * 1024 * 1024
+RAISE_MAX_RETENTION = "; raise max_retention, which the server's idem-max-ttl-ms must allow too"
 
 
 def milliseconds(name: str, duration: Duration, max_ms: int = DURATION_MS_MAX, advice_above_max: str = "") -> int:
@@ -32,8 +36,34 @@ def max_retention_ms(max_retention: Duration) -> int:
 
 
 def retention_ms(retention: Duration, max_ms: int) -> int:
-    advice = "; raise max_retention, which the server's idem-max-ttl-ms must allow too"
-    return milliseconds("retention", retention, max_ms, advice)
+    return milliseconds("retention", retention, max_ms, RAISE_MAX_RETENTION)
+
+
+def resume_for_ms(resume_for: Duration | None, retention_ms: int, max_ms: int) -> int:
+    if resume_for is None:
+        return min(max(RESUME_FOR_MS_DEFAULT, retention_ms), max_ms)
+    ms = milliseconds("resume_for", resume_for, max_ms, RAISE_MAX_RETENTION)
+    if ms < retention_ms:
+        raise ValueError(f"resume_for is {ms} ms, expected the retention of {retention_ms} ms to {max_ms} ms")
+    return ms
+
+
+def repeat_for_ms(repeat_for: Duration | None, repeatable: bool) -> float:
+    """Returns the operation's age from which a step no longer repeats without a resolver."""
+    if not flag("repeatable", repeatable):
+        if repeat_for is not None:
+            raise ValueError("repeat_for needs repeatable=True")
+        return 0
+    if repeat_for is None:
+        return REPEAT_FOR_MS_DEFAULT
+    if repeat_for == math.inf:
+        return math.inf
+    return milliseconds("repeat_for", repeat_for, RETENTION_MS_CEILING, ", or math.inf")
+
+
+def needs_keep(name: str, keep_unresolved: bool) -> None:
+    if not keep_unresolved:
+        raise ValueError(f"{name} needs keep_unresolved=True")
 
 
 def seconds(name: str, duration: Duration) -> float:

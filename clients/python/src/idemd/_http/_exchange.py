@@ -9,6 +9,7 @@ from functools import partial
 from time import monotonic
 from typing import Any
 
+from .._age import Age, age_since
 from .._attempts import Attempt
 from .._errors import KeyDestroyedError, NotCompleted, StoreError, UndecodableError
 from .._hold import Hold
@@ -54,10 +55,15 @@ class Exchange:
             return self.problem(error.problem, "refused")
         head.state[OPERATION] = OperationKey(key, fingerprint)
         self._attempt = Attempt(key.encode(), fingerprint.encode(), policy._retention_ms, policy._hold_ms)
+        self._attempt.keep = policy.keep_unresolved
         return None
 
     async def begin(self, request: Any, buffer: Buffer) -> Response | None:
-        """The arguments serve `resolve_abandoned`."""
+        """The arguments serve `created_at` and `resolve_abandoned`, which may read the body."""
+        try:
+            self._attempt.age = await self._age(request)
+        except ProblemError as error:
+            return self.problem(error.problem, "refused")
         try:
             match await self._attempts.begin(self._attempt, partial(self._resolve, request, buffer)):
                 case Acquired():
@@ -66,6 +72,8 @@ class Exchange:
                     return self._replay(Response.decode(envelope))
                 case Pending():
                     return self.problem(Problem.PENDING)
+                case Abandoned(forgotten=True):
+                    return self.problem(Problem.FORGOTTEN)
                 case Abandoned():
                     return self.problem(Problem.ABANDONED)
                 case Conflict():
@@ -83,8 +91,8 @@ class Exchange:
         """Returns the seconds that the handler may take from now, and the problem after them."""
         attempt = self._attempt
         left = attempt.hold_until - monotonic()
-        # A record that is held for its whole retention expires without being abandoned.
-        if attempt.hold_ms < attempt.retention_ms and left < self._policy._timeout:
+        # Without KEEP, a record that is held for its whole retention expires without being abandoned.
+        if (attempt.keep or attempt.hold_ms < attempt.retention_ms) and left < self._policy._timeout:
             return left, Problem.HOLD_ENDED
         return self._policy._timeout, Problem.TIMEOUT
 
@@ -129,6 +137,17 @@ class Exchange:
         if not isinstance(tenant, str) or not tenant or len(tenant.encode()) > FIELD_BYTES_MAX:
             raise ProblemError(Problem.SCOPE)
         return principal, tenant
+
+    async def _age(self, request: Any) -> Age | None:
+        policy = self._policy
+        if policy.created_at is None:
+            return None
+        key = self._head.key(policy.key_header)
+        created_at = await self._attempts.runtime.call(partial(policy.created_at, request, key))
+        try:
+            return age_since(created_at)
+        except (TypeError, ValueError):
+            raise ProblemError(Problem.CREATED_AT) from None
 
     def _envelope(self, response: Response) -> bytes:
         return response.decompressed(self._policy.max_response_bytes).encode(self._policy._extra_names)

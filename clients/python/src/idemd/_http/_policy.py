@@ -7,6 +7,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, ClassVar, Literal, TypeAlias, TypeVar
 
 from .. import _validate as validate
+from .._age import Instant
 from .._attempts import Attempts, StoreLike, open_store
 from .._encryption import Encryption
 from .._key_ring import KeyRing
@@ -44,6 +45,8 @@ class BasePolicy:
     scope: Callable[[Any], MaybeAwaitable[str]]
     retention: validate.Duration = validate.DAY
     max_retention: validate.Duration = validate.WEEK
+    keep_unresolved: bool = False
+    created_at: Callable[[Any, str], MaybeAwaitable[Instant | None]] | None = None
     hold: validate.Duration | None = None
     response_timeout: validate.Duration = 30
     retry_for: validate.Duration | None = None
@@ -101,7 +104,10 @@ class BasePolicy:
         if not callable(self.principal) or not callable(self.scope):
             raise TypeError("principal and scope must be functions of the request")
         validate.flag("key_required", self.key_required)
-        for name in ("principal", "scope", "resolve_abandoned"):
+        validate.flag("keep_unresolved", self.keep_unresolved)
+        if self.created_at is not None:
+            validate.needs_keep("created_at", self.keep_unresolved)
+        for name in ("principal", "scope", "created_at", "resolve_abandoned"):
             validate.callback(name, getattr(self, name), may_be_async=self._runtime_class is not Blocking)
         if self.profile not in ("standard", "ietf"):
             raise ValueError(f"profile is {self.profile!r}, expected 'standard' or 'ietf'")

@@ -35,6 +35,12 @@ class Problem(Enum):
         "The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted.",
         "missing-or-invalid",
     )
+    CREATED_AT = (
+        400,
+        "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. "
+        "The time must be from 1970 to 60 seconds in the future.",
+        "missing-or-invalid",
+    )
     PATH = 400, "The path is longer than 8192 bytes."
     QUERY = 400, "The query is longer than 8192 bytes."
     CONTENT_TYPE = 400, "The Content-Type is longer than 8192 bytes."
@@ -52,6 +58,12 @@ class Problem(Enum):
     ABANDONED = (
         409,
         "The first request did not finish and may have taken effect. Check its effect before you use a new key.",
+        "abandoned",
+    )
+    FORGOTTEN = (
+        409,
+        "An earlier request with this key may have been forgotten, and may have taken effect. "
+        "The service must check its effect before it can run the request.",
         "abandoned",
     )
     REUSED = (
@@ -90,8 +102,8 @@ class Problem(Enum):
     @property
     def outcome(self) -> str:
         """The metric label for a request that passed validation."""
-        outcomes = {Problem.PENDING: "pending", Problem.ABANDONED: "abandoned", Problem.REUSED: "conflict"}
-        return outcomes.get(self, "unavailable" if self.status == 503 else "failed")
+        outcomes = {"in-progress": "pending", "abandoned": "abandoned", "reused": "conflict"}
+        return outcomes.get(self.type_suffix or "", "unavailable" if self.status == 503 else "failed")
 
     def document(self, status: int, base: str, key_header: str) -> bytes:
         text = self.detail.replace(KEY_HEADER, key_header)

@@ -1,0 +1,36 @@
+"""The age of an operation, which BEGIN sends so that the server can tell a late retry from a new operation."""
+
+from collections.abc import Callable
+from datetime import datetime
+from time import monotonic, time
+from typing import TypeAlias
+
+Instant: TypeAlias = datetime | float
+"""An aware `datetime`, or Unix seconds."""
+Age: TypeAlias = Callable[[], int]
+"""Returns the present age in milliseconds. It rounds down, because an overstated age can precede the horizon."""
+
+# The clock of the message's producer may be ahead.
+FUTURE_SECONDS_MAX = 60
+EXPECTED = f"an aware datetime or Unix seconds, from 1970 to {FUTURE_SECONDS_MAX} seconds in the future"
+
+
+def age_since(created_at: object) -> Age:
+    """Follows the system clock. Raises `TypeError` or `ValueError` unless `created_at` is a valid `Instant`."""
+    if isinstance(created_at, datetime):
+        # Python would assume the local time zone, and workers in two zones would disagree by hours.
+        if created_at.utcoffset() is None:
+            raise ValueError(f"created_at is {created_at}, which has no time zone; expected {EXPECTED}")
+        seconds = created_at.timestamp()
+    elif isinstance(created_at, int | float) and not isinstance(created_at, bool):
+        seconds = created_at
+    else:
+        raise TypeError(f"created_at has the type {type(created_at).__name__}, expected {EXPECTED}")
+    if not 0 <= seconds <= time() + FUTURE_SECONDS_MAX:
+        raise ValueError(f"created_at is {created_at}, expected {EXPECTED}")
+    return lambda: max(0, int(1000 * (time() - seconds)))
+
+
+def growing_age(age_ms: int, received: float) -> Age:
+    """Continues an age from the server. `received` is the time of the monotonic clock at which the reply arrived."""
+    return lambda: age_ms + int(1000 * (monotonic() - received))
