@@ -149,7 +149,7 @@ fn run_again_can_meet_a_second_abandoned(scene: &mut Scene) {
 }
 
 fn endless_abandoned_replies_end_the_call(scene: &mut Scene) {
-    let reply = "*3\r\n$9\r\nabandoned\r\n$14\r\ndead-forgotten\r\n:1\r\n";
+    let reply = "*3\r\n$9\r\nabandoned\r\n$14\r\ndead-forgotten\r\n$1\r\n1\r\n";
     scene.proxy.always("BEGIN", Fault::Reply(reply.to_owned()));
     let outcome = scene.open(json!({"resumable": true})).operate("k").outcome();
     assert!(
