@@ -1,331 +1,325 @@
-//! Workers of all languages run payments of three steps, while the test kills and pauses them and kills primaries.
+//! Workers of all languages take payments of three steps from a queue that delivers again, while the server forgets
+//! records in every known way. No effect may happen twice, and every payment must end.
 //!
-//! A worker's effect is a row in PostgreSQL, which the test writes when the worker's step begins. No table has a unique
-//! index, so only idemd and the fencing token prevent a second row.
+//! Every second payment has no `created_at`. This control group meets the same faults, and each loss must repeat one of
+//! its effects. A loss that repeats none has proved nothing.
 
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
-use std::thread::{scope, sleep};
-use std::time::Duration;
+mod books;
+mod delivery;
+mod shop;
+mod workers;
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::SeqCst;
+use std::thread::scope;
+use std::time::Instant;
 
 use clap::ValueEnum;
-use idem_conformance::agent::{Agent, Call, Executor};
+use idem_conformance::agent::now_ms;
 use idem_conformance::library::Library;
+use idem_conformance::proxy::Proxy;
 use idem_harness::cluster::{Cluster, Timeouts};
 use idem_harness::env::quick_or_long;
-use idem_harness::nodes::{options, reserve_port};
-use idem_harness::process::postgres::{Postgres, Session};
+use idem_harness::nodes::{Node, options, reserve_port};
+use idem_harness::process::postgres::Postgres;
 use idem_harness::require::skip;
 use idem_harness::rng::Rng;
-use idem_harness::wait::{TIMEOUT, wait_up_to};
-use rustix::process::Signal;
-use serde_json::{Value, json};
+use idem_harness::wait::wait_until;
+use idem_harness::walctl;
+use serde_json::json;
 
-const HOLD_MS: usize = 2000;
+use books::Books;
+use delivery::{STEPS, consume};
+use shop::{Fault, Payment, Point, Shop};
+use workers::{HOLD_MS, SHORT_RETENTION_MS, Worker};
+
 /// The calls that run at once.
-const DRIVERS: u64 = 12;
-/// A driver gives up a silent worker, whose work then hangs.
-const PATIENCE: Duration = Duration::from_secs(8);
-/// One payment for each library.
-const OWN_PAYMENTS: [u64; 7] = [2, 3, 5, 6, 8, 9, 10];
-const STEPS: [(&str, &str); 3] = [
-    ("authorize", "repeatable"),
-    ("ledger", "resolver"),
-    ("receipt", "resolver"),
-];
-
-struct Worker {
-    library: Library,
-    process: Mutex<(Arc<Agent>, Arc<Executor>)>,
-    /// Locked during a pause or a restart.
-    fault: Mutex<()>,
-}
-
-#[derive(Clone, Copy, PartialEq)]
-enum Fault {
-    Kill,
-    /// For this many milliseconds.
-    Pause(usize),
-    /// The worker's write to the ledger arrives after a successor has finished the payment.
-    PauseUntilPaid,
-}
-
-#[derive(Default)]
-struct Payment {
-    /// The token and the library of each attempt.
-    attempts: Vec<(u64, Library)>,
-    results: BTreeSet<String>,
-    is_receipt_assumed: bool,
-    has_had_fault: bool,
-}
-
-struct Shop {
-    store: Value,
-    workers: Vec<Worker>,
-    queue: Mutex<VecDeque<u64>>,
-    payments: Mutex<BTreeMap<u64, Payment>>,
-    refused_writes: AtomicU64,
-}
-
-fn start_worker(library: Library, store: &Value) -> (Arc<Agent>, Arc<Executor>) {
-    let agent = Agent::start(library);
-    let options = json!({"prefix": "pay:", "hold_ms": HOLD_MS, "renew_for_ms": 10_000, "resumable": true});
-    let executor = agent.try_open(store, &options).unwrap();
-    (agent, Arc::new(executor))
-}
-
-impl Shop {
-    fn with<T>(&self, id: u64, change: impl FnOnce(&mut Payment) -> T) -> T {
-        change(self.payments.lock().unwrap().entry(id).or_default())
-    }
-
-    fn paid(&self) -> u64 {
-        let payments = self.payments.lock().unwrap();
-        payments
-            .values()
-            .map(|payment| u64::from(!payment.results.is_empty()))
-            .sum()
-    }
-
-    fn inject(&self, fault: Fault, worker: &Worker, id: u64) {
-        let _only_fault = worker.fault.lock().unwrap();
-        let agent = Arc::clone(&worker.process.lock().unwrap().0);
-        if fault == Fault::Kill {
-            agent.process.signal(Signal::KILL);
-            *worker.process.lock().unwrap() = start_worker(worker.library, &self.store);
-            return;
-        }
-        agent.process.signal(Signal::STOP);
-        self.queue.lock().unwrap().push_front(id);
-        if let Fault::Pause(ms) = fault {
-            sleep(Duration::from_millis(ms as u64));
-        } else {
-            wait_up_to(6 * TIMEOUT, "a successor has paid", || {
-                self.with(id, |payment| !payment.results.is_empty())
-            });
-        }
-        agent.process.signal(Signal::CONT);
-    }
-
-    /// Returns the payment's result, or `None` if it needs another delivery.
-    fn deliver(&self, id: u64, rng: &mut Rng, database: &mut Session) -> Option<Value> {
-        // Each library must finish one payment alone. These ids have no fault of their own.
-        let reserved = OWN_PAYMENTS.iter().position(|own| *own == id);
-        let worker = &self.workers[reserved.unwrap_or_else(|| rng.index(self.workers.len()))];
-        drop(worker.fault.try_lock().ok()?);
-        let executor = Arc::clone(&worker.process.lock().unwrap().1);
-        let mut call = executor.operate(&id.to_string());
-        let began = next(&mut call)?;
-        if began["event"] != "began" {
-            return (began["event"] == "replayed").then(|| began["value"].clone());
-        }
-        let fence: u64 = began["fence"].as_str().unwrap().parse().unwrap();
-        self.with(id, |payment| payment.attempts.push((fence, worker.library)));
-        // Each step has three points: before it, before its effect, and after its effect.
-        let fault = match id % quick_or_long(10, 25) {
-            1 => Some((Fault::Kill, rng.index(9))),
-            4 => Some((Fault::Pause(rng.index(2 * HOLD_MS)), rng.index(9))),
-            7 if id % 20 == 7 => Some((Fault::PauseUntilPaid, 4)),
-            _ => None,
-        };
-        let pass = |point| {
-            // Another payment's fault can end this attempt early. The next attempt then has this fault.
-            if let Some((fault, _)) = fault.filter(|(_, at)| *at == point)
-                && !self.with(id, |payment| std::mem::replace(&mut payment.has_had_fault, true))
-            {
-                self.inject(fault, worker, id);
-            }
-        };
-        call.send(json!({"do": "derive", "name": "bank"}));
-        let bank_key = next(&mut call).filter(|event| event["event"] == "derived")?["value"].clone();
-        let mut values = Vec::new();
-        for (index, (name, flag)) in STEPS.into_iter().enumerate() {
-            pass(3 * index);
-            call.step(name, flag);
-            values.push(loop {
-                let event = next(&mut call)?;
-                match event["event"].as_str().unwrap() {
-                    "resolving" => self.resolve(&mut call, name, id, fence, database),
-                    "began" => {
-                        pass(3 * index + 1);
-                        let detail = bank_key
-                            .as_str()
-                            .filter(|_| name == "authorize")
-                            .unwrap_or_default();
-                        let row = write(database, id, name, fence, detail);
-                        pass(3 * index + 2);
-                        if row.is_empty() {
-                            self.refused_writes.fetch_add(1, Relaxed);
-                            call.tell("no_effect");
-                        } else {
-                            // The bank deduplicates by the derived key.
-                            call.returns(if detail.is_empty() { &row } else { detail });
-                        }
-                    }
-                    "stepped" => break event["value"].clone(),
-                    _ => {
-                        call.tell("rethrow");
-                        return None;
-                    }
-                }
-            });
-        }
-        let end = next(call.returns(values))?;
-        (end["event"] == "executed" && end["stored"] == true).then(|| end["value"].clone())
-    }
-
-    fn resolve(&self, call: &mut Call, step: &str, id: u64, fence: u64, database: &mut Session) {
-        // A mail server checks no token, so the old worker may still send. A lost receipt is better than a second one.
-        if step == "receipt" {
-            self.with(id, |payment| payment.is_receipt_assumed = true);
-            call.returns("assumed");
-            return;
-        }
-        // The raised token stops the old worker, so the answer of the ledger is final.
-        write(database, id, "fence", fence, "");
-        match database.row(&format!(
-            "SELECT max(number) FROM effects WHERE payment = {id} AND step = 'ledger'"
-        )) {
-            row if row.is_empty() => call.tell("run_again"),
-            row => call.returns(row),
-        };
-    }
-}
-
-/// The next event. No fault of this test may cause a permanent error.
-fn next(call: &mut Call) -> Option<Value> {
-    let event = call.try_next(PATIENCE)?;
-    let is_permanent = ["invalid", "conflict", "unstorable", "undecodable"]
-        .iter()
-        .any(|kind| event["kind"] == *kind);
-    assert!(!is_permanent && event["event"] != "conflict", "{event}");
-    Some(event)
-}
-
-/// Returns the number of the new row, or nothing if the ledger refuses the token.
-fn write(database: &mut Session, id: u64, step: &str, fence: u64, detail: &str) -> String {
-    let accepted = match step {
-        "ledger" | "fence" => {
-            format!("UPDATE payments SET fence = {fence} WHERE id = {id} AND fence <= {fence} RETURNING id")
-        }
-        _ => format!("SELECT {id} AS id"),
-    };
-    database.row(&format!(
-        "WITH accepted AS ({accepted}), \
-         added AS (INSERT INTO effects (payment, step, fence, detail) SELECT id, '{step}', {fence}, '{detail}' FROM accepted RETURNING number) \
-         SELECT max(number) FROM added"
-    ))
-}
+const CONSUMERS: u64 = 14;
 
 #[test]
-fn every_payment_ends_and_no_step_has_two_effects() {
-    let (count, libraries) = (quick_or_long(50, 1000), Library::value_variants());
-    assert_eq!(libraries.len(), OWN_PAYMENTS.len());
+fn no_effect_happens_twice_and_every_payment_ends() {
+    let libraries = Library::value_variants();
     let missing = libraries.iter().find_map(|library| library.missing());
     let postgres = match missing.map_or_else(|| Postgres::start(reserve_port()), Err) {
         Ok(postgres) => postgres,
         Err(reason) => return skip("payments", &reason),
     };
-    let mut database = postgres.session();
-    database.row(&format!(
-        "CREATE TABLE payments AS SELECT generate_series(1, {count}) AS id, 0::bigint AS fence; \
-         CREATE TABLE effects (number serial, payment int, step text, fence bigint, detail text); SELECT 1"
-    ));
+    let mut books = Books(postgres.session());
+    books.create_tables();
     let mut cluster = Cluster::three(&Timeouts::QUICK.add_to(options()));
-    let store =
-        json!({"kind": "cluster", "urls": cluster.addresses().map(|address| format!("redis://{address}"))});
-    let worker = |library: &Library| Worker {
-        library: *library,
-        process: Mutex::new(start_worker(*library, &store)),
-        fault: Mutex::default(),
-    };
-    let shop = Shop {
-        workers: libraries.iter().map(worker).collect(),
-        // The queue delivers each message twice.
-        queue: Mutex::new((1..=count).flat_map(|id| [id, id]).collect()),
-        store,
-        payments: Mutex::default(),
-        refused_writes: AtomicU64::new(0),
-    };
-    let (rng, is_over) = (Rng::new(cluster[0].dir.seed()), Arc::new(()));
+    let urls = cluster.addresses().map(|address| format!("redis://{address}"));
+    let store = json!({"kind": "cluster", "urls": urls});
+    let shop = &Shop::new(Vec::from_iter(
+        libraries.iter().map(|library| Worker::start(*library, &store)),
+    ));
+    let rng = Rng::new(cluster[0].dir.seed());
     scope(|scope| {
-        for index in 0..DRIVERS {
-            let (shop, mut rng, mut database, running) = (
-                &shop,
-                rng.part(index),
-                postgres.session(),
-                Arc::downgrade(&is_over),
-            );
-            scope.spawn(move || {
-                while running.strong_count() > 0 {
-                    let id = shop.queue.lock().unwrap().pop_front();
-                    match id.map(|id| (id, shop.deliver(id, &mut rng, &mut database))) {
-                        Some((id, Some(result))) => {
-                            _ = shop.with(id, |payment| payment.results.insert(result.to_string()))
-                        }
-                        failed => {
-                            sleep(Duration::from_millis(100));
-                            // A retry waits behind a few other messages.
-                            let mut queue = shop.queue.lock().unwrap();
-                            let position = queue.len().min(20);
-                            failed.into_iter().for_each(|(id, _)| queue.insert(position, id));
-                        }
-                    }
-                }
-            });
+        let _running = shop.progress.stop_on_drop();
+        for index in 0..CONSUMERS {
+            let (rng, books) = (rng.part(index), Books(postgres.session()));
+            scope.spawn(move || consume(shop, rng, books));
         }
-        // The drivers stop when this value is dropped, also after a panic.
-        let _running = is_over;
-        for goal in (25..=count).step_by(25) {
-            wait_up_to(9 * TIMEOUT, &format!("{goal} payments have ended"), || {
-                shop.paid() >= goal
-            });
-            if goal % 50 == 25 {
-                let primary = cluster.wait_until_whole();
-                cluster[primary].kill();
-                cluster.successor_of(primary);
-                cluster[primary].start();
-            }
-        }
+        let mut trial = Trial {
+            shop,
+            books,
+            rng: rng.part(CONSUMERS),
+            started: Instant::now(),
+        };
+        trial.crash_workers_and_primaries(&mut cluster);
+        trial.let_retentions_pass();
+        // The proxy is the workers' host name, which moves to the promoted replica.
+        let host_name = Proxy::default();
+        let restored = trial.restore_a_stale_backup(&cluster, &host_name);
+        let promoted = trial.promote_a_lagging_replica(&restored, &host_name);
+        trial.lose("FLUSHALL", || (), || assert_eq!(promoted.ask("FLUSHALL"), "OK"));
+        trial.check_all_payments();
     });
+}
 
-    let payments = shop.payments.lock().unwrap();
-    for (id, payment) in payments.iter() {
-        let effects = database.row(&format!(
-            "SELECT count(DISTINCT detail) FILTER (WHERE step = 'authorize'), count(*) FILTER (WHERE step = 'ledger'), \
-             count(*) FILTER (WHERE step = 'receipt') FROM effects WHERE payment = {id}"
-        ));
-        assert!(
-            effects == "1|1|1" || (effects == "1|1|0" && payment.is_receipt_assumed),
-            "payment {id}: {effects}"
-        );
-        assert_eq!(payment.results.len(), 1, "payment {id}: {:?}", payment.results);
-        let tokens = BTreeSet::from_iter(payment.attempts.iter().map(|(fence, _)| fence));
-        assert_eq!(
-            tokens.len(),
-            payment.attempts.len(),
-            "payment {id} has a token twice"
-        );
+struct Trial<'a> {
+    shop: &'a Shop,
+    books: Books,
+    rng: Rng,
+    started: Instant,
+}
+
+impl Trial<'_> {
+    /// Nothing is lost here, so no payment may be in doubt, and the control group is safe too.
+    fn crash_workers_and_primaries(&mut self, cluster: &mut Cluster) {
+        let mut ids = Vec::new();
+        for _ in 0..quick_or_long(1, 10) {
+            let batch = Vec::from_iter((0..quick_or_long(26, 50)).map(|number| {
+                let fault = match number {
+                    1 | 8 | 15 | 22 => Some((Fault::Kill, self.any_point())),
+                    4 | 11 | 18 => Some((Fault::Pause(self.rng.below(2 * HOLD_MS)), self.any_point())),
+                    6 => Some((Fault::PauseUntilPaid, Point::BeforeEffect("ledger"))),
+                    _ => None,
+                };
+                self.create(false, fault)
+            }));
+            // The queue delivers each message twice.
+            batch.iter().for_each(|id| self.shop.publish(*id));
+            self.shop
+                .wait_for(&batch[..12], "has begun", |payment| !payment.attempts.is_empty());
+            let primary = cluster.wait_until_whole();
+            cluster[primary].kill();
+            cluster.successor_of(primary);
+            cluster[primary].start();
+            self.shop.wait_until_paid(&batch);
+            ids.extend(batch);
+        }
+        cluster.wait_until_whole();
+        let changed_language = |payment: &Payment| {
+            BTreeSet::from_iter(payment.attempts.iter().map(|(_, library)| library.language())).len() > 1
+        };
+        assert!(self.count(&ids, changed_language) > 0);
+        assert!(self.count(&ids, |payment| payment.is_entry_refused) > 0);
+        assert_eq!(self.report("crashes", &ids), (0, 0));
     }
-    let overtaken = "SELECT count(*) FROM effects early JOIN effects late USING (payment) WHERE early.number < late.number \
-                     AND early.fence > late.fence AND early.step IN ('ledger', 'fence') AND late.step IN ('ledger', 'fence')";
-    assert_eq!(database.row(overtaken), "0");
-    let is_mixed = |payment: &&Payment| {
-        payment
-            .attempts
+
+    /// The retention passes for finished payments, and for payments whose last step has failed after its effect.
+    fn let_retentions_pass(&mut self) {
+        self.shop.is_provider_down.store(true, SeqCst);
+        let [finished, retried, dropped] =
+            [None, Some(Fault::FailAndRetry), Some(Fault::FailAndDrop)].map(|fault| {
+                let fault = fault.map(|fault| (fault, Point::AfterEffect("receipt")));
+                Vec::from_iter((0..quick_or_long(4, 20)).map(|_| self.create(true, fault)))
+            });
+        self.shop.wait_until_paid(&finished);
+        let failed = [&retried[..], &dropped].concat();
+        // On a busy machine, a payment can be in doubt before it reaches its fault. It then ends through its resolvers.
+        self.shop.wait_for(&failed, "has failed", |payment| {
+            payment.has_had_fault || !payment.results.is_empty()
+        });
+        wait_ms("the retention has passed", SHORT_RETENTION_MS + 100);
+        let has_ended_early = |payment: &Payment| payment.has_had_fault && !payment.results.is_empty();
+        assert_eq!(self.count(&failed, has_ended_early), 0);
+        assert!(self.count(&retried, |payment| payment.attempts.len() > 1) > 0);
+
+        self.shop.is_provider_down.store(false, SeqCst);
+        let is_unpaid = |id: &&usize| self.shop.with(**id, |payment| payment.results.is_empty());
+        for id in finished.iter().chain(dropped.iter().filter(is_unpaid)) {
+            self.shop.publish(*id);
+        }
+        self.shop.wait_until_paid(&[&finished[..], &failed].concat());
+        let (doubts, duplicates) = self.report("the retention of a result", &finished);
+        assert!(doubts > 0 && duplicates > 0);
+        // The kept record of a failed payment knows its age, so even the control group is safe.
+        for (fault, ids) in [
+            ("a retention with retries", retried),
+            ("a retention without retries", dropped),
+        ] {
+            let (doubts, duplicates) = self.report(fault, &ids);
+            assert!(doubts > 0 && duplicates == 0);
+        }
+    }
+
+    /// The whole cluster is lost, and a single server replaces it.
+    fn restore_a_stale_backup(&mut self, cluster: &Cluster, host_name: &Proxy) -> Node {
+        let (shop, mut restored) = (self.shop, Node::new("restored", options()));
+        let backup = restored.dir.path().join("backup");
+        let back_up = || {
+            let primary = &cluster[cluster.primary()];
+            let lsn = primary.info("wal_lsn");
+            let arguments = ["--until-lsn", &lsn, "--into", backup.to_str().unwrap()];
+            let output = walctl::run("fetch", primary.address.to_string(), &arguments);
+            assert_eq!(output.code, 0, "{output:?}");
+        };
+        self.lose("a restore", back_up, || {
+            cluster.kill_together(0..3);
+            let arguments = ["--into", restored.data.to_str().unwrap(), "--yes"];
+            let output = walctl::run("restore", &backup, &arguments);
+            assert_eq!(output.code, 0, "{output:?}");
+            restored.start();
+            // A restore makes a new deployment, which the old executors would refuse.
+            let url = format!("redis://{}", host_name.listen(restored.address));
+            let store = json!({"kind": "server", "urls": [url], "deployment": restored.ask("DEPLOYMENT")});
+            shop.workers.iter().for_each(|worker| worker.move_to(&store));
+        });
+        restored
+    }
+
+    fn promote_a_lagging_replica(&mut self, primary: &Node, host_name: &Proxy) -> Node {
+        let (replica, (_reservation, nowhere)) = (Node::replica(primary.address, options()), reserve_port());
+        let cut_link = || {
+            replica.catch_up(primary);
+            replica.follow(nowhere);
+        };
+        self.lose("a promotion", cut_link, || {
+            primary.kill();
+            replica.promote();
+            host_name.point_to(replica.address);
+        });
+        replica
+    }
+
+    /// Runs payments before and after `fall_behind`. Then `forget` loses records, and the queue delivers all payments again.
+    ///
+    /// Some workers are in the middle of a step during both events, and redeliveries never stop.
+    fn lose(&mut self, fault: &str, fall_behind: impl FnOnce(), forget: impl FnOnce()) {
+        self.shop.is_provider_down.store(true, SeqCst);
+        let mut ids = self.run_with_slow_payments(Point::BeforeEffect("ledger"));
+        fall_behind();
+        ids.extend(self.run_with_slow_payments(Point::AfterEffect("ledger")));
+        // A delayed BEGIN makes an operation seem younger, so the promise excludes those created just before a loss.
+        wait_ms("the newest payment is one hold old", HOLD_MS);
+        let doubts = self.count(&ids, |payment| !payment.doubts.is_empty());
+        assert_eq!(
+            doubts, 0,
+            "payments after the last horizon were in doubt before {fault}"
+        );
+
+        forget();
+        self.shop.is_provider_down.store(false, SeqCst);
+        let all = self.all_ids();
+        all.iter().rev().for_each(|id| self.shop.publish(*id));
+        self.shop.wait_until_paid(&all);
+        let (doubts, duplicates) = self.report(fault, &ids);
+        assert!(doubts > 0 && duplicates > 0);
+    }
+
+    /// Creates payments, and waits until they have ended. One of each group waits for its provider at `point` instead.
+    fn run_with_slow_payments(&mut self, point: Point) -> Vec<usize> {
+        let ids = Vec::from_iter(
+            (0..quick_or_long(8, 80))
+                .map(|number| self.create(false, (number < 2).then_some((Fault::WaitForProvider, point)))),
+        );
+        self.shop
+            .wait_for(&ids[..2], "waits for its provider", |payment| {
+                payment.has_had_fault
+            });
+        self.shop.wait_until_paid(&ids[2..]);
+        ids
+    }
+
+    fn check_all_payments(&mut self) {
+        let payments = self.shop.payments.lock().unwrap().clone();
+        for (id, payment) in payments
             .iter()
-            .any(|(_, by)| by.language() != payment.attempts[0].1.language())
-    };
-    let (mixed, refused) = (
-        payments.values().filter(is_mixed).count(),
-        shop.refused_writes.load(Relaxed),
-    );
-    let attempts: usize = payments.values().map(|payment| payment.attempts.len()).sum();
-    println!(
-        "{count} payments took {attempts} attempts; {mixed} changed their language; the ledger refused {refused} writes"
-    );
-    assert!(mixed > 0 && refused > 0, "the faults had no effect");
+            .enumerate()
+            .filter(|(_, payment)| is_dated(payment))
+        {
+            let effects = self.books.effects(id);
+            let has_receipt = effects.receipts == 1 || (effects.receipts == 0 && payment.is_receipt_assumed);
+            let tokens = BTreeSet::from_iter(payment.attempts.iter().map(|(fence, _)| fence));
+            assert!(
+                (effects.authorizations, effects.entries, has_receipt) == (1, 1, true)
+                    && payment.results.len() == 1
+                    && tokens.len() == payment.attempts.len(),
+                "payment {id}: {effects:?}, {payment:?}"
+            );
+        }
+        for library in Library::value_variants() {
+            let has_resolved = payments.iter().any(|payment| payment.doubts.contains(library));
+            assert!(has_resolved, "{library:?} has resolved no forgotten step");
+        }
+    }
+
+    /// Asserts that no payment with `created_at` has a duplicate. Returns how many payments were in doubt, and how many of
+    /// the control group have a duplicate.
+    fn report(&mut self, fault: &str, ids: &[usize]) -> (usize, usize) {
+        let mut duplicates = 0;
+        for id in ids {
+            let (payment, effects) = (
+                self.shop.with(*id, |payment| payment.clone()),
+                self.books.effects(*id),
+            );
+            assert!(
+                !(is_dated(&payment) && effects.has_duplicate()),
+                "payment {id} after {fault}: {effects:?}, {payment:?}"
+            );
+            duplicates += usize::from(effects.has_duplicate());
+        }
+        let doubts = self.count(ids, |payment| !payment.doubts.is_empty());
+        println!(
+            "{:.0?}, {fault}: {doubts} of {} payments were in doubt; {duplicates} without created_at have a duplicate",
+            self.started.elapsed(),
+            ids.len()
+        );
+        (doubts, duplicates)
+    }
+
+    /// Creates a payment, and publishes it.
+    fn create(&mut self, is_expiring: bool, fault: Option<(Fault, Point)>) -> usize {
+        let id = self.all_ids().len();
+        self.books.add_payment(id);
+        self.shop.payments.lock().unwrap().push(Payment {
+            created_at_ms: id.is_multiple_of(2).then(now_ms),
+            is_expiring,
+            fault,
+            ..Payment::default()
+        });
+        self.shop.publish(id);
+        id
+    }
+
+    fn all_ids(&self) -> Vec<usize> {
+        Vec::from_iter(0..self.shop.payments.lock().unwrap().len())
+    }
+
+    fn count(&self, ids: &[usize], condition: impl Fn(&Payment) -> bool) -> usize {
+        let payments = self.shop.payments.lock().unwrap();
+        ids.iter().filter(|id| condition(&payments[**id])).count()
+    }
+
+    fn any_point(&mut self) -> Point {
+        let step = self.rng.pick(&STEPS);
+        self.rng.pick(&[
+            Point::BeforeStep(step),
+            Point::BeforeEffect(step),
+            Point::AfterEffect(step),
+        ])
+    }
+}
+
+fn is_dated(payment: &Payment) -> bool {
+    payment.created_at_ms.is_some()
+}
+
+/// For a condition that is itself a time.
+fn wait_ms(description: &str, ms: u64) {
+    let end_ms = now_ms() + ms;
+    wait_until(description, || now_ms() > end_ms);
 }
