@@ -19,6 +19,9 @@ use crate::rng::Rng;
 const RETRY_DELAY: Duration = Duration::from_millis(40);
 const RESULT_BYTES: usize = 12;
 const REDIRECTS_MAX: usize = 3;
+/// A server closes a connection that has got only `MOVED` or `READONLY` for three seconds and ten replies. A writer
+/// reconnects before that, so that a closed connection always points to a fault.
+const WRONG_NODE_REPLIES_MAX: u32 = 9;
 
 /// The behavior of one writer.
 #[derive(Clone)]
@@ -118,9 +121,27 @@ struct Writer {
     role: Role,
     rng: Rng,
     shared: Arc<Shared>,
-    connections: BTreeMap<SocketAddr, Client>,
+    connections: BTreeMap<SocketAddr, Connection>,
     /// The keys and owners of the operations that this writer has acquired.
     pending: Vec<(u64, u64)>,
+}
+
+struct Connection {
+    client: Client,
+    /// The `MOVED` and `READONLY` replies since the last reply that was not an error.
+    wrong_node_replies: u32,
+}
+
+impl Connection {
+    fn call(&mut self, key: u64, owner: u64, action: Action) -> Call {
+        let call = Call::make(&mut self.client, key, owner, action);
+        if call.was_refused_with("MOVED ") || call.was_refused_with("READONLY ") {
+            self.wrong_node_replies += 1;
+        } else if matches!(call.outcome, Outcome::Acknowledged(_)) {
+            self.wrong_node_replies = 0;
+        }
+        call
+    }
 }
 
 impl Writer {
@@ -201,8 +222,10 @@ impl Writer {
     fn call(&mut self, mut node: SocketAddr, key: u64, owner: u64, action: Action) -> Option<Call> {
         let mut last = None;
         for _ in 0..=REDIRECTS_MAX {
-            let Some(client) = self.connect(node) else { break };
-            let mut call = Call::make(client, key, owner, action);
+            let Some(connection) = self.connect(node) else {
+                break;
+            };
+            let mut call = connection.call(key, owner, action);
             // The time is taken under the lock, so that the calls stay in the order of their ends.
             let mut ledger = lock(&self.shared.ledger);
             call.ended = Instant::now();
@@ -223,10 +246,15 @@ impl Writer {
         last
     }
 
-    fn connect(&mut self, node: SocketAddr) -> Option<&mut Client> {
+    fn connect(&mut self, node: SocketAddr) -> Option<&mut Connection> {
+        self.connections
+            .retain(|_, connection| connection.wrong_node_replies < WRONG_NODE_REPLIES_MAX);
         if !self.connections.contains_key(&node) {
-            self.connections
-                .insert(node, self.role.options.connect(node).ok()?);
+            let connection = Connection {
+                client: self.role.options.connect(node).ok()?,
+                wrong_node_replies: 0,
+            };
+            self.connections.insert(node, connection);
         }
         self.connections.get_mut(&node)
     }

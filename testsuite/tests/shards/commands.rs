@@ -286,15 +286,17 @@ fn redirects_and_maps_have_the_clients_kind_of_port() {
     let secure = |index: usize| shards[index].primary().server().ready().tls.unwrap();
     let (secure, plain) = ([0, 1].map(secure), shards[1].primary().address);
     shards.create(&[0, 1]);
-    let tls = Client::connect_with(secure[0], Some(&site.identity.tls())).unwrap();
-    for (mut client, own, other) in [
-        (tls, secure[1], plain),
-        (shards[0].primary().client(), plain, secure[1]),
+    for (source, tls, own, other) in [
+        (secure[0], Some(site.identity.tls()), secure[1], plain),
+        (shards[0].primary().address, None, plain, secure[1]),
     ] {
+        let connect = || Client::connect_with(source, tls.as_ref()).unwrap();
         let command = format!("GET {}", key_in("k", "16383"));
+        // The server closes a connection that keeps getting MOVED, so each attempt has its own.
         wait_until("the redirect has the right port", || {
-            text(&client.ask(&command)) == format!("-MOVED 16383 {own}")
+            text(&connect().ask(&command)) == format!("-MOVED 16383 {own}")
         });
+        let mut client = connect();
         let [slots, nodes] = ["CLUSTER SLOTS", "CLUSTER NODES"].map(|command| text(&client.ask(command)));
         assert!(
             slots.contains(&format!(":{} ", own.port())) && !slots.contains(&format!(":{} ", other.port())),

@@ -217,9 +217,13 @@ fn writes_cannot_outrun_a_move() {
             let keys = (0..500)
                 .map(|index| format!("INCR {{{tag}}}{writer}.{}\r\n", (batch * 500 + index) % 10_000));
             client.send_raw(keys.collect::<String>().as_bytes()).unwrap();
-            written += (0..500)
-                .filter(|_| client.receive().unwrap().as_int().is_some())
-                .count();
+            let replies = Vec::from_iter((0..500).map(|_| client.receive().unwrap()));
+            written += replies.iter().filter(|reply| reply.as_int().is_some()).count();
+            // The server closes a connection that keeps getting MOVED, and a busy machine can take long to end the move.
+            let mut errors = replies.iter().filter_map(|reply| reply.as_error());
+            if errors.any(|error| error.starts_with("MOVED ")) {
+                break;
+            }
         }
         written
     };
