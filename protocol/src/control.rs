@@ -36,6 +36,9 @@ const PREFIX_BYTES: usize = 16;
 
 /// The pending change of a cluster node that is truncating a diverged tail. The next start completes the truncation.
 pub const PENDING_REWIND: u8 = 4;
+/// The pending change of a restored directory until its first start. The detail is the restore's UTC date, as `YYYY-MM-DD`.
+/// A start on that date accepts the old time of the log.
+pub const PENDING_RESTORE: u8 = 5;
 
 /// The replication role of a node. The numbers are the bytes on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

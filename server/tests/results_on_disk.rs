@@ -117,7 +117,7 @@ impl Server {
                 settings: Settings {
                     snapshot_wal_bytes: 1 << 20,
                     result_memory_bytes: 1,
-                    wal_keep_bytes: 0,
+                    ..Settings::default()
                 },
                 committed: Lsn::MAX,
                 // This log makes its own spares.

@@ -13,6 +13,7 @@ mod clients;
 mod cluster;
 mod config;
 mod contract;
+mod downtime;
 mod follow;
 mod full_disk;
 mod fuzz_corpus;

@@ -194,6 +194,7 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
         Rule::ConfirmReads => (0x19_0000_006f, "no_stale_read"),
         Rule::CompareFailovers => (0x688_0000_0433, LOSS),
         Rule::DiscardOldCopy => (0x18_0000_0084, LOSS),
+        Rule::VoteOnTime => (0x1a, "reply_reveals_only_durable"),
         Rule::PauseSlots => (0x2_0000_0000, "at_most_one_acquired"),
         Rule::ShiftDeadlines => (0x1c_0000_0001, "at_most_one_acquired"),
         Rule::IndexBeforeRelease => (0x7_0000_0001, "reply_reveals_only_durable"),

@@ -13,6 +13,7 @@ fn settings(snapshot_wal_bytes: u64, result_memory_bytes: u64) -> Settings {
         snapshot_wal_bytes,
         result_memory_bytes,
         wal_keep_bytes: LARGE,
+        ..Settings::default()
     }
 }
 

@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use idem_protocol::{ClusterId, Lsn, NodeId};
+use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
 use idem_transport::{Address, NodeAddress};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
@@ -170,6 +170,31 @@ impl Problem {
     }
 }
 
+/// A node's clocks at the moment of a report, in Unix milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockReport {
+    /// The node's vote on the cluster's time.
+    pub vote_ms: u64,
+    /// The vote is the running time of the cluster: the node has followed or been a primary since its start.
+    pub is_cluster_time: bool,
+    /// The machine's wall clock. This only informs the operator.
+    pub wall_ms: u64,
+}
+
+impl ClockReport {
+    /// The report of a node that has not learned the cluster's time since its start.
+    ///
+    /// The stored offset is outdated if the wall clock was corrected while the node was down. The node cannot tell, so it
+    /// votes for the earlier time, which expires nothing early.
+    pub fn after_start(wall: UnixMs, stored_offset_ms: i64) -> ClockReport {
+        ClockReport {
+            vote_ms: wall.get().saturating_add_signed(stored_offset_ms.min(0)),
+            is_cluster_time: false,
+            wall_ms: wall.get(),
+        }
+    }
+}
+
 /// A node's report about itself. Every node sends it to all other nodes every 100 ms, outside Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
@@ -190,7 +215,7 @@ pub struct NodeStatus {
     pub has_conflict: bool,
     /// It waits for a Seal, to replace a damaged file or to start a snapshot.
     pub needs_seal: bool,
-    /// The node has led or caught up since its start, so its clock and its log come from the cluster.
+    /// The node has led or caught up since its start, so its log comes from the cluster.
     pub has_caught_up: bool,
     /// The number of the last epoch in its log.
     pub log_epoch: u64,
@@ -200,6 +225,9 @@ pub struct NodeStatus {
     pub is_log_final: bool,
     /// On the primary: the end of the committed records.
     pub committed: Lsn,
+    /// Its clocks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<ClockReport>,
 }
 
 impl NodeStatus {

@@ -173,6 +173,11 @@ impl<S: Storage> Reader<S> {
         self.indexes.iter().map(bytes).sum()
     }
 
+    /// The directory of the files.
+    pub fn storage(&self) -> &S {
+        &self.storage
+    }
+
     /// The number of indexes. A miss asks one filter of each.
     pub fn index_files(&self) -> usize {
         self.indexes.len()

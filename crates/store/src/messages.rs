@@ -21,6 +21,8 @@ pub struct Settings {
     pub result_memory_bytes: u64,
     /// `wal-keep-bytes`.
     pub wal_keep_bytes: u64,
+    /// `max-downtime-seconds`. Zero means no limit.
+    pub max_downtime: Duration,
 }
 
 /// The node's state outside the engine and the log.
@@ -28,7 +30,7 @@ pub struct Settings {
 pub struct Inputs {
     /// A monotonic time.
     pub now: Duration,
-    /// The server's clock.
+    /// The server's clock, or the log's time while no other node has confirmed that clock.
     pub time: UnixMs,
     /// The options.
     pub settings: Settings,

@@ -183,7 +183,7 @@ fn dispatch<'a>(
         CommandId::Punsubscribe => pubsub::unsubscribe(request, context.client, Topic::Pattern),
         CommandId::Quit => connection::quit(context),
         CommandId::Reset => connection::reset(context),
-        CommandId::Replicaof | CommandId::Slaveof => replication::replicaof(request, context),
+        CommandId::Replicaof | CommandId::Slaveof => replication::replicaof(request, context, node),
         CommandId::Replicas => Ok(replication::replicas(context, node)),
         CommandId::Role => {
             Ok(sentinel::role(context, node).unwrap_or_else(|| replication::role(context, node)))

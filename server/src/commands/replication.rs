@@ -10,7 +10,7 @@ use super::context::Context;
 use super::reply::{CommandResult, int, text};
 use super::wait::parse_wait;
 use crate::core::figures::{replication_offset, shown_primary};
-use crate::core::{ServerAction, State};
+use crate::core::{LongDowntime, ServerAction, State};
 use crate::os::clock::boot_time;
 use crate::replication::is_own_address;
 
@@ -18,7 +18,11 @@ const MANAGED_BY_CLUSTER: &str = "ERR REPLICAOF and SLAVEOF are not allowed on a
     primary, and a real Sentinel must not manage a cluster. FAILOVER moves the primary.";
 
 /// Stores the role before the reply.
-pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
+pub(super) fn replicaof<'a>(
+    request: Request<'a>,
+    context: &mut Context<'_>,
+    node: &Node,
+) -> CommandResult<'a> {
     if context.cluster().is_ok() {
         return Err(MANAGED_BY_CLUSTER.into());
     } else if context.sharding().is_ok() {
@@ -42,6 +46,9 @@ pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> 
         }
         Some(address)
     };
+    if primary.is_none() {
+        check_clock(context.state, node)?;
+    }
     let State { role, control, .. } = &*context.state;
     if primary.is_none() && role.is_replica_disk_full() {
         return Err(
@@ -55,6 +62,26 @@ pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> 
         })?;
     context.defer(ServerAction::SetPrimary(primary));
     Ok(Reply::Ok)
+}
+
+/// Refuses a promotion if the clock is implausible, and no primary has set it since the start.
+fn check_clock(state: &mut State, node: &Node) -> Result<(), String> {
+    let options = state.config.options();
+    let downtime = LongDowntime::detect(&state.clock, node.log_time(), options.max_downtime);
+    let Some(downtime) = downtime.filter(|_| state.role.doubts_clock()) else {
+        return Ok(());
+    };
+    let storage = state.index.as_ref().expect("the log is open").storage();
+    let is_confirmed = options
+        .confirm_date
+        .is_some_and(|date| downtime.confirm(date, &mut state.clock));
+    if is_confirmed || !downtime.expires_record(node, storage) {
+        return Ok(());
+    }
+    Err(format!(
+        "ERR The replica was not promoted: {downtime}. Correct the system clock, and restart the replica. If the clock \
+         is right, confirm today's UTC date with CONFIG SET confirm-date YYYY-MM-DD or --confirm-date, and retry."
+    ))
 }
 
 pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {

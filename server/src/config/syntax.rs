@@ -7,6 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use idem_replica::Address;
+use jiff::civil::Date;
 
 use super::secret::Secret;
 use super::size::{format_size, parse_size};
@@ -258,6 +259,12 @@ pub(super) fn printable(text: &str) -> Result<PathBuf, String> {
         return Err("the path contains a control character".to_owned());
     }
     Ok(text.into())
+}
+
+pub(super) fn date(text: &str) -> Result<Date, String> {
+    // The parser also accepts other forms, such as a date with a time.
+    let date = text.parse().ok().filter(|date: &Date| date.to_string() == text);
+    date.ok_or_else(|| format!("`{text}` is not a date of the form YYYY-MM-DD"))
 }
 
 pub(super) fn ip_address(text: &str) -> Result<IpAddr, String> {

@@ -17,6 +17,7 @@ use std::time::Duration;
 use idem_engine::{Durability, EvictionPolicy};
 use idem_protocol::idem::TTL_MS_CEILING;
 use idem_transport::{Address, ClientAuth, NodeAddress, TlsFiles};
+use jiff::civil::Date;
 use tracing::level_filters::LevelFilter;
 
 use super::row::{IMMUTABLE, MUTABLE, Row, choices, kind, options};
@@ -24,7 +25,7 @@ use super::secret::Secret;
 pub use super::syntax::Kind;
 use super::syntax::{
     Choice, List, NormalClass, Number, Or, Password, Path, Permissions, Seconds, Size, Switch, Syntax, Text,
-    address, host, ip_address, not_empty, printable, user_name,
+    address, date, host, ip_address, not_empty, printable, user_name,
 };
 use super::values::{Announced, CLIENT_AUTHS, DURABILITIES, LOG_LEVELS, LogFormat, parse_name, parse_nodes};
 
@@ -280,6 +281,15 @@ options! {
     /// (UNPROVEN_TAIL)
     "strict-recovery" "YES|NO", default "no", IMMUTABLE
         => strict_recovery: bool as Switch;
+
+    /// Outside a cluster, refuse to start or to promote a replica if the clock is more than this many seconds after the
+    /// log's time and would expire an IDEM record. 0 turns the check off, for development
+    "max-downtime-seconds" "SECONDS", default "43200", MUTABLE
+        => max_downtime: Duration as Seconds;
+
+    /// Today's date in UTC. It confirms a clock that max-downtime-seconds has refused, and has no effect on any other day
+    "confirm-date" "YYYY-MM-DD", default "", MUTABLE
+        => confirm_date: Option<Date> as Or("", Text(date));
 
     /// Users, passwords and permissions, in the format of Redis's ACL file
     "users-file" "FILE", default "", IMMUTABLE

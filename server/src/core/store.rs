@@ -34,11 +34,12 @@ impl Serving<'_> {
         let (cluster, time) = (role.cluster(), self.state.clock.at(now));
         Inputs {
             now,
-            time,
+            time: role.trusted_time(time, self.node.log_time()),
             settings: Settings {
                 snapshot_wal_bytes: options.snapshot_wal_bytes,
                 result_memory_bytes: options.result_limit_bytes(),
                 wal_keep_bytes: options.wal_keep_bytes,
+                max_downtime: options.max_downtime,
             },
             is_paused: role.is_paused() || self.state.pause.left_ms(time) > 0,
             is_stopping: !self.timers.is_ticking(),

@@ -31,7 +31,11 @@ const EXPIRE_EVERY: Duration = Duration::from_secs(2);
 ///
 /// It removes them all before a lack of space can cost service.
 pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf) {
-    let now = || shared.core.borrow().state.clock.now();
+    let now = || {
+        let core = shared.core.borrow();
+        let (time, log_time) = (core.state.clock.now(), core.node.log_time());
+        core.state.role.trusted_time(time, log_time)
+    };
     let expire = async |all| {
         let (dir, now) = (dir.clone(), now());
         let next = tokio::task::spawn_blocking(move || install::expire_diverged(&dir, now, all));

@@ -25,11 +25,11 @@ use super::recopy::{self, DamagedLog};
 use super::recover::Rebuild;
 use super::settings::Settings;
 use super::voter::{self, Start, Voter};
-use super::{copy, directory, recover};
+use super::{clock, copy, directory, recover};
 use crate::config::Options;
 use crate::core::shards::NEEDS_OPTION;
 use crate::core::{Backend, Core, State};
-use crate::os::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
+use crate::os::clock::Clock;
 use crate::os::entropy::{open_params, random};
 use crate::os::exit::Exit;
 use crate::replication::PeerPort;
@@ -81,6 +81,7 @@ pub(super) struct Recovered {
     rebuild: Rebuild,
     report: LogReport,
     files: Checked<DiskStorage>,
+    clock: Clock,
 }
 
 /// An open log and its data.
@@ -290,6 +291,8 @@ impl Loader {
                 "cluster-enabled: {dir} belongs to a replica; {advice}"
             )));
         }
+        // A refusal must come before a new cluster node creates its Raft file.
+        let clock = clock::start(&storage, &rebuild, &report, options)?;
         if self.voter.is_none() {
             match voter::start(&storage, &report, links)? {
                 Start::NoCluster if options.cluster_enabled && self.single_shard.is_none() => {
@@ -323,6 +326,7 @@ impl Loader {
             rebuild,
             report,
             files,
+            clock,
         })))
     }
 
@@ -347,8 +351,8 @@ impl Loader {
     /// Truncates a torn tail, and on a primary begins a new epoch.
     pub(super) fn open(&self, recovered: Recovered) -> Result<Behind, StartError> {
         let (storage, report, files) = (recovered.storage, recovered.report, recovered.files);
-        let rest = recovered.rebuild.stopped_at.unwrap_or(report.end_lsn)..report.end_lsn;
-        let (records, clock) = (report.records, start_clock(&report));
+        let rest = recovered.rebuild.unapplied(&report);
+        let (records, clock) = (report.records, recovered.clock);
         let params = open_params(clock.now(), self.options.wal_segment_bytes);
         let dir = self.options.dir.display();
         let failed = |error| StartError::failure(format!("cannot open the log in {dir}: {error}"));
@@ -402,26 +406,4 @@ pub(super) fn node_config(options: &Options) -> NodeConfig {
         bulk_bytes_max: options.proto_max_bulk_len,
         is_shard: options.cluster_enabled,
     }
-}
-
-fn start_clock(report: &LogReport) -> Clock {
-    let (wall, log_time) = (wall_time(), report.log_time);
-    let offset_ms = report
-        .control
-        .as_ref()
-        .map_or(0, |control| control.clock_offset_ms);
-    let clock = Clock::resume(wall, offset_ms, log_time, boot_time());
-    if log_time.get()
-        > wall
-            .get()
-            .saturating_add_signed(offset_ms)
-            .saturating_add(AHEAD_MS_MAX)
-    {
-        tracing::error!(
-            "the log's time ({log_time}) is {} ms ahead of the wall clock ({wall}); check the system clock. \
-             The server continues from the log's time and computes deadlines from it.",
-            clock.ahead_ms()
-        );
-    }
-    clock
 }

@@ -13,6 +13,7 @@
 //! thread.
 
 mod catch_up;
+mod clock;
 mod copy;
 mod directory;
 mod error;

@@ -19,6 +19,7 @@ use idem_replica::{LinkError, LinkHandle, history};
 use super::error::StartError;
 use super::peer::Links;
 use super::voter::Voter;
+use crate::os::clock::wall_time;
 use crate::replication::copy_params;
 
 const REPORT_EVERY: Duration = Duration::from_millis(100);
@@ -60,7 +61,7 @@ pub(super) fn run(dir: &Path, log: DamagedLog, voter: &Voter, links: Links<'_>) 
                     Event::Status(..) | Event::Gone(_) => {}
                 }
             }
-            consensus.publish(recopy.status(&topology));
+            consensus.publish(recopy.status(&topology, wall_time()));
             let source = recopy.source(&topology).filter(|_| failure.is_none());
             if let Some((fence, handle, _)) = &attempt
                 && source.is_none_or(|(_, current)| current != *fence)

@@ -3,6 +3,8 @@
 //! Recovered records use the same `apply` as live commands. The server discards the node if the verdict refuses the
 //! start.
 
+use std::ops::Range;
+
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::control::Role;
 use idem_protocol::snapshot::SnapshotItem;
@@ -28,7 +30,7 @@ const EXPIRY_INTERVAL: u32 = 256;
 pub(super) struct Rebuild {
     pub(super) node: Node,
     /// The first record that was not applied, because an earlier one must write to a result file.
-    pub(super) stopped_at: Option<Lsn>,
+    stopped_at: Option<Lsn>,
     /// The log belongs to a shard.
     pub(super) has_ownership: bool,
 
@@ -36,6 +38,13 @@ pub(super) struct Rebuild {
     databases_needed: u16,
 
     expiry: Expiry,
+}
+
+impl Rebuild {
+    /// The records that the node still lacks.
+    pub(super) fn unapplied(&self, report: &LogReport) -> Range<Lsn> {
+        self.stopped_at.unwrap_or(report.end_lsn)..report.end_lsn
+    }
 }
 
 /// Removes expired keys during a replay. A long log of short-lived keys must not need the memory of all of them at once.

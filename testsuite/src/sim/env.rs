@@ -153,6 +153,9 @@ impl<'a> Env<'a> {
             mix.store.capacities = Some(std::array::from_fn(|_| rng.pick(&[240_000, 240_000, 280_000])));
             mix.request_gap_ms = 40;
         }
+        if seed % 16 == 10 {
+            (mix.fast_clock, mix.skew_ms) = (Some(rng.index(MACHINES)), [0; MACHINES]);
+        }
         // The pause of a move is short, and requests must fall into it.
         mix.request_gap_ms /= if shard.is_some() { 4 } else { 1 };
         let mut env = Env {
@@ -211,10 +214,13 @@ impl<'a> Env<'a> {
         UnixMs::new(1_700_000_000_000 + self.now + self.mix.skew_ms[machine] - self.stepped_back_ms[machine])
     }
 
-    /// Only a start reads the wall clock. A step forward is not a fault that the cluster tolerates: it ends holds early.
-    pub(super) fn step_clock_back(&mut self, machine: usize) {
-        if self.mix.has_jobs {
-            self.stepped_back_ms[machine] += self.rng.pick(&[0, 300, 3_600_000]);
+    /// Only a start reads the wall clock. The cluster tolerates steps back on all machines, but steps forward only on one.
+    pub(super) fn step_clock(&mut self, machine: usize) {
+        const HOUR_MS: u64 = 3_600_000;
+        if self.mix.fast_clock == Some(machine) {
+            self.mix.skew_ms[machine] += self.rng.pick(&[0, HOUR_MS, 48 * HOUR_MS, 365 * 24 * HOUR_MS]);
+        } else if self.mix.has_jobs && self.mix.fast_clock.is_none() {
+            self.stepped_back_ms[machine] += self.rng.pick(&[0, 300, HOUR_MS]);
         }
     }
 

@@ -173,6 +173,10 @@ impl Faults {
             kinds.truncate(env.rng.index(4));
             kinds.extend([Fault::SlowDisk, Fault::SlowLink, env.rng.pick(&SLOW)]);
         }
+        if env.mix.fast_clock.is_some() {
+            // The voters' clocks matter only if no member keeps running.
+            kinds.extend(vec![Fault::PowerLossOfAll; kinds.len().div_ceil(2)]);
+        }
         Faults {
             kinds,
             is_wipe_due: false,

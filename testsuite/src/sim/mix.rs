@@ -69,6 +69,8 @@ pub(super) struct Mix {
     pub(super) fault_gap_ms: u64,
     /// The lead of each wall clock.
     pub(super) skew_ms: [u64; MACHINES],
+    /// The wall clock of this machine jumps forward at its starts, and the other clocks are right.
+    pub(super) fast_clock: Option<usize>,
     pub(super) noise: Noise,
 }
 
@@ -89,6 +91,7 @@ impl StoreMix {
                 snapshot_wal_bytes: rng.pick(&[1000, 8000]),
                 result_memory_bytes: rng.pick(&[1, 200, 1000]),
                 wal_keep_bytes: rng.pick(&[0, 0, 20_000]),
+                ..Settings::default()
             }),
             hash_bits: rng.pick(&[3, 64, 64]),
             part_keys: rng.pick(&[2, 16]),
@@ -138,6 +141,7 @@ impl Mix {
             request_gap_ms: rng.pick(&[40, 120, 300]),
             fault_gap_ms: rng.pick(&[700, 2000, 4000]),
             skew_ms: std::array::from_fn(|_| rng.pick(&[0, 200, 3_600_000])),
+            fast_clock: None,
             noise: Noise {
                 lost_status_percent: rng.pick(&[0, 0, 30, 85]),
                 lost_proposal_percent: rng.pick(&[0, 0, 70]),

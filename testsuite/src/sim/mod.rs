@@ -13,6 +13,7 @@
 //! own kinds of faults and its own latencies, because a uniform mix hides the bugs that need one fault several times.
 //!
 //! In every fourth seed, workers also renew holds and ask for fencing tokens, and wall clocks step back at starts.
+//! In a quarter of those seeds, one wall clock jumps forward instead, and all nodes restart together.
 //!
 //! In every sixteenth seed, large results fill small disks. In a third of the seeds, faults damage result files and indexes.
 //!

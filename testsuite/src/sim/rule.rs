@@ -47,6 +47,8 @@ pub enum Rule {
     DiscardOldCopy,
     /// A slow or late node waits for `member-rejoin-ms`.
     WaitBeforeRejoin,
+    /// A new primary that has just started takes the time from the voters.
+    VoteOnTime,
     /// A source runs no command for its slots while it sends the last keys.
     PauseSlots,
     /// A target translates deadlines to its own clock.

@@ -3,6 +3,7 @@
 //! Writers on all nodes compete for the same keys during each fault. A test ends by checking every reply against the
 //! final records, and by comparing the nodes. `IDEM_LONG=1` selects more rounds and stricter timing.
 
+mod clocks;
 mod commands;
 mod crashes;
 mod damage;

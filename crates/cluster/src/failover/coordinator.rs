@@ -49,6 +49,8 @@ pub struct Coordinator {
     has_caught_up: bool,
     /// The link to the primary is up.
     is_receiving: bool,
+    /// See [`Coordinator::set_awaits_time`].
+    awaits_time: bool,
     log: LogState,
     /// The caller's time at the last tick.
     ticked_at: Duration,
@@ -72,6 +74,7 @@ impl Coordinator {
             may_lead: false,
             has_caught_up: false,
             is_receiving: false,
+            awaits_time: false,
             log: LogState::default(),
             ticked_at: Duration::ZERO,
             now: Duration::ZERO,
@@ -179,7 +182,7 @@ impl Coordinator {
         self.log.is_repairing
     }
 
-    /// This node's report.
+    /// This node's report, without its clocks.
     pub fn status(&self) -> NodeStatus {
         NodeStatus {
             version: self.rules.register().version,
@@ -200,6 +203,7 @@ impl Coordinator {
                 && !self.rules.is_primary()
                 && self.log.synced == self.log.appended,
             committed: self.rules.committed().lsn,
+            clock: None,
         }
     }
 
@@ -216,6 +220,12 @@ impl Coordinator {
     /// Whether the replica's link to the primary is up.
     pub fn set_receiving(&mut self, is_receiving: bool) {
         self.is_receiving = is_receiving;
+    }
+
+    /// Whether the node does not know the cluster's time yet. It then asks for no epoch: it could not begin that epoch,
+    /// and the other members would replace it for its silence.
+    pub(crate) fn set_awaits_time(&mut self, awaits_time: bool) {
+        self.awaits_time = awaits_time;
     }
 
     /// Whether this restarted member waits for another member's log before it asks for the next epoch (rule 7).
@@ -342,7 +352,8 @@ impl Coordinator {
             None => {
                 let own = self.status();
                 self.election
-                    .proposal(&self.rules, own, &self.peers, self.now, self.timeouts.failover)?
+                    .proposal(&self.rules, own, &self.peers, self.now, self.timeouts.failover)
+                    .filter(|_| !self.awaits_time)?
             }
         };
         (self.may_lead, self.propose_at) = (true, self.now + REPEAT_EVERY);

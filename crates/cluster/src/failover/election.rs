@@ -82,8 +82,8 @@ impl Election {
         let is_forced = now < self.forced_until;
         let is_due = is_vacant || is_orphaned || is_forced || now - self.heard_at >= self.patience(timeout);
         let is_isolated = peers.reports.keys().all(|node| report(node).is_none());
-        // A node that has just started may have a wrong clock, which would expire records early. The longest log saves a
-        // truncation.
+        // A node that has caught up has the cluster's running time, which is better than a vote on it. The longest log saves
+        // a truncation.
         let rank = |node: &NodeStatus| (node.has_caught_up, node.is_healthy, node.log_epoch, node.durable);
         // A restarted member with a shorter log does not ask, however healthy it is.
         let is_unproven = |other: &NodeStatus| {

@@ -6,20 +6,20 @@
 use idem_protocol::control::Control;
 use idem_protocol::repl::{Hello, HelloEpoch};
 use idem_protocol::wal::{EpochReason, Record};
-use idem_protocol::{Epoch, Lsn};
+use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_replica::LinkError;
 use idem_replica::follower::Fence;
 use idem_replica::history::check_committed;
 
-use crate::register::{NodeStatus, Problem, Topology, Voter};
+use crate::register::{ClockReport, NodeStatus, Problem, Topology, Voter};
 
 /// The state of such a node, from its control file.
 #[derive(Clone, Copy, Debug)]
 pub struct Recopy<'a>(pub &'a Control);
 
 impl Recopy<'_> {
-    /// The node's report. It lets the other members choose a primary.
-    pub fn status(self, topology: &Topology) -> NodeStatus {
+    /// The node's report. It lets the other members choose a primary, which may need this node's vote on the time.
+    pub fn status(self, topology: &Topology, wall: UnixMs) -> NodeStatus {
         // Without a known end, the lost log may have been the longest. It must then prove no other log (rule 7).
         let (log_epoch, durable) = self.last_write().unwrap_or((u64::MAX, Lsn::ZERO));
         NodeStatus {
@@ -28,6 +28,7 @@ impl Recopy<'_> {
             log_epoch,
             durable,
             is_log_final: true,
+            clock: Some(ClockReport::after_start(wall, self.0.clock_offset_ms)),
             ..NodeStatus::default()
         }
     }

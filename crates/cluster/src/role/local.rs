@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use idem_protocol::control::Control;
 use idem_protocol::horizon::HorizonCause;
-use idem_protocol::{Epoch, NodeId};
+use idem_protocol::{Epoch, NodeId, UnixMs};
 
 use super::control_change::ControlChange;
 use super::effect::{Effect, Level};
 use super::event::{Inputs, LinkId};
+use crate::register::ClockReport;
 
 /// The node stores the clock offset again when it has changed by this much.
 const OFFSET_STEP_MS: u64 = 1000;
@@ -27,6 +28,8 @@ pub(super) struct Local {
     pub(super) is_closing: bool,
     /// The next epoch of this node must set the horizon. The control file says so too.
     pub(super) horizon_due: Option<HorizonCause>,
+    /// The node has neither followed nor been a primary since its start, so its clock rests on this machine alone.
+    pub(super) doubts_clock: bool,
     /// The value in the control file.
     clock_offset_ms: i64,
     offset_retry_at: Duration,
@@ -67,6 +70,28 @@ impl Local {
         self.inputs.now.saturating_sub(earlier)
     }
 
+    /// This node's clocks, for the other voters.
+    pub(super) fn clock_report(&self) -> ClockReport {
+        let time_ms = self.inputs.time.get();
+        let wall_ms = time_ms.saturating_add_signed(self.inputs.clock_lead_ms.saturating_neg());
+        if self.doubts_clock {
+            return ClockReport::after_start(UnixMs::new(wall_ms), self.clock_offset_ms);
+        }
+        ClockReport {
+            vote_ms: time_ms,
+            is_cluster_time: true,
+            wall_ms,
+        }
+    }
+
+    /// Sets the clock to a time that other nodes have confirmed.
+    pub(super) fn adopt_time(&mut self, time: UnixMs) {
+        self.doubts_clock = false;
+        if time != self.inputs.time {
+            self.emit(Effect::SetClock(time));
+        }
+    }
+
     pub(super) fn has_clock_offset(&self) -> bool {
         self.clock_offset_ms != 0
     }
@@ -76,6 +101,7 @@ impl Local {
     pub(super) fn store_clock_offset(&mut self, takes_time_from_others: bool) {
         let lead_ms = self.inputs.clock_lead_ms;
         if (takes_time_from_others || self.has_clock_offset())
+            && !self.doubts_clock
             && lead_ms.abs_diff(self.clock_offset_ms) >= OFFSET_STEP_MS
             && self.inputs.now >= self.offset_retry_at
         {

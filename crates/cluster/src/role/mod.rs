@@ -99,6 +99,7 @@ impl RoleMachine {
         };
         let mut local = Local::new(control);
         if !matches!(role, Role::Primary) {
+            local.doubts_clock = true;
             local.emit(Effect::Demote);
         }
         Ok(RoleMachine {
@@ -243,6 +244,8 @@ impl RoleMachine {
             (_, Role::ClusterNode(_)) | (None, Role::Primary | Role::Promoting) => {}
             (None, Role::Replica(upstream)) => {
                 upstream.abandon(local);
+                // REPLICAOF has checked the clock against the log's time.
+                local.doubts_clock = false;
                 self.role = Role::Promoting;
             }
             (Some(address), Role::Replica(upstream)) if *upstream.address() == address => {

@@ -1,6 +1,6 @@
 //! The questions that commands and connections ask the state machine. Only a required read index changes it.
 
-use idem_protocol::{Lsn, NodeId};
+use idem_protocol::{Lsn, NodeId, UnixMs};
 use idem_replica::{Address, NodeList};
 
 use super::cluster_node::{Access, Admission, ClusterNode, Overview};
@@ -32,6 +32,22 @@ impl RoleMachine {
     #[inline]
     pub fn is_cluster_node(&self) -> bool {
         matches!(self.role, Role::ClusterNode(_))
+    }
+
+    /// Whether the node has neither followed nor been a primary since its start. Its clock may then be wrong by any amount.
+    pub fn doubts_clock(&self) -> bool {
+        self.local.doubts_clock
+    }
+
+    /// The time by which the node may remove expired files: the server's `time`, or `log_time` while the node doubts its clock.
+    pub fn trusted_time(&self, time: UnixMs, log_time: UnixMs) -> UnixMs {
+        if self.doubts_clock() { log_time } else { time }
+    }
+
+    /// The voters whose wall clock differs from the cluster's time by over a minute, each with its lead in milliseconds.
+    pub fn wrong_clocks(&self) -> Vec<(Address, i64)> {
+        self.cluster_node()
+            .map_or_else(Vec::new, |node| node.wrong_clocks(&self.local))
     }
 
     /// Decides whether a command may run. `appended` is the end of the log.

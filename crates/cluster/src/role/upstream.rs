@@ -249,9 +249,7 @@ impl Upstream {
         let clock_offset_ms = inputs
             .clock_lead_ms
             .saturating_add(new.cast_signed() - own.cast_signed());
-        if new != own {
-            local.emit(Effect::SetClock(UnixMs::new(new)));
-        }
+        local.adopt_time(UnixMs::new(new));
         let may_resync = self.terms == Terms::Replica { may_resync: true };
         if may_resync || joining.is_some_and(|epoch| epoch != local.newest_epoch) {
             let epoch = joining.unwrap_or_default();

@@ -30,6 +30,8 @@ const TICK_EVERY: Duration = Duration::from_millis(100);
 const RETRY_EVERY: Duration = Duration::from_secs(10);
 /// An idle primary appends a Clock record at this interval. A replica's reads and snapshots depend on the log.
 const IDLE_CLOCK_MS: u64 = 60_000;
+/// A start takes an idle time without records for downtime. It stays below this fraction of `max-downtime-seconds`.
+const CLOCKS_PER_MAX_DOWNTIME: u32 = 10;
 /// A full log gets a Clock record for expired files at most this often.
 const EXPIRY_CLOCK_MS: u64 = 1000;
 /// The interval between two Seals for a repair or for another node, and its growth per live file.
@@ -181,9 +183,7 @@ impl Store {
         self.tick_at = now + TICK_EVERY * 9 / 10;
         let (catalog, log_time) = (turn.node.catalog(), turn.node.log_time());
         let (idle_ms, deadline) = (time.get().saturating_sub(log_time.get()), catalog.next_deadline());
-        let is_idle = idle_ms >= IDLE_CLOCK_MS
-            && (turn.inputs.has_replicas || !catalog.is_empty())
-            && !turn.log.as_mut().is_disk_full();
+        let is_idle = needs_idle_clock(idle_ms, turn) && !turn.log.as_mut().is_disk_full();
         // A full log refuses the Clock records of the engine. Without this one, the file would stay, and so would the shortage.
         let ends_file =
             idle_ms >= EXPIRY_CLOCK_MS && deadline.has_expired(time) && !deadline.has_expired(log_time);
@@ -303,4 +303,15 @@ impl Store {
             turn.emit(Effect::Housekeep(Task::MakeSpare { bytes }));
         }
     }
+}
+
+/// Whether a primary whose newest record is `idle_ms` old must log the time.
+fn needs_idle_clock<L>(idle_ms: u64, turn: &Turn<'_, L>) -> bool {
+    let max_downtime = turn.inputs.settings.max_downtime;
+    let is_checked_at_start = !max_downtime.is_zero() && turn.node.keyspace().idem_records() > 0;
+    if is_checked_at_start && Duration::from_millis(idle_ms) >= max_downtime / CLOCKS_PER_MAX_DOWNTIME {
+        return true;
+    }
+    idle_ms >= IDLE_CLOCK_MS
+        && (is_checked_at_start || turn.inputs.has_replicas || !turn.node.catalog().is_empty())
 }

@@ -13,7 +13,7 @@
 //!
 //! The server serves only after the last step, so a second crash cannot take back data that a reply revealed.
 
-use idem_protocol::control::{Control, PENDING_REWIND, Role};
+use idem_protocol::control::{Control, PENDING_RESTORE, PENDING_REWIND, Role};
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::wal::{EpochReason, SegmentHeader, padded, parse_segment_name};
 use idem_protocol::{ClusterId, Epoch, Lsn, NodeId};
@@ -252,6 +252,9 @@ fn recover_log<S: Storage>(
             (control.clean_end, control.replies_before_sync) = (None, false);
             control.newest_segment = Some(end.segment_first);
             control.history = merged_history(&control.history, &report.epochs, lsn);
+            if control.pending_change == PENDING_RESTORE {
+                (control.pending_change, control.pending_detail) = (0, String::new());
+            }
         })
         .map_err(OpenError::control)?;
     Ok((

@@ -84,6 +84,7 @@ impl Process {
             // After a failed write, the old floor is still true.
             Effect::StoreCommitted(lsn) => _ = self.log.control.try_update(|control| control.committed = lsn),
             Effect::LimitWrites(is_limited) => self.log.tail.limit_to_completions(is_limited),
+            Effect::SetClock(_) if env.lacks(Rule::VoteOnTime) && self.overview().status().is_primary => {}
             Effect::SetClock(time) => self.clock.set(time, env.wall_time(self.machine), env.boot_time()),
             Effect::AppendEpochStart {
                 number,

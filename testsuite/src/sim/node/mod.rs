@@ -125,7 +125,7 @@ impl Process {
             can_truncate,
             fault: env.without.and_then(Rule::fault),
         };
-        env.step_clock_back(machine);
+        env.step_clock(machine);
         let (wall, boot) = (env.wall_time(machine), env.boot_time());
         let mut process = Process {
             clock: Clock::resume(wall, control.clock_offset_ms, engine.log_time(), boot),

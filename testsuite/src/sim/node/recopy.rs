@@ -96,7 +96,7 @@ impl Recopying {
         self.timer_at = env.now + TIMER_MS;
         let (recopy, topology_index) = (Recopy(&self.control), self.topology_index);
         let (node, topology) = (self.control.node, &env.topologies[topology_index]);
-        let status = recopy.status(topology);
+        let status = recopy.status(topology, env.wall_time(self.machine));
         let source = recopy.source(topology);
         let source = source.map(|(voter, fence)| (machine_at(&voter.address), fence));
         for to in (0..MACHINES).filter(|to| *to != self.machine) {

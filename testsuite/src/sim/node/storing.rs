@@ -12,7 +12,7 @@ impl Process {
         let (role, cluster) = (&self.role, self.overview());
         let inputs = Inputs {
             now: env.boot_time(),
-            time: self.time(env),
+            time: role.trusted_time(self.time(env), self.engine.log_time()),
             settings: env.mix.store.settings[self.machine],
             is_paused: role.is_paused(),
             is_stopping: self.restart.is_some() || matches!(self.shutdown, Some(Shutdown::Stopping(_))),

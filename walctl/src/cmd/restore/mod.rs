@@ -142,7 +142,8 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
             let mut files = NewFiles::new(&storage, Lsn::ZERO, state.time);
             let written = state.each_key(None, |key| key.item.map_or(Ok(()), |_| files.push(key)))?;
             state.expect(written.digest == totals.digest)?;
-            write::write(&storage, &mut state, files, &origin)
+            let control = write::write(&storage, &mut state, files, &origin)?;
+            write::confirm_date(&storage, control)
         };
         write().map_err(|error| match error {
             Error::Failed(exit, message) => {

@@ -3,11 +3,14 @@
 use idem_engine::results::Catalog;
 use idem_engine::snapshot::SnapshotCursor;
 use idem_protocol::Lsn;
-use idem_protocol::control::Control;
+use idem_protocol::control::{Control, PENDING_RESTORE};
 use idem_protocol::snapshot::{SnapshotItem, SnapshotTrailer};
+use idem_wal::control::ControlFile;
 use idem_wal::recovery::OpenParams;
 use idem_wal::recovery::restore::{Origin, Restoration};
 use idem_wal::storage::DiskStorage;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 
 use super::results::NewFiles;
 use crate::exit::{Context, Result};
@@ -67,6 +70,14 @@ pub(crate) fn write(
     let mut opened = restoration.finish(&snapshot).context("starting the new epoch")?;
     opened.writer.shut_down().context("closing the log")?;
     Ok(opened.control.read())
+}
+
+/// Stores today's date. The server would otherwise take the age of the backup for a wrong clock, and refuse to start.
+pub(super) fn confirm_date(storage: &DiskStorage, mut control: Control) -> Result<()> {
+    let today = TimeZone::UTC.to_datetime(Timestamp::now()).date();
+    (control.pending_change, control.pending_detail) = (PENDING_RESTORE, today.to_string());
+    ControlFile::create(storage.clone(), control).context("writing the control file")?;
+    Ok(())
 }
 
 /// The encoded snapshot items, in chunks.

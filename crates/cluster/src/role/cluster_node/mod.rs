@@ -6,6 +6,7 @@ mod links;
 mod overview;
 mod primary;
 mod tick;
+mod time_vote;
 
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use idem_replica::{Address, NodeList};
 pub use self::admission::{Access, Admission};
 use self::floor::Floor;
 pub use self::overview::{ClusterState, NodeRow, NodeState, Overview};
+use self::time_vote::{TimeVote, follow_as_witness};
 use super::announcer::Announcer;
 use super::changes::PendingChanges;
 use super::control_change::ControlChange;
@@ -46,7 +48,7 @@ enum ClusterRole {
     Idle,
     /// The register names another node.
     Follower(Box<Upstream>),
-    /// The register names this node, which waits for log space for its EpochStart.
+    /// The register names this node, which waits for the cluster's time, or for log space for its EpochStart.
     Elected,
     /// The node has begun its epoch. It may have been replaced without knowing it.
     Primary(Service),
@@ -77,6 +79,7 @@ pub(super) struct ClusterNode {
     changes: PendingChanges,
     announcer: Announcer,
     floor: Floor,
+    time_vote: TimeVote,
     /// The last logged state of this node.
     logged: (Option<Problem>, bool),
     /// The control file says that the node belongs to a cluster.
@@ -105,6 +108,7 @@ impl ClusterNode {
             changes: PendingChanges::default(),
             announcer: Announcer::default(),
             floor: Floor::new(control.committed),
+            time_vote: TimeVote::default(),
             logged: (None, false),
             is_role_stored: control.role == control::Role::ClusterNode,
         }
@@ -119,6 +123,12 @@ impl ClusterNode {
             Event::Status(node, status) => {
                 self.coordinator.receive_status(node, status);
                 self.is_reachable = true;
+                if let Some(clock) = status.clock {
+                    self.time_vote.receive(node, clock, local.inputs.now);
+                    if self.settings.is_witness && node == self.topology.register.primary {
+                        follow_as_witness(clock, local);
+                    }
+                }
             }
             Event::Gone(node) => self.coordinator.note_gone(node),
             Event::Conflict(text) => {
@@ -152,6 +162,7 @@ impl ClusterNode {
         }
         let old = std::mem::replace(&mut self.topology, topology);
         let Topology { register, voters, .. } = &self.topology;
+        self.time_vote.retain_voters(&self.topology);
         self.was_voter |= self.topology.voter(local.id).is_some();
         if old.register != *register {
             local.log(Level::Info, self.topology.describe());
@@ -290,6 +301,10 @@ impl ClusterNode {
 
     pub(super) fn is_data_node(&self, node: NodeId) -> bool {
         self.coordinator.is_data_node(node)
+    }
+
+    pub(super) fn wrong_clocks(&self, local: &Local) -> Vec<(Address, i64)> {
+        self.time_vote.wrong_clocks(&self.topology, local)
     }
 
     pub(super) fn confirmed_read_index(&self) -> u64 {

@@ -173,7 +173,7 @@ impl<'a> Overview<'a> {
         self.coordinator.known_committed()
     }
 
-    /// This node's report.
+    /// This node's report, without its clocks.
     pub fn status(self) -> NodeStatus {
         NodeStatus {
             has_conflict: self.has_conflict,

@@ -4,7 +4,7 @@ use idem_protocol::{Lsn, NodeId};
 
 use super::{ClusterNode, ClusterRole};
 use crate::failover::{Service, TICK_EVERY};
-use crate::register::Problem;
+use crate::register::{NodeStatus, Problem};
 use crate::role::downstream::Downstream;
 use crate::role::effect::{Effect, Level, Stranding};
 use crate::role::local::Local;
@@ -52,9 +52,14 @@ impl ClusterNode {
         if can_act && matches!(self.role, ClusterRole::Idle | ClusterRole::Follower(_)) {
             self.follow(local);
         }
+        let awaits_time = local.doubts_clock && self.time_vote.result(&self.topology, local).is_none();
+        self.coordinator.set_awaits_time(awaits_time);
         let proposal = self.coordinator.tick(local.since(self.started), local.inputs.log);
         if !local.is_closing {
-            local.emit(Effect::Publish(self.overview(local).status()));
+            local.emit(Effect::Publish(NodeStatus {
+                clock: Some(local.clock_report()),
+                ..self.overview(local).status()
+            }));
             if let Some(proposal) = proposal {
                 local.emit(Effect::Propose(proposal));
             }
@@ -62,6 +67,8 @@ impl ClusterNode {
         }
         match self.role {
             ClusterRole::Primary(service) => self.lead(service, downstream, local),
+            // The next tick stores the new clock offset, before the first record has the new time.
+            ClusterRole::Elected if local.doubts_clock => self.time_vote.conclude(&self.topology, local),
             ClusterRole::Elected if can_act => local.emit(Effect::AppendEpochStart {
                 number: self.coordinator.rules().epoch(),
                 awaits_members: true,

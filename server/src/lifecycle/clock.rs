@@ -1,0 +1,83 @@
+//! Starts the server's clock, and refuses a start as a primary if that clock is implausible.
+
+use idem_protocol::control::{PENDING_RESTORE, Role};
+use idem_wal::recovery::LogReport;
+use idem_wal::storage::DiskStorage;
+
+use super::error::StartError;
+use super::recover::Rebuild;
+use crate::config::Options;
+use crate::core::LongDowntime;
+use crate::os::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
+use crate::os::exit::Exit;
+
+/// Returns the clock for an accepted log. Only reads.
+///
+/// The directory of a single server is checked even if it founds a cluster, because opening it appends an EpochStart.
+pub(super) fn start(
+    storage: &DiskStorage,
+    rebuild: &Rebuild,
+    report: &LogReport,
+    options: &Options,
+) -> Result<Clock, StartError> {
+    let mut clock = resume(report);
+    let Some(control) = report
+        .control
+        .as_ref()
+        .filter(|control| control.role == Role::Primary)
+    else {
+        return Ok(clock);
+    };
+    let Some(downtime) = LongDowntime::detect(&clock, report.log_time, options.max_downtime) else {
+        return Ok(clock);
+    };
+    let restored_on = control.pending_detail.parse().ok();
+    let restored_on = restored_on.filter(|_| control.pending_change == PENDING_RESTORE);
+    let mut dates = options.confirm_date.into_iter().chain(restored_on);
+    if dates.any(|date| downtime.confirm(date, &mut clock)) {
+        return Ok(clock);
+    }
+    let dir = options.dir.display();
+    let expires_record = downtime.expires_record(&rebuild.node, storage)
+        || downtime
+            .expires_logged_record(storage, rebuild.unapplied(report))
+            .map_err(|error| StartError::failure(format!("cannot read the log in {dir}: {error}")))?;
+    if !expires_record {
+        return Ok(clock);
+    }
+    let mismatch = options
+        .confirm_date
+        .map(|date| format!("\n  confirm-date is {date}, which is not the clock's date"));
+    Err(StartError {
+        exit: Exit::Refused,
+        message: format!(
+            "refused: {downtime}{}\n\
+             nothing was changed in {dir}. Correct the system clock, and start again.\n\
+             If the server was really down for that long, start it once with --confirm-date YYYY-MM-DD, \
+             and take today's UTC date from another source",
+            mismatch.unwrap_or_default()
+        ),
+    })
+}
+
+fn resume(report: &LogReport) -> Clock {
+    let (wall, log_time) = (wall_time(), report.log_time);
+    let offset_ms = report
+        .control
+        .as_ref()
+        .map_or(0, |control| control.clock_offset_ms);
+    let clock = Clock::resume(wall, offset_ms, log_time, boot_time());
+    if log_time.get()
+        > wall
+            .get()
+            .saturating_add_signed(offset_ms)
+            .saturating_add(AHEAD_MS_MAX)
+    {
+        tracing::error!(
+            "the log's time ({log_time}) is {} ms ahead of the wall clock ({wall}); check the system clock. \
+             The server continues from the log's time and computes deadlines from it.",
+            clock.ahead_ms()
+        );
+    }
+    clock
+}

@@ -1,0 +1,238 @@
+//! Outside a cluster, a clock that is far ahead of the log expires no IDEM record until the operator confirms the date.
+
+use idem_testsuite::cluster::Cluster;
+use idem_testsuite::nodes::{Node, options, with_shifted_clock};
+use idem_testsuite::process::{Idemd, IdemdOptions};
+use idem_testsuite::require::skip;
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::{files, walctl};
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan};
+
+const PENDING: &str = "IDEM op BEGIN f o 86400000";
+const COMPLETED: &str = "IDEM op BEGIN f o 86400000; IDEM op COMPLETE f o receipt";
+const RETRY: &str = "IDEM op BEGIN f other 86400000";
+
+fn today() -> Date {
+    TimeZone::UTC.to_datetime(Timestamp::now()).date()
+}
+
+/// The days of one test. Its clocks show noon, so that no date changes while the test runs.
+#[derive(Clone, Copy)]
+struct Calendar(Date);
+
+impl Calendar {
+    /// `None` without `faketime`.
+    fn new() -> Option<Calendar> {
+        if with_shifted_clock(options(), "+0").is_none() {
+            skip("downtime", "faketime is missing");
+            return None;
+        }
+        Some(Calendar(today()))
+    }
+
+    fn date(self, day: i64) -> String {
+        (self.0 + day.days()).to_string()
+    }
+
+    fn clock(self, day: i64, options: &IdemdOptions) -> IdemdOptions {
+        let noon: Timestamp = format!("{}T12:00:00Z", self.date(day)).parse().unwrap();
+        let offset_seconds = noon.as_second() - Timestamp::now().as_second();
+        with_shifted_clock(options.clone(), &format!("{offset_seconds:+}")).unwrap()
+    }
+
+    /// A server that has run `commands` on day 0, and was killed.
+    fn killed_after(self, commands: &str) -> Node {
+        let node = Node::primary(self.clock(0, &options()));
+        for command in commands.split("; ") {
+            match command {
+                "SAVE" => node.save(),
+                _ => assert!(!node.ask(command).starts_with('-'), "{command}"),
+            }
+        }
+        node.kill();
+        node
+    }
+
+    fn start_on(self, day: i64, node: &mut Node) {
+        node.options = self.clock(day, &node.options);
+        node.start();
+    }
+}
+
+/// Asserts that a start is refused and changes no file. Returns the message.
+#[track_caller]
+fn refusal(node: &Node, options: &IdemdOptions) -> String {
+    let before = files::tree(&node.data);
+    let Err(failure) = Idemd::try_start(&node.data, options) else {
+        panic!("the server has started")
+    };
+    assert_eq!(failure.code(), 3, "{failure:?}");
+    assert!(
+        files::tree(&node.data) == before,
+        "the refusal has changed a file"
+    );
+    failure.stderr
+}
+
+#[test]
+fn a_start_two_days_ahead_is_refused_wherever_the_record_is() {
+    let Some(calendar) = Calendar::new() else { return };
+    let no_snapshot = "CONFIG SET result-memory-bytes 64mb";
+    let large = format!(
+        "IDEM large BEGIN f o 604800000; IDEM large COMPLETE f o {}",
+        "r".repeat(60_000)
+    );
+    for (commands, reply) in [
+        (PENDING.to_owned(), "[pending]"),
+        (format!("{PENDING}; SAVE"), "[pending]"),
+        (format!("{COMPLETED}; SAVE"), "[completed receipt]"),
+        // The first pass of a start applies no record after one that writes to a result file.
+        (
+            format!(
+                "{no_snapshot}; {}; {COMPLETED}",
+                [large.as_str(), "DEL large"].repeat(20).join("; ")
+            ),
+            "[completed receipt]",
+        ),
+    ] {
+        let mut node = calendar.killed_after(&commands);
+        let message = refusal(&node, &calendar.clock(2, &node.options));
+        for words in [&calendar.date(0), &calendar.date(2), "--confirm-date YYYY-MM-DD"] {
+            assert!(message.contains(words), "{message}");
+        }
+        node.start();
+        assert_eq!(node.ask(RETRY), reply);
+    }
+}
+
+#[test]
+fn a_start_that_expires_no_idem_record_needs_no_confirmation() {
+    let Some(calendar) = Calendar::new() else { return };
+    for commands in [
+        "SET key value PX 60000",
+        "IDEM op BEGIN f o 60000; IDEM op ABORT f o",
+        "IDEM op BEGIN f o 604800000; IDEM op COMPLETE f o r; SAVE",
+        &format!("{COMPLETED}; SAVE; DEL op"),
+    ] {
+        calendar.start_on(2, &mut calendar.killed_after(commands));
+    }
+}
+
+#[test]
+fn only_the_date_of_the_clock_or_a_higher_limit_confirms_a_long_downtime() {
+    let Some(calendar) = Calendar::new() else { return };
+    let node = calendar.killed_after(COMPLETED);
+    let late = calendar.clock(2, &node.options);
+    for day in [0, 1, 3] {
+        let message = refusal(&node, &late.clone().option("confirm-date", calendar.date(day)));
+        assert!(message.contains("not the clock's date"), "{message}");
+    }
+    let invalid = Idemd::try_start(&node.data, &late.option("confirm-date", "31.12.2026")).unwrap_err();
+    assert!(
+        invalid.code() == 2
+            && invalid
+                .stderr
+                .contains("--confirm-date: `31.12.2026` is not a date")
+    );
+
+    for (name, value) in [
+        ("confirm-date", calendar.date(2).as_str()),
+        ("max-downtime-seconds", "0"),
+        ("max-downtime-seconds", "180000"),
+    ] {
+        let mut node = calendar.killed_after(COMPLETED);
+        node.options = node.options.clone().option(name, value);
+        calendar.start_on(2, &mut node);
+        assert_eq!(node.ask(RETRY), "[acquired]");
+    }
+}
+
+/// The server appends an EpochStart with its own clock before the cluster can vote on the time.
+#[test]
+fn a_single_server_founds_no_cluster_with_a_clock_that_is_ahead() {
+    let Some(calendar) = Calendar::new() else { return };
+    let [_, second, third] = Cluster::nodes(&options());
+    let cluster = Cluster::of([calendar.killed_after(COMPLETED), second, third]);
+    refusal(&cluster[0], &calendar.clock(2, &cluster[0].options));
+}
+
+#[test]
+fn a_replica_that_has_heard_no_primary_refuses_a_promotion_with_a_clock_that_is_ahead() {
+    let Some(calendar) = Calendar::new() else { return };
+    let primary = Node::primary(calendar.clock(0, &options()));
+    primary.ask(COMPLETED);
+    let mut replica = Node::replica(primary.address, calendar.clock(0, &options()));
+    replica.catch_up(&primary);
+    primary.kill();
+    replica.kill();
+    calendar.start_on(2, &mut replica);
+    let reply = replica.ask("REPLICAOF NO ONE");
+    for words in ["-ERR ", &calendar.date(0), &calendar.date(2), "confirm-date"] {
+        assert!(reply.contains(words), "{reply}");
+    }
+    replica.kill_and_start();
+    assert_eq!(replica.info("role"), "slave");
+    assert!(replica.ask("IDEM op INSPECT").contains("completed"));
+    assert_eq!(
+        replica.ask(&format!("CONFIG SET confirm-date {}", calendar.date(2))),
+        "OK"
+    );
+    replica.promote();
+    assert_eq!(replica.ask(RETRY), "[acquired]");
+}
+
+/// The replica has run two days behind, and its clock is corrected while it is down.
+#[test]
+fn the_date_of_the_system_clock_drops_an_outdated_offset() {
+    let Some(calendar) = Calendar::new() else { return };
+    for is_promoted_before in [true, false] {
+        let primary = Node::primary(calendar.clock(0, &options()));
+        primary.ask(COMPLETED);
+        let mut node = Node::replica(primary.address, calendar.clock(-2, &options()));
+        node.catch_up(&primary);
+        primary.kill();
+        if is_promoted_before {
+            node.promote();
+        }
+        node.kill();
+        let corrected = calendar.clock(0, &node.options);
+        if is_promoted_before {
+            assert!(refusal(&node, &corrected).contains("plus an offset"));
+        }
+        node.options = corrected.clone().option("confirm-date", calendar.date(0));
+        node.start();
+        node.promote();
+        assert_eq!(node.ask(RETRY), "[completed receipt]");
+        node.options = corrected;
+        node.kill_and_start();
+        assert_eq!(node.ask(RETRY), "[completed receipt]");
+    }
+}
+
+#[test]
+fn a_restore_confirms_its_own_date() {
+    let Some(calendar) = Calendar::new() else { return };
+    let old = Calendar(calendar.0 - 5.days()).killed_after(COMPLETED);
+    // walctl reads the true clock, which may pass midnight.
+    loop {
+        let (calendar, mut node) = (Calendar(today()), Node::new("restored", options()));
+        let restored = walctl::run("restore", &old.data, &["--into", node.data.to_str().unwrap()]);
+        assert_eq!(restored.code, 0, "{restored:?}");
+        if today() == calendar.0 {
+            refusal(&node, &calendar.clock(1, &node.options));
+            return calendar.start_on(0, &mut node);
+        }
+    }
+}
+
+#[test]
+fn an_idle_primary_with_a_pending_record_logs_the_time() {
+    let node = Node::primary(options().option("max-downtime-seconds", "1"));
+    assert_eq!(node.ask(PENDING), "[acquired]");
+    for _ in 0..2 {
+        let end = node.number("wal_lsn");
+        wait_until("the log has a newer time", || node.number("wal_synced_lsn") > end);
+    }
+}
