@@ -23,6 +23,7 @@ pub(crate) enum Kind {
     Backup,
     Certificate,
     ClientPause,
+    Clock,
     Conflict,
     Damaged,
     Disconnected,
@@ -107,6 +108,7 @@ impl Problem {
         matches!(
             self.kind,
             Abandoned
+                | Clock
                 | Conflict
                 | FewVoters
                 | Foreign

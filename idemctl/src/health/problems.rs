@@ -254,6 +254,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
         .filter(|health| removal.is_none() || *health != "recovering");
     problems.extend(removal);
     problems.extend(health.and_then(of_health));
+    problems.extend(of_clock(node, survey));
     problems.extend(of_link(info));
     problems.extend(after_restart(info));
     for problem in of_resources(info) {
@@ -271,13 +272,34 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
     problems
 }
 
+/// The value for a voter in a field of the primary's INFO that lists `address=value`.
+fn listed_by_primary<'a>(field: &str, node: &Node, survey: &'a Survey) -> Option<&'a str> {
+    let (&(_, primary), address) = (survey.primaries().first()?, &node.voter.as_ref()?.address);
+    let mut entries = primary.get(field)?.split(',');
+    entries.find_map(|entry| entry.strip_prefix(address)?.strip_prefix('='))
+}
+
+/// A voter whose system clock differs from the cluster's time by over a minute.
+fn of_clock(node: &Node, survey: &Survey) -> Option<Problem> {
+    let lead_ms: i64 = listed_by_primary("cluster_wrong_clocks", node, survey)?
+        .parse()
+        .ok()?;
+    let direction = if lead_ms > 0 { "ahead of" } else { "behind" };
+    let cause = format!(
+        "The machine's clock is {} {direction} the cluster's time.",
+        duration(lead_ms.unsigned_abs())
+    );
+    Some(problem(
+        Warning,
+        Kind::Clock,
+        cause,
+        "Correct its time synchronization while the node runs. With a second wrong clock, a restart of all nodes can expire records early.",
+    ))
+}
+
 /// The reason why the primary keeps a running node out of the members. The node reports any other reason itself.
 fn of_removal(node: &Node, survey: &Survey) -> Option<Problem> {
-    let (&(_, primary), address) = (survey.primaries().first()?, &node.voter.as_ref()?.address);
-    let mut removed = primary.get("cluster_former_members")?.split(',');
-    let (kind, cause, next) = match removed
-        .find_map(|entry| entry.strip_prefix(address)?.strip_prefix('='))?
-    {
+    let (kind, cause, next) = match listed_by_primary("cluster_former_members", node, survey)? {
         "slow" => (
             Kind::Slow,
             "Replies no longer wait for this node, because its acks were behind by member-lag-ms.",

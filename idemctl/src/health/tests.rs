@@ -131,6 +131,10 @@ fn cases() -> Vec<(String, Status)> {
             "noreplicas",
             status(CLUSTER, &["role:master cluster_state:noreplicas", DOWN, DOWN]),
         ),
+        (
+            "wrong-clocks",
+            on_primary("cluster_wrong_clocks:a:1=172800000,c:1=-3600000"),
+        ),
         ("paused", on_primary("cluster_state:paused")),
         (
             "removed-as-slow",

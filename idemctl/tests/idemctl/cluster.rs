@@ -1,7 +1,8 @@
 //! `status`, `failover` and `nodes` against real clusters. The golden files cover the states that are hard to cause.
 
 use idem_harness::cluster::{Cluster, Timeouts};
-use idem_harness::nodes::{Node, options};
+use idem_harness::nodes::{Node, options, with_shifted_clock};
+use idem_harness::require::skip;
 use idem_harness::wait::wait_until;
 
 use crate::support::{check, idemctl, json_lines, run, shell};
@@ -200,5 +201,28 @@ fn a_replica_leads_to_its_primary_and_two_primaries_stop_every_change() {
         &idemctl(&replica, &format!("resolve {both} k --abort --force")),
         1,
         "more than one primary",
+    );
+}
+
+#[test]
+fn status_names_the_voter_with_a_wrong_clock() {
+    let mut cluster = Cluster::of(Cluster::nodes(&options())).witness();
+    // Half a minute is within the limit.
+    for (node, offset) in cluster.nodes[1..].iter_mut().zip(["+30", "-150"]) {
+        match with_shifted_clock(node.options.clone(), offset) {
+            Some(options) => node.options = options,
+            None => return skip("status-clock", "faketime is missing"),
+        }
+    }
+    let cluster = cluster.start();
+    let title = format!("clock on {}", cluster[2].address);
+    wait_until("status names the clock", || {
+        let output = idemctl(&cluster[0], "status ADDR");
+        output.code == Some(2) && output.stdout.contains(&title) && output.stdout.contains("behind")
+    });
+    assert!(
+        !cluster[cluster.primary()]
+            .info("cluster_wrong_clocks")
+            .contains(',')
     );
 }
