@@ -1,4 +1,4 @@
-//! `cargo xtask demo`: shows a crash recovery, a failover and a dead worker, and checks every step.
+//! `cargo xtask demo`: shows a crash recovery, a failover, a dead worker and a restore, and checks every step.
 //!
 //! ```text
 //!   start ─▶ BEGIN, COMPLETE, a duplicate ─▶ writes from several connections ─▶ SIGKILL ─▶ walctl verify
@@ -6,13 +6,15 @@
 //!   walctl verify, dump ◀─ SIGTERM ◀─ the duplicate again ◀─ every acknowledged write ◀─ start ◀┘
 //! ```
 //!
-//! [`cluster`] and [`payment`] continue with three nodes. A failed check ends the demo with a one-line error and keeps the data directory.
+//! [`cluster`] and [`payment`] continue with three nodes, and [`restore`] with a stale backup.
+//! A failed check ends the demo with a one-line error and keeps the data directory.
 
 mod client;
 mod cluster;
 mod output;
 mod payment;
 mod recovery;
+mod restore;
 mod server;
 mod walctl;
 mod writers;
@@ -43,6 +45,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     let begun = Instant::now();
     match show(&idemd, &walctl, directory.path())
         .and_then(|()| cluster::show(&idemd, &idemctl, &worker, directory.path()))
+        .and_then(|()| restore::show(&idemd, &walctl, directory.path()))
     {
         Ok(()) => {
             let seconds = begun.elapsed().as_secs_f64();

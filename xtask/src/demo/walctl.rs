@@ -50,6 +50,19 @@ pub(super) fn dump_key(walctl: &Path, directory: &Path, key: &str) -> Result<(),
     }
 }
 
+/// Makes a data directory with the present state of `source`.
+pub(super) fn restore(walctl: &Path, directory: &Path, source: &str, into: &str) -> Result<(), Failure> {
+    let output = show(walctl, directory, &["restore", source, "--into", into])?;
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(Failure::new(format!(
+            "walctl restore has failed: {}",
+            output.status
+        )))
+    }
+}
+
 fn show(walctl: &Path, directory: &Path, arguments: &[&str]) -> Result<Output, Failure> {
     say(&format!("$ walctl {}", arguments.join(" ")))?;
     let output = run(walctl, directory, arguments)?;
