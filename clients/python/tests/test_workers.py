@@ -253,3 +253,35 @@ def test_uvicorn(server, proxy, spawn, charges, tmp_path):
     until(lambda: len(proxy.actions) > tries + 1)
     proxy.faults.clear()
     until(lambda: server.redis.info()["idem_pending_records"] == 0)
+
+
+def test_the_readmes_worker_survives_a_failed_charge_for_longer_than_its_retention(server):
+    class Queue(list):
+        def ack(self, order):
+            acknowledged.append(order.id)
+
+        def retry_later(self, order, reason):
+            reasons.append(reason)
+
+    def charge(order):
+        charged.append(order.id)
+        raise TimeoutError("the provider did not answer")
+
+    def deliver(find_charge):
+        exec(code, {"queue": Queue([order]), "charge": charge, "find_charge": find_charge})
+        return acknowledged
+
+    def provider_is_down(key):
+        raise ConnectionError
+
+    charged, acknowledged, reasons = [], [], []
+    order = SimpleNamespace(id="a", card="visa", cents=5, created_at=time.time())
+    code = example("worker.py", server.url, page="README.md")
+    code = code.replace("hold=60, retention=7 * 86_400", "hold=0.5, retention=1")
+    until(lambda: deliver(lambda key: None) or charged)
+    server.redis.set("timer", 1, px=1100)
+    until(lambda: deliver(provider_is_down) or not server.redis.exists("timer"))
+    assert (charged, acknowledged) == (["a"], [])
+    assert any(isinstance(reason, TimeoutError) for reason in reasons)
+    until(lambda: deliver(lambda key: "receipt"))
+    assert (charged, acknowledged) == (["a"], ["a"])
