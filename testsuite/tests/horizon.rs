@@ -152,7 +152,7 @@ fn a_move_takes_the_later_horizon_unless_the_target_had_no_slots() {
     shards.move_slots(0, 1, "0");
     assert_eq!(
         target.ask(&format!("HORIZON; PEXPIRETIME {kept}")),
-        "nil; 281474976710655"
+        "nil; :281474976710655"
     );
     assert_eq!(begin_old(target, &young), "[acquired]");
 

@@ -148,7 +148,7 @@ pub enum Extend {
         /// The deadline, in Unix ms.
         deadline_ms: u64,
     },
-    /// The record already lasts that long, or it has no hold to renew: reply `1` and write nothing.
+    /// The record already lasts that long, is kept, or has no hold to renew: reply `1` and write nothing.
     Unchanged,
     /// Reply `0` and write nothing. The hold stays ended, because `abandoned` may have revealed the owner to a resolver.
     HoldEnded {
@@ -179,7 +179,7 @@ pub fn extend(
             state: state.with_hold_until(until_ms),
             deadline_ms,
         },
-        (Extension::Deadline(new_ms), _) if new_ms > deadline_ms => Extend::Store {
+        (Extension::Deadline(new_ms), _) if new_ms > deadline_ms && state.kept().is_none() => Extend::Store {
             state,
             deadline_ms: new_ms,
         },

@@ -1,8 +1,9 @@
 //! The log's bytes: records (the same on every node), frames and segment headers (local to a node).
 
-pub(crate) mod body_error;
+mod body_error;
 mod fields;
 pub mod frame;
+mod horizon;
 mod opcode;
 mod raw;
 pub mod record;

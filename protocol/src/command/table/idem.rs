@@ -66,7 +66,7 @@ const BEGIN: SubcommandSpec = SubcommandSpec {
     arity: -6,
     flags: Flags::WRITE.with(Flags::DENYOOM),
     categories: Categories::WRITE,
-    summary: "Acquires the operation, or reports that it is pending, abandoned, completed or in conflict. With KEEP, which needs HOLD, the TTL counts from COMPLETE. With AGE, which needs KEEP, an operation that may be forgotten is abandoned.",
+    summary: "Acquires the operation, or replies pending, abandoned, completed or conflict. KEEP needs HOLD, and AGE needs KEEP.",
     syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [KEEP] [AGE age-ms] [RETRYABLE] [FENCE]",
     ..SUBCOMMAND
 };
@@ -125,7 +125,7 @@ const INSPECT: SubcommandSpec = SubcommandSpec {
     keys: KeySpec::one(access::READ),
     // Both `+@read` and `+@write` allow the action.
     categories: Categories::READ.with(Categories::WRITE),
-    summary: "Shows the key's record without changing it: state, fingerprint, owner, deadline, size of the result, hold, creation time.",
+    summary: "Shows the key's record: state, fingerprint, owner, deadline, size of the result, hold, creation time.",
     ..SUBCOMMAND
 };
 

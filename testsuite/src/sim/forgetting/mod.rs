@@ -17,12 +17,14 @@
 //! `testsuite/tests/horizon.rs` checks with real processes that each kind of loss sets the horizon.
 
 mod operation;
+mod reached;
 mod safeguard;
 mod shard;
 
 use idem_protocol::horizon::HorizonCause;
 
 use self::operation::{Behaviour, HOLD_MS, Operation, TTL_MS};
+pub use self::reached::Reached;
 pub use self::safeguard::Safeguard;
 use self::shard::Shards;
 use super::invariants::{Violation, named};
@@ -37,19 +39,6 @@ const OUTAGE_MS: u64 = HOLD_MS / 2;
 
 /// An operation needs this many deliveries at most: it waits for two holds, and meets two abandoned records.
 const FINAL_DELIVERIES: usize = 8;
-
-/// The events that runs have reached.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reached {
-    /// BEGINs that were in doubt.
-    pub doubts: u64,
-    /// Grants of an operation that had been in doubt.
-    pub lifted_doubts: u64,
-    /// Grants of a young operation after a move.
-    pub grants_after_move: u64,
-    /// Injected losses.
-    pub losses: u64,
-}
 
 /// Runs one history without the `missing` safeguard. The violation of a check ends with the trace.
 pub fn simulate(seed: u64, missing: Option<Safeguard>, reached: &mut Reached) -> Result<(), Violation> {

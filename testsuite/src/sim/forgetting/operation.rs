@@ -3,7 +3,7 @@
 use idem_protocol::idem::{IdemRecord, IdemState, Origin};
 use idem_protocol::resp::value::Value;
 
-use super::Reached;
+use super::reached::Reached;
 use super::safeguard::Safeguard;
 use super::shard::Shards;
 use crate::rng::Rng;

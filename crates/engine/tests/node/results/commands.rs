@@ -73,6 +73,7 @@ pub(super) const OTHERS: &[&str] = &[
     "IDEMSCAN 0 MATCH a COUNT 1000",
     "SCAN 0 MATCH a TYPE string COUNT 1000",
     "DBSIZE",
+    "HORIZON",
     "FLUSHDB",
     "FLUSHALL",
 ];

@@ -3,6 +3,7 @@
 use idem_engine::{Durability, NotImported};
 use idem_protocol::shard::{Change, Layout, Move, MoveId, Ownership, ShardId, ShardNode, SlotSet, Step};
 use idem_protocol::slot::slot;
+use idem_protocol::wal::{Opcode, scan};
 use idem_protocol::{NodeId, UnixMs};
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SplitMix;
@@ -273,7 +274,9 @@ fn a_move_fails_if_the_source_cannot_read_an_item() {
         } else {
             disk.flip(Dir::Results, name, 50, 1)
         });
-        assert!(world.node.export_batch(world.now()).records.is_empty());
+        let first = world.node.export_batch(world.now()).records;
+        let opcodes = Vec::from_iter(scan::records(&first).map(|(_, raw)| raw.opcode));
+        assert_eq!(opcodes, [Opcode::Horizon.to_byte()]);
         world.results.load(world.node.move_loads());
         let batch = world.node.export_batch(world.now());
         assert!(batch.unreadable.is_some() && batch.records.is_empty());

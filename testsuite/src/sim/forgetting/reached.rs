@@ -1,0 +1,14 @@
+//! The coverage of the runs. A count near zero means that they prove little about that path.
+
+/// The events that runs have reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reached {
+    /// BEGINs that were in doubt.
+    pub doubts: u64,
+    /// Grants of an operation that had been in doubt.
+    pub lifted_doubts: u64,
+    /// Grants of a young operation after a move.
+    pub grants_after_move: u64,
+    /// Injected losses.
+    pub losses: u64,
+}
