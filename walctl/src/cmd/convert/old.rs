@@ -12,7 +12,7 @@ use idem_protocol::control::SLOT_BYTES;
 use idem_protocol::results::Item;
 use idem_protocol::snapshot::{SNAPSHOT_HEADER_BYTES, TRAILER_MARK};
 use idem_protocol::wal::{
-    FORMAT_VERSION, RECORD_HEADER_BYTES, RawRecord, Record, SECOND_COPY_OFFSET, segment_name, snapshot_name,
+    RECORD_HEADER_BYTES, RawRecord, Record, SECOND_COPY_OFFSET, segment_name, snapshot_name,
 };
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::control::CONTROL_NAME;
@@ -171,13 +171,16 @@ impl Old<'_> {
     }
 }
 
-/// Gives an intact header of format 1 or 2 the present number. A header ends with its CRC.
+/// The format whose headers and control file have the layout of formats 1 and 2. This build still reads it.
+const FORMAT_WITH_SAME_HEADERS: u32 = 3;
+
+/// Gives an intact header of format 1 or 2 a number that this build reads. A header ends with its CRC.
 fn renumber(header: &mut [u8]) {
     if let Some((fields, crc)) = header.split_last_chunk_mut()
         && *crc == crc32fast::hash(fields).to_le_bytes()
         && matches!(u32_at(fields, 8), Some(1 | 2))
     {
-        fields[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+        fields[8..12].copy_from_slice(&FORMAT_WITH_SAME_HEADERS.to_le_bytes());
         *crc = crc32fast::hash(fields).to_le_bytes();
     }
 }
