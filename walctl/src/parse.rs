@@ -35,7 +35,7 @@ mod tests {
             ("idempotencyput", Some(Opcode::IdempotencyPut)),
             ("1", Some(Opcode::StringPut)),
             ("0", None),
-            ("54", None),
+            ("55", None),
             ("256", None),
             ("", None),
         ] {
