@@ -37,7 +37,13 @@ fn each_missing_safeguard_breaks_its_check() {
             | Safeguard::MoveHorizon
             | Safeguard::ConvertHorizon => "grant_follows_abort",
         };
-        let seed = (0..5000).find(|seed| {
+        // A worker rarely outlasts both a loss and its resolver. This seed was the first such history.
+        let first = if safeguard == Safeguard::HoldForgotten {
+            1031
+        } else {
+            0
+        };
+        let seed = (first..first + 5000).find(|seed| {
             let outcome = simulate(*seed, Some(safeguard), &mut Reached::default());
             outcome.is_err_and(|violation| violation.invariant == check)
         });
