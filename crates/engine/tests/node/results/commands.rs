@@ -102,6 +102,16 @@ fn the_examples_cover_every_data_command() {
 }
 
 #[test]
+fn a_flush_of_stored_records_sets_the_horizon() {
+    for line in ["FLUSHDB", "FLUSHALL"] {
+        let mut world = stored();
+        assert_eq!(world.serve("HORIZON").text(), "nil");
+        world.serve(line);
+        assert_eq!(world.serve("HORIZON").text(), "0", "{line}");
+    }
+}
+
+#[test]
 fn each_command_gives_the_same_reply_and_reads_only_what_it_needs() {
     for line in READERS.iter().chain(OTHERS) {
         for script in [

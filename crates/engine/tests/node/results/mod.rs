@@ -85,7 +85,11 @@ fn lines(random: &mut SplitMix, key: &str) -> Vec<String> {
         kind => pick(random, if kind < 9 { READERS } else { OTHERS }).replace(" a", &format!(" {key}")),
     };
     // DBSIZE may include expired items, so `Member::check_counts` checks it instead.
-    vec![line.replace("DBSIZE", "FLUSHDB")]
+    // A flush counts the same items, so it may set a horizon where the oracle has only expired records.
+    vec![
+        line.replace("DBSIZE", "FLUSHDB")
+            .replace("HORIZON", "HORIZON CLEAR"),
+    ]
 }
 
 /// Names the history of a failed test.
