@@ -27,8 +27,9 @@ const FIELDS: [&str; 10] = [
 ];
 
 /// Commands that Redis does not have outside Sentinel mode.
-const IDEMD_ONLY: [&str; 11] = [
+const IDEMD_ONLY: [&str; 12] = [
     "deployment",
+    "horizon",
     "idem",
     "idemrepl",
     "idemscan",
