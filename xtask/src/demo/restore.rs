@@ -15,6 +15,8 @@ use crate::failure::Failure;
 const KEY: &str = "order:2002";
 const FINGERPRINT: &str = "sha256-of-the-request";
 const RECEIPT: &str = "receipt-77";
+/// A BEGIN's time in flight makes its order look younger. Without an outage, the order could seem to follow the horizon.
+const OUTAGE: Duration = Duration::from_secs(2);
 
 pub(super) fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failure> {
     title("12. The disk is lost, and the backup lacks the last charge")?;
@@ -32,6 +34,8 @@ pub(super) fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failu
     )?;
     say(&format!("$ kill -9 {}", server.id()))?;
     server.kill()?;
+    say(&format!("\nThe outage lasts {} seconds.", OUTAGE.as_secs()))?;
+    sleep(OUTAGE);
 
     title("13. The restored server knows that it may have forgotten the order")?;
     let server = start(idemd, root, "shop-backup")?;
