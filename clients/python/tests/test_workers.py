@@ -135,11 +135,15 @@ running.wait()
 
 
 def test_celery(server, proxy, redis_url, spawn, charges, tmp_path):
-    (tmp_path / "tasks.py").write_text(
-        example("tasks.py", proxy.url, redis_url) + f"app.conf.result_backend = {redis_url!r}"
-    )
+    # Celery publishes a retry before it stores the state RETRY, which can thus overwrite the result of that retry.
+    results_only = f"""
+app.conf.result_backend = {redis_url!r}
+type(app.backend).mark_as_retry = lambda *args, **options: None
+"""
+    (tmp_path / "tasks.py").write_text(example("tasks.py", proxy.url, redis_url) + results_only)
     proxy.once("BEGIN", lose_reply)
-    spawn(sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c", 2, "--without-mingle", "--without-gossip")
+    options = "--concurrency", 2, "--loglevel", "INFO", "--without-mingle", "--without-gossip"
+    spawn(sys.executable, "-m", "celery", "-A", "tasks", "worker", *options)
     task = runpy.run_path(str(tmp_path / "tasks.py"), run_name="tasks")["charge_order"]
 
     def results(*orders):
