@@ -109,6 +109,12 @@ fn the_part_abandoned_runs() {
 }
 
 #[test]
+fn the_part_kept_runs() {
+    let (report, _) = quick_run("kept");
+    assert!(report.contains("### Kept records"), "{report}");
+}
+
+#[test]
 fn the_part_libraries_runs() {
     if let Err(reason) = clients::built("go-rates").and(clients::built("java-rates")) {
         return require::skip("the part libraries", &reason);

@@ -29,6 +29,7 @@ pub mod disk;
 pub mod drive;
 mod failure;
 pub mod gateway;
+pub mod kept;
 pub mod latency;
 pub mod libraries;
 pub mod load;
@@ -129,6 +130,9 @@ pub fn run(
         }
         if options.only.names("capacity") {
             results.capacities.push(capacity::round(testbed, options, round)?);
+        }
+        if options.only.names("kept") {
+            results.kept.push(kept::round(testbed, options, round)?);
         }
         if options.only.names("replicated") {
             results

@@ -1,5 +1,6 @@
 //! The options of a benchmark run.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::only::Filter;
@@ -9,7 +10,7 @@ use super::only::Filter;
 pub struct Options {
     /// The number of rounds; at least one.
     pub rounds: usize,
-    /// Pending records for memory, pauses, recovery, snapshots, full copies and moves.
+    /// Pending records for memory, pauses, recovery, snapshots, full copies, moves and the part `kept`.
     pub records: u64,
     /// Completed operations for the parts `capacity` and `abandoned`.
     pub operations: u64,
@@ -29,6 +30,8 @@ pub struct Options {
     pub outages: usize,
     /// Whether the part `shards` counts instructions. A debug build under valgrind takes minutes.
     pub may_use_valgrind: bool,
+    /// Another build of idemd, whose plain commands the part `kept` compares with this build's.
+    pub baseline: Option<PathBuf>,
     /// The selected parts.
     pub only: Filter,
 }

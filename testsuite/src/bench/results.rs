@@ -8,6 +8,7 @@ use super::cluster::rates::Rate;
 use super::cluster::replicated::Cost;
 use super::cluster::slow::SlowCost;
 use super::gateway::Proxying;
+use super::kept::KeptRound;
 use super::latency::Latency;
 use super::libraries::LibraryRates;
 use super::million::{Insert, Snapshot};
@@ -46,6 +47,8 @@ pub struct Results {
     pub costs: Vec<Cost>,
     /// Part `abandoned`, by size.
     pub searches: Vec<Search>,
+    /// Part `kept`.
+    pub kept: Vec<KeptRound>,
     /// Part `shards`: moves.
     pub moves: Vec<Move>,
     /// Part `shards`: the instructions per operation of each round.

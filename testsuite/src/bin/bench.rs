@@ -34,7 +34,7 @@ struct Flags {
     /// Number of rounds; the report shows medians.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Number of pending records for the parts insert, snapshot, replication and shards.
+    /// Number of pending records for the parts insert, snapshot, replication, shards and kept.
     #[arg(long, default_value_t = 1_000_000)]
     records: u64,
     /// Number of completed operations for the parts capacity and abandoned.
@@ -46,7 +46,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, outages, slow; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, kept, outages, slow; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -65,6 +65,9 @@ struct Flags {
     /// The idemd executable [default: next to this program].
     #[arg(long, value_name = "FILE")]
     idemd: Option<PathBuf>,
+    /// Another build of idemd, which the part kept compares with this one.
+    #[arg(long, value_name = "FILE")]
+    baseline: Option<PathBuf>,
     /// The walctl executable [default: next to this program].
     #[arg(long, value_name = "FILE")]
     walctl: Option<PathBuf>,
@@ -107,7 +110,7 @@ fn main() -> ExitCode {
 }
 
 fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
-    if !["capacity", "replicated", "abandoned", "libraries"]
+    if !["capacity", "replicated", "abandoned", "kept", "libraries"]
         .iter()
         .any(|part| flags.only.names(part))
     {
@@ -154,6 +157,7 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
         fault_repetitions: if flags.quick { 1 } else { 9 },
         outages: if flags.quick { 2 } else { usize::MAX },
         may_use_valgrind: !flags.quick,
+        baseline: flags.baseline.clone(),
         only: flags.only.clone(),
     };
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -227,7 +231,7 @@ fn without_paths(arguments: &[String]) -> Vec<&str> {
     let mut words = arguments.iter().map(String::as_str);
     while let Some(word) = words.next() {
         match word.split_once('=').map_or(word, |(name, _)| name) {
-            "--idemd" | "--walctl" | "--gateway" | "--out" | "--dir" | "--redis" => {
+            "--idemd" | "--baseline" | "--walctl" | "--gateway" | "--out" | "--dir" | "--redis" => {
                 if !word.contains('=') {
                     words.next();
                 }

@@ -4,6 +4,7 @@ mod abandoned;
 mod capacity;
 mod cluster;
 mod gateway;
+mod kept;
 mod libraries;
 mod numbers;
 mod parts;
@@ -53,6 +54,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         capacity::render(&results.capacities),
         replicated::render(&results.costs),
         abandoned::render(&results.searches),
+        kept::render(&results.kept),
         shards::render(&results.moves, &results.instructions),
     ]
     .concat()

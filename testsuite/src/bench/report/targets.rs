@@ -77,6 +77,10 @@ pub fn all(results: &Results) -> Vec<Target> {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::abandoned::targets(largest));
     }
+    if !results.kept.is_empty() {
+        targets.retain(|target| target.ok.is_some());
+        targets.extend(super::kept::targets(&results.kept));
+    }
     if !results.libraries.is_empty() {
         targets.retain(|target| target.ok.is_some());
         targets.extend(results.libraries.iter().map(super::libraries::target));
