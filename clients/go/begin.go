@@ -22,6 +22,7 @@ type claim struct {
 	deadline    time.Time // The local deadline ends after the server's deadline. It does not apply to a kept record.
 	begins      int
 	unanswered  bool // A BEGIN with this token may still arrive.
+	isRepeat    bool
 	fence       int64
 	grantedAge  grantedAge // Only a kept operation has it.
 }
@@ -35,6 +36,14 @@ type beginReply struct {
 
 func (r *record) newClaim(owner string) *claim {
 	return &claim{record: r, fingerprint: r.fingerprint, owner: owner, deadline: time.Now().Add(r.retention)}
+}
+
+// newRepeat claims an abandoned step in the name of its owner. The repeat runs under the hold of its operation.
+// It never sends ABORT, because the released record would let the step run after [WithRepeatFor].
+func (r *record) newRepeat(owner string) *claim {
+	c := r.newClaim(owner)
+	c.isRepeat = true
+	return c
 }
 
 // newOwner returns a random token. idemctl needs its marks to resolve the record correctly.

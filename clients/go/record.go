@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"time"
 )
 
 // record describes the IDEM record of a call or a step. This file takes it from BEGIN to COMPLETE.
@@ -20,12 +21,13 @@ type record struct {
 	age              ageSource // If it is nil, BEGIN has no AGE.
 
 	// Only a step has these fields.
-	step   string
-	parent *scope
+	step      string
+	parent    *scope
+	repeatFor time.Duration // An abandoned step is repeated while its operation is younger.
 }
 
 // resolutionsMax bounds the questions of one call. It needs two if the record that it aborts is older than the server's horizon.
-const resolutionsMax = 3
+const resolutionsMax = 2
 
 func execute[T any](ctx context.Context, r *record, work func(context.Context) (T, error)) (Outcome[T], *Error) {
 	resolver, err := typedResolver[T](r.resolver)
@@ -45,6 +47,9 @@ func execute[T any](ctx context.Context, r *record, work func(context.Context) (
 	if err == nil && reply.state == "conflict" && r.otherFingerprint != "" {
 		r.fingerprint, r.otherFingerprint = r.otherFingerprint, r.fingerprint
 		reply, err = r.begin(ctx)
+	}
+	if err == nil && reply.state == "abandoned" && r.mayRepeat() {
+		reply = beginReply{state: "acquired", grant: r.newRepeat(reply.abandoned.Owner)}
 	}
 	if err == nil && reply.state == "abandoned" && resolver != nil {
 		reply, err = resolve(ctx, r, reply, resolver)
@@ -67,6 +72,10 @@ func execute[T any](ctx context.Context, r *record, work func(context.Context) (
 		return Conflict[T]{}, nil
 	}
 	return Pending[T]{}, nil
+}
+
+func (r *record) mayRepeat() bool {
+	return r.repeatFor > 0 && r.age.milliseconds() < r.repeatFor.Milliseconds()
 }
 
 // typedResolver returns nil if the option is not set.
@@ -129,10 +138,13 @@ func perform[T any](ctx context.Context, c *claim, work func(context.Context) (T
 		scope = newScope(c, cancel)
 	}
 	ctx = &workContext{ctx, scope}
-	hold := scope.startHold(c)
+	endHold, abort := func() {}, func() {}
+	if !c.isRepeat {
+		endHold, abort = scope.startHold(c).end, func() { c.abort() }
+	}
 	if err := c.cancelled(ctx); err != nil {
-		hold.end()
-		c.abort()
+		endHold()
+		abort()
 		return value, fail(ErrStore, err)
 	}
 
@@ -143,18 +155,18 @@ func perform[T any](ctx context.Context, c *claim, work func(context.Context) (T
 			failure = scope.finish(err)
 		}
 		loss := scope.loss()
-		hold.end()
+		endHold()
 		switch {
 		case failure != nil || err == nil:
 		case !mayHaveEffect(err):
-			c.abort()
+			abort()
 			failure = fail(ErrNoEffect, err)
 		case loss != nil:
 			// A resolver may already be deciding about the record, so no ABORT follows.
 			failure = fail(ErrHoldLost, fmt.Errorf("%w; the work returned: %w", loss, err))
 		default:
 			if c.abortOnError {
-				c.abort()
+				abort()
 			}
 			failure = fail(ErrWork, err)
 		}

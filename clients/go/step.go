@@ -82,6 +82,9 @@ func executeStep[T any](ctx context.Context, s *scope, name string, work func(co
 		return nil, err
 	}
 	r := s.newStepRecord(name, step.fingerprint)
+	if step.repeatable {
+		r.repeatFor = step.repeatFor
+	}
 	if r.resolver, err = resolverOfStep[T](s, step); err != nil {
 		return nil, err
 	}

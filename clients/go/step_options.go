@@ -59,7 +59,3 @@ func newStepSettings(options []StepOption) (stepSettings, *Error) {
 	}
 	return s, nil
 }
-
-func (s *stepSettings) mayRepeat(age ageSource) bool {
-	return s.repeatable && (s.repeatFor == Forever || age.milliseconds() < s.repeatFor.Milliseconds())
-}

@@ -25,19 +25,13 @@ func ResolveSteps(ctx context.Context, resolver Resolver[any]) error {
 	return nil
 }
 
-// resolverOfStep decides about an abandoned step: by its age, else by its own resolver, else by that of the operation.
+// resolverOfStep returns the step's own resolver, or else one that asks the resolver of the operation.
 func resolverOfStep[T any](s *scope, step stepSettings) (Resolver[T], *Error) {
 	own, err := typedResolver[T](step.resolver)
-	if err != nil {
-		return nil, err
+	if err != nil || own != nil {
+		return own, err
 	}
 	return func(ctx context.Context, abandoned Attempt) (T, Resolution, error) {
-		switch {
-		case step.mayRepeat(s.root.grantedAge):
-			return runAgain[T](ctx, abandoned)
-		case own != nil:
-			return own(ctx, abandoned)
-		}
 		return askOperation[T](ctx, s, abandoned)
 	}, nil
 }

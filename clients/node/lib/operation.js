@@ -9,7 +9,7 @@
 const { setMaxListeners } = require("node:events");
 const { sha256 } = require("./digest.js");
 const { NotCompleted, WorkFailed, inStep } = require("./errors.js");
-const { runAgain, valueOf } = require("./runner.js");
+const { valueOf } = require("./runner.js");
 const { traced } = require("./tracing.js");
 const validate = require("./validate.js");
 
@@ -121,17 +121,17 @@ class Operation {
     this.#names.add(name);
     validate.type("work", work, "function");
     if (!this.#attempt.isKept) throw new TypeError("steps need keepUnresolved, because an operation that expires could repeat them");
-    const { fingerprint, ...policy } = checkStepOptions(options);
+    const { fingerprint, repeatForMs, resolveAbandoned } = checkStepOptions(options);
     const hold = this.#hold;
     const run = () => WorkFailed.wrap(() => work({ signal: hold.signal }));
-    const resolve = (abandoned) => this.#resolve(name, abandoned, policy);
-    const result = await this.#runner.execute(this.#record(name, fingerprint), run, { resolve, parent: hold });
+    const resolve = (abandoned) => this.#resolve(name, abandoned, resolveAbandoned);
+    const result = await this.#runner.execute(this.#record(name, fingerprint, repeatForMs), run, { resolve, parent: hold });
     if (result.stored === false) throw new NotCompleted("hold_lost", { cause: new Error("its record was deleted or resolved") });
     if (result.outcome === "cancelled") throw this.failure ?? this.#holdLost();
     return result;
   }
 
-  #record(name, fingerprint) {
+  #record(name, fingerprint, repeatForMs) {
     const { key, retentionMs, holdMs, renewForMs, ageMs, encryptionKey } = this.#attempt;
     return {
       key: Buffer.concat([key, Buffer.from(`#${name}`)]),
@@ -143,6 +143,7 @@ class Operation {
       ageMs,
       encryptionKey,
       waitMs: holdMs,
+      mayRepeat: () => ageMs() < repeatForMs,
       isCancelled: () => this.failure !== undefined || this.#hold.isLost,
     };
   }
@@ -155,8 +156,7 @@ class Operation {
     return stored === ofOperation[0] ? candidates : candidates.reverse();
   }
 
-  async #resolve(step, abandoned, { repeatForMs, resolveAbandoned = this.#stepResolver }) {
-    if (this.#attempt.ageMs() < repeatForMs) return runAgain();
+  async #resolve(step, abandoned, resolveAbandoned = this.#stepResolver) {
     if (resolveAbandoned === undefined) return { action: "unknown" };
     try {
       return await resolveAbandoned({ key: this.#key, step, ...abandoned });

@@ -22,7 +22,7 @@ const RETRY_MS_MIN = 25;
 const RETRY_MS_MAX = 500;
 const WARNINGS_MAX = 100;
 /** After "run again", BEGIN can find that the server may have forgotten a later attempt. A call then asks its resolver again. */
-const RESOLUTIONS_MAX = 3;
+const RESOLUTIONS_MAX = 2;
 
 /** The caller may have stopped waiting, so a rejection alone would hide the loss. */
 function warnDropped(reason) {

@@ -59,6 +59,11 @@ class Attempt:
     fenced: bool = False
     resumable: bool = False
     step: str | None = None
+    repeat_for_ms: float = 0
+    """The operation's age up to which an abandoned step is repeated."""
+    is_repeat: bool = False
+    """A repeat runs in the name of the abandoned record's owner, and has no hold of its own. It never sends ABORT,
+    because the released record would let the step run after `repeat_for`."""
     check: Callable[[], None] | None = None
     """Raises if the step must no longer begin."""
     encryption_key: EncryptionKey | None = None
@@ -77,6 +82,9 @@ class Attempt:
     def hold_until(self) -> float:
         """A renewed hold ends a twentieth early, because timers are late and clocks differ."""
         return self.hold_start + self.hold_ms / 1000 * (0.95 if self.renew_for_ms else 1)
+
+    def may_repeat(self) -> bool:
+        return self.age is not None and self.age() < self.repeat_for_ms
 
     def settle_until(self) -> float:
         """Returns the time at which the repeats of a new COMPLETE or ABORT end. A kept record has no deadline."""
@@ -144,6 +152,9 @@ class Attempts:
 
     async def _begin_or_resolve(self, attempt: Attempt, resolve: Resolver) -> Begin:
         reply = await self._begin(attempt)
+        if isinstance(reply, Abandoned) and attempt.may_repeat():
+            attempt.owner, attempt.is_repeat = reply.owner, True
+            return Acquired()
         for resolutions in range(RESOLUTIONS_MAX):
             if not isinstance(reply, Abandoned) or (resolutions > 0 and not reply.forgotten):
                 break
@@ -174,7 +185,7 @@ class Attempts:
     async def abort(self, attempt: Attempt) -> bool:
         """Waits only for the first try, and returns whether that try removed the record."""
         with suppress(StoreError):
-            return await self._abort(attempt)
+            return not attempt.is_repeat and await self._abort(attempt)
         return False
 
     async def idle(self, timeout: float | None, busy: Callable[[], bool] = lambda: False) -> bool:

@@ -9,11 +9,10 @@ from typing import Any, TypeAlias, TypeVar, cast
 from uuid import UUID
 
 from . import _validate as validate
-from ._age import Age
 from ._attempts import Attempt
 from ._errors import InvalidStepError, NotStoredError, StepInterruptedError, UnsettledError, name_step
 from ._hold import Hold
-from ._outcomes import Abandoned, Outcome, Resolution, RunAgain
+from ._outcomes import Abandoned, Outcome, Resolution
 from ._runner import ResolveAbandoned, Runner, value_of
 from ._runtime import Blocking
 from ._tracing import Span
@@ -172,6 +171,7 @@ class BaseOperation:
             keep=True,
             age=parent.server_age,
             step=step.name,
+            repeat_for_ms=repeat_for_ms,
             check=self._check_step,
             encryption_key=parent.encryption_key,
         )
@@ -179,23 +179,19 @@ class BaseOperation:
         if self._steps.setdefault(step.name, attempt) is not attempt:
             advice = "give each effect its own name, and leave retries to the next attempt"
             raise InvalidStepError(f"this attempt has used the name before; {advice}")
-        return attempt, partial(self._resolve, step, repeat_for_ms)
+        return attempt, partial(self._resolve, step)
 
     def _stored_forms(self, fingerprint: str | bytes | None) -> list[bytes]:
-        """During the migration to encryption, an earlier attempt may have stored either part in its plain form."""
-        parent, inputs = self._attempt, [b""]
+        """During the migration to encryption, a step has two forms. The form of the operation's record comes first."""
+        parent, encryption = self._attempt, self._runner.attempts.encryption
+        hidden, plain = parent.stored_forms[0], parent.stored_forms[-1]
         if fingerprint is not None:
-            encryption = self._runner.attempts.encryption
-            inputs = [b"\0" + each for each in encryption.stored_forms(validate.fingerprint(fingerprint))]
-        current, plain = parent.fingerprint + inputs[0], parent.stored_forms[-1] + inputs[-1]
-        forms = dict.fromkeys([current, plain, *(each + inputs[0] for each in parent.stored_forms)])
-        return [hashlib.sha256(b"step\0" + each).hexdigest().encode() for each in forms]
+            inputs = encryption.stored_forms(validate.fingerprint(fingerprint))
+            hidden, plain = hidden + b"\0" + inputs[0], plain + b"\0" + inputs[-1]
+        forms = [hidden, plain] if parent.fingerprint == parent.stored_forms[0] else [plain, hidden]
+        return [hashlib.sha256(b"step\0" + each).hexdigest().encode() for each in dict.fromkeys(forms)]
 
-    def _resolve(
-        self, step: Step, repeat_for_ms: float, key: str, abandoned: Abandoned
-    ) -> Resolution[Any] | Awaitable[Resolution[Any]]:
-        if cast(Age, self._attempt.server_age)() < repeat_for_ms:
-            return RunAgain()
+    def _resolve(self, step: Step, key: str, abandoned: Abandoned) -> Resolution[Any] | Awaitable[Resolution[Any]]:
         if step.resolver:
             return step.resolver(key, abandoned)
         return self._step_resolver(step.name, key, abandoned) if self._step_resolver else None

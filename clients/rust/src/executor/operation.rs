@@ -14,7 +14,7 @@ use super::error::{ExecuteError, NotCompleted, SharedError};
 use super::hold::Hold;
 use super::outcome::Outcome;
 use super::progress::{Progress, RunningStep};
-use super::runner::{Decision, Grant, Plan, Renewal, Runner};
+use super::runner::{Decision, Grant, Plan, Role, Runner};
 use super::settings::AbandonedOperation;
 use super::step::Step;
 use super::work_error::{StepError, WorkError};
@@ -212,12 +212,9 @@ impl<S: Store, C: Codec> Operation<S, C> {
         };
         let resolver = |mut abandoned: AbandonedOperation| {
             abandoned.key = self.key().to_vec();
-            let repeats = step.repeats_at(age.now());
-            let own_resolver = own_resolver.as_mut().filter(|_| !repeats);
-            let own_resolution = own_resolver.map(|resolver| resolver(abandoned.clone()));
+            let own_resolution = own_resolver.as_mut().map(|resolver| resolver(abandoned.clone()));
             async move {
                 match (own_resolution, &self.step_resolver) {
-                    _ if repeats => Resolution::RunAgain,
                     (Some(resolution), _) => resolution.await.map(|value| self.runner.codec.encode(&value)),
                     (None, Some(resolver)) => resolver(name.to_owned(), abandoned).await,
                     (None, None) => Resolution::Unknown,
@@ -276,15 +273,18 @@ impl<S: Store, C: Codec> Operation<S, C> {
     }
 
     fn plan(&self, step: &Step<'_>, age: Age) -> Plan {
-        let step = StepClaim {
+        let claim = StepClaim {
             name: step.name,
             input: step.fingerprint,
             retention: self.step_retention,
             age,
         };
         Plan {
-            claim: self.runner.settler.claim_step(&self.claim, &step),
-            renewal: Renewal::With(Arc::clone(&self.hold)),
+            claim: self.runner.settler.claim_step(&self.claim, &claim),
+            role: Role::Step {
+                operation: Arc::clone(&self.hold),
+                repeat_for: step.repeat_limit(),
+            },
             // A failed repeatable step stays pending too. Otherwise it would run again after `repeat_for`.
             abort_on_error: false,
             span: tracing::info_span!("idem_step", outcome = tracing::field::Empty),

@@ -74,9 +74,13 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// Whether an abandoned run is repeated without a question.
-    pub(super) fn repeats_at(&self, operation_age: Duration) -> bool {
-        self.is_repeatable && operation_age < self.repeat_for.unwrap_or(DEFAULT_REPEAT_FOR)
+    /// The operation's age from which an abandoned run needs a resolver.
+    pub(super) fn repeat_limit(&self) -> Duration {
+        if self.is_repeatable {
+            self.repeat_for.unwrap_or(DEFAULT_REPEAT_FOR)
+        } else {
+            Duration::ZERO
+        }
     }
 }
 

@@ -23,7 +23,7 @@ pub struct Claim {
     pub(crate) hold: Option<Duration>,
     pub(crate) keep: bool,
     /// Only with `keep`.
-    pub(super) age: Option<Age>,
+    pub(crate) age: Option<Age>,
     /// How long the call asks again after `pending`.
     pub(super) wait: Duration,
     pub(crate) fence: bool,

@@ -340,7 +340,7 @@ impl<S: Store> Settler<S> {
         }
     }
 
-    fn attempt(&self, claim: &Claim, owner: &[u8]) -> Result<Attempt<S>, Error> {
+    pub(crate) fn attempt(&self, claim: &Claim, owner: &[u8]) -> Result<Attempt<S>, Error> {
         validate::attempt(&claim.key, &claim.fingerprint, owner)?;
         let record = Record {
             key: Arc::clone(&claim.key),

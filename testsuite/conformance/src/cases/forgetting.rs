@@ -23,6 +23,8 @@ list!(forgetting:
     steps_of_a_new_server_are_not_in_doubt,
     steps_live_for_resume_for,
     a_step_is_repeatable_only_for_repeat_for,
+    a_repeat_never_releases_its_step,
+    a_repeat_has_the_hold_of_its_operation,
 );
 
 const MINUTE_MS: u64 = 60_000;
@@ -299,4 +301,41 @@ fn a_step_is_repeatable_only_for_repeat_for(scene: &mut Scene) {
         .expect("began harmless");
     call.returns(1).expect("stepped harmless 1");
     assert_forgotten(&call.step("s", "repeatable").ends("error abandoned s"), true);
+}
+
+/// The first run may have had its effect. A released record would let a retry run the step after `repeat_for`.
+fn a_repeat_never_releases_its_step(scene: &mut Scene) {
+    let once = scene.open(json!({"resumable": true, "retention_ms": 7 * DAY_MS}));
+    for (key, failure, kind) in [("refused", "no_effect", "no_effect"), ("failed", "fail", "work")] {
+        scene.abandon_step(key);
+        let mut call = once.operating_with(key, aged(HOUR_MS));
+        call.step("s", "repeatable").tell(failure).expect("began s");
+        assert_eq!(call.tell("rethrow").outcome()["kind"], kind);
+        once.idle().expect("idle");
+        assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s");
+
+        scene.resolve(key, None);
+        let mut call = once.operating_with(key, aged(24 * HOUR_MS));
+        call.step("s", "repeatable").ends("error abandoned s");
+        scene.proxy.take();
+    }
+}
+
+/// The step's own hold has ended for good, so an EXTEND for it would get 0.
+fn a_repeat_has_the_hold_of_its_operation(scene: &mut Scene) {
+    let once = scene.open(json!({"hold_ms": 4500, "renew_for_ms": 600_000}));
+    scene.abandon_step("long");
+    let mut call = once.operating("long");
+    call.step("s", "repeatable").expect("began s");
+    scene.proxy.wait_for("EXTEND", 4);
+    call.returns(1).expect("stepped s 1");
+    call.returns(7).expect("executed 7");
+    assert!(scene.proxy.commands("EXTEND#s").is_empty());
+    assert_eq!(scene.state("long#s"), "completed");
+
+    scene.abandon_step("lost");
+    let mut call = once.operating("lost");
+    call.step("s", "repeatable").expect("began s");
+    scene.resolve("lost", None);
+    assert_eq!(call.signalled().outcome()["kind"], "hold_lost");
 }

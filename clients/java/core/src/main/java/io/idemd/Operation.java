@@ -9,6 +9,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.BooleanSupplier;
 import java.util.regex.Pattern;
 
 /**
@@ -165,7 +166,8 @@ public final class Operation {
         Check.given("work", work);
         StoredFingerprint input = step.fingerprint == null ? null : runner.encryption.fingerprint(step.fingerprint);
         Claim claim = hold.attempt.claim.step(step.name, input, hold.attempt.operationAge, runner.encryption.ownerMark);
-        var policy = new Runner.Policy<>(step.codec, abandoned -> resolve(step, abandoned), false, this);
+        BooleanSupplier mayRepeat = () -> step.mayRepeatAt(hold.attempt.operationAge);
+        var policy = new Runner.Policy<>(step.codec, abandoned -> resolve(step, abandoned), false, this, mayRepeat);
         Outcome<T> outcome = runner.execute(claim, policy, own -> own.run(() -> runner.guard.around(work)));
         if (outcome instanceof Outcome.Executed<T> executed && !executed.stored()) {
             hold.lose("the record of a step was deleted or resolved");
@@ -177,9 +179,6 @@ public final class Operation {
     /** One StepResolver serves steps of all types, so only the step's codec can reject a wrong value. */
     @SuppressWarnings("unchecked")
     private <T> Resolution<T> resolve(Step<T> step, Outcome.Abandoned<T> abandoned) throws Exception {
-        if (step.mayRepeatAt(hold.attempt.operationAge)) {
-            return Resolution.runAgain();
-        }
         return step.resolver != null
                 ? step.resolver.resolve(abandoned)
                 : (Resolution<T>) stepResolver.resolve(step.name, abandoned);

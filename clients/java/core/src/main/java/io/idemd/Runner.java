@@ -9,6 +9,7 @@ import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
+import java.util.function.BooleanSupplier;
 import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.stream.BaseStream;
@@ -16,11 +17,12 @@ import org.reactivestreams.Publisher;
 
 /** Takes one record from BEGIN to COMPLETE, on the caller's thread. Calls and steps both use it. */
 final class Runner {
-    /** The resolver can be null. Only a step has a parent. */
-    record Policy<T>(Codec<T> codec, Resolver<T> resolver, boolean abortOnError, Operation parent) {}
+    /** The resolver can be null. Only a step has a parent, and only a step may be repeated. */
+    record Policy<T>(
+            Codec<T> codec, Resolver<T> resolver, boolean abortOnError, Operation parent, BooleanSupplier mayRepeat) {}
 
     /** After "run again", the server can report a forgotten attempt too. More rounds need a loss during the call. */
-    private static final int RESOLUTIONS_MAX = 3;
+    private static final int RESOLUTIONS_MAX = 2;
 
     final Encryption encryption;
     final Guard guard;
@@ -50,6 +52,10 @@ final class Runner {
         Reply reply = acquirer.begin(given, check);
         if (reply.state() == State.CONFLICT && given.storedFingerprint().hasOtherForm()) {
             reply = acquirer.begin(given.withOtherFingerprint(), check);
+        }
+        if (reply.state() == State.ABANDONED && policy.mayRepeat.getAsBoolean()) {
+            Attempt abandoned = new Attempt(reply.attempt().claim, reply.data());
+            return complete(abandoned, policy.codec, repeat(policy.parent, body));
         }
         if (reply.state() == State.ABANDONED && policy.resolver != null) {
             reply = resolve(reply, policy, check);
@@ -136,17 +142,9 @@ final class Runner {
             aborts = false;
             return body.apply(hold);
         } catch (WorkFailure failure) {
-            Throwable cause = failure.getCause();
-            if (cause instanceof NoEffectException) {
-                aborts = true;
-                throw failure.replaceWith(new IdemException(Kind.NO_EFFECT, cause.getMessage(), cause, null));
-            }
             // After a lost hold, a resolver may already be deciding about the record.
-            if (hold.isLost()) {
-                throw failure.replaceWith(hold.lossError(cause));
-            }
-            aborts = policy.abortOnError;
-            throw failure;
+            aborts = failure.getCause() instanceof NoEffectException || (policy.abortOnError && !hold.isLost());
+            throw errorOf(failure, hold);
         } finally {
             hold.end();
             holds.remove(hold);
@@ -154,6 +152,27 @@ final class Runner {
                 settler.abort(attempt).join();
             }
         }
+    }
+
+    /**
+     * Runs an abandoned step under the hold of its operation. A repeat never sends ABORT, because the released record
+     * would let the step run after {@code repeatFor}.
+     */
+    private <T> T repeat(Operation parent, Function<Hold, T> body) {
+        checkWanted(parent);
+        try {
+            return body.apply(parent.hold);
+        } catch (WorkFailure failure) {
+            throw errorOf(failure, parent.hold);
+        }
+    }
+
+    private static RuntimeException errorOf(WorkFailure failure, Hold hold) {
+        Throwable cause = failure.getCause();
+        if (cause instanceof NoEffectException) {
+            return failure.replaceWith(new IdemException(Kind.NO_EFFECT, cause.getMessage(), cause, null));
+        }
+        return hold.isLost() ? failure.replaceWith(hold.lossError(cause)) : failure;
     }
 
     private <T> Outcome<T> complete(Attempt attempt, Codec<T> codec, T value) {
