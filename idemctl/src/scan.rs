@@ -39,6 +39,8 @@ pub(crate) struct Found {
     pub(crate) total: u64,
     /// The operations that [`Query::ages_ms`] has excluded because their age is unknown.
     pub(crate) without_age: u64,
+    /// The operations that it has excluded because of their age.
+    pub(crate) outside_ages: u64,
     /// The reason why the scan lacks a shard.
     pub(crate) gap: Option<String>,
 }
@@ -58,7 +60,7 @@ impl Found {
     fn add(&mut self, operation: Operation, query: &Query<'_>) {
         match (&query.ages_ms, operation.age_ms()) {
             (Some(_), None) => self.without_age += 1,
-            (Some(ages_ms), Some(age_ms)) if !ages_ms.contains(&age_ms) => {}
+            (Some(ages_ms), Some(age_ms)) if !ages_ms.contains(&age_ms) => self.outside_ages += 1,
             _ => {
                 self.operations.push(operation);
                 self.total += 1;
@@ -115,6 +117,7 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
                     all.operations.extend(found.operations);
                     all.total += found.total;
                     all.without_age += found.without_age;
+                    all.outside_ages += found.outside_ages;
                     all.keep_most_urgent(query.limit);
                 }
                 Err(error) => all.gap = Some(error.to_string()),

@@ -1,6 +1,6 @@
 //! Recognizes the steps of operations. A step is an ordinary record whose key is its operation's key, `#`, and a name.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use idem_client::internal::split_step_key;
 
@@ -34,6 +34,25 @@ pub(crate) fn may_be_step(operation: &Operation) -> bool {
     split_step_key(&operation.key).is_some()
         && fingerprint.len() == 64
         && fingerprint.iter().all(u8::is_ascii_hexdigit)
+}
+
+/// The database and the key of each operation that has a step in a list.
+pub(crate) struct Parents<'a>(HashSet<(u8, &'a [u8])>);
+
+impl<'a> Parents<'a> {
+    pub(crate) fn of(list: &'a [Operation]) -> Parents<'a> {
+        let steps = list.iter().filter(|record| may_be_step(record));
+        Parents(
+            steps
+                .filter_map(|step| Some((step.db, split_step_key(&step.key)?.0)))
+                .collect(),
+        )
+    }
+
+    /// An operation whose steps are all completed or missing is recognized only if it is resumable.
+    pub(crate) fn has_steps(&self, operation: &Operation) -> bool {
+        operation.marks().is_resumable || self.0.contains(&(operation.db, &operation.key[..]))
+    }
 }
 
 /// The state for a list, such as `abandoned step`.

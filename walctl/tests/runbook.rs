@@ -15,7 +15,7 @@ use crate::support::fixtures;
 /// The default path of a fixture.
 const DATA: &str = "/var/lib/idemd";
 /// Operators read the runbook during incidents, so it must stay short.
-const LINES_MAX: usize = 454;
+const LINES_MAX: usize = 440;
 
 #[test]
 fn every_runbook_command_prints_the_documented_output() {
@@ -71,7 +71,7 @@ fn parse(text: &str) -> Result<Vec<Block>, String> {
                     logs: logs.take(),
                     commands: Vec::new(),
                 });
-            } else if line == "```sh" || line == "```python" {
+            } else if line == "```sh" {
                 lines
                     .find(|(_, line)| *line == "```")
                     .ok_or("a block is not closed")?;

@@ -29,6 +29,9 @@ Examples:
   idemctl horizon 10.0.0.1:6379 --set 2026-01-31T14:05:00Z
   idemctl horizon 10.0.0.1:6379 --clear --yes";
 
+/// September 2001. A time in seconds would be in 1970, and would let every lost operation run again.
+const TIME_MS_MIN: u64 = 1_000_000_000_000;
+
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
@@ -83,8 +86,15 @@ fn change_to(text: &str) -> std::result::Result<Change, String> {
         return Ok(Change::SetToNow);
     }
     let now_ms = now_ms();
-    let range = format!("expected `now`, or a time from {} to {}", time(0), time(now_ms));
+    let range = format!(
+        "expected `now`, or a time from {} to {}",
+        time(TIME_MS_MIN),
+        time(now_ms)
+    );
     match parse::time(text) {
+        Ok(wanted) if wanted.get() < TIME_MS_MIN => {
+            Err(format!("a number counts milliseconds, not seconds; {range}"))
+        }
         Ok(wanted) if wanted.get() <= now_ms => Ok(Change::SetTo(wanted.get())),
         Ok(_) => Err(format!("the time is in the future; {range}")),
         Err(reason) => Err(format!("{reason}; {range}")),
@@ -145,9 +155,9 @@ fn confirm_lowering(shards: &[Shard], change: Change) -> Result<()> {
             horizon.cause
         ));
     }
-    confirm(match change {
-        Change::Clear => "clear the horizon",
-        _ => "lower the horizon",
+    confirm(&match change {
+        Change::SetTo(time_ms) => format!("lower the horizon to {}", time(time_ms)),
+        _ => "clear the horizon".to_owned(),
     })
 }
 

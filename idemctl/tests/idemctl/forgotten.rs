@@ -128,15 +128,11 @@ fn an_abort_says_when_the_next_retry_will_be_forgotten() {
     let retry = || node.ask("IDEM held BEGIN f o 6000000 HOLD 600000 KEEP AGE 400000");
     assert_eq!(retry(), "[pending]");
     check(&idemctl(&node, "inspect ADDR held"), 0, "pending, forgotten: ");
-    check(
-        &idemctl(&node, "resolve ADDR held --abort"),
-        2,
-        "an earlier abort does not let a retry run",
-    );
+    check(&idemctl(&node, "resolve ADDR held --abort"), 2, "wait until then");
     check(
         &idemctl(&node, "resolve ADDR held --abort --force"),
         0,
-        "lifts no doubt",
+        "may be forgotten again",
     );
     assert_eq!(retry(), "[pending]");
 }

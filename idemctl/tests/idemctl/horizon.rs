@@ -31,6 +31,10 @@ fn only_a_lower_horizon_needs_a_confirmation() {
         ("--clear".to_owned(), "add --yes to clear"),
         (format!("--set {hour_ago_ms}"), "add --yes to lower"),
         (
+            format!("--set {} --yes", hour_ago_ms / 1000),
+            "milliseconds, not seconds",
+        ),
+        (
             format!("--set {} --yes", now_ms() + HOUR_MS),
             "future; expected `now`, or a time from 1970-01-01",
         ),

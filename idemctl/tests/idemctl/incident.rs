@@ -74,7 +74,7 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     check(
         &operate(&format!("{resolve} --yes"), old),
         0,
-        "50 abandoned operations with this prefix, 25 aborted, 25 completed",
+        "50 abandoned operations found, 25 aborted, 25 completed",
     );
     check(&operate(pending, other), 0, "idemctl: 0 abandoned operations");
 
@@ -106,8 +106,11 @@ fn the_runbooks_program_and_commands_clean_up_after_a_providers_outage() {
         .split_once("## A provider was down")
         .unwrap();
     let mut blocks = section.split("```").skip(1).step_by(2);
-    let [preview, program, ask, abort] =
-        std::array::from_fn(|_| blocks.next().unwrap().split_once('\n').unwrap().1);
+    let [ask, preview, abort] = std::array::from_fn(|_| blocks.next().unwrap().split_once('\n').unwrap().1);
+    let (_, program) = include_str!("../../../docs/reference/idemctl.md")
+        .split_once("```python\n")
+        .unwrap();
+    let (program, _) = program.split_once("```").unwrap();
 
     let node = without_horizon(Node::primary(options()));
     let in_outage = 2 * HOUR_MS;
@@ -123,7 +126,7 @@ fn the_runbooks_program_and_commands_clean_up_after_a_providers_outage() {
     let dir = node.dir.path();
     std::fs::write(dir.join("ask.py"), program).unwrap();
     install(&dir.join("ask-provider-stream"), "exec python3 ask.py");
-    let provider = "lookup = {'paid': ('charged', 'receipt 43'), 'refused': ('never-seen', None), 'open': ('busy', None)}.get";
+    let provider = "lookup = {'paid': ('charged', 'receipt 43'), 'refused': ('never-seen', None), 'open': ('busy', None), 'earlier': ('busy', None)}.get";
     std::fs::write(dir.join("my_provider.py"), provider).unwrap();
 
     let operate = |line: &str| {
@@ -131,7 +134,12 @@ fn the_runbooks_program_and_commands_clean_up_after_a_providers_outage() {
         run(shell(dir).env("ADDR", node.address.to_string()).arg(line))
     };
     check(&operate(preview), 0, "selected 3 abandoned operations");
-    check(&operate(ask), 2, "1 aborted, 1 completed, 1 unknown");
+    check(
+        &operate(preview),
+        0,
+        "exclude 1 abandoned operation with another creation time",
+    );
+    check(&operate(ask), 2, "1 aborted, 1 completed, 2 unknown");
     check(&operate(abort), 0, "1 aborted");
     let replies = orders.map(|(key, age_ms)| node.ask(&begin_kept(&key, age_ms)));
     assert_eq!(

@@ -56,3 +56,30 @@ fn a_program_gets_a_step_or_a_resumable_operation_only_if_it_knows_steps() {
     );
     check(&idemctl(&node, &format!("{resolve} --steps")), 0, "2 aborted");
 }
+
+/// The provider has seen the charge, so a program answers `done`. That result would skip the ledger.
+#[test]
+fn an_operation_with_steps_gets_no_result_from_a_prefix() {
+    let node = Node::primary(options());
+    node.ask(&format!(
+        "IDEM pay:1#charge BEGIN {} o 600000 HOLD 1",
+        "a".repeat(64)
+    ));
+    node.ask("IDEM pay:2 BEGIN f resumable-o 600000 HOLD 1");
+    abandon(&node, ["pay:1"]);
+    install(&node.dir.path().join("ask"), "printf 'done\\n7'");
+    let resolve = "resolve ADDR --prefix pay: --ask ./ask --yes";
+    check(&idemctl(&node, resolve), 2, "3 unknown");
+    check(
+        &idemctl(&node, &format!("{resolve} --steps")),
+        2,
+        "1 completed, 2 unknown",
+    );
+    let states = ["pay:1", "pay:2"].map(|key| node.ask(&format!("IDEM {key} BEGIN f p 600000")));
+    assert!(
+        states
+            .iter()
+            .all(|state| state.starts_with("[abandoned") || state == "[pending]"),
+        "{states:?}"
+    );
+}

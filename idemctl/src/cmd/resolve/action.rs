@@ -96,7 +96,9 @@ impl Outcome {
 /// The reason why the retry after an abort may not run.
 fn remaining_doubt(operation: &Operation) -> Option<&'static str> {
     if operation.is_forgotten() && operation.state() == State::Pending {
-        Some("an abort within the hold lifts no doubt; expect the next retry to be forgotten again")
+        Some(
+            "its hold had not ended, so the lost worker may still run, and the next retry may be forgotten again",
+        )
     } else if operation.may_be_forgotten_again() {
         Some("it is from before the horizon, so the next retry may be abandoned once more, as forgotten")
     } else {

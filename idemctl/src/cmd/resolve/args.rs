@@ -87,8 +87,7 @@ pub(crate) struct Args {
     /// With --stream: also about keys that idemctl escapes.
     #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
     pub(super) binary_keys: bool,
-    /// With --prefix, also act on steps and resumable operations. A step's key ends with `#` and its name. A result for an
-    /// operation skips its remaining steps.
+    /// With --prefix, also act on steps, and abort operations that have steps. A step's key ends with `#` and its name.
     #[arg(long, conflicts_with_all = ["operation", "keep"])]
     pub(super) steps: bool,
     #[command(flatten)]

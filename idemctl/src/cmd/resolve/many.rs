@@ -22,7 +22,7 @@ use crate::operation::Operation;
 use crate::output::{Output, counted, key_word, note};
 use crate::primary::Primary;
 use crate::scan::{Found, Query, scan};
-use crate::steps::may_be_step;
+use crate::steps::{Parents, may_be_step};
 
 /// One run handles this many operations, to bound the memory.
 const OPERATIONS_MAX: usize = 1_000_000;
@@ -57,9 +57,10 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
     let found = scan(&mut primary, &query).await?;
     explain_exclusions(&mut primary, &query, &found).await?;
 
+    let parents = Parents::of(&found.operations);
     let (mut selected, mut skipped) = (Vec::new(), Vec::new());
     for operation in &found.operations {
-        match reason_to_skip(args, operation) {
+        match reason_to_skip(args, operation, &parents) {
             None => selected.push(operation),
             Some(reason) => skipped.push((operation, Outcome::unresolved("unknown", reason))),
         }
@@ -73,7 +74,7 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
         if !skipped.is_empty() {
             let count = skipped.len();
             note(format!(
-                "steps and resumable operations need --steps: {count} not selected"
+                "{count} steps and operations with steps are not selected; they need --steps, and a decision for each step"
             ));
         }
         if let Some(gap) = &found.gap {
@@ -93,7 +94,7 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
     tally.print(skipped, out)?;
     let decider = Decider::new(args, prefix, result.as_deref())?;
     let applier = Applier::new(primary, encryption.as_ref(), args.dry_run);
-    let ran = decide_and_apply(&selected, &decider, applier, &mut tally, out).await;
+    let ran = decide_and_apply(&selected, &parents, &decider, applier, &mut tally, out).await;
     decider.finish().await;
     note(tally.summary(&found));
     ran.map_err(|error| error.and("The remaining operations stay pending, and a second run is safe"))?;
@@ -107,6 +108,12 @@ async fn explain_exclusions(primary: &mut Primary, query: &Query<'_>, found: &Fo
         note(format!(
             "--older-than and --newer-than exclude {} without KEEP, whose age is unknown",
             counted(found.without_age, "abandoned operation")
+        ));
+    }
+    if found.outside_ages > 0 {
+        note(format!(
+            "--older-than and --newer-than exclude {} with another creation time",
+            counted(found.outside_ages, "abandoned operation")
         ));
     }
     if found.total > 0 || query.prefix.is_empty() || query.ages_ms.is_some() {
@@ -130,15 +137,14 @@ async fn explain_exclusions(primary: &mut Primary, query: &Query<'_>, found: &Fo
 }
 
 /// A statement about an order does not hold for each of its steps.
-fn reason_to_skip(args: &Args, operation: &Operation) -> Option<&'static str> {
+fn reason_to_skip(args: &Args, operation: &Operation, parents: &Parents<'_>) -> Option<&'static str> {
     if args.steps || args.keep.is_some() {
         None
     } else if may_be_step(operation) {
         // No provider has seen the order `17#ledger`, so the answer would be `not-done`.
         Some("the key is that of a step; pass --steps if the decision holds for KEY#STEP")
-    } else if operation.marks().is_resumable {
-        // The provider has seen the first step, so the answer would be `done`, and the other steps would never run.
-        Some("the operation is resumable; retry it, or pass --steps if the decision covers all its steps")
+    } else if parents.has_steps(operation) {
+        Some("the operation has steps; resolve those first, and pass --steps to abort it")
     } else {
         None
     }
@@ -155,13 +161,21 @@ fn question(args: &Args, count: usize) -> String {
 
 async fn decide_and_apply(
     operations: &[&Operation],
+    parents: &Parents<'_>,
     decider: &Decider<'_>,
     mut applier: Applier<'_>,
     tally: &mut Tally,
     out: Output,
 ) -> Result<()> {
+    let decide = async |operation: &Operation| match decider.decide(operation).await? {
+        // The provider has seen the first step, so its answer is `done`.
+        Ok(Action::Complete(_)) if parents.has_steps(operation) => Ok(Err(
+            "a result would skip the operation's remaining steps; abort it, so that a retry runs them".into(),
+        )),
+        decision => Ok(decision),
+    };
     let mut decisions = futures_util::stream::iter(operations.iter().copied())
-        .map(async |operation| (operation, decider.decide(operation).await))
+        .map(async |operation| (operation, decide(operation).await))
         .buffer_unordered(decider.concurrency());
     loop {
         let mut batch = Batch::default();
@@ -243,7 +257,7 @@ impl Tally {
             "; run the command again for the rest"
         };
         format!(
-            "{} with this prefix{counts}{rest}",
+            "{} found{counts}{rest}",
             counted(found.total, "abandoned operation")
         )
     }

@@ -96,10 +96,7 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
 fn reason_to_wait(operation: &Operation) -> String {
     let hold = operation.hold();
     if operation.is_forgotten() {
-        format!(
-            "a worker that the server has forgotten may still run (hold: {hold}); wait until then. \
-             --force can store a result earlier, but an earlier abort does not let a retry run"
-        )
+        format!("a worker that the server has forgotten may still run (hold: {hold}); wait until then")
     } else {
         format!("its worker may still run (hold: {hold}); pass --force if that worker has stopped")
     }
