@@ -31,7 +31,7 @@ const (
 )
 
 var messages = map[Kind]string{
-	ErrPending:        "another attempt holds the key; retry later",
+	ErrPending:        "an earlier attempt may still be running the work; retry later",
 	ErrAbandoned:      "an earlier attempt was abandoned and may have taken effect; resolve it",
 	ErrStore:          "BEGIN failed, so the work did not run",
 	ErrWork:           "the work failed",

@@ -2,7 +2,7 @@
 "use strict";
 
 const MESSAGES = {
-  pending: "another call is running the work, or a run has failed; retry later",
+  pending: "an earlier attempt may still be running the work; retry later",
   abandoned: "the worker of this operation died or hangs; check whether its work took effect, then resolve it",
   conflict: "the key was used with another fingerprint or key ring; only a new request may use a new key",
   unavailable: "the store failed, and the work did not run; retry later",

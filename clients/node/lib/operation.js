@@ -39,7 +39,7 @@ function checkStepOptions(options) {
   if (resolveAbandoned !== undefined) validate.type("resolveAbandoned", resolveAbandoned, "function");
   if (repeatForMs !== undefined) {
     if (!repeatable) throw new TypeError("repeatForMs needs repeatable");
-    if (!(typeof repeatForMs === "number" && repeatForMs >= 0)) throw new RangeError(`repeatForMs is ${repeatForMs}, expected 0 to Infinity`);
+    if (!(typeof repeatForMs === "number" && repeatForMs >= 1)) throw new RangeError(`repeatForMs is ${repeatForMs}, expected 1 to Infinity`);
   }
   return {
     fingerprint: fingerprint === undefined ? undefined : validate.fingerprint(fingerprint),

@@ -11,7 +11,7 @@
 //! ```text
 //!                  BEGIN ──▶ kept ───────┬─ COMPLETE ────────────▶ completed ── TTL ──▶ missing
 //! missing or ───┤                        ├─ ABORT after the hold ▶ released ─── TTL ──▶ missing
-//! released         in doubt ▶ forgotten ─┴─ ABORT within it ─────▶ what the key had before
+//! released         in doubt ▶ forgotten ─┴─ ABORT within it ─────▶ missing, or released if it replaced one
 //! ```
 //!
 //! [`transition`](super::transition) decides whether an action applies. The functions here decide what it writes.

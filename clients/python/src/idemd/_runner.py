@@ -123,11 +123,11 @@ def value_of(outcome: Outcome[T]) -> T:
         case Executed() | Replayed():
             return outcome.value
         case Pending():
-            raise PendingError("another call is running the work or has failed; retry later")
+            raise PendingError("an earlier attempt may still be running the work; retry later")
         case Abandoned(forgotten=True):
             raise AbandonedError(
                 "the server may have forgotten this operation, because it is older than nine tenths of its retention "
-                "or than the server's horizon; give it a resolver (resolve_abandoned), or use idemctl resolve",
+                "or than the server's horizon; a resolver (resolve_abandoned) or idemctl resolve must decide",
                 outcome,
             )
         case Abandoned():

@@ -150,7 +150,7 @@ impl<T, E: fmt::Debug> fmt::Debug for ExecuteError<T, E> {
 
 const ABANDONED: &str = "the operation was abandoned; find out whether it took effect, and resolve it";
 const FORGOTTEN: &str = "the server may have forgotten this operation, because it is older than nine tenths of its \
-    retention or than the server's horizon; give it a resolver, or use idemctl resolve";
+    retention or than the server's horizon; a resolver or idemctl resolve must decide";
 
 /// The reason why [`run_once`](super::IdempotentExecutor::run_once) has no value. Do not acknowledge the message.
 #[derive(thiserror::Error)]

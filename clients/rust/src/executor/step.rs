@@ -68,10 +68,13 @@ impl<'a> Step<'a> {
         if let Some(fingerprint) = self.fingerprint {
             validate::token("fingerprint", fingerprint)?;
         }
-        if self.repeat_for.is_some() && !self.is_repeatable {
-            return Err(Error::invalid("repeat_for needs a repeatable step"));
+        match self.repeat_for {
+            Some(_) if !self.is_repeatable => Err(Error::invalid("repeat_for needs a repeatable step")),
+            Some(limit) if limit < Duration::from_millis(1) => Err(Error::invalid(format!(
+                "repeat_for is {limit:?}, expected at least 1 ms"
+            ))),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// The operation's age from which an abandoned run needs a resolver.

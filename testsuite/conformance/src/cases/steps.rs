@@ -347,6 +347,11 @@ fn bad_options_are_refused(scene: &mut Scene) {
     for (options, step, name) in [
         (json!({"keep_unresolved": false}), json!({}), "keep_unresolved"),
         (json!({}), json!({"repeat_for_ms": 60_000}), "repeatable"),
+        (
+            json!({}),
+            json!({"repeatable": true, "repeat_for_ms": 0}),
+            "repeat_for",
+        ),
         (json!({}), json!({"fingerprint": "x".repeat(129)}), "fingerprint"),
     ] {
         let mut call = scene.open(options).operating(name);

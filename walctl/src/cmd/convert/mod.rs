@@ -104,6 +104,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 
     let mut control = write::write(&storage, &mut state, files, &origin)?;
     control.clock_offset_ms = known.clock_offset_ms;
+    // Unlike a restore, a conversion loses no write.
+    control.horizon_due = None;
     if known.role == Role::Replica {
         (control.role, control.primary_address) = (known.role, known.primary_address);
     }

@@ -125,7 +125,7 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
     }
     // The source can be a stale backup, so this also holds when it is restored completely.
     note!(
-        "the restored state ends at {}; any later operation could run again",
+        "the restored state ends at {}; a later operation is abandoned if its retry has created_at, and otherwise runs again",
         Time::from(state.time)
     );
     if source.control().is_none() {

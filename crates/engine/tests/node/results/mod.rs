@@ -70,8 +70,9 @@ fn lines(random: &mut SplitMix, key: &str) -> Vec<String> {
     );
     let line = match random.below(12) {
         0 | 1 => {
+            let options = pick(random, &["", "", "HOLD 10 KEEP"]);
             return vec![
-                format!("IDEM {key} BEGIN f o {ttl}"),
+                format!("IDEM {key} BEGIN f o {ttl} {options}"),
                 format!("IDEM {key} COMPLETE f o {result}"),
             ];
         }
@@ -86,9 +87,10 @@ fn lines(random: &mut SplitMix, key: &str) -> Vec<String> {
     };
     // DBSIZE may include expired items, so `Member::check_counts` checks it instead.
     // A flush counts the same items, so it may set a horizon where the oracle has only expired records.
+    // No history therefore reads the horizon. It begins a kept record instead, which a later ABORT can release.
     vec![
         line.replace("DBSIZE", "FLUSHDB")
-            .replace("HORIZON", "HORIZON CLEAR"),
+            .replace("HORIZON", &format!("IDEM {key} BEGIN f o {ttl} HOLD 10 KEEP")),
     ]
 }
 

@@ -7,14 +7,14 @@ public final class IdemException extends RuntimeException {
     private static final long serialVersionUID = 1;
 
     private static final String FORGOTTEN = "the server may have forgotten this operation, because it is older than"
-            + " nine tenths of its retention or than the server's horizon; add a resolver, or use idemctl resolve";
+            + " nine tenths of its retention or than the server's horizon; a resolver or idemctl resolve must decide";
 
     /** The reasons for a failure. All idemd libraries have the same ones. */
     public enum Kind {
         /** An argument or an option is wrong. Do not retry. */
         INVALID("an argument or an option is wrong"),
         /** Another attempt is running, or has failed and still has its hold. Retry later. */
-        PENDING("another attempt is running or has failed; retry later"),
+        PENDING("an earlier attempt may still be running the work; retry later"),
         /** An attempt has left no result, or may have been forgotten. Retry after the operation is resolved. */
         ABANDONED("an attempt has ended without a result; check whether it took effect, then resolve it"),
         /** The key was used with another fingerprint. Do not retry. */
