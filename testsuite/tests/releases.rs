@@ -213,6 +213,7 @@ fn a_conversion_loses_no_key_to_damage() {
     );
     node.start();
     assert!(node.ask("IDEM {snapshot}done BEGIN f x 1").starts_with("-IOERR"));
+    assert_eq!(node.ask("HORIZON"), "nil");
 }
 
 fn check_archive(archive: &Path) {

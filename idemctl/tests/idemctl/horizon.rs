@@ -36,7 +36,7 @@ fn only_a_lower_horizon_needs_a_confirmation() {
         ),
         (
             format!("--set {} --yes", now_ms() + HOUR_MS),
-            "future; expected `now`, or a time from 1970-01-01",
+            "future; expected `now`, or a time from 2001-09-09",
         ),
         ("--set yesterday --yes".to_owned(), "RFC 3339"),
         ("--set now --clear".to_owned(), "cannot be used with"),

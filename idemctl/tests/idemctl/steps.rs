@@ -1,5 +1,7 @@
 //! The steps of operations in `pending` and `resolve`.
 
+use std::collections::BTreeSet;
+
 use idem_harness::nodes::{Node, options};
 use serde_json::{Value, json};
 
@@ -75,11 +77,7 @@ fn an_operation_with_steps_gets_no_result_from_a_prefix() {
         2,
         "1 completed, 2 unknown",
     );
-    let states = ["pay:1", "pay:2"].map(|key| node.ask(&format!("IDEM {key} BEGIN f p 600000")));
-    assert!(
-        states
-            .iter()
-            .all(|state| state.starts_with("[abandoned") || state == "[pending]"),
-        "{states:?}"
-    );
+    let pending = json_lines(&idemctl(&node, "pending ADDR --json"));
+    let keys = BTreeSet::from_iter(pending.iter().filter_map(|line| line["key"].as_str()));
+    assert_eq!(keys, BTreeSet::from(["pay:1", "pay:2"]));
 }

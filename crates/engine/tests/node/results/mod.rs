@@ -68,9 +68,14 @@ fn lines(random: &mut SplitMix, key: &str) -> Vec<String> {
         pick(random, &[100, 500, 1000, 2000, 3000, 4000, 9000, 60_000]),
         random.below(1000),
     );
+    // A key has either option. KEEPTTL would give an item the deadline of a kept record, and its file would never expire.
+    let (options, keep_ttl) = if key == KEYS[1] {
+        ("HOLD 10 KEEP", "")
+    } else {
+        ("", "KEEPTTL")
+    };
     let line = match random.below(12) {
         0 | 1 => {
-            let options = pick(random, &["", "", "HOLD 10 KEEP"]);
             return vec![
                 format!("IDEM {key} BEGIN f o {ttl} {options}"),
                 format!("IDEM {key} COMPLETE f o {result}"),
@@ -80,17 +85,17 @@ fn lines(random: &mut SplitMix, key: &str) -> Vec<String> {
         5 => format!(
             "SET {key} {} {}",
             packed("r"),
-            pick(random, &["", "KEEPTTL", "NX EX 3", "XX GET EX 3"])
+            pick(random, &["", keep_ttl, "NX EX 3", "XX GET EX 3"])
         ),
         6 => format!("PEXPIRE {key} {}", pick(random, &[0, ttl, ttl])),
         kind => pick(random, if kind < 9 { READERS } else { OTHERS }).replace(" a", &format!(" {key}")),
     };
     // DBSIZE may include expired items, so `Member::check_counts` checks it instead.
     // A flush counts the same items, so it may set a horizon where the oracle has only expired records.
-    // No history therefore reads the horizon. It begins a kept record instead, which a later ABORT can release.
+    // No history therefore reads the horizon. It begins a record instead, which a later ABORT can release.
     vec![
         line.replace("DBSIZE", "FLUSHDB")
-            .replace("HORIZON", &format!("IDEM {key} BEGIN f o {ttl} HOLD 10 KEEP")),
+            .replace("HORIZON", &format!("IDEM {key} BEGIN f o {ttl} {options}")),
     ]
 }
 

@@ -177,7 +177,7 @@ impl Model {
                 assert_eq!(
                     world.state_at(end).line(&line).text(),
                     "-2",
-                    "the miss on {key} is too early"
+                    "wrong reply: the miss on {key} is too early"
                 );
             }
         }
