@@ -293,7 +293,7 @@ fn of_clock(node: &Node, survey: &Survey) -> Option<Problem> {
         Warning,
         Kind::Clock,
         cause,
-        "Correct its time synchronization while the node runs. With a second wrong clock, a restart of all nodes can expire records early.",
+        "Check the clocks of all voters, because the cluster's time can be the wrong one. Correct a clock while its node runs. With a second wrong clock, a restart of all nodes can expire records early.",
     ))
 }
 
