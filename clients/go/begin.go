@@ -22,7 +22,6 @@ type claim struct {
 	deadline    time.Time // The local deadline ends after the server's deadline. It does not apply to a kept record.
 	begins      int
 	unanswered  bool // A BEGIN with this token may still arrive.
-	isRepeat    bool
 	fence       int64
 	grantedAge  grantedAge // Only a kept operation has it.
 }
@@ -36,14 +35,6 @@ type beginReply struct {
 
 func (r *record) newClaim(owner string) *claim {
 	return &claim{record: r, fingerprint: r.fingerprint, owner: owner, deadline: time.Now().Add(r.retention)}
-}
-
-// newRepeat claims an abandoned step in the name of its owner. The repeat runs under the hold of its operation.
-// It never sends ABORT, because the released record would let the step run after [WithRepeatFor].
-func (r *record) newRepeat(owner string) *claim {
-	c := r.newClaim(owner)
-	c.isRepeat = true
-	return c
 }
 
 // newOwner returns a random token. idemctl needs its marks to resolve the record correctly.
@@ -109,7 +100,7 @@ func (r *record) beginWithNewToken(ctx context.Context, retryEnd time.Time) (beg
 			return reply, nil
 		}
 		if reply.grant == nil && reply.abandoned.Owner != c.owner {
-			if c.unanswered {
+			if c.unanswered && !c.isRepeat {
 				r.settler.start(c.abortJob(), errNotTried)
 			}
 			return reply, err
@@ -128,6 +119,9 @@ func (c *claim) beginCommand() command {
 	}
 	if c.age != nil {
 		begin.words = append(begin.words, "AGE", strconv.FormatInt(c.age.milliseconds(), 10))
+	}
+	if c.isRepeat {
+		begin.words = append(begin.words, "REPEAT", milliseconds(c.repeatFor))
 	}
 	if c.retryFor > 0 {
 		begin.words = append(begin.words, "RETRYABLE")

@@ -83,7 +83,7 @@ func ExampleNoEffect() {
 	// Output:
 	// idemd: the work failed without an effect: connection refused
 	// idemd: the work failed: timeout
-	// idemd: another attempt holds the key; retry later
+	// idemd: an earlier attempt may still be running the work; retry later
 }
 
 func ExampleWithResolver() {

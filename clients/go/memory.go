@@ -80,7 +80,7 @@ func (m *MemoryStore) send(_ context.Context, c command) (any, error) {
 
 var (
 	// The least and the most words of each command.
-	arities  = map[string][2]int{"BEGIN": {6, 13}, "COMPLETE": {6, 6}, "ABORT": {5, 5}, "EXTEND": {7, 7}, "INSPECT": {3, 3}}
+	arities  = map[string][2]int{"BEGIN": {6, 15}, "COMPLETE": {6, 6}, "ABORT": {5, 5}, "EXTEND": {7, 7}, "INSPECT": {3, 3}}
 	errArity = errors.New("wrong number of arguments for IDEM")
 )
 

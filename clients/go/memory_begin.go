@@ -8,12 +8,12 @@ import (
 
 // memoryBegin has the arguments of a BEGIN for a [MemoryStore]. All durations are milliseconds.
 type memoryBegin struct {
-	fingerprint, owner string
-	ttl, hold, age     int64
-	has                map[string]bool // by option
+	fingerprint, owner     string
+	ttl, hold, age, repeat int64
+	has                    map[string]bool // by option
 }
 
-var errBeginSyntax = errors.New("syntax error; expected HOLD hold_ms, KEEP, AGE age_ms, RETRYABLE or FENCE, each once; KEEP needs HOLD, and AGE needs KEEP")
+var errBeginSyntax = errors.New("syntax error; expected HOLD hold_ms, KEEP, AGE age_ms, REPEAT repeat_ms, RETRYABLE or FENCE, each once; KEEP needs HOLD, AGE needs KEEP, and REPEAT needs KEEP")
 
 // parse reads the words after the owner.
 func (b *memoryBegin) parse(args []string, ttlMax int64) (err error) {
@@ -24,7 +24,7 @@ func (b *memoryBegin) parse(args []string, ttlMax int64) (err error) {
 		switch {
 		case b.has[option]:
 			err = errBeginSyntax
-		case (option == "HOLD" || option == "AGE") && i+1 == len(args):
+		case (option == "HOLD" || option == "AGE" || option == "REPEAT") && i+1 == len(args):
 			err = errArity
 		case option == "HOLD":
 			i++
@@ -32,12 +32,15 @@ func (b *memoryBegin) parse(args []string, ttlMax int64) (err error) {
 		case option == "AGE":
 			i++
 			b.age, err = parseTime("age_ms", args[i], 0, latestTime)
+		case option == "REPEAT":
+			i++
+			b.repeat, err = parseTime("repeat_ms", args[i], 1, latestTime)
 		case option != "KEEP" && option != "RETRYABLE" && option != "FENCE":
 			err = errBeginSyntax
 		}
 		b.has[option] = true
 	}
-	if err == nil && (b.has["KEEP"] && !b.has["HOLD"] || b.has["AGE"] && !b.has["KEEP"]) {
+	if err == nil && (b.has["KEEP"] && !b.has["HOLD"] || (b.has["AGE"] || b.has["REPEAT"]) && !b.has["KEEP"]) {
 		return errBeginSyntax
 	}
 	return err
@@ -52,9 +55,10 @@ func (m *MemoryStore) begin(key, fingerprint, owner string, args []string) (any,
 	if r == nil || r.released {
 		r = m.newRecord(b, r)
 		m.records[key] = r
-		if !r.isForgotten() {
-			return m.acquired(b, r), nil
+		if r.isForgotten() {
+			return r.abandoned(), nil
 		}
+		return m.acquired(b, r), nil
 	}
 	switch {
 	case r.fingerprint != fingerprint:
@@ -62,11 +66,29 @@ func (m *MemoryStore) begin(key, fingerprint, owner string, args []string) (any,
 	case r.completed:
 		return []any{"completed", r.result}, nil
 	case m.isAbandoned(r) && b.has["HOLD"]:
-		return []any{"abandoned", r.owner, strconv.FormatInt(r.holdUntil, 10)}, nil
+		return m.repeatOrReport(b, r), nil
 	case m.isAbandoned(r) || !b.has["RETRYABLE"] || r.owner != owner:
 		return []any{"pending"}, nil
 	}
 	return m.acquired(b, r), nil
+}
+
+// repeatOrReport answers a BEGIN that has found an abandoned record.
+func (m *MemoryStore) repeatOrReport(b memoryBegin, r *memoryRecord) []any {
+	created := max(m.now-b.age, 0)
+	if r.kept != nil {
+		created = min(created, r.kept.created)
+	}
+	if m.now-created >= b.repeat {
+		return r.abandoned()
+	}
+	r.owner, r.holdUntil, r.deadline = b.owner, m.now+b.hold, latestTime
+	r.kept = &keptFields{ttl: b.ttl, created: created, followsRelease: true}
+	return m.acquired(b, r)
+}
+
+func (r *memoryRecord) abandoned() []any {
+	return []any{"abandoned", r.owner, strconv.FormatInt(r.holdUntil, 10)}
 }
 
 // newRecord returns the record for a key that has no record, or only a released one.

@@ -23,7 +23,9 @@ type record struct {
 	// Only a step has these fields.
 	step      string
 	parent    *scope
-	repeatFor time.Duration // An abandoned step is repeated while its operation is younger.
+	repeatFor time.Duration // An abandoned step is taken over while its operation is younger.
+	// isRepeat means that BEGIN has REPEAT, so an earlier attempt may have had its effect. ABORT would let the step run at any age.
+	isRepeat bool
 }
 
 // resolutionsMax bounds the questions of one call. It needs two if the record that it aborts is older than the server's horizon.
@@ -48,8 +50,10 @@ func execute[T any](ctx context.Context, r *record, work func(context.Context) (
 		r.fingerprint, r.otherFingerprint = r.otherFingerprint, r.fingerprint
 		reply, err = r.begin(ctx)
 	}
-	if err == nil && reply.state == "abandoned" && r.mayRepeat() {
-		reply = beginReply{state: "acquired", grant: r.newRepeat(reply.abandoned.Owner)}
+	if err == nil && reply.state == "abandoned" && r.repeatFor > 0 {
+		repeating := *r
+		repeating.isRepeat = true
+		reply, err = repeating.begin(ctx)
 	}
 	if err == nil && reply.state == "abandoned" && resolver != nil {
 		reply, err = resolve(ctx, r, reply, resolver)
@@ -72,10 +76,6 @@ func execute[T any](ctx context.Context, r *record, work func(context.Context) (
 		return Conflict[T]{}, nil
 	}
 	return Pending[T]{}, nil
-}
-
-func (r *record) mayRepeat() bool {
-	return r.repeatFor > 0 && r.age.milliseconds() < r.repeatFor.Milliseconds()
 }
 
 // typedResolver returns nil if the option is not set.
@@ -138,13 +138,10 @@ func perform[T any](ctx context.Context, c *claim, work func(context.Context) (T
 		scope = newScope(c, cancel)
 	}
 	ctx = &workContext{ctx, scope}
-	endHold, abort := func() {}, func() {}
-	if !c.isRepeat {
-		endHold, abort = scope.startHold(c).end, func() { c.abort() }
-	}
+	hold := scope.startHold(c)
 	if err := c.cancelled(ctx); err != nil {
-		endHold()
-		abort()
+		hold.end()
+		c.abort()
 		return value, fail(ErrStore, err)
 	}
 
@@ -155,18 +152,18 @@ func perform[T any](ctx context.Context, c *claim, work func(context.Context) (T
 			failure = scope.finish(err)
 		}
 		loss := scope.loss()
-		endHold()
+		hold.end()
 		switch {
 		case failure != nil || err == nil:
 		case !mayHaveEffect(err):
-			abort()
+			c.abort()
 			failure = fail(ErrNoEffect, err)
 		case loss != nil:
 			// A resolver may already be deciding about the record, so no ABORT follows.
 			failure = fail(ErrHoldLost, fmt.Errorf("%w; the work returned: %w", loss, err))
 		default:
 			if c.abortOnError {
-				abort()
+				c.abort()
 			}
 			failure = fail(ErrWork, err)
 		}

@@ -86,6 +86,9 @@ func (c *claim) complete(result string) (bool, error) {
 
 // abort waits only for the first ABORT, and reports whether the server has answered it.
 func (c *claim) abort() bool {
+	if c.isRepeat {
+		return true
+	}
 	j := c.abortJob()
 	_, err := sendForBool(context.Background(), c.settler.store, j.until(time.Now().Add(c.settleFor)))
 	if err != nil || c.unanswered {

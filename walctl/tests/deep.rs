@@ -430,6 +430,10 @@ fn the_transitions_of_kept_records_are_checked_against_their_ttl() {
         ),
         (None, vec![release, (30, successor(resumed), never)]),
         (None, vec![release, (30, IdemState::Pending, 9_030)]),
+        // BEGIN with REPEAT, after the hold and within it.
+        (None, vec![(30, successor(resumed), never)]),
+        (Some("wrong_origin"), vec![(30, successor(younger), never)]),
+        (Some("begun_while_live"), vec![(5, successor(resumed), never)]),
         (Some("deadline_changed"), vec![(20, completed, 9_001)]),
         (Some("deadline_changed"), vec![(20, completed, never)]),
         (Some("deadline_changed"), vec![(20, released, 9_001)]),

@@ -6,7 +6,7 @@ const validate = require("./validate.js");
 
 const { RESULT_BYTES_MAX } = validate;
 /** The least and the most arguments after each action. */
-const ARITIES = new Map([["BEGIN", [3, 10]], ["COMPLETE", [3, 3]], ["ABORT", [2, 2]], ["EXTEND", [4, 4]], ["INSPECT", [0, 0]]]);
+const ARITIES = new Map([["BEGIN", [3, 12]], ["COMPLETE", [3, 3]], ["ABORT", [2, 2]], ["EXTEND", [4, 4]], ["INSPECT", [0, 0]]]);
 const WRONG_ARITY = "wrong number of arguments for IDEM";
 /** The deadline of a kept record, and the greatest age. */
 const TIME_MS_MAX = 2 ** 48 - 1;
@@ -78,15 +78,17 @@ class MemoryStore {
     const options = { ttlMs: milliseconds("ttl_ms", ttl, this.#ttlMsMax) };
     while (words.length > 0) {
       const name = words.shift().toUpperCase();
-      if (!["HOLD", "KEEP", "AGE", "RETRYABLE", "FENCE"].includes(name) || name in options) {
-        refuse("syntax error; expected HOLD hold_ms, KEEP, AGE age_ms, RETRYABLE or FENCE, each once");
+      if (!["HOLD", "KEEP", "AGE", "REPEAT", "RETRYABLE", "FENCE"].includes(name) || name in options) {
+        refuse("syntax error; expected HOLD hold_ms, KEEP, AGE age_ms, REPEAT repeat_ms, RETRYABLE or FENCE, each once");
       }
       if (name === "HOLD") options.HOLD = milliseconds("hold_ms", words.shift(), options.ttlMs);
       else if (name === "AGE") options.AGE = milliseconds("age_ms", words.shift(), TIME_MS_MAX, 0);
+      else if (name === "REPEAT") options.REPEAT = milliseconds("repeat_ms", words.shift(), TIME_MS_MAX);
       else options[name] = true;
     }
     if (options.KEEP && !options.HOLD) refuse("syntax error; KEEP needs HOLD");
     if ("AGE" in options && !options.KEEP) refuse("syntax error; AGE needs KEEP");
+    if (options.REPEAT && !options.KEEP) refuse("syntax error; REPEAT needs KEEP");
     return options;
   }
 
@@ -95,8 +97,17 @@ class MemoryStore {
     if (!record) return this.#create(key, fingerprint, owner, options);
     if (record.fingerprint !== fingerprint) return ["conflict"];
     if (record.result !== undefined) return ["completed", record.result];
-    if (this.#now >= record.holdUntil) return options.HOLD ? abandoned(record) : ["pending"];
+    if (this.#now >= record.holdUntil) return options.HOLD ? this.#repeatOrReport(record, owner, options) : ["pending"];
     return options.RETRYABLE && record.owner === owner ? this.#acquired(record, options) : ["pending"];
+  }
+
+  /** Answers a BEGIN that has found an abandoned record. */
+  #repeatOrReport(record, owner, options) {
+    const { ttlMs, HOLD: holdMs, AGE: ageMs = 0, REPEAT: repeatMs = 0 } = options;
+    const created = Math.min(Math.max(this.#now - ageMs, 0), record.kept?.created ?? Infinity);
+    if (this.#now - created >= repeatMs) return abandoned(record);
+    Object.assign(record, { owner, holdUntil: this.#now + holdMs, deadline: TIME_MS_MAX, kept: { ttlMs, created, followsRelease: true } });
+    return this.#acquired(record, options);
   }
 
   #create(key, fingerprint, owner, options) {

@@ -18,6 +18,8 @@ const NAME_LENGTH_MAX = 64;
 const STEP_SUFFIX_BYTES_MAX = 1 + NAME_LENGTH_MAX;
 /** Providers forget their idempotency keys too: Stripe after 24 hours. */
 const REPEAT_FOR_MS = 23 * 3_600_000;
+/** The server's limit, which stands for Infinity. */
+const REPEAT_FOR_MS_MAX = 2 ** 48 - 1;
 const STEP_DEFAULTS = { fingerprint: undefined, repeatable: false, repeatForMs: undefined, resolveAbandoned: undefined };
 
 function checkName(name) {
@@ -43,7 +45,7 @@ function checkStepOptions(options) {
   }
   return {
     fingerprint: fingerprint === undefined ? undefined : validate.fingerprint(fingerprint),
-    repeatForMs: repeatable ? (repeatForMs ?? REPEAT_FOR_MS) : 0,
+    repeatForMs: repeatable ? Math.floor(Math.min(repeatForMs ?? REPEAT_FOR_MS, REPEAT_FOR_MS_MAX)) : undefined,
     resolveAbandoned,
   };
 }
@@ -143,7 +145,7 @@ class Operation {
       ageMs,
       encryptionKey,
       waitMs: holdMs,
-      mayRepeat: () => ageMs() < repeatForMs,
+      repeatForMs,
       isCancelled: () => this.failure !== undefined || this.#hold.isLost,
     };
   }

@@ -38,8 +38,9 @@ class Runner {
    * `parent` is the operation's hold for a step. A step can also have the outcome `cancelled`.
    */
   async execute(given, work, { resolve, parent, abortOnError, onAborted }) {
-    const [reply, record] = await this.#encryption.begin(given, (record) => this.#settler.begin(record).catch(unavailable));
-    if (reply.state === "abandoned" && record.mayRepeat?.()) return this.#repeat(record, reply.owner, work, parent);
+    const [first, record] = await this.#encryption.begin(given, (record) => this.#settler.begin(record).catch(unavailable));
+    const repeats = first.state === "abandoned" && record.repeatForMs !== undefined;
+    const reply = repeats ? await this.#settler.begin({ ...record, isRepeat: true }).catch(unavailable) : first;
     const { state, attempt, result, ...details } = resolve ? await this.#resolve(record, reply, resolve) : reply;
     if (state === "completed") return { outcome: "replayed", value: await this.#decode(await this.#encryption.decrypt(record, result)) };
     if (state !== "acquired") return { outcome: state, ...details };
@@ -54,20 +55,11 @@ class Runner {
     return this.#run(attempt, hold, work, abortOnError, onAborted);
   }
 
-  /**
-   * Runs an abandoned step in the name of its owner, under the hold of its operation.
-   * A repeat never sends ABORT, because the released record would let the step run after `repeatForMs`.
-   */
-  #repeat(record, owner, work, parent) {
-    if (record.isCancelled()) return { outcome: "cancelled" };
-    const attempt = { ...record, owner, isRepeat: true, holdEnd: Infinity, renewForMs: 0 };
-    return this.#run(attempt, new Hold(this.#settler, attempt, parent), work);
-  }
-
   /** Returns the first reply that is not `abandoned`, or the one that `resolve` leaves undecided. */
   async #resolve(record, firstReply, resolve) {
     let reply = firstReply;
     for (let resolutions = 0; reply.state === "abandoned" && resolutions < RESOLUTIONS_MAX; resolutions++) {
+      // An ABORT without the run that it prepares would hide the earlier run from a later attempt.
       if (record.isCancelled?.()) return { state: "cancelled" };
       const { action, result } = await this.#decide(record, reply, resolve);
       if (action === "unknown") break;
@@ -100,8 +92,7 @@ class Runner {
         if (!(failure instanceof WorkFailed) || failure.step !== undefined) throw failure;
         const hadNoEffect = failure.error instanceof NoEffect;
         // After a lost hold, a resolver may already be deciding about the record.
-        const aborts = hadNoEffect ? !attempt.isRepeat : abortOnError && !hold.isLost;
-        if (aborts && (await this.#settler.abort(attempt))) onAborted?.();
+        if ((hadNoEffect || (abortOnError && !hold.isLost)) && (await this.#settler.abort(attempt))) onAborted?.();
         throw hadNoEffect ? new NotCompleted("no_effect", { cause: failure.error }) : failure;
       },
     );

@@ -163,6 +163,8 @@ class Settler {
    * Repeats continue in the background.
    */
   abort(attempt) {
+    // The attempt before a repeat may have had its effect. ABORT would let the step run after `repeatForMs`.
+    if (attempt.isRepeat) return Promise.resolve(false);
     // After several BEGINs, a late one can create the record again, so the reply 1 is not final.
     const mayReturn = attempt.unanswered && attempt.retryable;
     return new Promise((resolve) => {

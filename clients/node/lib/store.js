@@ -83,11 +83,12 @@ class Store {
   }
 
   /** With `isKept` and `wantsFence`, the state `acquired` comes with the operation's `ageMs()` by the server's record. */
-  async begin({ key, fingerprint, owner, retentionMs, holdMs, isKept, ageMs, retryable, wantsFence }) {
+  async begin({ key, fingerprint, owner, retentionMs, holdMs, isKept, ageMs, isRepeat, repeatForMs, retryable, wantsFence }) {
     const command = ["IDEM", key, "BEGIN", fingerprint, owner, String(retentionMs)];
     if (holdMs !== undefined) command.push("HOLD", String(holdMs));
     if (isKept) command.push("KEEP");
     if (ageMs) command.push("AGE", () => String(ageMs()));
+    if (isRepeat) command.push("REPEAT", String(repeatForMs));
     if (retryable) command.push("RETRYABLE");
     if (wantsFence) command.push("FENCE");
     const reply = await this.send(command);

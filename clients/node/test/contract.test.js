@@ -65,7 +65,7 @@ async function runCase([title, ...lines], store, { expire, restart }) {
 
 // The package uses no command that changes the state of a connection.
 const cases = readdirSync(treePath("protocol/testdata/contract"))
-  .filter((file) => /^(abort|age|begin|complete|errors|extend|fence|hold|inspect|keep|restart|results|retryable)\.case$/.test(file))
+  .filter((file) => /^(abort|age|begin|complete|errors|extend|fence|hold|inspect|keep|repeat|restart|results|retryable)\.case$/.test(file))
   .flatMap((file) => readTree(`protocol/testdata/contract/${file}`).split(/^== /m).slice(1))
   .filter((text) => !/> (MULTI|SELECT|HELLO|CLIENT)/.test(text));
 const memoryCases = cases.filter((text) => !/^\w*> (?!IDEM|EXISTS|PTTL|PING|NOSUCH)/im.test(text));

@@ -15,8 +15,8 @@ from support import LONG, ROOT, until
 from idemd import Abandoned, Acquired, Completed, MemoryStore, Store, StoreError
 
 TOKEN = re.compile(r'"([^"]*)"(?:\*(\d+))?|([^\s,]+)')
-FILES = "abort age begin complete errors extend fence hold keep restart results retryable"
-VALUED_OPTIONS = {"hold": "hold_ms", "age": "age_ms"}
+FILES = "abort age begin complete errors extend fence hold keep repeat restart results retryable"
+VALUED_OPTIONS = {"hold": "hold_ms", "age": "age_ms", "repeat": "repeat_ms"}
 EFFECT = re.compile(r"> (SET|HSET|DEL|PERSIST|PEXPIRE|SELECT|IDEM .* TTL) ", re.IGNORECASE)
 
 

@@ -153,6 +153,13 @@ impl Store for MemoryStore {
             .map(|hold| validate::hold_ms(hold, ttl))
             .transpose()?;
         let age_ms = validate::age_ms(options, owner)?;
+        let repeat_ms = validate::repeat_ms(options)?;
+        let kept_begin = hold_ms.filter(|_| options.keep).map(|hold_ms| KeptBegin {
+            fingerprint,
+            ttl_ms,
+            hold_ms,
+            age_ms,
+        });
         let mut records = self.lock();
         // Read under the lock, so that tokens never fall and an ended hold stays ended.
         let now = (self.shared.clock)();
@@ -160,7 +167,19 @@ impl Store for MemoryStore {
         match transition::begin(live, fingerprint) {
             transition::Begin::Pending => {
                 let record = live.expect("only a live record is pending");
-                answer_pending(record, owner, options, now)
+                let reply = answer_pending(record, owner, options, now)?;
+                let repeat = kept_begin
+                    .zip(repeat_ms)
+                    .filter(|_| matches!(reply, Begin::Abandoned(_)));
+                let Some(kept) = repeat.and_then(|(begin, repeat_ms)| {
+                    keep::repeat(begin, repeat_ms, record.state, UnixMs::new(now))
+                }) else {
+                    return Ok(reply);
+                };
+                let entry = records.live(key, now).expect("the record is pending");
+                (entry.owner, entry.state) = (owner.to_vec(), IdemState::Kept(kept));
+                entry.deadline_ms = Deadline::KEPT.get();
+                acquired(entry.state, options, now)
             }
             transition::Begin::Conflict => Ok(Begin::Conflict),
             transition::Begin::Completed { result } => Ok(Begin::Completed(result.to_vec())),
@@ -172,13 +191,7 @@ impl Store for MemoryStore {
                     result: Vec::new(),
                     deadline_ms: now.saturating_add(ttl_ms),
                 };
-                if let Some(hold_ms) = hold_ms.filter(|_| options.keep) {
-                    let begin = KeptBegin {
-                        fingerprint,
-                        ttl_ms,
-                        hold_ms,
-                        age_ms,
-                    };
+                if let Some(begin) = kept_begin {
                     let (kept, deadline) = keep::begin(begin, live, None, UnixMs::new(now));
                     (entry.state, entry.deadline_ms) = (IdemState::Kept(kept), deadline.get());
                 }

@@ -16,6 +16,9 @@ pub struct BeginOptions {
     ///
     /// If the server has no record but may have had one, it answers as for an earlier attempt; see [`Abandoned::is_forgotten`].
     pub age: Option<Duration>,
+    /// `REPEAT`: acquires an abandoned record while its operation is younger than this. Needs `keep`. It is at least 1 ms, and
+    /// 2^48 − 1 ms stands for any longer time. Never send ABORT for such an attempt, because an earlier one may have had its effect.
+    pub repeat: Option<Duration>,
     /// `RETRYABLE`: the record's owner gets [`Begin::Acquired`] again until its hold ends. Set it only before the work
     /// has begun, and never after ABORT with the same owner.
     pub retryable: bool,

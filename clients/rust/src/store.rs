@@ -17,7 +17,7 @@ pub trait Store: Clone + Send + Sync + 'static {
         false
     }
 
-    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold [KEEP [AGE age]]] [RETRYABLE] [FENCE]`. Fingerprint and owner have 1 to 128 bytes.
+    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold [KEEP [AGE age] [REPEAT repeat]]] [RETRYABLE] [FENCE]`. Fingerprint and owner have 1 to 128 bytes.
     /// `ttl` is 1 ms to the server's `idem-max-ttl-ms` (default: 7 days).
     fn begin(
         &self,

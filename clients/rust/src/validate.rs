@@ -136,6 +136,22 @@ pub(crate) fn age_ms(options: BeginOptions, owner: &[u8]) -> Result<Option<u64>,
     }
 }
 
+/// The argument of REPEAT.
+pub(crate) fn repeat_ms(options: BeginOptions) -> Result<Option<u64>, Error> {
+    let Some(repeat) = options.repeat else {
+        return Ok(None);
+    };
+    if !options.keep {
+        return Err(Error::invalid("the option repeat needs keep"));
+    }
+    match u64::try_from(repeat.as_millis()).unwrap_or(u64::MAX) {
+        0 => Err(Error::invalid(format!(
+            "repeat is {repeat:?}, expected at least 1 ms"
+        ))),
+        repeat_ms => Ok(Some(repeat_ms.min(AGE_MS_MAX))),
+    }
+}
+
 /// Checks the name of a step or of a derived key.
 pub(crate) fn name(name: &str) -> Result<(), Error> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.:-".contains(&byte);

@@ -49,18 +49,7 @@ pub fn begin(
     now: UnixMs,
 ) -> (Kept, Deadline) {
     let now_ms = now.get();
-    let created_ms = now_ms.saturating_sub(begin.age_ms.unwrap_or(0));
-    let earlier = released.and_then(|record| record.state.origin());
-    let granted = Kept {
-        hold_until_ms: now_ms + begin.hold_ms,
-        ttl_ms: begin.ttl_ms,
-        origin: Origin {
-            begun_ms: now_ms,
-            created_ms: earlier.map_or(created_ms, |earlier| earlier.created_ms.min(created_ms)),
-        },
-        replaces_released: earlier.is_some(),
-        is_forgotten: false,
-    };
+    let granted = grant(begin, released.and_then(|record| record.state.origin()), now);
     let is_lifted = released.is_some_and(|released| lifts_doubt(released, begin.fingerprint, horizon));
     if is_lifted || !is_in_doubt(begin, horizon, now) {
         return (granted, Deadline::KEPT);
@@ -74,6 +63,35 @@ pub fn begin(
     };
     // The record may expire, because the next BEGIN finds the doubt again. A replayed topic thus fills no memory for good.
     (forgotten, Deadline::at(now_ms + begin.ttl_ms))
+}
+
+/// The record with which a BEGIN with REPEAT replaces an abandoned one, or `None` if the operation has reached the age `repeat_ms`.
+///
+/// ABORT and a new BEGIN cannot do this safely. A caller that stops between them leaves a released record, which lets the
+/// operation run at any age.
+pub fn repeat(begin: KeptBegin<'_>, repeat_ms: u64, abandoned: IdemState, now: UnixMs) -> Option<Kept> {
+    let granted = grant(begin, abandoned.origin(), now);
+    let age_ms = now.get() - granted.origin.created_ms;
+    (age_ms < repeat_ms).then_some(Kept {
+        replaces_released: true,
+        ..granted
+    })
+}
+
+/// `earlier` has the times of the operation's previous attempt.
+fn grant(begin: KeptBegin<'_>, earlier: Option<Origin>, now: UnixMs) -> Kept {
+    let now_ms = now.get();
+    let created_ms = now_ms.saturating_sub(begin.age_ms.unwrap_or(0));
+    Kept {
+        hold_until_ms: now_ms + begin.hold_ms,
+        ttl_ms: begin.ttl_ms,
+        origin: Origin {
+            begun_ms: now_ms,
+            created_ms: earlier.map_or(created_ms, |earlier| earlier.created_ms.min(created_ms)),
+        },
+        replaces_released: earlier.is_some(),
+        is_forgotten: false,
+    }
 }
 
 /// Whether a record of the operation can have expired, or can have been lost.

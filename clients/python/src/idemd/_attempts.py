@@ -2,6 +2,7 @@
 
 * Only a RETRYABLE BEGIN is repeated after a lost reply. No BEGIN follows the ABORT of its owner token.
 * An owner token that is given up after a lost reply gets ABORT.
+* An attempt with REPEAT never gets ABORT.
 * COMPLETE is repeated until the server replies. No ABORT follows it.
 * Results enter and leave this layer as plaintext.
 """
@@ -59,11 +60,10 @@ class Attempt:
     fenced: bool = False
     resumable: bool = False
     step: str | None = None
-    repeat_for_ms: float = 0
-    """The operation's age up to which an abandoned step is repeated."""
+    repeat_for_ms: int | None = None
+    """An abandoned step is taken over while its operation is younger."""
     is_repeat: bool = False
-    """A repeat runs in the name of the abandoned record's owner, and has no hold of its own. It never sends ABORT,
-    because the released record would let the step run after `repeat_for`."""
+    """BEGIN has REPEAT, so an earlier attempt may have had its effect. ABORT would let the step run at any age."""
     check: Callable[[], None] | None = None
     """Raises if the step must no longer begin."""
     encryption_key: EncryptionKey | None = None
@@ -82,9 +82,6 @@ class Attempt:
     def hold_until(self) -> float:
         """A renewed hold ends a twentieth early, because timers are late and clocks differ."""
         return self.hold_start + self.hold_ms / 1000 * (0.95 if self.renew_for_ms else 1)
-
-    def may_repeat(self) -> bool:
-        return self.age is not None and self.age() < self.repeat_for_ms
 
     def settle_until(self) -> float:
         """Returns the time at which the repeats of a new COMPLETE or ABORT end. A kept record has no deadline."""
@@ -152,9 +149,10 @@ class Attempts:
 
     async def _begin_or_resolve(self, attempt: Attempt, resolve: Resolver) -> Begin:
         reply = await self._begin(attempt)
-        if isinstance(reply, Abandoned) and attempt.may_repeat():
-            attempt.owner, attempt.is_repeat = reply.owner, True
-            return Acquired()
+        if isinstance(reply, Abandoned) and attempt.repeat_for_ms:
+            attempt.is_repeat = True
+            reply = await self._begin(attempt)
+            attempt.is_repeat = isinstance(reply, Acquired)
         for resolutions in range(RESOLUTIONS_MAX):
             if not isinstance(reply, Abandoned) or (resolutions > 0 and not reply.forgotten):
                 break
@@ -185,7 +183,7 @@ class Attempts:
     async def abort(self, attempt: Attempt) -> bool:
         """Waits only for the first try, and returns whether that try removed the record."""
         with suppress(StoreError):
-            return not attempt.is_repeat and await self._abort(attempt)
+            return await self._abort(attempt)
         return False
 
     async def idle(self, timeout: float | None, busy: Callable[[], bool] = lambda: False) -> bool:
@@ -284,9 +282,15 @@ class Attempts:
                 attempt.hold_start = monotonic()
             claim = attempt.key, attempt.fingerprint, attempt.owner, attempt.retention_ms, attempt.hold_ms
             age_ms = attempt.age() if attempt.age else None
+            repeat_ms = attempt.repeat_for_ms if attempt.is_repeat else None
             try:
                 reply = self.store.begin(
-                    *claim, retryable=self._retry_for > 0, fence=attempt.fenced, keep=attempt.keep, age_ms=age_ms
+                    *claim,
+                    retryable=self._retry_for > 0,
+                    fence=attempt.fenced,
+                    keep=attempt.keep,
+                    age_ms=age_ms,
+                    repeat_ms=repeat_ms,
                 )
             except BaseException as error:
                 attempt.unanswered |= not isinstance(error, StoreError) or error.reply_lost
@@ -332,7 +336,8 @@ class Attempts:
         return abort
 
     def _abort_command(self, attempt: Attempt) -> Settlement:
-        command = partial(self.store.abort, attempt.key, attempt.fingerprint, attempt.owner)
+        abort = partial(self.store.abort, attempt.key, attempt.fingerprint, attempt.owner)
+        command = (lambda: False) if attempt.is_repeat else abort
         return Settlement(attempt.key, command, len(attempt.key), attempt.settle_until())
 
 

@@ -77,12 +77,13 @@ class MemoryStore:
         fence: bool = False,
         keep: bool = False,
         age_ms: int | None = None,
+        repeat_ms: int | None = None,
     ) -> Begin:
         _check_tokens(fingerprint, owner)
         _check_time("ttl_ms", ttl_ms, self._max_ttl_ms)
         if hold_ms is not None:
             _check_time("hold_ms", hold_ms, ttl_ms)
-        _check_keep(hold_ms, keep, age_ms)
+        _check_keep(hold_ms, keep, age_ms, repeat_ms)
         with self._lock:
             now_ms, record = self._now_ms, self._records.get(key)
             if not isinstance(record, _Record):
@@ -92,15 +93,20 @@ class MemoryStore:
                     self._keep(record, ttl_ms, age_ms or 0, released)
                 self._records[key] = record
                 is_forgotten = record.hold_until_ms == now_ms
-                if not is_forgotten:
-                    return self._acquired(record, fence, keep)
+                return _abandoned(record.owner, now_ms) if is_forgotten else self._acquired(record, fence, keep)
             if record.fingerprint != fingerprint:
                 return Conflict()
             if record.result is not None:
                 return Completed(record.result)
             if record.hold_until_ms is not None and record.hold_until_ms <= now_ms:
-                since = datetime.fromtimestamp(record.hold_until_ms / 1000, UTC)
-                return Pending() if hold_ms is None else Abandoned(record.owner, since)
+                if hold_ms is None:
+                    return Pending()
+                created_ms = min(max(0, now_ms - (age_ms or 0)), record.kept.created_ms if record.kept else now_ms)
+                if repeat_ms is None or now_ms - created_ms >= repeat_ms:
+                    return _abandoned(record.owner, record.hold_until_ms)
+                record.owner, record.hold_until_ms, record.deadline_ms = owner, now_ms + hold_ms, TIME_MS_MAX
+                record.kept = _Kept(ttl_ms, created_ms, replaces_released=True)
+                return self._acquired(record, fence, keep)
             return self._acquired(record, fence, keep) if retryable and record.owner == owner else Pending()
 
     def complete(self, key: bytes, fingerprint: bytes, owner: bytes, result: bytes) -> bool:
@@ -173,13 +179,21 @@ def _check_tokens(fingerprint: bytes, owner: bytes) -> None:
             raise StoreError(f"{name} must have 1 to {validate.TOKEN_BYTES_MAX} bytes", transient=False)
 
 
-def _check_keep(hold_ms: int | None, keep: bool, age_ms: int | None) -> None:
+def _abandoned(owner: bytes, since_ms: int) -> Abandoned:
+    return Abandoned(owner, datetime.fromtimestamp(since_ms / 1000, UTC))
+
+
+def _check_keep(hold_ms: int | None, keep: bool, age_ms: int | None, repeat_ms: int | None) -> None:
     if keep and hold_ms is None:
         raise StoreError("syntax error: KEEP needs HOLD", transient=False)
     if age_ms is not None:
         _check_time("age_ms", age_ms, TIME_MS_MAX, min_ms=0)
         if not keep:
             raise StoreError("syntax error: AGE needs KEEP", transient=False)
+    if repeat_ms is not None:
+        _check_time("repeat_ms", repeat_ms, TIME_MS_MAX)
+        if not keep:
+            raise StoreError("syntax error: REPEAT needs KEEP", transient=False)
 
 
 def _check_time(name: str, ms: int, max_ms: int, min_ms: int = 1) -> None:

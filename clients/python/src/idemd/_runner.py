@@ -1,7 +1,6 @@
 """The rules that a call and a step share: from the replies of the server to values and errors."""
 
 from collections.abc import Awaitable, Callable
-from contextlib import nullcontext
 from functools import partial
 from typing import Any, TypeAlias, TypeVar, cast
 
@@ -54,7 +53,7 @@ class Runner:
 
     async def work(self, attempt: Attempt, hold: Hold, work: Callable[[], Awaitable[T]], abort_on_error: bool) -> T:
         try:
-            with nullcontext() if attempt.is_repeat else Renewal(self.attempts, attempt, hold):
+            with Renewal(self.attempts, attempt, hold):
                 return await work()
         except NoEffect as error:
             await self._abort(attempt)

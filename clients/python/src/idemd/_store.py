@@ -101,18 +101,22 @@ class Store:
         fence: bool = False,
         keep: bool = False,
         age_ms: int | None = None,
+        repeat_ms: int | None = None,
     ) -> Begin:
         """Tries to acquire the record. The reply can be `Abandoned` only with `hold_ms`.
 
         With `retryable`, the owner of a pending record gets `Acquired` again. With `fence`, that reply has a token.
         With `keep`, which needs `hold_ms`, the record does not expire while it is pending.
         `age_ms` needs `keep`. With it, the server does not grant an operation that it may have forgotten.
+        `repeat_ms` needs `keep`. It acquires an abandoned record while the operation is younger. Never abort that one.
         """
         options: list[str | int] = [] if hold_ms is None else ["HOLD", hold_ms]
         if keep:
             options.append("KEEP")
         if age_ms is not None:
             options += ["AGE", age_ms]
+        if repeat_ms is not None:
+            options += ["REPEAT", repeat_ms]
         if retryable:
             options.append("RETRYABLE")
         if fence:

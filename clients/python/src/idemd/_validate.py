@@ -15,6 +15,7 @@ DURATION_MS_MAX = 7 * DAY_MS
 RETENTION_MS_CEILING = 90 * DAY_MS
 RESUME_FOR_MS_DEFAULT = 7 * DAY_MS
 # Providers forget their idempotency keys too, Stripe after 24 hours.
+REPEAT_FOR_MS_UNLIMITED = 2**48 - 1
 REPEAT_FOR_MS_DEFAULT = 23 * 3_600_000
 TOKEN_BYTES_MAX = 128
 RESULT_BYTES_MAX = 4 * 1024 * 1024
@@ -48,16 +49,16 @@ def resume_for_ms(resume_for: Duration | None, retention_ms: int, max_ms: int) -
     return ms
 
 
-def repeat_for_ms(repeat_for: Duration | None, repeatable: bool) -> float:
+def repeat_for_ms(repeat_for: Duration | None, repeatable: bool) -> int | None:
     """Returns the operation's age from which a step no longer repeats without a resolver."""
     if not flag("repeatable", repeatable):
         if repeat_for is not None:
             raise ValueError("repeat_for needs repeatable=True")
-        return 0
+        return None
     if repeat_for is None:
         return REPEAT_FOR_MS_DEFAULT
     if repeat_for == math.inf:
-        return math.inf
+        return REPEAT_FOR_MS_UNLIMITED
     return milliseconds("repeat_for", repeat_for, RETENTION_MS_CEILING, ", or math.inf")
 
 

@@ -47,7 +47,7 @@ pub trait AsyncIdempotencyCommands: Send {
     /// Sends any command. An error reply can arrive as `Value::ServerError`.
     fn send_command(&mut self, command: &Cmd) -> impl Future<Output = Result<Value, Error>> + Send;
 
-    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold [KEEP [AGE age]]] [RETRYABLE] [FENCE]`: tries to acquire an operation.
+    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold [KEEP [AGE age] [REPEAT repeat]]] [RETRYABLE] [FENCE]`: tries to acquire an operation.
     ///
     /// `fingerprint` and `owner` have 1 to 128 bytes. `ttl` is 1 ms to 90 days in whole milliseconds.
     /// The server rejects a `ttl` above its `idem-max-ttl-ms` (default: 7 days).

@@ -37,6 +37,9 @@ pub(super) fn begin(
     if let Some(age_ms) = age_ms {
         cmd.arg("AGE").arg(age_ms);
     }
+    if let Some(repeat_ms) = validate::repeat_ms(options)? {
+        cmd.arg("REPEAT").arg(repeat_ms);
+    }
     if options.retryable {
         cmd.arg("RETRYABLE");
     }

@@ -85,16 +85,7 @@ impl Hold {
 
     /// Runs `work`, and renews the hold meanwhile. Drops `work` as soon as the hold is lost.
     pub(super) async fn run<S: Store, F: Future>(&self, attempt: &Attempt<S>, work: F) -> Option<F::Output> {
-        self.run_beside(self.renew(attempt), work).await
-    }
-
-    /// Like [`run`](Self::run), for a hold that another future renews.
-    pub(super) async fn watch<F: Future>(&self, work: F) -> Option<F::Output> {
-        self.run_beside(pending(), work).await
-    }
-
-    async fn run_beside<F: Future>(&self, renewal: impl Future<Output = ()>, work: F) -> Option<F::Output> {
-        let (mut renewal, mut work) = (pin!(renewal), pin!(work));
+        let (mut renewal, mut work) = (pin!(self.renew(attempt)), pin!(work));
         let mut timer = pin!(sleep_until(self.end()));
         poll_fn(|context| {
             if self.is_lost() || renewal.as_mut().poll(context).is_ready() {

@@ -51,7 +51,7 @@ use crate::fingerprint::Fingerprint;
 use crate::settler::{Age, Resolution, count_outcome};
 use crate::store::Store;
 use crate::validate;
-use runner::{Grant, Plan, Role, Runner};
+use runner::{Grant, Plan, Renewal, Runner};
 use settings::Settings;
 
 /// Runs work once per key. Cheap to clone. Calls need a tokio runtime with timers.
@@ -229,9 +229,8 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         }
         Ok(Plan {
             claim,
-            role: Role::Call {
-                renew_for: options.renew_for,
-            },
+            renewal: Renewal::For(options.renew_for),
+            repeat_for: None,
             abort_on_error: options.abort_on_error,
             span: tracing::info_span!("idem_execute_once", outcome = tracing::field::Empty),
         })

@@ -14,7 +14,7 @@ use super::error::{ExecuteError, NotCompleted, SharedError};
 use super::hold::Hold;
 use super::outcome::Outcome;
 use super::progress::{Progress, RunningStep};
-use super::runner::{Decision, Grant, Plan, Role, Runner};
+use super::runner::{Decision, Grant, Plan, Renewal, Runner};
 use super::settings::AbandonedOperation;
 use super::step::Step;
 use super::work_error::{StepError, WorkError};
@@ -281,10 +281,8 @@ impl<S: Store, C: Codec> Operation<S, C> {
         };
         Plan {
             claim: self.runner.settler.claim_step(&self.claim, &claim),
-            role: Role::Step {
-                operation: Arc::clone(&self.hold),
-                repeat_for: step.repeat_limit(),
-            },
+            renewal: Renewal::With(Arc::clone(&self.hold)),
+            repeat_for: step.repeat_limit(),
             // A failed repeatable step stays pending too. Otherwise it would run again after `repeat_for`.
             abort_on_error: false,
             span: tracing::info_span!("idem_step", outcome = tracing::field::Empty),

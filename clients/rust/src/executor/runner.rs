@@ -25,36 +25,19 @@ pub(super) type Decision = Resolution<Result<Vec<u8>, CodecError>>;
 /// What differs between calls and steps.
 pub(super) struct Plan {
     pub(super) claim: Claim,
-    pub(super) role: Role,
+    pub(super) renewal: Renewal,
     pub(super) abort_on_error: bool,
+    /// An abandoned record is taken over while its operation is younger.
+    pub(super) repeat_for: Option<Duration>,
     /// Gets the field `outcome`.
     pub(super) span: Span,
 }
 
-pub(super) enum Role {
-    Call {
-        renew_for: Duration,
-    },
-    Step {
-        /// The step is renewed with this hold, and is lost with it.
-        operation: Arc<Hold>,
-        /// An abandoned step is repeated while its operation is younger.
-        repeat_for: Duration,
-    },
-}
-
-impl Plan {
-    /// The hold of the operation, if this is a step that may be repeated now.
-    fn hold_for_repeat(&self) -> Option<Arc<Hold>> {
-        let Role::Step {
-            operation,
-            repeat_for,
-        } = &self.role
-        else {
-            return None;
-        };
-        (self.claim.age?.now() < *repeat_for).then(|| Arc::clone(operation))
-    }
+pub(super) enum Renewal {
+    /// A call is renewed for this long.
+    For(Duration),
+    /// A step follows the hold of its operation.
+    With(Arc<Hold>),
 }
 
 /// What the work of an acquired record can know about it.
@@ -108,22 +91,7 @@ impl<S: Store, C: Codec> Runner<S, C> {
         D: Future<Output = Decision>,
         F: Future<Output = Result<T, ExecuteError<T, E>>>,
     {
-        let admission = self
-            .settler
-            .begin(&mut plan.claim)
-            .await
-            .map_err(ExecuteError::from_begin)?;
-        if let Admission::Abandoned(abandoned) = &admission
-            && let Some(hold) = plan.hold_for_repeat()
-        {
-            let attempt = self
-                .settler
-                .attempt(&plan.claim, &abandoned.owner)
-                .map_err(ExecuteError::from_begin)?;
-            let value = repeat_work(plan.claim, &hold, work).await?;
-            return self.complete(attempt, value).await;
-        }
-        let attempt = match self.resolve(&mut plan.claim, admission, resolver).await? {
+        let attempt = match self.begin(&mut plan, resolver).await? {
             Admission::Acquired(attempt) => attempt,
             Admission::Pending => return Ok(Outcome::Pending),
             Admission::Abandoned(abandoned) => {
@@ -142,14 +110,6 @@ impl<S: Store, C: Codec> Runner<S, C> {
             }
         };
         let (attempt, value) = run_work(plan, attempt, work).await?;
-        self.complete(attempt, value).await
-    }
-
-    async fn complete<T: Serialize + DeserializeOwned, E>(
-        &self,
-        attempt: Attempt<S>,
-        value: T,
-    ) -> Result<Outcome<T>, ExecuteError<T, E>> {
         let result = match self.storable::<T>(self.codec.encode(&value)) {
             Ok(result) => result,
             Err(error) => return Err(ExecuteError::Unstorable { value, error }),
@@ -164,14 +124,17 @@ impl<S: Store, C: Codec> Runner<S, C> {
         }
     }
 
-    /// Passes an abandoned record to the resolver. Returns any other admission unchanged.
-    async fn resolve<T: DeserializeOwned, E, D: Future<Output = Decision>>(
+    /// Sends BEGIN, and repeats an abandoned record or passes it to the resolver.
+    async fn begin<T: DeserializeOwned, E, D: Future<Output = Decision>>(
         &self,
-        claim: &mut Claim,
-        admission: Admission<S>,
+        plan: &mut Plan,
         mut resolver: impl FnMut(AbandonedOperation) -> D,
     ) -> Result<Admission<S>, ExecuteError<T, E>> {
-        let mut admission = Ok(admission);
+        let claim = &mut plan.claim;
+        let mut admission = self.settler.begin(claim).await;
+        if let (Ok(Admission::Abandoned(_)), Some(repeat_for)) = (&admission, plan.repeat_for) {
+            admission = self.settler.repeat(claim, repeat_for).await;
+        }
         for _ in 0..RESOLUTIONS_MAX {
             let Ok(Admission::Abandoned(abandoned)) = &admission else {
                 break;
@@ -209,29 +172,6 @@ impl<S: Store, C: Codec> Runner<S, C> {
     }
 }
 
-/// Runs an abandoned step under the hold of its operation.
-///
-/// A repeat never sends ABORT, because the released record would let the step run after `repeat_for`.
-async fn repeat_work<T, E, F: Future<Output = Result<T, ExecuteError<T, E>>>>(
-    claim: Claim,
-    operation: &Hold,
-    work: impl FnOnce(Grant) -> F,
-) -> Result<T, ExecuteError<T, E>> {
-    let grant = Grant {
-        claim,
-        fence: None,
-        age: None,
-        hold: None,
-        abort_veto: AbortVeto::default(),
-    };
-    let ended = operation.watch(async { work(grant).await }).await;
-    ended.unwrap_or_else(|| {
-        Err(ExecuteError::HoldExpired {
-            cause: operation.cause(),
-        })
-    })
-}
-
 /// Runs the work of an acquired attempt, and aborts the record if the work certainly had no effect.
 async fn run_work<S: Store, T, E, F: Future<Output = Result<T, ExecuteError<T, E>>>>(
     plan: Plan,
@@ -239,9 +179,9 @@ async fn run_work<S: Store, T, E, F: Future<Output = Result<T, ExecuteError<T, E
     work: impl FnOnce(Grant) -> F,
 ) -> Result<(Attempt<S>, T), ExecuteError<T, E>> {
     let hold = attempt.hold_until().zip(plan.claim.hold).map(|(end, length)| {
-        Arc::new(match &plan.role {
-            Role::Call { renew_for } => Hold::new(end - length, length, *renew_for),
-            Role::Step { operation, .. } => operation.for_step(end - length),
+        Arc::new(match &plan.renewal {
+            Renewal::For(renew_for) => Hold::new(end - length, length, *renew_for),
+            Renewal::With(operation) => operation.for_step(end - length),
         })
     });
     let is_lost = || hold.as_deref().is_some_and(Hold::is_lost);

@@ -77,13 +77,10 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// The operation's age from which an abandoned run needs a resolver.
-    pub(super) fn repeat_limit(&self) -> Duration {
-        if self.is_repeatable {
-            self.repeat_for.unwrap_or(DEFAULT_REPEAT_FOR)
-        } else {
-            Duration::ZERO
-        }
+    /// The operation's age from which an abandoned run needs a resolver, if the step is repeatable.
+    pub(super) fn repeat_limit(&self) -> Option<Duration> {
+        self.is_repeatable
+            .then(|| self.repeat_for.unwrap_or(DEFAULT_REPEAT_FOR))
     }
 }
 

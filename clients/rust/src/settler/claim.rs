@@ -23,7 +23,9 @@ pub struct Claim {
     pub(crate) hold: Option<Duration>,
     pub(crate) keep: bool,
     /// Only with `keep`.
-    pub(crate) age: Option<Age>,
+    pub(super) age: Option<Age>,
+    /// The argument of REPEAT. Only [`Settler::repeat`](super::Settler::repeat) sets it.
+    pub(super) repeat: Option<Duration>,
     /// How long the call asks again after `pending`.
     pub(super) wait: Duration,
     pub(crate) fence: bool,

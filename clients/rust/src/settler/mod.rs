@@ -201,6 +201,7 @@ impl<S: Store> Settler<S> {
             hold: hold.map(|hold| hold.min(retention)),
             keep: false,
             age: None,
+            repeat: None,
             wait: self.wait,
             fence: false,
             is_resumable: false,
@@ -244,6 +245,16 @@ impl<S: Store> Settler<S> {
                 admission => return Ok(admission),
             }
         }
+    }
+
+    /// Like [`begin`](Self::begin), but takes an abandoned record over while its operation is younger than `repeat_for`.
+    /// The attempt never sends ABORT.
+    pub(crate) async fn repeat(&self, claim: &Claim, repeat_for: Duration) -> Result<Admission<S>, Error> {
+        let mut repeating = Claim {
+            repeat: Some(repeat_for),
+            ..claim.clone()
+        };
+        self.begin(&mut repeating).await
     }
 
     async fn decrypt(&self, claim: &Claim, stored: Vec<u8>) -> Result<Vec<u8>, Error> {
@@ -308,6 +319,7 @@ impl<S: Store> Settler<S> {
             hold: claim.hold,
             keep: claim.keep,
             age: None,
+            repeat: claim.repeat,
             retryable: !self.retry_for.is_zero(),
             fence: claim.fence,
         };
@@ -340,7 +352,7 @@ impl<S: Store> Settler<S> {
         }
     }
 
-    pub(crate) fn attempt(&self, claim: &Claim, owner: &[u8]) -> Result<Attempt<S>, Error> {
+    fn attempt(&self, claim: &Claim, owner: &[u8]) -> Result<Attempt<S>, Error> {
         validate::attempt(&claim.key, &claim.fingerprint, owner)?;
         let record = Record {
             key: Arc::clone(&claim.key),
@@ -348,6 +360,7 @@ impl<S: Store> Settler<S> {
             owner: owner.to_vec(),
             retention: claim.retention,
             is_kept: claim.keep,
+            is_repeat: claim.repeat.is_some(),
         };
         Attempt::new(Arc::clone(&self.repeater), record, claim.encryption_key.clone())
     }

@@ -14,7 +14,7 @@ use idem_protocol::resp::value::Value;
 
 use crate::support::{Server, patient};
 
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "abort.case",
     "age.case",
     "begin.case",
@@ -25,6 +25,7 @@ const FILES: [&str; 12] = [
     "hold.case",
     "inspect.case",
     "keep.case",
+    "repeat.case",
     "results.case",
     "retryable.case",
 ];
@@ -226,6 +227,10 @@ fn begin_options(words: &[Vec<u8>]) -> Option<BeginOptions> {
             b"HOLD" if options.hold.is_none() => options.hold = Some(millis(words.next()?)?),
             b"KEEP" if !options.keep => options.keep = true,
             b"AGE" if options.age.is_none() => options.age = Some(millis(words.next()?)?),
+            // The method clamps a longer time.
+            b"REPEAT" if options.repeat.is_none() => {
+                options.repeat = Some(millis(words.next()?).filter(|limit| limit.as_millis() < 1 << 48)?)
+            }
             b"RETRYABLE" if !options.retryable => options.retryable = true,
             b"FENCE" if !options.fence => options.fence = true,
             _ => return None,

@@ -1,9 +1,9 @@
-//! `IDEM key BEGIN fingerprint owner ttl_ms [HOLD hold_ms [KEEP [AGE age_ms]]] [RETRYABLE] [FENCE]`.
+//! `IDEM key BEGIN fingerprint owner ttl_ms [HOLD hold_ms [KEEP [AGE age_ms] [REPEAT repeat_ms]]] [RETRYABLE] [FENCE]`.
 
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::idem::keep::{self, KeptBegin};
 use idem_protocol::idem::transition::{self, Begin, BeginFlags, Pending};
-use idem_protocol::idem::{IdemRecord, IdemState, fencing_token};
+use idem_protocol::idem::{IdemRecord, IdemState, Kept, fencing_token};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
@@ -16,12 +16,13 @@ use crate::view::View;
 
 /// The index of the first option, and the number of arguments with all options.
 const FIRST_OPTION: usize = 6;
-const ARGUMENTS_MAX: usize = 13;
+const ARGUMENTS_MAX: usize = 15;
 
 #[derive(Clone, Copy, Default)]
 struct Options {
     hold_ms: Option<u64>,
     age_ms: Option<u64>,
+    repeat_ms: Option<u64>,
     has_keep: bool,
     has_fence: bool,
     is_retryable: bool,
@@ -42,7 +43,12 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     let live = view.idem(call.db, args.key)?.map(|(record, _)| record);
     Ok(match transition::begin(live, args.fingerprint) {
         Begin::Acquire => match args.kept() {
-            Some(begin) => begin_kept(call, args, begin, live, view)?,
+            Some(begin) => put_kept(
+                call,
+                args,
+                keep::begin(begin, live, view.horizon(), view.now()),
+                view,
+            )?,
             None => {
                 let now = view.now();
                 let state = IdemState::pending(args.options.hold_ms.map(|hold_ms| now.get() + hold_ms));
@@ -59,16 +65,14 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     })
 }
 
-/// Writes a kept or a forgotten record. `released` is the record that it replaces.
-fn begin_kept<'c: 'k, 'k>(
+/// Writes a kept or a forgotten record.
+fn put_kept<'c: 'k, 'k>(
     call: Call<'c>,
     args: Arguments<'c>,
-    begin: KeptBegin<'_>,
-    released: Option<IdemRecord<'_>>,
+    (kept, deadline): (Kept, Deadline),
     view: &mut View<'k>,
 ) -> Decided<'c, 'k> {
     let now = view.now();
-    let (kept, deadline) = keep::begin(begin, released, view.horizon(), now);
     let state = IdemState::Kept(kept);
     let mut decision = if kept.is_forgotten {
         let owner = call.scratch.copy(&keep::forgotten_owner(args.owner));
@@ -112,6 +116,9 @@ fn answer_pending<'c: 'k, 'k>(
                 Decision::reply(word("pending")).counted(IdemMetric::Pending)
             }
             Pending::Abandoned { since_ms } => {
+                if let Some(kept) = args.repeat(record.state, view.now()) {
+                    return put_kept(call, args, (kept, Deadline::KEPT), view);
+                }
                 view.depend_on_hold_end(since_ms);
                 Decision::reply(abandoned(call, record.owner, since_ms)).counted(IdemMetric::Abandoned)
             }
@@ -184,6 +191,11 @@ impl<'c> Arguments<'c> {
         })
     }
 
+    /// The record that replaces an abandoned one, if REPEAT allows that.
+    fn repeat(self, abandoned: IdemState, now: UnixMs) -> Option<Kept> {
+        keep::repeat(self.kept()?, self.options.repeat_ms?, abandoned, now)
+    }
+
     #[inline(always)]
     fn put(self, state: IdemState, owner: &'c [u8], deadline: Deadline) -> Record<'c> {
         Record::IdempotencyPut {
@@ -217,13 +229,15 @@ impl Options {
                 options.has_keep = true;
             } else if options.age_ms.is_none() && is(b"age") {
                 options.age_ms = Some(call.age_ms(value_at()?)?);
+            } else if options.repeat_ms.is_none() && is(b"repeat") {
+                options.repeat_ms = Some(call.positive(value_at()?, "repeat_ms", keep::AGE_MS_MAX)?);
             } else if !options.is_retryable && is(b"retryable") {
                 options.is_retryable = true;
             } else if !options.has_fence && is(b"fence") {
                 options.has_fence = true;
             } else {
                 return Err(
-                    "ERR syntax error: only HOLD hold_ms, KEEP, AGE age_ms, RETRYABLE and FENCE may follow ttl_ms, each once"
+                    "ERR syntax error: only HOLD hold_ms, KEEP, AGE age_ms, REPEAT repeat_ms, RETRYABLE and FENCE may follow ttl_ms, each once"
                         .into(),
                 );
             }
@@ -232,6 +246,8 @@ impl Options {
             return Err("ERR syntax error: KEEP needs HOLD".into());
         } else if options.age_ms.is_some() && !options.has_keep {
             return Err("ERR syntax error: AGE needs KEEP".into());
+        } else if options.repeat_ms.is_some() && !options.has_keep {
+            return Err("ERR syntax error: REPEAT needs KEEP".into());
         }
         Ok(options)
     }

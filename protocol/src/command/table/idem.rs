@@ -53,7 +53,7 @@ pub(super) const IDEM: CommandSpec = CommandSpec {
     categories: Categories::WRITE,
     summary: "Runs an operation at most once: begins, extends, completes, aborts or inspects its record.",
     family: "idempotency",
-    syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] [KEEP] [AGE age-ms] [RETRYABLE] [FENCE] | COMPLETE fingerprint owner result | ABORT fingerprint owner | EXTEND fingerprint owner <HOLD hold-ms | TTL ttl-ms> | INSPECT>",
+    syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] [KEEP] [AGE age-ms] [REPEAT repeat-ms] [RETRYABLE] [FENCE] | COMPLETE fingerprint owner result | ABORT fingerprint owner | EXTEND fingerprint owner <HOLD hold-ms | TTL ttl-ms> | INSPECT>",
     joins_group: true,
     subcommand_at: 2,
     subcommands: &[ABORT, BEGIN, COMPLETE, EXTEND, HELP, INSPECT],
@@ -66,8 +66,8 @@ const BEGIN: SubcommandSpec = SubcommandSpec {
     arity: -6,
     flags: Flags::WRITE.with(Flags::DENYOOM),
     categories: Categories::WRITE,
-    summary: "Acquires the operation, or replies pending, abandoned, completed or conflict. KEEP needs HOLD, and AGE needs KEEP.",
-    syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [KEEP] [AGE age-ms] [RETRYABLE] [FENCE]",
+    summary: "Replies acquired, pending, abandoned, completed or conflict. KEEP needs HOLD, and AGE and REPEAT need KEEP.",
+    syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [KEEP] [AGE age-ms] [REPEAT repeat-ms] [RETRYABLE] [FENCE]",
     ..SUBCOMMAND
 };
 

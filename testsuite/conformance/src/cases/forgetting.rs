@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::case::list;
 use crate::agent::{merged, now_ms};
 use crate::proxy::Fault;
-use crate::scene::Scene;
+use crate::scene::{Scene, vectors};
 
 list!(forgetting:
     a_failover_and_a_slot_move_cause_no_doubt,
@@ -24,7 +24,8 @@ list!(forgetting:
     steps_live_for_resume_for,
     a_step_is_repeatable_only_for_repeat_for,
     a_repeat_never_releases_its_step,
-    a_repeat_has_the_hold_of_its_operation,
+    a_lost_reply_does_not_release_a_repeated_step,
+    a_repeat_has_its_own_owner_and_hold,
 );
 
 const MINUTE_MS: u64 = 60_000;
@@ -305,37 +306,48 @@ fn a_step_is_repeatable_only_for_repeat_for(scene: &mut Scene) {
 
 /// The first run may have had its effect. A released record would let a retry run the step after `repeat_for`.
 fn a_repeat_never_releases_its_step(scene: &mut Scene) {
-    let once = scene.open(json!({"resumable": true, "retention_ms": 7 * DAY_MS}));
+    let once = scene.open(json!({"hold_ms": 4000, "resumable": true, "retention_ms": 7 * DAY_MS}));
     for (key, failure, kind) in [("refused", "no_effect", "no_effect"), ("failed", "fail", "work")] {
         scene.abandon_step(key);
         let mut call = once.operating_with(key, aged(HOUR_MS));
         call.step("s", "repeatable").tell(failure).expect("began s");
         assert_eq!(call.tell("rethrow").outcome()["kind"], kind);
         once.idle().expect("idle");
-        assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s");
+        assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s BEGIN#s");
 
-        scene.resolve(key, None);
+        scene.wait_until_abandoned(&format!("{key}#s"));
         let mut call = once.operating_with(key, aged(24 * HOUR_MS));
         call.step("s", "repeatable").ends("error abandoned s");
         scene.proxy.take();
     }
 }
 
-/// The step's own hold has ended for good, so an EXTEND for it would get 0.
-fn a_repeat_has_the_hold_of_its_operation(scene: &mut Scene) {
-    let once = scene.open(json!({"hold_ms": 4500, "renew_for_ms": 600_000}));
-    scene.abandon_step("long");
-    let mut call = once.operating("long");
-    call.step("s", "repeatable").expect("began s");
-    scene.proxy.wait_for("EXTEND", 4);
-    call.returns(1).expect("stepped s 1");
-    call.returns(7).expect("executed 7");
-    assert!(scene.proxy.commands("EXTEND#s").is_empty());
-    assert_eq!(scene.state("long#s"), "completed");
+/// After any other lost reply, the library gives its token back with ABORT.
+fn a_lost_reply_does_not_release_a_repeated_step(scene: &mut Scene) {
+    let once = scene.open(json!({}));
+    scene.abandon_step("k");
+    let mut call = once.operating("k");
+    scene
+        .proxy
+        .once("BEGIN#s", Fault::Delay(Duration::ZERO, Duration::ZERO));
+    scene.proxy.once("BEGIN#s", Fault::LoseReply);
+    assert_eq!(
+        call.step("s", "repeatable").tell("rethrow").outcome()["event"],
+        "error"
+    );
+    once.idle().expect("idle");
+    assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s BEGIN#s");
+    assert_eq!(scene.state("k#s"), "pending");
+}
 
-    scene.abandon_step("lost");
-    let mut call = once.operating("lost");
+/// An operator has listed the abandoned step, and aborts it after the repeat has begun.
+fn a_repeat_has_its_own_owner_and_hold(scene: &mut Scene) {
+    scene.abandon_step("k");
+    let mut call = scene.open(json!({})).operating("k");
     call.step("s", "repeatable").expect("began s");
-    scene.resolve("lost", None);
-    assert_eq!(call.signalled().outcome()["kind"], "hold_lost");
+    assert!(!scene.is_abandoned("k#s"));
+    let fingerprint = vectors("/operations/0/step_fingerprint");
+    scene.ask(&format!("IDEM k#s ABORT {} dead", fingerprint.as_str().unwrap()));
+    assert_eq!(scene.state("k#s"), "pending");
+    call.returns(1).expect("stepped s 1");
 }

@@ -73,7 +73,18 @@ fn check_put(
     let pending = before
         .zip(entry)
         .map(|(before, entry)| (before.state, entry.deadline()));
+    let abandoned = before.filter(|before| {
+        let has_hold_ended = before
+            .state
+            .hold_until_ms()
+            .is_some_and(|until_ms| until_ms <= state.time.get());
+        has_hold_ended && before.fingerprint == record.fingerprint
+    });
     match record.state {
+        // A BEGIN with REPEAT.
+        IdemState::Kept(kept) if abandoned.is_some() && kept.replaces_released && !kept.is_forgotten => {
+            check_kept_begin(kept, deadline, abandoned, state.time)
+        }
         IdemState::Pending | IdemState::Held { .. } | IdemState::Kept(_) if is_taken => invalid(
             "begun_while_live",
             "BEGIN on a key that already exists, or an EXTEND that its record does not allow",
@@ -152,7 +163,7 @@ fn check_durations(ttl_ms: u64, hold_ms: Option<u64>) -> Option<InvalidTransitio
 fn check_kept_begin(
     kept: Kept,
     deadline: Deadline,
-    released: Option<IdemRecord<'_>>,
+    replaced: Option<IdemRecord<'_>>,
     time: UnixMs,
 ) -> Option<InvalidTransition> {
     let hold_ms = kept.hold_until_ms.saturating_sub(time.get());
@@ -162,13 +173,13 @@ fn check_kept_begin(
         true => Deadline::at(time.get() + kept.ttl_ms),
         false => Deadline::KEPT,
     };
-    let earlier = released.and_then(|released| released.state.origin());
+    let earlier = replaced.and_then(|replaced| replaced.state.origin());
     let created_ms_max = earlier.map_or(time.get(), |earlier| earlier.created_ms);
     if deadline != expected_deadline {
         invalid("deadline_out_of_bounds", "BEGIN with KEEP has a wrong deadline")
     } else if kept.origin.begun_ms != time.get()
         || kept.origin.created_ms > created_ms_max
-        || kept.replaces_released != earlier.is_some()
+        || kept.replaces_released != replaced.is_some()
     {
         invalid(
             "wrong_origin",

@@ -160,6 +160,9 @@ final class Acquirer {
         if (claim.wantsFence()) {
             command.addAll(Store.words("FENCE"));
         }
+        if (claim.repeatMs() > 0) {
+            command.addAll(Store.words("REPEAT", claim.repeatMs()));
+        }
         if (claim.age() != null) {
             command.addAll(Store.words("AGE", ""));
         }

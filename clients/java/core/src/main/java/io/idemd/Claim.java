@@ -1,6 +1,9 @@
 package io.idemd;
 
-/** The record that a call or a step asks for. The key is the full key. Only a kept record can have an age. */
+/** The record that a call or a step asks for. The key is the full key. Only a kept record can have an age.
+ *
+ * <p>{@code repeatMs} is the argument of REPEAT, or 0. The attempt before a repeat may have had its effect, so a repeat never gets ABORT. That would let the step run at any age.
+ */
 record Claim(
         String key,
         StoredFingerprint storedFingerprint,
@@ -9,7 +12,8 @@ record Claim(
         Age age,
         Encryption.Key encryptionKey,
         String ownerMark,
-        boolean wantsFence) {
+        boolean wantsFence,
+        long repeatMs) {
     record Times(long retentionMs, long holdMs, long renewForMs, long waitMs, long resumeForMs) {}
 
     String fingerprint() {
@@ -17,7 +21,12 @@ record Claim(
     }
 
     Claim withOtherFingerprint() {
-        return new Claim(key, storedFingerprint.otherForm(), times, isKept, age, encryptionKey, ownerMark, wantsFence);
+        return new Claim(
+                key, storedFingerprint.otherForm(), times, isKept, age, encryptionKey, ownerMark, wantsFence, repeatMs);
+    }
+
+    Claim repeating(long repeatForMs) {
+        return new Claim(key, storedFingerprint, times, isKept, age, encryptionKey, ownerMark, wantsFence, repeatForMs);
     }
 
     /** The fingerprint of the step's input can be null. */
@@ -32,6 +41,7 @@ record Claim(
                 operationAge,
                 encryptionKey,
                 mark,
-                false);
+                false,
+                0);
     }
 }

@@ -61,7 +61,8 @@ final class Claims {
                 age,
                 encryption.currentKey(key),
                 mark,
-                isOperation);
+                isOperation,
+                0);
     }
 
     private long retentionMs(Duration given) {

@@ -124,7 +124,7 @@ public final class IdemExecutor implements AutoCloseable {
             Call<T> call, boolean isOperation, BiFunction<Hold, Tracer.Span, T> body) throws E {
         Check.given("call", call);
         Resolver<T> resolver = resumable ? abandoned -> Resolution.runAgain() : call.resolver;
-        var policy = new Runner.Policy<>(call.codec, resolver, abortOnError, null, () -> false);
+        var policy = new Runner.Policy<>(call.codec, resolver, abortOnError, null, 0);
         Function<Tracer.Span, Outcome<T>> inSpan = span ->
                 runner.execute(claims.of(call, isOperation, runner.encryption), policy, own -> body.apply(own, span));
         calls.incrementAndGet();

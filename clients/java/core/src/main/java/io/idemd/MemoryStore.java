@@ -51,8 +51,15 @@ public final class MemoryStore extends Store {
 
     private record Kept(long ttlMs, long createdMs, boolean followsRelease) {}
 
-    /** The arguments of BEGIN. Without HOLD and AGE, both times are 0. */
-    private record Begin(String fingerprint, String owner, long ttlMs, long holdMs, long ageMs, Set<String> options) {}
+    /** The arguments of BEGIN. The time of a missing option is 0. */
+    private record Begin(
+            String fingerprint,
+            String owner,
+            long ttlMs,
+            long holdMs,
+            long ageMs,
+            long repeatMs,
+            Set<String> options) {}
 
     /** Creates an empty store that allows a retention of 7 days, as the server does by default. */
     public MemoryStore() {
@@ -117,7 +124,7 @@ public final class MemoryStore extends Store {
         String key = words.remove();
         String action = words.remove().toUpperCase(Locale.ROOT);
         boolean hasArity = switch (action) {
-            case "BEGIN" -> words.size() >= 3 && words.size() <= 10;
+            case "BEGIN" -> words.size() >= 3 && words.size() <= 12;
             case "COMPLETE" -> words.size() == 3;
             case "ABORT" -> words.size() == 2;
             case "EXTEND" -> words.size() == 4;
@@ -148,25 +155,31 @@ public final class MemoryStore extends Store {
         long ttlMs = millis("ttl_ms", words.remove(), 1, ttlMsMax);
         long holdMs = 0;
         long ageMs = 0;
+        long repeatMs = 0;
         Set<String> options = new HashSet<>();
         while (!words.isEmpty()) {
             String option = words.remove().toUpperCase(Locale.ROOT);
             require(
-                    Set.of("HOLD", "KEEP", "AGE", "RETRYABLE", "FENCE").contains(option) && options.add(option),
-                    "syntax error; expected HOLD hold_ms, KEEP, AGE age_ms, RETRYABLE or FENCE, each once");
+                    Set.of("HOLD", "KEEP", "AGE", "REPEAT", "RETRYABLE", "FENCE")
+                                    .contains(option)
+                            && options.add(option),
+                    "syntax error; expected HOLD hold_ms, KEEP, AGE age_ms, REPEAT repeat_ms, RETRYABLE or FENCE, each once");
             if (option.equals("HOLD")) {
                 holdMs = millis("hold_ms", words.poll(), 1, ttlMs);
             } else if (option.equals("AGE")) {
                 ageMs = millis("age_ms", words.poll(), 0, LATEST_MS);
+            } else if (option.equals("REPEAT")) {
+                repeatMs = millis("repeat_ms", words.poll(), 1, LATEST_MS);
             }
         }
         require(options.contains("HOLD") || !options.contains("KEEP"), "syntax error; KEEP needs HOLD");
         require(options.contains("KEEP") || !options.contains("AGE"), "syntax error; AGE needs KEEP");
+        require(options.contains("KEEP") || !options.contains("REPEAT"), "syntax error; REPEAT needs KEEP");
         boolean isOwnForgottenOwner = owner.length() == TOKEN_BYTES_MAX && owner.endsWith(FORGOTTEN_SUFFIX);
         require(
                 !options.contains("AGE") || !isOwnForgottenOwner,
                 "with AGE, an owner that ends with -forgotten must have 1 to 127 bytes");
-        return new Begin(fingerprint, owner, ttlMs, holdMs, ageMs, options);
+        return new Begin(fingerprint, owner, ttlMs, holdMs, ageMs, repeatMs, options);
     }
 
     private List<?> begin(String key, Begin begin) {
@@ -181,11 +194,24 @@ public final class MemoryStore extends Store {
             return List.of("completed", entry.result);
         }
         if (now >= entry.holdUntil && begin.options.contains("HOLD")) {
-            return abandoned(entry);
+            return repeatOrReport(entry, begin);
         }
         boolean isRepeat =
                 begin.options.contains("RETRYABLE") && entry.owner.equals(begin.owner) && now < entry.holdUntil;
         return isRepeat ? acquired(entry, begin) : List.of("pending");
+    }
+
+    /** Answers a BEGIN that has found an abandoned record. */
+    private List<?> repeatOrReport(Entry entry, Begin begin) {
+        long createdMs = Math.min(Math.max(0, now - begin.ageMs), entry.kept == null ? now : entry.kept.createdMs);
+        if (now - createdMs >= begin.repeatMs) {
+            return abandoned(entry);
+        }
+        entry.owner = begin.owner;
+        entry.holdUntil = now + begin.holdMs;
+        entry.deadline = LATEST_MS;
+        entry.kept = new Kept(begin.ttlMs, createdMs, true);
+        return acquired(entry, begin);
     }
 
     private List<?> create(String key, Begin begin) {

@@ -9,7 +9,6 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
-import java.util.function.BooleanSupplier;
 import java.util.regex.Pattern;
 
 /**
@@ -166,8 +165,8 @@ public final class Operation {
         Check.given("work", work);
         StoredFingerprint input = step.fingerprint == null ? null : runner.encryption.fingerprint(step.fingerprint);
         Claim claim = hold.attempt.claim.step(step.name, input, hold.attempt.operationAge, runner.encryption.ownerMark);
-        BooleanSupplier mayRepeat = () -> step.mayRepeatAt(hold.attempt.operationAge);
-        var policy = new Runner.Policy<>(step.codec, abandoned -> resolve(step, abandoned), false, this, mayRepeat);
+        var policy =
+                new Runner.Policy<>(step.codec, abandoned -> resolve(step, abandoned), false, this, step.repeatForMs());
         Outcome<T> outcome = runner.execute(claim, policy, own -> own.run(() -> runner.guard.around(work)));
         if (outcome instanceof Outcome.Executed<T> executed && !executed.stored()) {
             hold.lose("the record of a step was deleted or resolved");

@@ -9,7 +9,6 @@ import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
-import java.util.function.BooleanSupplier;
 import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.stream.BaseStream;
@@ -17,9 +16,8 @@ import org.reactivestreams.Publisher;
 
 /** Takes one record from BEGIN to COMPLETE, on the caller's thread. Calls and steps both use it. */
 final class Runner {
-    /** The resolver can be null. Only a step has a parent, and only a step may be repeated. */
-    record Policy<T>(
-            Codec<T> codec, Resolver<T> resolver, boolean abortOnError, Operation parent, BooleanSupplier mayRepeat) {}
+    /** The resolver can be null. Only a step has a parent. {@code repeatForMs} is 0 unless the step is repeatable. */
+    record Policy<T>(Codec<T> codec, Resolver<T> resolver, boolean abortOnError, Operation parent, long repeatForMs) {}
 
     /** After "run again", the server can report a forgotten attempt too. More rounds need a loss during the call. */
     private static final int RESOLUTIONS_MAX = 2;
@@ -53,9 +51,8 @@ final class Runner {
         if (reply.state() == State.CONFLICT && given.storedFingerprint().hasOtherForm()) {
             reply = acquirer.begin(given.withOtherFingerprint(), check);
         }
-        if (reply.state() == State.ABANDONED && policy.mayRepeat.getAsBoolean()) {
-            Attempt abandoned = new Attempt(reply.attempt().claim, reply.data());
-            return complete(abandoned, policy.codec, repeat(policy.parent, body));
+        if (reply.state() == State.ABANDONED && policy.repeatForMs > 0) {
+            reply = repeat(reply.attempt(), policy.repeatForMs, check);
         }
         if (reply.state() == State.ABANDONED && policy.resolver != null) {
             reply = resolve(reply, policy, check);
@@ -83,6 +80,14 @@ final class Runner {
         if (scheduler.isClosed()) {
             throw new IdemException(Kind.STORE, "the executor is closed");
         }
+    }
+
+    /** If the operation is too old, the reply has the plain claim again, so that a resolver can abort the record. */
+    private Reply repeat(Attempt plain, long repeatForMs, Runnable check) {
+        Reply reply = acquirer.begin(plain.claim.repeating(repeatForMs), check);
+        return reply.state() == State.ABANDONED
+                ? new Reply(State.ABANDONED, plain, reply.data(), reply.since())
+                : reply;
     }
 
     private <T> Reply resolve(Reply first, Policy<T> policy, Runnable check) {
@@ -142,9 +147,17 @@ final class Runner {
             aborts = false;
             return body.apply(hold);
         } catch (WorkFailure failure) {
+            Throwable cause = failure.getCause();
+            if (cause instanceof NoEffectException) {
+                aborts = true;
+                throw failure.replaceWith(new IdemException(Kind.NO_EFFECT, cause.getMessage(), cause, null));
+            }
             // After a lost hold, a resolver may already be deciding about the record.
-            aborts = failure.getCause() instanceof NoEffectException || (policy.abortOnError && !hold.isLost());
-            throw errorOf(failure, hold);
+            if (hold.isLost()) {
+                throw failure.replaceWith(hold.lossError(cause));
+            }
+            aborts = policy.abortOnError;
+            throw failure;
         } finally {
             hold.end();
             holds.remove(hold);
@@ -152,27 +165,6 @@ final class Runner {
                 settler.abort(attempt).join();
             }
         }
-    }
-
-    /**
-     * Runs an abandoned step under the hold of its operation. A repeat never sends ABORT, because the released record
-     * would let the step run after {@code repeatFor}.
-     */
-    private <T> T repeat(Operation parent, Function<Hold, T> body) {
-        checkWanted(parent);
-        try {
-            return body.apply(parent.hold);
-        } catch (WorkFailure failure) {
-            throw errorOf(failure, parent.hold);
-        }
-    }
-
-    private static RuntimeException errorOf(WorkFailure failure, Hold hold) {
-        Throwable cause = failure.getCause();
-        if (cause instanceof NoEffectException) {
-            return failure.replaceWith(new IdemException(Kind.NO_EFFECT, cause.getMessage(), cause, null));
-        }
-        return hold.isLost() ? failure.replaceWith(hold.lossError(cause)) : failure;
     }
 
     private <T> Outcome<T> complete(Attempt attempt, Codec<T> codec, T value) {

@@ -51,6 +51,9 @@ final class Settler {
 
     /** The future tells whether the first ABORT got a reply. It never fails. */
     CompletableFuture<Boolean> abort(Attempt attempt) {
+        if (attempt.claim.repeatMs() > 0) {
+            return CompletableFuture.completedFuture(true);
+        }
         return new Job(attempt, null).start().handle((reply, error) -> error == null);
     }
 

@@ -1,6 +1,8 @@
 package io.idemd;
 
 import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
 import java.util.Objects;
 
 /**
@@ -13,6 +15,8 @@ import java.util.Objects;
 public final class Step<T> {
     /** Providers such as Stripe forget an idempotency key after 24 hours. */
     private static final Duration DEFAULT_REPEAT_FOR = Duration.ofHours(23);
+    /** The server's limit, which stands for any longer time. */
+    private static final Duration LONGEST_REPEAT_FOR = Duration.ofMillis((1L << 48) - 1);
 
     final String name;
     final Codec<T> codec;
@@ -97,8 +101,11 @@ public final class Step<T> {
         }
     }
 
-    boolean mayRepeatAt(Age operationAge) {
+    /** Returns 0 if the step is not repeatable. */
+    long repeatForMs() {
         Duration limit = Objects.requireNonNullElse(repeatFor, DEFAULT_REPEAT_FOR);
-        return isRepeatable && Duration.ofMillis(operationAge.currentMs()).compareTo(limit) < 0;
+        return isRepeatable
+                ? Collections.min(List.of(limit, LONGEST_REPEAT_FOR)).toMillis()
+                : 0;
     }
 }
