@@ -184,7 +184,7 @@ impl Description {
             ("fingerprint", escaped(&record.fingerprint)),
         ]);
         rows.extend(operation.gateway_id().map(|id| ("gateway id", id)));
-        if let Some((created_ms, age_ms)) = operation.created_ms.zip(operation.age_ms()) {
+        if let Some((created_ms, age_ms)) = operation.record.created_ms.zip(operation.age_ms()) {
             rows.push((
                 "created",
                 format!("{} ago, at {}", duration(age_ms), time(created_ms)),

@@ -16,8 +16,6 @@ pub(crate) struct Operation {
     pub(crate) db: u8,
     pub(crate) key: Vec<u8>,
     pub(crate) record: Inspection,
-    /// The creation time in Unix milliseconds. Only a pending record that was begun with KEEP has one.
-    pub(crate) created_ms: Option<u64>,
     pub(crate) source: Rc<Source>,
 }
 
@@ -105,7 +103,6 @@ impl Operation {
         Ok(Operation {
             db,
             key,
-            created_ms: field(&reply, "created_ms")?,
             record: Inspection::from_redis_value(reply)?,
             source: Rc::clone(source),
         })
@@ -122,7 +119,7 @@ impl Operation {
 
     /// The time since the operation was created.
     pub(crate) fn age_ms(&self) -> Option<u64> {
-        self.created_ms.map(|ms| self.now_ms().saturating_sub(ms))
+        self.record.created_ms.map(|ms| self.now_ms().saturating_sub(ms))
     }
 
     /// Whether the record stays until it is resolved.
@@ -133,12 +130,15 @@ impl Operation {
     /// Whether the record stands for an attempt that the server may have forgotten. Any client can choose an owner that ends
     /// with `-forgotten`, but only this kind of record has both a creation time and a deadline.
     pub(crate) fn is_forgotten(&self) -> bool {
-        self.created_ms.is_some() && !self.is_kept()
+        self.record.created_ms.is_some() && !self.is_kept()
     }
 
     /// The deadline, if a retry can run the operation from then on. KEEP rules that out while the operation is pending.
     pub(crate) fn runs_again_at_ms(&self) -> Option<u64> {
-        self.created_ms.is_none().then_some(self.record.deadline_ms)
+        self.record
+            .created_ms
+            .is_none()
+            .then_some(self.record.deadline_ms)
     }
 
     /// Whether the retry after an abort may be in doubt. An abort lifts the doubt only if the attempt began after the horizon.
@@ -147,7 +147,7 @@ impl Operation {
     pub(crate) fn may_be_forgotten_again(&self) -> bool {
         let time_ms = match self.is_forgotten() {
             true => self.record.hold_until_ms,
-            false => self.created_ms,
+            false => self.record.created_ms,
         };
         time_ms.is_some_and(|ms| ms < self.source.horizon_ms)
     }
@@ -199,7 +199,7 @@ impl Operation {
             fingerprint: escaped(&self.record.fingerprint),
             hold_until_ms: self.record.hold_until_ms,
             deadline_ms: self.record.deadline_ms,
-            created_ms: self.created_ms,
+            created_ms: self.record.created_ms,
             kept: self.is_kept(),
             forgotten: self.is_forgotten(),
         }

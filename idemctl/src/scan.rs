@@ -72,7 +72,7 @@ impl Found {
         let urgency = |operation: &Operation| {
             (
                 operation.runs_again_at_ms().unwrap_or(u64::MAX),
-                operation.created_ms,
+                operation.record.created_ms,
             )
         };
         self.operations

@@ -99,7 +99,7 @@ impl Api {
                 "owner": escaped(&operation.record.owner),
                 "hold_until_ms": operation.record.hold_until_ms,
                 "deadline_ms": operation.record.deadline_ms,
-                "created_ms": operation.created_ms,
+                "created_ms": operation.record.created_ms,
                 "kept": operation.is_kept(),
                 "forgotten": operation.is_forgotten(),
             })

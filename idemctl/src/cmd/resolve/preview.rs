@@ -19,7 +19,7 @@ pub(super) fn preview(operations: &[&Operation], may_abort: bool) -> Vec<String>
     )];
     let creations = operations
         .iter()
-        .filter_map(|operation| operation.created_ms.zip(operation.age_ms()));
+        .filter_map(|operation| operation.record.created_ms.zip(operation.age_ms()));
     if let Some((oldest, newest)) = creations.clone().min().zip(creations.max()) {
         let [oldest, newest] = [oldest, newest]
             .map(|(created_ms, age_ms)| format!("{} ({} ago)", time(created_ms), duration(age_ms)));
@@ -36,7 +36,7 @@ pub(super) fn preview(operations: &[&Operation], may_abort: bool) -> Vec<String>
     );
     let remarks = [
         (
-            count(|operation| operation.created_ms.is_none()),
+            count(|operation| operation.record.created_ms.is_none()),
             "begun without KEEP, so without a creation time",
         ),
         (

@@ -109,7 +109,7 @@ impl StreamProgram {
             key: &key,
             db: operation.db,
             operation: operation.gateway_id(),
-            created_ms: operation.created_ms,
+            created_ms: operation.record.created_ms,
             forgotten: operation.is_forgotten(),
         };
         let answer = self.exchange(&question).await.map_err(|problem| {
