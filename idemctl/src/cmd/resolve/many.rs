@@ -144,7 +144,9 @@ fn reason_to_skip(args: &Args, operation: &Operation, parents: &Parents<'_>) -> 
         // No provider has seen the order `17#ledger`, so the answer would be `not-done`.
         Some("the key is that of a step; pass --steps if the decision holds for KEY#STEP")
     } else if parents.has_steps(operation) {
-        Some("the operation has steps; pass --steps with a program that decides each step, and answers not-done for this key")
+        Some(
+            "the operation has steps; pass --steps with a program that decides each step, and answers not-done for this key",
+        )
     } else {
         None
     }
