@@ -177,7 +177,7 @@ impl Model {
                 assert_eq!(
                     world.state_at(end).line(&line).text(),
                     "-2",
-                    "wrong reply: the miss on {key} is too early"
+                    "the miss on {key} is too early"
                 );
             }
         }
