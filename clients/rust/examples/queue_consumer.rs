@@ -97,11 +97,11 @@ async fn handle(once: &IdempotentExecutor<RedisStore>, id: &str, order: &str) ->
             ExecuteError::Work(_)
             | ExecuteError::NoEffect(_)
             | ExecuteError::Step { .. }
-            | ExecuteError::HoldExpired { .. } => ("failed", Disposition::Retry),
-            ExecuteError::Complete { .. } => ("completion unknown", Disposition::Retry),
-            ExecuteError::Begin(error) if error.is_transient() => ("store unavailable", Disposition::Retry),
-            ExecuteError::Begin(_) => ("store error", Disposition::DeadLetter),
-            ExecuteError::Refused(_) | ExecuteError::Unstorable { .. } | ExecuteError::Undecodable { .. } => {
+            | ExecuteError::HoldLost { .. } => ("failed", Disposition::Retry),
+            ExecuteError::Unsettled { .. } => ("completion unknown", Disposition::Retry),
+            ExecuteError::Store(error) if error.is_transient() => ("store unavailable", Disposition::Retry),
+            ExecuteError::Store(_) => ("store error", Disposition::DeadLetter),
+            ExecuteError::Invalid(_) | ExecuteError::Unstorable { .. } | ExecuteError::Undecodable { .. } => {
                 ("permanent error", Disposition::DeadLetter)
             }
         },

@@ -13,16 +13,16 @@ pub type SharedError = Arc<dyn std::error::Error + Send + Sync>;
 
 /// The reason why a call has no [`Outcome`].
 ///
-/// `Unstorable` and `Complete` carry the value: the work *succeeded*, and the caller must not run it again.
+/// `Unstorable` and `Unsettled` carry the value: the work *succeeded*, and the caller must not run it again.
 #[derive(thiserror::Error)]
 pub enum ExecuteError<T, E> {
     /// An argument is invalid. Nothing was sent, and the work did not run.
     #[error("nothing was sent: {0}")]
-    Refused(#[source] Error),
+    Invalid(#[source] Error),
     /// The store or the key ring has failed. The work did not run. If BEGIN
     /// [may have run](Error::may_have_run), the executor removes its record in the background.
     #[error("the work did not run: {0}")]
-    Begin(#[source] Error),
+    Store(#[source] Error),
     /// The work returned this error. The record stays pending, unless `abort_on_error` removed it.
     #[error("the work failed: {0}")]
     Work(#[source] E),
@@ -31,7 +31,7 @@ pub enum ExecuteError<T, E> {
     NoEffect(#[source] E),
     /// The executor dropped the work when it lost its hold. The work may have taken effect. The record stays pending.
     #[error("the work was cancelled because it lost its hold; it may have taken effect")]
-    HoldExpired {
+    HoldLost {
         /// The error of the last EXTEND, if that has failed.
         #[source]
         cause: Option<Error>,
@@ -56,7 +56,7 @@ pub enum ExecuteError<T, E> {
     /// The work succeeded, but the server did not accept COMPLETE within `settle_for`. The executor keeps repeating
     /// COMPLETE for up to one retention.
     #[error("the work ran, but its value may not be stored: {error}")]
-    Complete {
+    Unsettled {
         /// The return value of the work.
         value: T,
         /// The error of COMPLETE.
@@ -77,7 +77,7 @@ impl<T, E> ExecuteError<T, E> {
     /// The return value of the work, if it succeeded in this call.
     pub fn into_value(self) -> Option<T> {
         match self {
-            ExecuteError::Unstorable { value, .. } | ExecuteError::Complete { value, .. } => Some(value),
+            ExecuteError::Unstorable { value, .. } | ExecuteError::Unsettled { value, .. } => Some(value),
             _ => None,
         }
     }
@@ -85,18 +85,18 @@ impl<T, E> ExecuteError<T, E> {
     /// The name that all client libraries and their spans use for this error, such as `store` or `hold_lost`.
     pub fn kind(&self) -> &'static str {
         match self {
-            ExecuteError::Refused(_) => "invalid",
-            ExecuteError::Begin(error) => match error.kind() {
+            ExecuteError::Invalid(_) => "invalid",
+            ExecuteError::Store(error) => match error.kind() {
                 ErrorKind::KeyDestroyed => "key_destroyed",
                 ErrorKind::KeyUnavailable => "key_unavailable",
                 _ => "store",
             },
             ExecuteError::Work(_) => "work",
             ExecuteError::NoEffect(_) => "no_effect",
-            ExecuteError::HoldExpired { .. } => "hold_lost",
+            ExecuteError::HoldLost { .. } => "hold_lost",
             ExecuteError::Step { reason, .. } => reason.kind(),
             ExecuteError::Unstorable { .. } => "unstorable",
-            ExecuteError::Complete { .. } => "unsettled",
+            ExecuteError::Unsettled { .. } => "unsettled",
             ExecuteError::Undecodable { .. } => "undecodable",
         }
     }
@@ -104,20 +104,20 @@ impl<T, E> ExecuteError<T, E> {
     pub(super) fn from_begin(error: Error) -> Self {
         match error.kind() {
             ErrorKind::Undecryptable => ExecuteError::Undecodable { error: error.into() },
-            _ => ExecuteError::Begin(error),
+            _ => ExecuteError::Store(error),
         }
     }
 
     fn without_value(self) -> ExecuteError<(), E> {
         match self {
-            ExecuteError::Refused(error) => ExecuteError::Refused(error),
-            ExecuteError::Begin(error) => ExecuteError::Begin(error),
+            ExecuteError::Invalid(error) => ExecuteError::Invalid(error),
+            ExecuteError::Store(error) => ExecuteError::Store(error),
             ExecuteError::Work(error) => ExecuteError::Work(error),
             ExecuteError::NoEffect(error) => ExecuteError::NoEffect(error),
-            ExecuteError::HoldExpired { cause } => ExecuteError::HoldExpired { cause },
+            ExecuteError::HoldLost { cause } => ExecuteError::HoldLost { cause },
             ExecuteError::Step { name, reason } => ExecuteError::Step { name, reason },
             ExecuteError::Unstorable { error, .. } => ExecuteError::Unstorable { value: (), error },
-            ExecuteError::Complete { error, .. } => ExecuteError::Complete { value: (), error },
+            ExecuteError::Unsettled { error, .. } => ExecuteError::Unsettled { value: (), error },
             ExecuteError::Undecodable { error } => ExecuteError::Undecodable { error },
         }
     }
@@ -127,18 +127,18 @@ impl<T, E> ExecuteError<T, E> {
 impl<T, E: fmt::Debug> fmt::Debug for ExecuteError<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ExecuteError::Refused(error) => f.debug_tuple("Refused").field(error).finish(),
-            ExecuteError::Begin(error) => f.debug_tuple("Begin").field(error).finish(),
+            ExecuteError::Invalid(error) => f.debug_tuple("Invalid").field(error).finish(),
+            ExecuteError::Store(error) => f.debug_tuple("Store").field(error).finish(),
             ExecuteError::Work(error) => f.debug_tuple("Work").field(error).finish(),
             ExecuteError::NoEffect(error) => f.debug_tuple("NoEffect").field(error).finish(),
-            ExecuteError::HoldExpired { cause } => f.debug_tuple("HoldExpired").field(cause).finish(),
+            ExecuteError::HoldLost { cause } => f.debug_tuple("HoldLost").field(cause).finish(),
             ExecuteError::Step { name, reason } => f.debug_tuple("Step").field(name).field(reason).finish(),
             ExecuteError::Unstorable { error, .. } => f
                 .debug_struct("Unstorable")
                 .field("error", error)
                 .finish_non_exhaustive(),
-            ExecuteError::Complete { error, .. } => f
-                .debug_struct("Complete")
+            ExecuteError::Unsettled { error, .. } => f
+                .debug_struct("Unsettled")
                 .field("error", error)
                 .finish_non_exhaustive(),
             ExecuteError::Undecodable { error } => {

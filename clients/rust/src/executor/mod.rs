@@ -5,10 +5,10 @@
 //! BEGIN ──────┼─ pending ────────────────────────────────────────────────▶ Pending
 //!             ├─ abandoned ─▶ (resolve_abandoned) ───────────────────────▶ Abandoned, Replayed, or BEGIN again
 //!             ├─ conflict ───────────────────────────────────────────────▶ Conflict
-//!             ├─ error ──────────────────────────────────────────────────▶ ExecuteError::Begin, no work
+//!             ├─ error ──────────────────────────────────────────────────▶ ExecuteError::Store, no work
 //!             └─ acquired ─▶ work ─┬─ value ─▶ COMPLETE ─┬─ 1 or 0 ──────▶ Executed { stored }
-//!                                  │                     └─ error ───────▶ ExecuteError::Complete with the value
-//!                                  ├─ the hold is lost ──────────────────▶ ExecuteError::HoldExpired
+//!                                  │                     └─ error ───────▶ ExecuteError::Unsettled with the value
+//!                                  ├─ the hold is lost ──────────────────▶ ExecuteError::HoldLost
 //!                                  ├─ no effect ───────────────▶ ABORT ──▶ ExecuteError::NoEffect
 //!                                  └─ error, panic, dropped ─▶ (ABORT) ──▶ ExecuteError::Work
 //! ```
@@ -113,7 +113,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
     {
         if self.settings.options.resumable {
             let text = "a resumable executor would repeat work without steps; call run_operation";
-            return Err(ExecuteError::Refused(Error::invalid(text)));
+            return Err(ExecuteError::Invalid(Error::invalid(text)));
         }
         let plan = self
             .plan(key.as_ref(), fingerprint.into(), options.into())
@@ -176,13 +176,13 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         let (key, call, options) = (key.as_ref(), options.into(), &self.settings.options);
         if options.hold.is_none() || key.contains(&b'#') || options.key_prefix.contains(&b'#') {
             let text = "an operation needs a hold, and a key and a prefix without `#`, which marks its steps";
-            return Err(ExecuteError::Refused(Error::invalid(text)));
+            return Err(ExecuteError::Invalid(Error::invalid(text)));
         }
         let mut plan = self.plan(key, fingerprint.into(), call).await?;
         (plan.claim.fence, plan.claim.is_resumable) = (true, options.resumable);
         let work = |grant: Grant| async move {
             let operation = Operation::new(self.runner.clone(), grant, options.resume_for());
-            let operation = operation.map_err(ExecuteError::Begin)?;
+            let operation = operation.map_err(ExecuteError::Store)?;
             let progress = Arc::clone(&operation.progress);
             let result = work(operation).await;
             progress.finish(result)
@@ -195,7 +195,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         self.runner.settler.idle().await;
     }
 
-    /// Validates here, so that `ExecuteError::Begin` always means a failure of the store or of the key ring.
+    /// Validates here, so that `ExecuteError::Store` always means a failure of the store or of the key ring.
     async fn plan<T, E>(
         &self,
         key: &[u8],
@@ -208,22 +208,22 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
             .and_then(|()| validate::token("fingerprint", fingerprint))
             .and_then(|()| validate::retention_ms(retention, options.max_retention))
             .and_then(|_| options.check_renewal(retention))
-            .map_err(ExecuteError::Refused)?;
+            .map_err(ExecuteError::Invalid)?;
         if call.created_at.is_some() && !options.keeps() {
             let text = "created_at needs keep_unresolved and a hold";
-            return Err(ExecuteError::Refused(Error::invalid(text)));
+            return Err(ExecuteError::Invalid(Error::invalid(text)));
         }
         let age = call
             .created_at
             .map(Age::since)
             .transpose()
-            .map_err(ExecuteError::Refused)?;
+            .map_err(ExecuteError::Invalid)?;
         let key = [&options.key_prefix, key].concat();
         let claim = self
             .runner
             .settler
             .claim(&key, fingerprint, retention, options.hold);
-        let mut claim = claim.await.map_err(ExecuteError::Begin)?;
+        let mut claim = claim.await.map_err(ExecuteError::Store)?;
         if options.keeps() {
             claim.keep(age);
         }

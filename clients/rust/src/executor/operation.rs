@@ -240,7 +240,7 @@ impl<S: Store, C: Codec> Operation<S, C> {
         let reason = match self.runner.run(plan, resolver, work).await {
             // Another attempt may have stored another value.
             Ok(Outcome::Executed { stored: false, .. }) => {
-                NotCompleted::Failed(ExecuteError::HoldExpired { cause: None })
+                NotCompleted::Failed(ExecuteError::HoldLost { cause: None })
             }
             Err(ExecuteError::Work(error)) => return Err(StepError::Work(name.to_owned(), error)),
             Err(ExecuteError::NoEffect(error)) => return Err(StepError::NoEffect(name.to_owned(), error)),
@@ -257,18 +257,18 @@ impl<S: Store, C: Codec> Operation<S, C> {
 
     fn admit<'a>(&'a self, step: &Step<'a>) -> Result<(RunningStep<'a>, Age), ExecuteError<(), SharedError>> {
         if self.hold.is_lost() {
-            return Err(ExecuteError::HoldExpired { cause: None });
+            return Err(ExecuteError::HoldLost { cause: None });
         }
-        step.check().map_err(ExecuteError::Refused)?;
+        step.check().map_err(ExecuteError::Invalid)?;
         if !self.claim.keep {
             let text = "a step needs keep_unresolved, because an expired operation would repeat its steps";
-            return Err(ExecuteError::Refused(Error::invalid(text)));
+            return Err(ExecuteError::Invalid(Error::invalid(text)));
         }
         let Some(age) = self.age else {
             let text = "the store has not sent the age of the operation";
-            return Err(ExecuteError::Begin(Error::new(ErrorKind::Protocol, text, false)));
+            return Err(ExecuteError::Store(Error::new(ErrorKind::Protocol, text, false)));
         };
-        let running = self.progress.start(step.name).map_err(ExecuteError::Refused)?;
+        let running = self.progress.start(step.name).map_err(ExecuteError::Invalid)?;
         Ok((running, age))
     }
 
@@ -290,7 +290,7 @@ impl<S: Store, C: Codec> Operation<S, C> {
     }
 
     async fn end_attempt(&self, name: &str, reason: NotCompleted<(), SharedError>) -> StepError {
-        if let NotCompleted::Failed(ExecuteError::HoldExpired { cause }) = &reason {
+        if let NotCompleted::Failed(ExecuteError::HoldLost { cause }) = &reason {
             self.hold.lose(cause.clone());
         }
         self.progress.fail(name, reason);

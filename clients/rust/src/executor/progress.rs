@@ -86,7 +86,7 @@ impl Progress {
             }
             (None, Some(name)) if result.is_ok() => {
                 let error = Error::invalid("the work has returned before this step; await its task");
-                (name.clone(), NotCompleted::Failed(ExecuteError::Refused(error)))
+                (name.clone(), NotCompleted::Failed(ExecuteError::Invalid(error)))
             }
             (None, _) => return result.map_err(WorkError::into_execute_error),
         };

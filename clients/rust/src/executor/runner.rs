@@ -120,7 +120,7 @@ impl<S: Store, C: Codec> Runner<S, C> {
                 value,
                 error: error.into(),
             }),
-            Err(error) => Err(ExecuteError::Complete { value, error }),
+            Err(error) => Err(ExecuteError::Unsettled { value, error }),
         }
     }
 
@@ -185,7 +185,7 @@ async fn run_work<S: Store, T, E, F: Future<Output = Result<T, ExecuteError<T, E
         })
     });
     let is_lost = || hold.as_deref().is_some_and(Hold::is_lost);
-    let lost = || ExecuteError::HoldExpired {
+    let lost = || ExecuteError::HoldLost {
         cause: hold.as_deref().and_then(Hold::cause),
     };
     // The settler logs and repeats a failed ABORT. Its error must not hide the reason for the ABORT.

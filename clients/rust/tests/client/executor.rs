@@ -55,7 +55,7 @@ async fn invalid_arguments_are_refused_before_begin() {
         (b"fp", 7 * DAY + Duration::from_millis(1)),
     ] {
         let refused: Call<u32> = once.execute_once("k", fingerprint, retention, never_run).await;
-        let Err(ExecuteError::Refused(error)) = refused else {
+        let Err(ExecuteError::Invalid(error)) = refused else {
             panic!("{} bytes, {retention:?}: {refused:?}", fingerprint.len());
         };
         assert_eq!(
@@ -65,7 +65,7 @@ async fn invalid_arguments_are_refused_before_begin() {
     }
     for key in [String::new(), "k".repeat(idem_client::KEY_BYTES)] {
         let refused: Call<u32> = once.execute_once(&key, None, None, never_run).await;
-        assert!(matches!(refused, Err(ExecuteError::Refused(_))), "{}", key.len());
+        assert!(matches!(refused, Err(ExecuteError::Invalid(_))), "{}", key.len());
     }
     let refused: Call<u32> = once.execute_once("k", &too_long, None, never_run).await;
     assert!(refused.unwrap_err().to_string().contains("pass a digest"));

@@ -36,7 +36,7 @@ pub(crate) async fn assert_fails_at_once(store: RedisStore, cause: &str) {
         .build()
         .unwrap();
     let call = once.execute_once("k", None, None, async || Ok::<_, Infallible>(()));
-    let Ok(Err(ExecuteError::Begin(error))) = tokio::time::timeout(TIMEOUT / 2, call).await else {
+    let Ok(Err(ExecuteError::Store(error))) = tokio::time::timeout(TIMEOUT / 2, call).await else {
         panic!("{cause}: the call did not fail in time")
     };
     assert!(error.is_transient() && !error.may_have_run(), "{error}");

@@ -30,7 +30,7 @@ async fn a_retry_runs_immediately_after_a_frozen_server_resumes() {
     once.run_once("warm", None, None, succeed).await.unwrap();
     server.node().pause();
     let lost = once.execute_once("k", None, None, never_run).await;
-    assert!(matches!(lost, Err(ExecuteError::Begin(error)) if error.may_have_run()));
+    assert!(matches!(lost, Err(ExecuteError::Store(error)) if error.may_have_run()));
     server.idemd().signal(Signal::CONT);
     assert_eq!(once.run_once("k", None, None, succeed).await.unwrap(), 42);
 }
@@ -50,7 +50,7 @@ async fn complete_and_abort_are_repeated_while_the_server_loads() {
         once.run_once(key, None, None, work).await.unwrap_err();
         let refused = once.execute_once("other", None, None, never_run).await;
         assert!(
-            matches!(refused, Err(ExecuteError::Begin(error)) if error.is_transient() && !error.may_have_run())
+            matches!(refused, Err(ExecuteError::Store(error)) if error.is_transient() && !error.may_have_run())
         );
         let mut probe = Client::connect(server.address()).unwrap();
         while probe.info("total_error_replies") < 4 {

@@ -99,7 +99,7 @@ async fn a_late_copy_of_begin_is_removed_however_the_call_ends() {
         }
         let work = || sleep(SECOND).map(|()| Err::<u32, _>(OutOfStock));
         if let Ok(Err(NotCompleted::Failed(
-            ExecuteError::Refused(error) | ExecuteError::Begin(error) | ExecuteError::Complete { error, .. },
+            ExecuteError::Invalid(error) | ExecuteError::Store(error) | ExecuteError::Unsettled { error, .. },
         ))) = timeout(patience, once.run_once("k", None, None, work)).await
         {
             assert!(error.may_have_run(), "{ending}");

@@ -19,7 +19,7 @@ const DOWN: Fault = Fault::Refused(ErrorKind::Connection);
 
 async fn begin_error(once: &IdempotentExecutor<RecordingStore>, key: impl ToString) -> ErrorKind {
     match once.execute_once(key.to_string(), None, None, never_run).await {
-        Err(ExecuteError::Begin(error)) => error.kind(),
+        Err(ExecuteError::Store(error)) => error.kind(),
         other => panic!("{other:?}"),
     }
 }

@@ -68,8 +68,8 @@ async fn an_unreadable_result_refuses_begin_and_delays_complete() {
         succeed().await
     };
     let unsettled = once.execute_once("k", None, None, work).await;
-    assert!(matches!(unsettled, Err(ExecuteError::Complete { error, .. }) if error.is_transient()));
-    let Err(ExecuteError::Begin(error)) = executor(&store).execute_once("k", None, None, never_run).await
+    assert!(matches!(unsettled, Err(ExecuteError::Unsettled { error, .. }) if error.is_transient()));
+    let Err(ExecuteError::Store(error)) = executor(&store).execute_once("k", None, None, never_run).await
     else {
         panic!("BEGIN must fail");
     };
