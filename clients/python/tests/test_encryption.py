@@ -52,7 +52,7 @@ def test_only_asyncio_accepts_an_async_ring():
 def test_the_limit_includes_the_overhead(key_file):
     once, most = Executor(MemoryStore(), prefix="t:", key_file=key_file()), 4 * 2**20 - 54 - len('"2026-12"')
     assert len(once.run_once("a", lambda: "x" * most)) == most
-    with pytest.raises(idemd.NotStoredError, match="expected at most"):
+    with pytest.raises(idemd.UnstorableError, match="expected at most"):
         once.run_once("b", lambda: "x" * (most + 1))
 
 
@@ -90,6 +90,6 @@ def test_a_migration_finds_a_step_whose_operation_has_changed_its_form(key_file)
         plain.run_operation("k", lambda _: 1 / 0, "request")
     store.advance(60)
     # This attempt keeps the operation's plain fingerprint, and hides the step's. The next one hides both.
-    with pytest.raises(idemd.AbortedError):
+    with pytest.raises(idemd.NoEffectError):
         migrating.run_operation("k", pay_and_abort, "request")
     assert migrating.run_operation("k", lambda op: op.step("s", never, fingerprint="input"), "request") == 1

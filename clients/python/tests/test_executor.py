@@ -48,7 +48,7 @@ def test_the_first_value_equals_the_replay(executor, server):
 def test_an_unstorable_value_is_in_the_error_and_is_never_aborted(executor, server):
     once = executor(server.url, abort_on_error=True)
     for key, value in {"nan": float("nan"), "decimal": Decimal(1)}.items():
-        with pytest.raises(idemd.NotStoredError) as raised:
+        with pytest.raises(idemd.UnstorableError) as raised:
             once.run_once(key, lambda value=value: value)
         assert raised.value.value is value
         assert not isinstance(raised.value, idemd.NotCompleted)
@@ -177,9 +177,9 @@ def test_async_work_is_cancelled_when_the_hold_ends(server):
 
     def cancelled():
         # On a slow machine, the hold can end before the work starts.
-        with pytest.raises((idemd.HoldExpiredError, idemd.StoreError)) as raised:
+        with pytest.raises((idemd.HoldLostError, idemd.StoreError)) as raised:
             asyncio.run(once.run_once("k", asyncio.Event().wait))
-        return raised.type is idemd.HoldExpiredError
+        return raised.type is idemd.HoldLostError
 
     until(cancelled)
     assert server.state("t:k") == "pending"

@@ -37,7 +37,7 @@ def shop(server):
 
 
 def retry(call):
-    return until(call, idemd.PendingError, idemd.HoldExpiredError)
+    return until(call, idemd.PendingError, idemd.HoldLostError)
 
 
 def test_a_batch_is_renewed_and_a_second_run_has_the_same_keys(server):

@@ -51,7 +51,7 @@ def test_the_examples_of_the_manual():
     module["ledger"] = SimpleNamespace(post=lambda *_, fence: effects.append(fence))
     module["mail"] = SimpleNamespace(send=lambda _: fail(idemd.NoEffect))
     exec(example("payment.py", "URL").replace('"URL"', "store"), module)
-    with pytest.raises(idemd.AbortedError, match="step 'receipt'"):
+    with pytest.raises(idemd.NoEffectError, match="step 'receipt'"):
         module["pay"](order)
     store.advance(30)
     module["mail"].send = effects.append
@@ -84,7 +84,7 @@ def test_threads_cannot_share_a_step_name():
             for _ in range(8):
                 pool.submit(op.step, "s", lambda: runs.append(1))
 
-    with pytest.raises(idemd.InvalidStepError, match="used the name"):
+    with pytest.raises(idemd.InvalidError, match="used the name"):
         Executor(MemoryStore(), prefix="t:").run_operation("k", work)
     assert len(runs) <= 1
 
@@ -94,7 +94,7 @@ def test_work_that_returns_before_its_step_does_not_complete():
         op.step("s", never).close()  # a missing await, without its warning
 
     store = MemoryStore()
-    with pytest.raises(idemd.InvalidStepError, match="await or join"):
+    with pytest.raises(idemd.InvalidError, match="await or join"):
         asyncio.run(AsyncExecutor(store, prefix="t:").run_operation("k", work))
     assert Executor(store, prefix="t:").execute_once("k", never) == Pending()
 
@@ -111,7 +111,7 @@ def test_a_failed_gather_waits_for_its_running_step():
         raise idemd.NoEffect
 
     once = AsyncExecutor(store, prefix="t:")
-    with pytest.raises(idemd.AbortedError):
+    with pytest.raises(idemd.NoEffectError):
         asyncio.run(once.run_operation("k", lambda op: asyncio.gather(op.step("a", slow), op.step("b", refused))))
     store.advance(60)
     assert Executor(store, prefix="t:", resumable=True).run_operation("k", lambda op: op.step("a", never)) == 1
@@ -135,7 +135,7 @@ def test_the_cost_of_a_step_does_not_grow_with_the_running_steps(loses_hold):
             return asyncio.gather(*(op.step(f"payee-{number}", effect) for number in range(steps)))
 
         once = AsyncExecutor(store, prefix="t:", hold=PATIENCE, renew_for=600)
-        with cProfile.Profile() as profile, pytest.raises(idemd.HoldExpiredError) if loses_hold else nullcontext():
+        with cProfile.Profile() as profile, pytest.raises(idemd.HoldLostError) if loses_hold else nullcontext():
             asyncio.run(once.run_operation("k", work))
         return sum(each.callcount for each in profile.getstats()) / steps
 
@@ -204,9 +204,9 @@ def test_a_lost_hold_cancels_the_steps_of_other_tasks():
         await asyncio.Event().wait()
 
     async def main():
-        with pytest.raises(idemd.HoldExpiredError):
+        with pytest.raises(idemd.HoldLostError):
             await AsyncExecutor(store, prefix="t:", hold=3, renew_for=600).run_operation("k", work)
-        with pytest.raises(idemd.HoldExpiredError, match="step 's'"):
+        with pytest.raises(idemd.HoldLostError, match="step 's'"):
             await asyncio.wait_for(tasks[0], PATIENCE)
         await asyncio.sleep(0)
         assert (asyncio.current_task().cancelling(), len(asyncio.all_tasks())) == (0, 1)
@@ -245,7 +245,7 @@ def test_a_step_that_times_out_ends_the_attempt():
         return await op.step("bank-b", never)
 
     store = MemoryStore()
-    with pytest.raises(idemd.StepInterruptedError, match="step 'bank-a'"):
+    with pytest.raises(idemd.WorkError, match="step 'bank-a'"):
         asyncio.run(AsyncExecutor(store, prefix="t:", abort_on_error=True).run_operation("k", work))
     assert list(store._records) == [b"t:k", b"t:k#bank-a"]
 

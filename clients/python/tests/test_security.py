@@ -6,7 +6,7 @@ import subprocess
 import pytest
 from support import PATIENCE, ROOT, Server, free_port, never
 
-from idemd import Executor, NotStoredError, Store, StoreError, UnsettledError
+from idemd import Executor, Store, StoreError, UnsettledError, UnstorableError
 
 
 @pytest.fixture(scope="module")
@@ -61,9 +61,9 @@ def test_noperm_is_final_and_each_dropped_result_is_logged(server, caplog):
     set_user(server, "payments", ">CHANGE-payments", "-idem")
     assert once.idle(PATIENCE)
     set_user(server, "payments", "+idem")
-    with pytest.raises(NotStoredError, match="no permissions") as raised:
+    with pytest.raises(UnstorableError, match="no permissions") as raised:
         once.run_once("other", lambda: set_user(server, "payments", "-idem") or 7)
-    assert (raised.type, raised.value.value) == (NotStoredError, 7)
+    assert (raised.type, raised.value.value) == (UnstorableError, 7)
     assert caplog.text.count("dropped: the server refused COMPLETE") == 2
 
 

@@ -17,7 +17,7 @@ import redis
 import rq
 from support import PATIENCE, example, free_port, lose_command, lose_reply, never, until
 
-from idemd import ConflictError, NotStoredError, PendingError
+from idemd import ConflictError, PendingError, UnstorableError
 
 NOW = time.time()
 
@@ -159,7 +159,7 @@ type(app.backend).mark_as_retry = lambda *args, **options: None
 
     assert results("a", "rich", "a", "rich") == [{"cents": 5}, sys.modules["shop"].RICH] * 2
     # A retry would end with another error, or only after it had run the work again.
-    assert isinstance(results("unstorable")[0], NotStoredError)
+    assert isinstance(results("unstorable")[0], UnstorableError)
     with pytest.raises(ConflictError):
         task("a", cents=6, created=NOW)
     assert charges() == ["a", "rich", "unstorable"]

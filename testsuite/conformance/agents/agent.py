@@ -159,7 +159,7 @@ class Request:
                     return self.instructions.get(timeout=self.operation and 0.005)
                 self.operation.check()
             return await self.instructions.get()
-        except (asyncio.CancelledError, idemd.HoldExpiredError):
+        except (asyncio.CancelledError, idemd.HoldLostError):
             self.print("signalled")
             raise
 

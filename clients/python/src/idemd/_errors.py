@@ -46,7 +46,7 @@ class AbandonedError(NotCompleted):
         return self.abandoned is not None and self.abandoned.forgotten
 
 
-class HoldExpiredError(NotCompleted):
+class HoldLostError(NotCompleted):
     """This call lost its hold during the work. The work may have taken effect."""
 
     kind = "hold_lost"
@@ -80,7 +80,7 @@ class UnsettledError(NotCompleted):
         self.value = value
 
 
-class NotStoredError(IdemError):
+class UnstorableError(IdemError):
     """The work returned `value`, but the codec or the server rejected that value. The record stays pending.
 
     This error is permanent, so it is not a `NotCompleted`. A retry could run the work again through `RunAgain`.
@@ -115,17 +115,17 @@ class NoEffect(Exception):
     """Work raises this error when it certainly had no effect. The executor frees the key of that step or call."""
 
 
-class AbortedError(NotCompleted):
+class NoEffectError(NotCompleted):
     """The work raised `NoEffect`, and the executor has sent ABORT. This error aborts no outer step or call."""
 
     kind = "no_effect"
 
 
-class StepInterruptedError(NotCompleted):
+class WorkError(NotCompleted):
     """A step was cancelled, as by `asyncio.timeout`, and the operation's work continued. It may have taken effect."""
 
 
-class InvalidStepError(IdemError, ValueError):
+class InvalidError(IdemError, ValueError):
     """A step has a wrong argument, repeats a name, or begins after its call has ended."""
 
     kind = "invalid"

@@ -226,7 +226,7 @@ class AsyncExecutor(BaseExecutor):
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
     ) -> T:
-        """Like `Executor.run_once`, but cancels the work and raises `HoldExpiredError` when the hold is lost."""
+        """Like `Executor.run_once`, but cancels the work and raises `HoldLostError` when the hold is lost."""
         return value_of(
             await self.execute_once(key, work, fingerprint, hold, retention, created_at=created_at, renew_for=renew_for)
         )

@@ -8,7 +8,7 @@ import math
 import threading
 from time import monotonic
 
-from ._errors import HoldExpiredError
+from ._errors import HoldLostError
 from ._watchdog import Watchdog
 
 NOT_RENEWED = "the work outlasted hold and renew_for, or no EXTEND succeeded in time"
@@ -45,8 +45,8 @@ class Hold:
     def lost(self) -> bool:
         return not self.left()
 
-    def error(self) -> HoldExpiredError:
-        return HoldExpiredError(f"the hold is lost, because {self.cause}; the work may have taken effect")
+    def error(self) -> HoldLostError:
+        return HoldLostError(f"the hold is lost, because {self.cause}; the work may have taken effect")
 
     def set_end(self, key: bytes, end: float) -> None:
         """`end` is a time of the monotonic clock, or infinity after the record's work."""

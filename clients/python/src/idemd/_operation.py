@@ -10,7 +10,7 @@ from uuid import UUID
 
 from . import _validate as validate
 from ._attempts import Attempt
-from ._errors import InvalidStepError, NotStoredError, StepInterruptedError, UnsettledError, name_step
+from ._errors import InvalidError, UnsettledError, UnstorableError, WorkError, name_step
 from ._hold import Hold
 from ._outcomes import Abandoned, Outcome, Resolution
 from ._runner import ResolveAbandoned, Runner, value_of
@@ -62,7 +62,7 @@ class BaseOperation:
         return self._hold.lost
 
     def check(self) -> None:
-        """Raises `HoldExpiredError` once the hold is lost. Blocking work calls it before each effect."""
+        """Raises `HoldLostError` once the hold is lost. Blocking work calls it before each effect."""
         if self._hold.lost:
             raise self._hold.error()
 
@@ -80,7 +80,7 @@ class BaseOperation:
         try:
             value = await self._runtime.call(partial(work, self), self._hold)
             for name in self._unfinished.copy():
-                self._end(name, InvalidStepError("the work has returned before this step; await or join each step"))
+                self._end(name, InvalidError("the work has returned before this step; await or join each step"))
         except Exception:
             await self._outlast_steps()
             if self._hold.failure is None:
@@ -127,7 +127,7 @@ class BaseOperation:
                     traced.outcome = "hold_lost"
                     self._end(step.name, self._hold.error())
                 else:
-                    self._end(step.name, StepInterruptedError("it was interrupted, and may have taken effect"))
+                    self._end(step.name, WorkError("it was interrupted, and may have taken effect"))
                 raise
 
     async def _execute_step(self, step: Step) -> Outcome[Any]:
@@ -160,7 +160,7 @@ class BaseOperation:
             repeat_for_ms = validate.repeat_for_ms(step.repeat_for, step.repeatable)
             stored_forms = self._stored_forms(step.fingerprint)
         except (TypeError, ValueError) as error:
-            raise InvalidStepError(str(error)) from None
+            raise InvalidError(str(error)) from None
         attempt = Attempt(
             key,
             stored_forms[0],
@@ -178,7 +178,7 @@ class BaseOperation:
         # `setdefault` lets only one of several threads win.
         if self._steps.setdefault(step.name, attempt) is not attempt:
             advice = "give each effect its own name, and leave retries to the next attempt"
-            raise InvalidStepError(f"this attempt has used the name before; {advice}")
+            raise InvalidError(f"this attempt has used the name before; {advice}")
         return attempt, partial(self._resolve, step)
 
     def _stored_forms(self, fingerprint: str | bytes | None) -> list[bytes]:
@@ -202,14 +202,14 @@ class BaseOperation:
 
     def _check_step(self) -> None:
         if self._ended:
-            raise InvalidStepError("the call has ended; use an operation only inside its work")
+            raise InvalidError("the call has ended; use an operation only inside its work")
         if self._hold.failure is not None:
             raise self._hold.failure
         self.check()
 
     def _end(self, name: str, error: Exception) -> None:
         name_step(error, name)
-        if isinstance(error, UnsettledError | NotStoredError):
+        if isinstance(error, UnsettledError | UnstorableError):
             # The caller would take the step's value for that of the operation.
             error.value = None
         if self._hold.failure is None:

@@ -8,14 +8,14 @@ from ._attempts import Attempt, Attempts
 from ._codec import Codec
 from ._errors import (
     AbandonedError,
-    AbortedError,
     ConflictError,
     NoEffect,
-    NotStoredError,
+    NoEffectError,
     PendingError,
     StoreError,
     UndecodableError,
     UnsettledError,
+    UnstorableError,
     name_step,
 )
 from ._hold import Hold
@@ -57,7 +57,7 @@ class Runner:
                 return await work()
         except NoEffect as error:
             await self._abort(attempt)
-            aborted = AbortedError(f"the work had no effect, and a retry runs it again: {error!r}")
+            aborted = NoEffectError(f"the work had no effect, and a retry runs it again: {error!r}")
             if attempt.step is not None:
                 name_step(aborted, attempt.step)
             raise aborted from error
@@ -72,7 +72,7 @@ class Runner:
         try:
             return Executed(decoded, await self.attempts.complete(attempt, result))
         except StoreError as error:
-            error_class = UnsettledError if error.transient else NotStoredError
+            error_class = UnsettledError if error.transient else UnstorableError
             raise error_class(f"the work ran, but {error}", value) from error
 
     async def _abort(self, attempt: Attempt) -> None:
@@ -103,7 +103,7 @@ class Runner:
                 raise ValueError(f"it has {len(result)} bytes, expected at most {max_bytes}")
             return result, self._codec.loads(result)
         except Exception as error:
-            raise NotStoredError(f"the work ran, but its value cannot be stored: {error}", value) from error
+            raise UnstorableError(f"the work ran, but its value cannot be stored: {error}", value) from error
 
     def _decode(self, result: bytes) -> Any:
         try:
