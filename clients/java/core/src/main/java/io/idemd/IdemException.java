@@ -18,7 +18,8 @@ public final class IdemException extends RuntimeException {
         /** An attempt has left no result, or may have been forgotten. Retry after the operation is resolved. */
         ABANDONED("an attempt has ended without a result; check whether it took effect, then resolve it"),
         /** The key was used with another fingerprint. Do not retry. */
-        CONFLICT("the key was used with another fingerprint or key ring; only a new request may use a new key"),
+        CONFLICT("the key was used with another fingerprint or key ring, and that operation may have run;"
+                + " a retry must repeat it exactly"),
         /** The work did not run: BEGIN failed, the thread was interrupted, or the executor is closed. Retry later. */
         STORE("the call got no grant from the store, and the work did not run; retry later"),
         /** The work threw {@link NoEffectException}, and the library has sent ABORT. Retry later. */
@@ -40,6 +41,14 @@ public final class IdemException extends RuntimeException {
 
         Kind(String text) {
             this.text = text;
+        }
+
+        /** {@return whether a later call with the same key and request can succeed} */
+        public boolean retryable() {
+            return switch (this) {
+                case INVALID, CONFLICT, UNSTORABLE, UNDECODABLE, KEY_DESTROYED -> false;
+                case PENDING, ABANDONED, STORE, NO_EFFECT, HOLD_LOST, UNSETTLED, KEY_UNAVAILABLE -> true;
+            };
         }
     }
 
@@ -117,6 +126,11 @@ public final class IdemException extends RuntimeException {
     /** {@return the reason for the failure} */
     public Kind kind() {
         return kind;
+    }
+
+    /** {@return whether a later call with the same key and request can succeed} An abandoned key needs resolving first. */
+    public boolean retryable() {
+        return kind.retryable();
     }
 
     /** {@return the name of the step, if a step has failed} */
