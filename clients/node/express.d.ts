@@ -1,5 +1,5 @@
 // This file imports no Express types, because a symlinked package cannot resolve them.
-import type { Abandoned, BeginOptions, Client, EncryptionOptions, Settling } from "./index.js";
+import type { Abandoned, BeginOptions, EncryptionOptions, Settling, Store } from "./index.js";
 
 type Awaitable<T> = T | PromiseLike<T>;
 type Next = (error?: any) => void;
@@ -12,13 +12,23 @@ export interface Operation {
   storageKey: string;
   /** The raw request body. `resolveAbandoned` runs before the parsers, so it has no `req.body`. */
   body: Uint8Array;
-  /** Derives an idempotency key for one downstream call. All attempts of a request get the same 64 hexadecimal digits. */
-  derive(purpose: string): string;
+  /** Derives an idempotency key for one downstream call. All attempts of a request get the same UUID. A name has 1 to 64 characters of `A-Za-z0-9_.:-`. */
+  derive(name: string): string;
   /** Aborts at the response timeout or when the hold ends. A client disconnect does not abort it. */
   signal: AbortSignal;
 }
 
 export type IdempotentRequest<Req> = Req & { idempotency: Operation };
+
+export interface AbandonedRequest<Req> extends Abandoned {
+  /** The unquoted `Idempotency-Key`. */
+  key: string;
+  /** Returns the id that the handler got from `req.idempotency.derive`. */
+  derive(name: string): string;
+  principal: Principal;
+  scope: string;
+  req: IdempotentRequest<Req>;
+}
 
 /** `runAgain` is safe only when the old handler can no longer act, or when the provider deduplicates by key. */
 export type Resolution<Res> =
@@ -36,14 +46,14 @@ export interface Options<Req, Res> extends BeginOptions, EncryptionOptions {
   principal: (req: Req, res: Res) => Awaitable<Principal | null | undefined>;
   /** Returns the tenant: 1 to 8192 bytes. Another length gives 500. */
   scope: (req: Req, res: Res) => Awaitable<string>;
+  /** Starts each storage key: 1 to 128 printable ASCII characters without space, `{`, `}` or `#`. Default: `idem:http:v1:`. */
+  keyPrefix?: string;
   /** The request header with the key. Default: `Idempotency-Key`. */
   keyHeader?: string;
   /** If false, a request without the header runs the handler untouched, without `req.idempotency`. Default: true. */
   keyRequired?: boolean;
   /** More response headers to store, such as `Location`. Cookies, authentication and hop-by-hop headers are refused. */
   replayHeaders?: readonly string[];
-  /** Values of the handler that earlier middleware reads but never filters by, such as `res.locals.id`, `req.plan` or `header.x-cost`. */
-  loggedOnly?: readonly string[];
   /** When an unfinished request counts as abandoned. Default: 2 × `responseTimeoutMs` + 60 s, at most the retention. */
   holdMs?: number;
   /** How long the server keeps a response: 1 ms to `maxRetentionMs`. Default: one day. */
@@ -59,17 +69,17 @@ export interface Options<Req, Res> extends BeginOptions, EncryptionOptions {
    */
   createdAt?: (req: Req, key: string) => Awaitable<Date | number | null | undefined>;
   /** Finds out whether an abandoned request took effect. After `responseTimeoutMs`, the answer is `unknown`. */
-  resolveAbandoned?: (abandoned: Abandoned & { req: IdempotentRequest<Req> }) => Awaitable<Resolution<Res>>;
-  /** Selects the statuses to store. Only `false` releases the key, so that the handler runs again. Default: all. */
+  resolveAbandoned?: (abandoned: AbandonedRequest<Req>) => Awaitable<Resolution<Res>>;
+  /** Selects the statuses to store. It also gets the `status` of an error. Only `false` releases the key, so that the handler runs again. Default: all. */
   storeStatus?: (status: number) => Awaitable<boolean>;
+  /** The errors that a handler throws only when it had no effect. They release the key, and reach the error handler unchanged. */
+  noEffectFor?: readonly (abstract new (...args: any[]) => unknown)[];
   /** 1 byte to 1 MiB. Default: 64 KiB. */
   maxRequestBytes?: number;
   /** 1 byte to 1 MiB. Default: 64 KiB. */
   maxResponseBytes?: number;
   /** How long a client waits for each callback, for the handler, and then for COMPLETE. Default: 30 s. */
   responseTimeoutMs?: number;
-  /** The time limit for connecting to the store, and for each reply. Default: 2.5 s for a Sentinel or cluster client, otherwise 6 s. */
-  commandTimeoutMs?: number;
   /** The limit for requests in flight, including those whose client has disconnected. Default: 1024. */
   maxDetached?: number;
   /** With `ietf`, a reused key gives 422 instead of 409. */
@@ -87,35 +97,32 @@ export interface Options<Req, Res> extends BeginOptions, EncryptionOptions {
 }
 
 type Handler<Req, Res> = (req: Req, res: Res, next: Next) => unknown;
+type ErrorHandler<Req, Res> = (error: any, req: Req, res: Res, next: Next) => unknown;
 
 export interface Idempotent<Req, Res, Covered = IdempotentRequest<Req>> {
-  /**
-   * Wraps parsers and a handler. The handler must respond or fail; it cannot pass a covered request on with `next()`.
-   * Throws a TypeError for a router, and for any other function before the handler without `skippedOnReplay`.
-   */
+  /** Wraps the functions that run once. They must respond or fail, and cannot pass a covered request on with `next()`. */
   (...handlers: (Handler<Covered, Res> | Handler<Covered, Res>[])[]): (req: Req, res: Res, next: Next) => void;
+  /** With an error handler among the functions, TypeScript needs the types of their parameters, as for a route of Express. */
+  (...handlers: (Handler<Covered, Res> | ErrorHandler<Covered, Res> | Handler<Covered, Res>[])[]): (req: Req, res: Res, next: Next) => void;
   /** Waits until all requests have ended and all lost replies are settled, then closes the connection. */
   idle(): Promise<void>;
   readonly settling: Settling;
 }
 
 /**
- * Opens no connection. Throws a TypeError or RangeError for an invalid or unknown option.
+ * Opens no connection. Throws an InvalidError for an invalid or unknown option.
  * Write `idempotency<Request, Response>(…)` with the types of Express to get typed handlers.
  */
-export function idempotency<Req = any, Res = any>(client: Client, options: Options<Req, Res> & { keyRequired?: true }): Idempotent<Req, Res>;
+export function idempotency<Req = any, Res = any>(store: Store, options: Options<Req, Res> & { keyRequired?: true }): Idempotent<Req, Res>;
 export function idempotency<Req = any, Res = any>(
-  client: Client,
+  store: Store,
   options: Options<Req, Res>,
 ): Idempotent<Req, Res, Req & { idempotency?: Operation }>;
-
-/** Admits middleware or a router to `idempotent(…)`. A replay skips these functions, so they must not authorize the request. */
-export function skippedOnReplay<F extends (req: any, res: any, next: Next) => unknown>(...functions: (F | F[])[]): Handler<any, any>[];
 
 /** Keeps the body for the fingerprint when a parser runs first: `express.json({ verify: keepBody })`. */
 export function keepBody(req: object, res: unknown, body: Uint8Array): void;
 
 /** Computes the key of a request's record. `key` is the unquoted `Idempotency-Key`. */
-export function storageKey(parts: { namespace: string; principal: Principal; scope: string; key: string }): string;
+export function storageKey(parts: { namespace: string; principal: Principal; scope: string; key: string; keyPrefix?: string }): string;
 
 export {};

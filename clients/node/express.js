@@ -1,8 +1,7 @@
 "use strict";
 
 const { keepBody } = require("./lib/http/body.js");
-const { skippedOnReplay } = require("./lib/http/chain.js");
 const { storageKey } = require("./lib/http/keys.js");
 const { idempotency } = require("./lib/http/middleware.js");
 
-module.exports = { idempotency, keepBody, skippedOnReplay, storageKey };
+module.exports = { idempotency, keepBody, storageKey };

@@ -1,10 +1,31 @@
-/**
- * `new Redis()` or `new Cluster()` of ioredis, or `createClient()`, `createSentinel()` or `createCluster()` of node-redis.
- * The package opens its own connections with the client's options, so the client need not be connected.
- */
-export type Client = { duplicate(): unknown } | MemoryStore;
+/** A string is the URL of one server, as in `new RedisStore(url)`. */
+export type Store = string | RedisStore | MemoryStore;
 
-/** Replaces the client and the server in tests. It keeps its records in the process, and has no horizon. */
+export interface RedisStoreOptions {
+  /** Follows the primary of the cluster with this `cluster-name`. List the URLs of all nodes. */
+  clusterName?: string;
+  /** Sends each key to the primary of its shard. List the URLs of several nodes. Default: false. */
+  shards?: boolean;
+  /** Overrides the user in the URLs. */
+  username?: string;
+  /** Overrides the password in the URLs, and needs no percent-encoding. */
+  password?: string;
+  /** Options of Node's `tls.connect`, such as `{ ca, cert, key }`. Needs `rediss://` URLs. */
+  tls?: object;
+  /** The server's reply to `DEPLOYMENT`: 32 lower-case hexadecimal digits. Other deployments are refused. Default: the first id seen. */
+  deployment?: string;
+  /** The time limit for connecting, for a search of the primary, and for each reply. Default: 2.5 s for a cluster or shards, otherwise 6 s. */
+  timeoutMs?: number;
+}
+
+/** A server, a cluster or shards. Executors and middleware can share a store. It connects on demand, and needs no closing. */
+export class RedisStore {
+  #private;
+  /** A URL is `redis[s]://[user:password@]host[:port][/database]`. Several URLs may differ only in host and port. */
+  constructor(urls: string | readonly string[], options?: RedisStoreOptions);
+}
+
+/** Replaces the server in tests. It keeps its records in the process, and has no horizon. */
 export class MemoryStore {
   /** `maxRetentionMs` stands for the server's `idem-max-ttl-ms`: at most 90 days. Default: 7 days. */
   constructor(options?: { maxRetentionMs?: number });
@@ -23,7 +44,7 @@ type JsonProperty<T> = unknown extends T ? T
   : T extends { toJSON(): infer R } ? R
   : T extends string | number | boolean | null | undefined ? T
   : T extends bigint | symbol | Function ? never
-  : T extends ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> ? {}
+  : T extends ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | PromiseLike<unknown> ? never
   : T extends readonly unknown[] ? { [K in keyof T]: Json<T[K]> }
   : { [K in keyof T]: JsonProperty<T[K]> };
 
@@ -43,6 +64,13 @@ export interface Abandoned {
   since: Date;
   /** The server has no record of an attempt, but may have forgotten one. `owner` then names no worker. */
   forgotten: boolean;
+}
+
+export interface AbandonedCall extends Abandoned {
+  /** The key of the call, without the prefix. */
+  key: Bytes;
+  /** Returns the same id as `derive` of the call's operation. */
+  derive(name: string): string;
 }
 
 /** `runAgain` is safe only when the old worker can no longer act, or when the provider deduplicates by key. */
@@ -79,8 +107,8 @@ export interface CallOptions<T = unknown> {
   retentionMs?: number;
   /** Releases the key when the work throws within its hold. Enable it only if failed work has no effect. Default: false. */
   abortOnError?: boolean;
-  /** Finds out whether abandoned work took effect. `key` has no prefix. An exception goes to the caller. */
-  resolveAbandoned?: (abandoned: Abandoned & { key: Bytes }) => Awaitable<Resolution<T>>;
+  /** Finds out whether abandoned work took effect. An exception goes to the caller. */
+  resolveAbandoned?: (abandoned: AbandonedCall) => Awaitable<Resolution<T>>;
 }
 
 export interface OperationOptions<T = unknown> extends CallOptions<T> {
@@ -89,7 +117,7 @@ export interface OperationOptions<T = unknown> extends CallOptions<T> {
 }
 
 /** Finds out whether an abandoned step took effect. An exception becomes the `cause` of the error `abandoned`. */
-export type StepResolver<T = unknown> = (abandoned: Abandoned & { key: Bytes; step: string }) => Awaitable<Resolution<T>>;
+export type StepResolver<T = unknown> = (abandoned: AbandonedCall & { step: string }) => Awaitable<Resolution<T>>;
 
 /** For an abandoned step, the first of these decides: `repeatable`, `resolveAbandoned`, `resolveSteps`. Without any, it fails with `abandoned`. */
 export interface StepOptions<T = unknown> {
@@ -124,9 +152,7 @@ export interface Operation<C extends Codec | undefined = undefined> {
 export type OperationWork<T, C extends Codec | undefined = undefined> = (operation: Operation<C>) => Awaitable<T>;
 
 export interface BeginOptions {
-  /** The server's reply to `DEPLOYMENT`: 32 lower-case hexadecimal digits. Other deployments are refused. Default: the first id seen. */
-  deployment?: string;
-  /** How long to repeat BEGIN while the store is unreachable or has no primary. Default: 15 s for a Sentinel or cluster client, otherwise 0. */
+  /** How long to repeat BEGIN while the store is unreachable or has no primary. Default: 15 s for a cluster or shards, otherwise 0. */
   retryForMs?: number;
   /** How long a duplicate waits for the result of a pending operation. Default: 0. */
   waitMs?: number;
@@ -155,7 +181,7 @@ export interface EncryptionOptions {
 }
 
 export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<OperationOptions, "fingerprint" | "createdAt">, BeginOptions, EncryptionOptions {
-  /** Starts every key. No executor's prefix may start with another's. The client's `keyPrefix` is not applied. */
+  /** Starts every key. No executor's prefix may start with another's. */
   prefix: Bytes;
   /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
   maxRetentionMs?: number;
@@ -165,9 +191,7 @@ export interface ExecutorOptions<C extends Codec | undefined = undefined> extend
   resumeForMs?: number;
   /** How long a call waits for `resolveAbandoned`, the codec, the key ring and COMPLETE. Settling continues after that. Default: 30 s. */
   settleForMs?: number;
-  /** The time limit for connecting, and for each reply. Default: 2.5 s for a Sentinel or cluster client, otherwise 6 s. */
-  commandTimeoutMs?: number;
-  /** Default: JSON. */
+  /** Default: JSON, which refuses any value but its primitives, arrays, plain objects, and what `toJSON` turns into these. */
   codec?: C;
   /** A hook for metrics. Steps do not call it. `aborted` means that `abortOnError` or NoEffect released a key. */
   onOutcome?: (outcome: Outcome<unknown>["outcome"] | "aborted") => void;
@@ -177,9 +201,9 @@ type Stored<T, C> = C extends Codec ? T : Json<T>;
 
 /** Runs work once per key. Create one executor per prefix and reuse it. */
 export class Executor<C extends Codec | undefined = undefined> {
-  /** Opens no connection. Throws a TypeError or RangeError for an invalid or unknown option. */
-  constructor(client: Client, options: ExecutorOptions<C>);
-  /** Returns the value if the work ran now or before. Otherwise rejects with NotCompleted, Unstorable or the error of `work`. */
+  /** Opens no connection. Throws an InvalidError for an invalid or unknown option. */
+  constructor(store: Store, options: ExecutorOptions<C>);
+  /** Returns the value if the work ran now or before. Otherwise rejects with an IdemError or the error of `work`. */
   runOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Stored<T, C>>;
   /** Like `runOnce`, but `pending`, `abandoned` and `conflict` are outcomes. In these cases, the work did not run. */
   executeOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Outcome<Stored<T, C>>>;
@@ -192,36 +216,57 @@ export class Executor<C extends Codec | undefined = undefined> {
   readonly settling: Settling;
 }
 
-/** A call ended without a completed operation. README.md explains the codes. */
-export class NotCompleted extends Error {
-  private constructor();
-  readonly code:
-    | "pending" | "abandoned" | "conflict" | "unavailable" | "no_effect"
-    | "hold_lost" | "unsettled" | "undecodable" | "key_destroyed" | "key_unavailable";
+export type ErrorKind =
+  | "invalid" | "pending" | "abandoned" | "conflict" | "store" | "no_effect"
+  | "hold_lost" | "unsettled" | "unstorable" | "undecodable" | "key_destroyed" | "key_unavailable";
+
+/** The base of the package's errors. An error of the work reaches the caller unchanged. */
+export class IdemError<Kind extends ErrorKind = ErrorKind> extends Error {
+  protected constructor();
+  readonly kind: Kind;
+  /** Whether a later call with the same key and arguments can succeed. */
+  readonly retryable: boolean;
   /** The name of the step that failed. */
   readonly step?: string;
-  /** The value of the work, for `unsettled`. */
-  readonly value?: unknown;
-  /** Set for `abandoned`. */
-  readonly owner?: Uint8Array;
-  /** Set for `abandoned`. */
-  readonly since?: Date;
-  /** Set for `abandoned`. */
-  readonly forgotten?: boolean;
 }
 
-/** The work ran, but its value is over 4 MiB or cannot be encoded, or the server rejects it. The record stays pending. Do not retry the call. */
-export class Unstorable extends Error {
-  private constructor();
+/** An argument or an option is wrong. */
+export class InvalidError extends IdemError<"invalid"> {}
+/** Another attempt is running, or has failed and still has its hold. */
+export class PendingError extends IdemError<"pending"> {}
+/** An attempt's hold has ended without a result, or the server may have forgotten an attempt. */
+export class AbandonedError extends IdemError<"abandoned"> implements Abandoned {
+  readonly owner: Uint8Array;
+  readonly since: Date;
+  readonly forgotten: boolean;
+}
+/** The key was used with another fingerprint or key ring. */
+export class ConflictError extends IdemError<"conflict"> {}
+/** The store failed, and the work did not run. */
+export class StoreError extends IdemError<"store"> {}
+/** The work threw NoEffect, which is the `cause`. The executor has released the key. */
+export class NoEffectError extends IdemError<"no_effect"> {}
+/** The hold ended during the work, which may still take effect. */
+export class HoldLostError extends IdemError<"hold_lost"> {}
+/** The work ran, and the executor still repeats COMPLETE. */
+export class UnsettledError extends IdemError<"unsettled"> {
   readonly value: unknown;
-  /** The name of the step that failed. */
-  readonly step?: string;
 }
+/** The work ran, but its value is over 4 MiB or cannot be encoded, or the server rejects it. The record stays pending. */
+export class UnstorableError extends IdemError<"unstorable"> {
+  readonly value: unknown;
+}
+/** The work ran before, but its result cannot be decrypted or decoded. */
+export class UndecodableError extends IdemError<"undecodable"> {}
+/** The encryption key no longer exists. */
+export class KeyDestroyedError extends IdemError<"key_destroyed"> {}
+/** The key ring failed, or does not know the encryption key yet. */
+export class KeyUnavailableError extends IdemError<"key_unavailable"> {}
 
-/** Work throws this error when it certainly had no effect. The innermost step or call releases its key, and fails with `no_effect`. */
+/** Work throws this error when it certainly had no effect. The innermost step or call releases its key, and fails with NoEffectError. */
 export class NoEffect extends Error {}
 
-/** A fingerprint that is equal in all languages: the SHA-256 of a string, or of sorted JSON. Throws a TypeError for a value such as a Map. */
+/** A fingerprint that is equal in all languages: the SHA-256 of a string, or of sorted JSON. Throws an InvalidError for a value that the default codec refuses. */
 export function digest(value: unknown): string;
 
 export {};

@@ -1,8 +1,17 @@
 "use strict";
 
 const { digest } = require("./lib/digest.js");
-const { NoEffect, NotCompleted, Unstorable } = require("./lib/errors.js");
+const {
+  AbandonedError, ConflictError, HoldLostError, IdemError, InvalidError, KeyDestroyedError, KeyUnavailableError, NoEffect, NoEffectError,
+  PendingError, StoreError, UndecodableError, UnsettledError, UnstorableError,
+} = require("./lib/errors.js");
 const { Executor } = require("./lib/executor.js");
 const { MemoryStore } = require("./lib/memory.js");
+const { RedisStore } = require("./lib/redis.js");
 
-module.exports = { Executor, MemoryStore, NoEffect, NotCompleted, Unstorable, digest };
+// `import` finds only the names that this statement lists.
+module.exports = {
+  Executor, MemoryStore, NoEffect, RedisStore, digest,
+  AbandonedError, ConflictError, HoldLostError, IdemError, InvalidError, KeyDestroyedError, KeyUnavailableError, NoEffectError,
+  PendingError, StoreError, UndecodableError, UnsettledError, UnstorableError,
+};

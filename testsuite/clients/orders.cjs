@@ -1,14 +1,10 @@
-// The Node package with its defaults, behind the command line of clients/examples. The argument is Ioredis or NodeRedis.
+// The Node package with its defaults, behind the command line of clients/examples.
 const { randomUUID } = require("node:crypto");
 const { createInterface } = require("node:readline");
-const { Executor } = require("../../clients/node");
+const { Executor, RedisStore } = require("../../clients/node");
 
-const name = process.env.IDEMD_CLUSTER;
-const nodes = process.env.IDEMD_NODES.split(",").map((node) => ({ host: node.split(":")[0], port: Number(node.split(":")[1]) }));
-const client = process.argv[2] === "Ioredis"
-  ? new (require("ioredis"))({ name, sentinels: nodes, lazyConnect: true })
-  : require("redis").createSentinel({ name, sentinelRootNodes: nodes });
-const once = new Executor(client, { prefix: "payments:" });
+const urls = process.env.IDEMD_NODES.split(",").map((node) => `redis://${node}`);
+const once = new Executor(new RedisStore(urls, { clusterName: process.env.IDEMD_CLUSTER }), { prefix: "payments:" });
 
 (async () => {
   for await (const line of createInterface({ input: process.stdin })) {

@@ -4,6 +4,7 @@
 "use strict";
 
 const { isDate } = require("node:util").types;
+const { InvalidError } = require("./errors.js");
 
 /** The clock that has stamped an operation can be ahead of this machine's. */
 const FUTURE_MS_MAX = 60_000;
@@ -16,7 +17,7 @@ function isCreationTime(time) {
 
 /** Returns `ageMs()` for the caller's creation time. */
 function ageSince(createdAt) {
-  if (!isCreationTime(createdAt)) throw new RangeError("createdAt must be a Date or Unix milliseconds, from 1970 to 60 s in the future");
+  if (!isCreationTime(createdAt)) throw new InvalidError("createdAt must be a Date or Unix milliseconds, from 1970 to 60 s in the future");
   const createdMs = Number(createdAt);
   return () => Math.max(Math.floor(Date.now() - createdMs), 0);
 }

@@ -5,7 +5,7 @@
 
 const { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes } = require("node:crypto");
 const { callInTime } = require("./callback.js");
-const { NotCompleted } = require("./errors.js");
+const { InvalidError, KeyDestroyedError, KeyUnavailableError, UndecodableError } = require("./errors.js");
 const { isKeyId, isSecret, keyRingOf } = require("./keyring.js");
 const validate = require("./validate.js");
 
@@ -19,7 +19,7 @@ const TAG_BYTES = 16;
 const NONCE = Buffer.alloc(12);
 
 function undecodable(reason) {
-  throw new NotCompleted("undecodable", { cause: new Error(reason) });
+  throw new UndecodableError({ cause: new Error(reason) });
 }
 
 /** `header` is the bytes before the ciphertext, and ends with the salt. */
@@ -44,7 +44,7 @@ class Encryption {
     this.#allowPlaintext = settings.allowPlaintext;
     this.#timeoutMs = timeoutMs;
     validate.type("allowPlaintext", this.#allowPlaintext, "boolean");
-    if (this.#allowPlaintext && !this.#ring) throw new TypeError("allowPlaintext needs keyRing or keyFile");
+    if (this.#allowPlaintext && !this.#ring) throw new InvalidError("allowPlaintext needs keyRing or keyFile");
   }
 
   /**
@@ -107,12 +107,12 @@ class Encryption {
 
   async #ask(method, argument, isValid, what) {
     const answer = await callInTime(`keyRing.${method}`, this.#timeoutMs, () => this.#ring[method](argument)).catch((cause) => {
-      throw new NotCompleted("key_unavailable", { cause });
+      throw new KeyUnavailableError({ cause });
     });
     if (isValid(answer)) return answer;
-    if (answer === "destroyed") throw new NotCompleted("key_destroyed", { cause: new Error(`${what} is destroyed`) });
+    if (answer === "destroyed") throw new KeyDestroyedError({ cause: new Error(`${what} is destroyed`) });
     const reason = answer === "unavailable" ? `${what} is unavailable` : `keyRing.${method} returned no valid key; a secret has 32 bytes, and an id 1 to 128 printable characters`;
-    throw new NotCompleted("key_unavailable", { cause: new Error(reason) });
+    throw new KeyUnavailableError({ cause: new Error(reason) });
   }
 }
 

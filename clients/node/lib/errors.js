@@ -1,49 +1,81 @@
-// The errors of calls and steps. index.d.ts documents the public ones.
+// The errors of calls and steps, named by their kind as in all libraries. index.d.ts documents them.
+//
+// Each `name` is a literal, because a minifier renames classes.
 "use strict";
 
-const MESSAGES = {
-  pending: "an earlier attempt may still be running the work; retry later",
-  abandoned: "the worker of this operation died or hangs; check whether its work took effect, then resolve it",
-  conflict: "the key was used with another fingerprint or key ring; only a new request may use a new key",
-  unavailable: "the store failed, and the work did not run; retry later",
-  no_effect: "the work failed without an effect; retry later",
-  hold_lost: "the work lost its hold and may still take effect; see holdMs and renewForMs",
-  unsettled: "the work ran, but the store has not confirmed its value; retry later",
-  undecodable: "the stored value cannot be decoded, and the work did not run; check the codec and the prefix",
-  key_destroyed: "the encryption key no longer exists, and the work did not run; do not retry",
-  key_unavailable: "the key ring failed or lacks the encryption key, and the work did not run; retry later",
-};
-const FORGOTTEN_MESSAGE =
-  "the server may have forgotten this operation, because it is older than nine tenths of its retention or than the server's horizon; " +
-  "check whether its work took effect with a resolver, or use idemctl resolve";
+class IdemError extends Error {
+  name = "IdemError";
 
-class NotCompleted extends Error {
-  name = "NotCompleted";
-
-  constructor(code, { cause, value, ...details } = {}) {
-    const message = details.forgotten ? FORGOTTEN_MESSAGE : MESSAGES[code];
+  constructor(message, { cause, value, ...details } = {}) {
     super(message + (cause?.message ? ` (${cause.message})` : ""), cause ? { cause } : {});
-    Object.assign(this, { code }, details);
+    Object.assign(this, details);
     // Loggers print enumerable properties, and the value can be large or secret.
     Object.defineProperty(this, "value", { value, configurable: true });
   }
 }
 
-/** This class does not extend NotCompleted, because callers retry that error. */
-class Unstorable extends Error {
-  name = "Unstorable";
-
-  constructor(value, cause) {
-    super(`the work ran, but its value cannot be stored (${cause?.message}); fix the cause, and do not retry`, { cause });
-    Object.defineProperty(this, "value", { value, configurable: true });
-  }
+class InvalidError extends IdemError {
+  name = "InvalidError";
+  kind = "invalid";
+  retryable = false;
 }
+
+/** Returns the class for a kind whose message is fixed. */
+function defineError(name, kind, retryable, message) {
+  const defined = class extends IdemError {
+    name = name;
+    kind = kind;
+    retryable = retryable;
+
+    constructor(details = {}) {
+      super(details.forgotten ? FORGOTTEN_MESSAGE : message, details);
+    }
+  };
+  return Object.defineProperty(defined, "name", { value: name });
+}
+
+const FORGOTTEN_MESSAGE =
+  "the server may have forgotten this operation, because it is older than nine tenths of its retention or than the server's horizon; " +
+  "check whether its work took effect with a resolver, or use idemctl resolve";
+
+const PendingError = defineError("PendingError", "pending", true, "an earlier attempt may still be running the work; retry later");
+const AbandonedError = defineError(
+  "AbandonedError", "abandoned", true,
+  "the worker of this operation died or hangs; check whether its work took effect, then resolve it",
+);
+const ConflictError = defineError(
+  "ConflictError", "conflict", false,
+  "the key was used with another fingerprint or key ring, and that operation may have run; a retry must repeat it exactly",
+);
+const StoreError = defineError("StoreError", "store", true, "the store failed, and the work did not run; retry later");
+const NoEffectError = defineError("NoEffectError", "no_effect", true, "the work failed without an effect; retry later");
+const HoldLostError = defineError(
+  "HoldLostError", "hold_lost", true,
+  "the work lost its hold and may still take effect; see holdMs and renewForMs",
+);
+const UnsettledError = defineError("UnsettledError", "unsettled", true, "the work ran, but the store has not confirmed its value; retry later");
+const UnstorableError = defineError(
+  "UnstorableError", "unstorable", false,
+  "the work ran, but its value cannot be stored; fix the cause, and do not retry",
+);
+const UndecodableError = defineError(
+  "UndecodableError", "undecodable", false,
+  "the stored value cannot be decoded, and the work did not run; check the codec and the prefix",
+);
+const KeyDestroyedError = defineError(
+  "KeyDestroyedError", "key_destroyed", false,
+  "the encryption key no longer exists, and the work did not run; do not retry",
+);
+const KeyUnavailableError = defineError(
+  "KeyUnavailableError", "key_unavailable", true,
+  "the key ring failed or lacks the encryption key, and the work did not run; retry later",
+);
 
 class NoEffect extends Error {
   name = "NoEffect";
 }
 
-/** Carries an error of the work through the package. The work can throw any value, even the NotCompleted of another call. */
+/** Carries an error of the work through the package. The work can throw any value, even the IdemError of another call. */
 class WorkFailed {
   /** The name of a step, once its error has become the error of its operation. */
   step;
@@ -65,13 +97,10 @@ class WorkFailed {
   }
 }
 
-/** The name of an error in all libraries. */
 function kindOf(error) {
   if (error instanceof WorkFailed) return "work";
-  if (error instanceof Unstorable) return "unstorable";
-  if (error instanceof NotCompleted) return error.code === "unavailable" ? "store" : error.code;
   // Any other error comes from a resolver, and leaves its record abandoned.
-  return error instanceof TypeError || error instanceof RangeError ? "invalid" : "abandoned";
+  return error instanceof IdemError ? error.kind : "abandoned";
 }
 
 /** Adds the step to an error that the package has created. */
@@ -82,4 +111,7 @@ function inStep(error, step) {
   return Object.assign(error, { step, stack: error.stack.replace(error.message, () => message), message });
 }
 
-module.exports = { NoEffect, NotCompleted, Unstorable, WorkFailed, inStep, kindOf };
+module.exports = {
+  AbandonedError, ConflictError, HoldLostError, IdemError, InvalidError, KeyDestroyedError, KeyUnavailableError, NoEffect, NoEffectError,
+  PendingError, StoreError, UndecodableError, UnsettledError, UnstorableError, WorkFailed, inStep, kindOf,
+};

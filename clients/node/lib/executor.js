@@ -2,7 +2,9 @@
 "use strict";
 
 const { ageSince } = require("./age.js");
-const { WorkFailed } = require("./errors.js");
+const { derive } = require("./digest.js");
+const { InvalidError, WorkFailed } = require("./errors.js");
+const { JSON_CODEC } = require("./json.js");
 const { Operation, STEP_SUFFIX_BYTES_MAX } = require("./operation.js");
 const { Runner, runAgain, valueOf } = require("./runner.js");
 const { Settler } = require("./settler.js");
@@ -12,24 +14,8 @@ const validate = require("./validate.js");
 const KEY_BYTES_MAX = 16 * 1024 * 1024;
 const HOLD_MS = 60_000;
 
-function toJson(value) {
-  // `() => charge` has not charged. JSON would store it as a finished operation with the value null.
-  if (typeof value === "function") throw new TypeError("the work returned a function; call that function in the work");
-  return JSON.stringify(value) ?? "null";
-}
-
-function fromJson(bytes) {
-  try {
-    return JSON.parse(bytes.toString());
-  } catch {
-    // The error of `JSON.parse` quotes the result.
-    throw new SyntaxError("the result is not JSON");
-  }
-}
-
 const DEFAULTS = {
   prefix: undefined,
-  deployment: undefined,
   holdMs: undefined,
   renewForMs: 0,
   retentionMs: validate.DAY_MS,
@@ -42,8 +28,7 @@ const DEFAULTS = {
   retryForMs: undefined,
   waitMs: 0,
   settleForMs: 30_000,
-  commandTimeoutMs: undefined,
-  codec: { encode: toJson, decode: fromJson },
+  codec: JSON_CODEC,
   keyRing: undefined,
   keyFile: undefined,
   allowPlaintext: false,
@@ -62,7 +47,7 @@ class Executor {
   #settler;
   #runner;
 
-  constructor(client, options) {
+  constructor(store, options) {
     const settings = validate.withDefaults(options, DEFAULTS);
     validate.duration("settleForMs", settings.settleForMs);
     validate.type("keepUnresolved", settings.keepUnresolved, "boolean");
@@ -75,7 +60,7 @@ class Executor {
     };
     this.#callOptions({ holdMs: settings.holdMs });
     this.#resumeForMs = resumeFor(settings);
-    this.#settler = new Settler(client, settings);
+    this.#settler = new Settler(store, settings);
     this.#runner = new Runner(this.#settler, settings);
   }
 
@@ -113,10 +98,11 @@ class Executor {
   async #execute(key, work, options, operation) {
     const { abortOnError, resumable, resolveAbandoned, ...call } = this.#callOptions(options);
     validate.type("work", work, "function");
-    if (resumable && !operation) throw new TypeError("resumable needs work with steps; call runOperation or executeOperation");
-    const record = { ...call, resumable, key: this.#fullKey(key, operation), wantsFence: operation !== undefined };
+    if (resumable && !operation) throw new InvalidError("resumable needs work with steps; call runOperation or executeOperation");
+    const record = { ...call, mark: resumable ? "resumable-" : "", key: this.#fullKey(key, operation), wantsFence: operation !== undefined };
     const run = (attempt, hold) => operation?.run(work, attempt, hold) ?? WorkFailed.wrap(() => work({ signal: hold.signal }));
-    const resolve = resumable ? runAgain : resolveAbandoned && ((abandoned) => resolveAbandoned({ key, ...abandoned }));
+    const ask = (abandoned) => resolveAbandoned({ key, derive: (name) => derive(name, record.key), ...abandoned });
+    const resolve = resumable ? runAgain : resolveAbandoned && ask;
     const onAborted = () => this.#settings.onOutcome("aborted");
     return this.#runner.execute(record, run, { resolve, abortOnError, onAborted }).catch((error) => {
       throw operation?.failure ?? error;
@@ -128,7 +114,7 @@ class Executor {
     const bytesMax = KEY_BYTES_MAX - prefix.length - (operation ? STEP_SUFFIX_BYTES_MAX : 0);
     const fullKey = Buffer.concat([prefix, validate.bytes("key", key, bytesMax, "pass the id of the operation, as in String(order.id)")]);
     if (!operation || !fullKey.includes("#")) return fullKey;
-    throw new TypeError(`the ${prefix.includes("#") ? "prefix" : "key"} of an operation must not contain #, which starts the name of a step`);
+    throw new InvalidError(`the ${prefix.includes("#") ? "prefix" : "key"} of an operation must not contain #, which starts the name of a step`);
   }
 
   #callOptions(options) {
@@ -138,9 +124,9 @@ class Executor {
     for (const name of ["abortOnError", "resumable"]) validate.type(name, call[name], "boolean");
     if (call.resolveAbandoned !== undefined) validate.type("resolveAbandoned", call.resolveAbandoned, "function");
     if (call.resumable && (call.abortOnError || call.resolveAbandoned)) {
-      throw new TypeError("resumable excludes abortOnError and resolveAbandoned; give the steps their own resolvers");
+      throw new InvalidError("resumable excludes abortOnError and resolveAbandoned; give the steps their own resolvers");
     }
-    if (call.createdAt !== undefined && !keepUnresolved) throw new TypeError("createdAt needs keepUnresolved");
+    if (call.createdAt !== undefined && !keepUnresolved) throw new InvalidError("createdAt needs keepUnresolved");
     const ageMs = call.createdAt === undefined ? undefined : ageSince(call.createdAt);
     const fingerprint = validate.fingerprint(call.fingerprint);
     const times = validate.times(call, holdMs ?? HOLD_MS, maxRetentionMs);

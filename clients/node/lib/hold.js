@@ -5,7 +5,7 @@
 // * No timer outlives `end()`.
 "use strict";
 
-const { NotCompleted } = require("./errors.js");
+const { HoldLostError } = require("./errors.js");
 const { pauseMs, setAlarm } = require("./timeout.js");
 
 class Hold {
@@ -50,7 +50,7 @@ class Hold {
 
   /** Signals the work, also that of the operation and of its other steps. */
   lose(cause = this.#lastError) {
-    this.#root.#controller.abort(new NotCompleted("hold_lost", { cause }));
+    this.#root.#controller.abort(new HoldLostError({ cause }));
     for (const onLoss of this.#root.#onLoss) onLoss();
   }
 

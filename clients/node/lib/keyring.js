@@ -2,6 +2,7 @@
 "use strict";
 
 const { readFileSync } = require("node:fs");
+const { InvalidError } = require("./errors.js");
 const validate = require("./validate.js");
 
 const isKeyId = (id) => typeof id === "string" && /^[!-~]{1,128}$/.test(id);
@@ -9,7 +10,7 @@ const isSecret = (secret) => secret instanceof Uint8Array && secret.length === 3
 
 function readKeyFile(path) {
   const refuse = (reason) => {
-    throw new TypeError(`keyFile ${path}: ${reason}`);
+    throw new InvalidError(`keyFile ${path}: ${reason}`);
   };
   const secretOf = (name, hex) => (typeof hex === "string" && /^[0-9a-f]{64}$/i.test(hex) ? Buffer.from(hex, "hex") : refuse(`${name} must be 64 hexadecimal digits`));
   let file;
@@ -29,14 +30,14 @@ function readKeyFile(path) {
 
 /** Returns undefined if the options have no ring. */
 function keyRingOf({ keyRing, keyFile }) {
-  if (keyRing !== undefined && keyFile !== undefined) throw new TypeError("pass either keyRing or keyFile");
+  if (keyRing !== undefined && keyFile !== undefined) throw new InvalidError("pass either keyRing or keyFile");
   if (keyFile !== undefined) {
     validate.type("keyFile", keyFile, "string");
     return readKeyFile(keyFile);
   }
   if (keyRing === undefined) return undefined;
   for (const name of ["current", "lookup"]) validate.type(`keyRing.${name}`, keyRing?.[name], "function");
-  if (!isSecret(keyRing.fingerprintSecret)) throw new TypeError("keyRing.fingerprintSecret must be a Uint8Array of 32 bytes");
+  if (!isSecret(keyRing.fingerprintSecret)) throw new InvalidError("keyRing.fingerprintSecret must be a Uint8Array of 32 bytes");
   return keyRing;
 }
 

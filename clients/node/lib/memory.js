@@ -2,6 +2,7 @@
 // It has no horizon, because it loses no record before its deadline.
 "use strict";
 
+const { ReplyError } = require("./connection.js");
 const validate = require("./validate.js");
 
 const { RESULT_BYTES_MAX } = validate;
@@ -14,7 +15,7 @@ const OWNER_BYTES_MAX = 128;
 const FORGOTTEN_SUFFIX = "-forgotten";
 
 function refuse(text) {
-  throw Object.assign(new Error(`ERR ${text}`), { name: "ReplyError" });
+  throw new ReplyError(`ERR ${text}`);
 }
 
 function milliseconds(name, word, max, min = 1) {

@@ -7,41 +7,27 @@
 "use strict";
 
 const { setMaxListeners } = require("node:events");
-const { sha256 } = require("./digest.js");
-const { NotCompleted, WorkFailed, inStep } = require("./errors.js");
+const { derive, sha256 } = require("./digest.js");
+const { AbandonedError, HoldLostError, InvalidError, WorkFailed, inStep } = require("./errors.js");
 const { valueOf } = require("./runner.js");
 const { traced } = require("./tracing.js");
 const validate = require("./validate.js");
 
-const NAME_LENGTH_MAX = 64;
 /** The separator and the longest name. */
-const STEP_SUFFIX_BYTES_MAX = 1 + NAME_LENGTH_MAX;
+const STEP_SUFFIX_BYTES_MAX = 1 + validate.NAME_LENGTH_MAX;
 /** Providers forget their idempotency keys too: Stripe after 24 hours. */
 const REPEAT_FOR_MS = 23 * 3_600_000;
 /** The server's limit, which stands for Infinity. */
 const REPEAT_FOR_MS_MAX = 2 ** 48 - 1;
 const STEP_DEFAULTS = { fingerprint: undefined, repeatable: false, repeatForMs: undefined, resolveAbandoned: undefined };
 
-function checkName(name) {
-  if (typeof name === "string" && name.length <= NAME_LENGTH_MAX && /^[\w.:-]+$/.test(name)) return;
-  throw new TypeError(`the name must be a string of 1 to ${NAME_LENGTH_MAX} characters of A-Za-z0-9_.:-`);
-}
-
-function derive(fullKey, name) {
-  checkName(name);
-  const bytes = sha256("derive\0", name, "\0", fullKey);
-  bytes[6] = (bytes[6] & 0x0f) | 0x80;
-  bytes[8] = (bytes[8] & 0x3f) | 0x80;
-  return bytes.toString("hex", 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
-}
-
 function checkStepOptions(options) {
   const { fingerprint, repeatable, repeatForMs, resolveAbandoned } = validate.withDefaults(options, STEP_DEFAULTS);
   validate.type("repeatable", repeatable, "boolean");
   if (resolveAbandoned !== undefined) validate.type("resolveAbandoned", resolveAbandoned, "function");
   if (repeatForMs !== undefined) {
-    if (!repeatable) throw new TypeError("repeatForMs needs repeatable");
-    if (!(typeof repeatForMs === "number" && repeatForMs >= 1)) throw new RangeError(`repeatForMs is ${repeatForMs}, expected 1 to Infinity`);
+    if (!repeatable) throw new InvalidError("repeatForMs needs repeatable");
+    if (!(typeof repeatForMs === "number" && repeatForMs >= 1)) throw new InvalidError(`repeatForMs is ${repeatForMs}, expected 1 to Infinity`);
   }
   return {
     fingerprint: fingerprint === undefined ? undefined : validate.fingerprint(fingerprint),
@@ -82,7 +68,7 @@ class Operation {
       if (step) this.failure ??= inStep(this.#holdLost(), step);
     });
     const members = {
-      derive: (name) => derive(attempt.key, name),
+      derive: (name) => this.#derive(name),
       resolveSteps: (resolver) => this.#resolveSteps(resolver),
       step: (...args) => this.#step(...args),
     };
@@ -91,11 +77,15 @@ class Operation {
     this.#hasReturned = true;
     const [unawaited] = this.#running.values();
     if (status === "fulfilled" && this.#running.size > 0) {
-      this.failure ??= inStep(new TypeError("the work has returned before this step; await each step"), String(unawaited));
+      this.failure ??= inStep(new InvalidError("the work has returned before this step; await each step"), String(unawaited));
     }
     await Promise.allSettled(this.#running.keys());
     if (this.failure) throw this.failure;
     return working;
+  }
+
+  #derive(name) {
+    return derive(name, this.#attempt.key);
   }
 
   #resolveSteps(resolver) {
@@ -105,12 +95,12 @@ class Operation {
 
   async #step(name, work, options = {}) {
     if (this.failure) WorkFailed.unwrap(this.failure);
-    if (this.#hasReturned) throw inStep(new TypeError("the work of its operation has ended; await each step in that work"), String(name));
+    if (this.#hasReturned) throw inStep(new InvalidError("the work of its operation has ended; await each step in that work"), String(name));
     const stepping = traced("idem_step", () => this.#execute(name, work, options)).then(valueOf).catch((error) => {
       if (error instanceof WorkFailed) error.step ??= name;
       else if (error.step === undefined) inStep(error, String(name));
       this.failure ??= error;
-      if (error.code === "hold_lost") this.#hold.lose(error.cause);
+      if (error.kind === "hold_lost") this.#hold.lose(error.cause);
       WorkFailed.unwrap(error);
     });
     this.#running.set(stepping, name);
@@ -118,17 +108,17 @@ class Operation {
   }
 
   async #execute(name, work, options) {
-    checkName(name);
-    if (this.#names.has(name)) throw new TypeError("this attempt has already used the name; give each effect its own name, and leave retries to the next attempt");
+    validate.name(name);
+    if (this.#names.has(name)) throw new InvalidError("this attempt has already used the name; give each effect its own name, and leave retries to the next attempt");
     this.#names.add(name);
     validate.type("work", work, "function");
-    if (!this.#attempt.isKept) throw new TypeError("steps need keepUnresolved, because an operation that expires could repeat them");
+    if (!this.#attempt.isKept) throw new InvalidError("steps need keepUnresolved, because an operation that expires could repeat them");
     const { fingerprint, repeatForMs, resolveAbandoned } = checkStepOptions(options);
     const hold = this.#hold;
     const run = () => WorkFailed.wrap(() => work({ signal: hold.signal }));
     const resolve = (abandoned) => this.#resolve(name, abandoned, resolveAbandoned);
     const result = await this.#runner.execute(this.#record(name, fingerprint, repeatForMs), run, { resolve, parent: hold });
-    if (result.stored === false) throw new NotCompleted("hold_lost", { cause: new Error("its record was deleted or resolved") });
+    if (result.stored === false) throw new HoldLostError({ cause: new Error("its record was deleted or resolved") });
     if (result.outcome === "cancelled") throw this.failure ?? this.#holdLost();
     return result;
   }
@@ -161,14 +151,14 @@ class Operation {
   async #resolve(step, abandoned, resolveAbandoned = this.#stepResolver) {
     if (resolveAbandoned === undefined) return { action: "unknown" };
     try {
-      return await resolveAbandoned({ key: this.#key, step, ...abandoned });
+      return await resolveAbandoned({ key: this.#key, derive: (name) => this.#derive(name), step, ...abandoned });
     } catch (cause) {
-      throw new NotCompleted("abandoned", { cause, ...abandoned });
+      throw new AbandonedError({ cause, ...abandoned });
     }
   }
 
   #holdLost() {
-    return new NotCompleted("hold_lost", { cause: this.#hold.signal.reason?.cause });
+    return new HoldLostError({ cause: this.#hold.signal.reason?.cause });
   }
 }
 

@@ -1,64 +1,132 @@
-// Finds the primary for a key among shards. The library reads the slot map and routes, but it sends no IDEM command.
+// Finds the primary for a key, in a cluster or among shards.
 //
-// A cluster client queues and resends commands, so its errors do not show whether a BEGIN ran. The store therefore
-// sends on its own connection to each primary.
+// Routes are `{ ranges, nodes }`. A range is `{ first, last, primary }`, and a cluster has a single one.
 "use strict";
 
-const { firstSuccess } = require("./search.js");
+const { setTimeout: sleep } = require("node:timers/promises");
+const { ReplyError, joinAddress, splitAddress } = require("./connection.js");
+const { CommandFailure } = require("./failure.js");
+const { TIMED_OUT, within } = require("./timeout.js");
 
-/** While a shard is down, its calls cause at most one lookup in this time. */
-const LOOKUP_PAUSE_MS = 100;
-/** A lookup asks the nodes in this order. A primary that is cut off still names itself, so a failed node comes last. */
-const RANKS = { redirected: 0, known: 1, seed: 2, failed: 3 };
+const SLOTS = 16384;
+/** After this time without an answer, a search asks the next node too. */
+const HEAD_START_MS = 100;
+/** Searches are this far apart, so that an outage does not flood the other nodes. */
+const SEARCH_PAUSE_MS = 50;
 
 class Router {
   #seeds;
-  #readMap;
-  /** `{ nodes, owner(key, slot) }`. A node is `{ address, seed, create() }`, and `readMap` accepts its `seed`. */
-  #map;
-  /** The ranks of the addresses that redirected or failed since the last lookup. */
-  #suspects = new Map();
-  #lookup;
+  #readRoutes;
+  #timeoutMs;
+  #routes = { ranges: [], nodes: [] };
+  /** The addresses whose connection has failed or closed since the last successful search. */
+  #suspects = new Set();
+  /** All callers share the running search. */
+  #search;
   #pauseEnd = 0;
 
-  constructor({ seeds, readMap }) {
+  /** `readRoutes(address)` asks one node. */
+  constructor(seeds, readRoutes, timeoutMs) {
     this.#seeds = seeds;
-    this.#readMap = readMap;
+    this.#readRoutes = readRoutes;
+    this.#timeoutMs = timeoutMs;
   }
 
-  /**
-   * Only a key of a suspect node waits for a lookup, so a dead shard does not delay the other shards.
-   * `slot` comes from MOVED and overrules the library. ioredis computes a wrong slot for a key such as `{}{a}`.
-   */
-  async owner(key, slot) {
-    if (this.#map) {
-      const node = await this.#map.owner(key, slot);
-      const rank = this.#suspects.get(node.address);
-      if (rank === undefined || (rank === RANKS.failed && performance.now() < this.#pauseEnd)) return node;
-    }
-    const error = await (this.#lookup ??= this.#lookUp().finally(() => {
-      this.#lookup = undefined;
-      this.#pauseEnd = performance.now() + LOOKUP_PAUSE_MS;
-      this.#suspects.clear();
-    }));
-    if (!this.#map) throw error;
-    return this.#map.owner(key, slot);
+  /** Only a key of a suspect node waits for a search, so a dead shard does not delay the other shards. */
+  async primary(key) {
+    const slot = slotOf(Buffer.from(key));
+    const find = () => this.#routes.ranges.find(({ first, last }) => first <= slot && slot <= last)?.primary;
+    const known = find();
+    if (known !== undefined && !this.#suspects.has(known)) return known;
+    await (this.#search ??= this.#refresh().finally(() => (this.#search = undefined)));
+    return find() ?? this.#fail(new Error(`the slot ${slot} has no primary`));
   }
 
-  suspect({ address }, redirected) {
-    this.#suspects.set(address, redirected ? RANKS.redirected : RANKS.failed);
+  suspect(address) {
+    this.#suspects.add(address);
   }
 
-  /** Resolves to an error if no node has a map. The order within a rank is random, because a node's map can stay stale. */
-  async #lookUp() {
-    const known = (this.#map?.nodes ?? []).map(({ address, seed }) => [this.#suspects.get(address) ?? RANKS.known, seed]);
-    const all = [...known, ...this.#seeds.map((seed) => [RANKS.seed, seed])].map(([rank, seed]) => [rank + Math.random(), seed]);
+  async #refresh() {
+    if (performance.now() < this.#pauseEnd) await sleep(this.#pauseEnd - performance.now());
     try {
-      this.#map = await firstSuccess(all.sort(([a], [b]) => a - b).map(([, seed]) => () => this.#readMap(seed)));
-    } catch ({ errors }) {
-      return errors.at(-1) ?? new Error("the cluster client has no node");
+      this.#routes = await this.#askInTurn(this.#candidates());
+      this.#suspects.clear();
+    } finally {
+      this.#pauseEnd = performance.now() + SEARCH_PAUSE_MS;
     }
+  }
+
+  /** The order is random, because a node's answer can stay stale. Suspects come last, because a primary that is cut off still names itself. */
+  #candidates() {
+    const addresses = [...new Set([...this.#seeds, ...this.#routes.nodes])];
+    const ranked = addresses.map((address) => ({ address, rank: Number(this.#suspects.has(address)) + Math.random() }));
+    return ranked.sort((a, b) => a.rank - b.rank).map(({ address }) => address);
+  }
+
+  /** Returns the first answer. While a paused node is silent, it asks the nodes again at growing intervals. */
+  async #askInTurn(addresses) {
+    const end = performance.now() + this.#timeoutMs;
+    const [asked, failures] = [[], []];
+    while (performance.now() < end) {
+      const round = Math.floor(asked.length / addresses.length);
+      const asking = this.#readRoutes(addresses[asked.length % addresses.length]);
+      asking.catch((failure) => failures.push(failure));
+      asked.push(asking);
+      const first = Promise.any(asked);
+      // In the first round, a node that fails passes its turn at once.
+      const turn = asked.length < addresses.length ? Promise.race([first, asking]) : first;
+      const routes = await within(Math.min(HEAD_START_MS * 2 ** round, end - performance.now()), turn).catch(() => TIMED_OUT);
+      if (routes !== TIMED_OUT) return routes;
+      if (failures.length >= Math.max(asked.length, addresses.length)) break;
+    }
+    // A rejected login or certificate says more than an unreachable node.
+    const failure = failures.find(({ cause }) => cause instanceof ReplyError) ?? failures.find(({ cause }) => !cause?.syscall) ?? failures[0];
+    return this.#fail(failure ?? new Error(`no answer within ${this.#timeoutMs} ms`));
+  }
+
+  /** The caller's own command has not been sent. */
+  #fail(error) {
+    const search = `no primary among ${this.#seeds.join(", ")}`;
+    if (error instanceof CommandFailure) throw new CommandFailure(error.cause, { sent: false, address: `${error.address}; ${search}` });
+    throw new CommandFailure(error, { sent: false, address: search });
   }
 }
 
-module.exports = { Router };
+async function readPrimary(ask, address, clusterName) {
+  const reply = await ask(address, ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", clusterName]);
+  if (!reply) throw new Error(`${address} knows no primary of the cluster "${clusterName}"; unless a failover is running, check that name`);
+  const primary = joinAddress(String(reply[0]), String(reply[1]));
+  // The node may still name a paused primary.
+  await ask(primary, ["DEPLOYMENT"]);
+  return { ranges: [{ first: 0, last: SLOTS - 1, primary }], nodes: [primary] };
+}
+
+async function readSlots(ask, address) {
+  const reply = await ask(address, ["CLUSTER", "SLOTS"]);
+  if (reply.length === 0) throw new Error(`${address} knows no slots; run idemctl shards create`);
+  const addressOf = ([host, port]) => joinAddress(String(host), port);
+  return {
+    ranges: reply.map(([first, last, primary]) => ({ first, last, primary: addressOf(primary) })),
+    nodes: reply.flatMap((range) => range.slice(2).map(addressOf)),
+  };
+}
+
+/** The reply is `MOVED slot host:port`, and may have an IPv6 host without brackets. */
+function movedTo(message) {
+  const { host, port } = splitAddress(message.split(" ").at(-1));
+  return joinAddress(host, port);
+}
+
+/** Computes the CRC-16/XMODEM of the key or its hash tag, as Redis Cluster does. */
+function slotOf(key) {
+  const open = key.indexOf("{");
+  const close = open < 0 ? -1 : key.indexOf("}", open);
+  let crc = 0;
+  for (const byte of close > open + 1 ? key.subarray(open + 1, close) : key) {
+    crc ^= byte << 8;
+    for (let bit = 0; bit < 8; bit++) crc = ((crc << 1) ^ (crc & 0x8000 ? 0x1021 : 0)) & 0xffff;
+  }
+  return crc % SLOTS;
+}
+
+module.exports = { Router, movedTo, readPrimary, readSlots };

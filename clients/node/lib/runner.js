@@ -5,16 +5,21 @@
 
 const { callInTime } = require("./callback.js");
 const { Encryption } = require("./encryption.js");
-const { NoEffect, NotCompleted, Unstorable, WorkFailed } = require("./errors.js");
+const {
+  AbandonedError, ConflictError, HoldLostError, InvalidError, NoEffect, NoEffectError, PendingError, StoreError, UndecodableError,
+  UnsettledError, UnstorableError, WorkFailed,
+} = require("./errors.js");
 const { Hold } = require("./hold.js");
 const { RESOLUTIONS_MAX, warnDropped } = require("./settler.js");
 const validate = require("./validate.js");
+
+const OUTCOME_ERRORS = { pending: PendingError, abandoned: AbandonedError, conflict: ConflictError };
 
 /** The decision for a resumable operation. */
 const runAgain = () => ({ action: "runAgain" });
 
 function unavailable(cause) {
-  throw new NotCompleted("unavailable", { cause });
+  throw new StoreError({ cause });
 }
 
 class Runner {
@@ -72,12 +77,12 @@ class Runner {
     const abandoned = { owner, since, forgotten };
     const resolution = await this.#call("resolveAbandoned", () => resolve(abandoned)).catch((cause) => {
       // NoEffect would abort the step or the call around this one.
-      throw cause instanceof NoEffect ? new NotCompleted("abandoned", { cause, ...abandoned }) : cause;
+      throw cause instanceof NoEffect ? new AbandonedError({ cause, ...abandoned }) : cause;
     });
     const action = validate.action(resolution);
     if (action !== "complete") return { action };
     // A stored result is final, so a misspelled field must not store null.
-    if (!("value" in resolution)) throw new TypeError('resolveAbandoned must return a `value` with the action "complete"');
+    if (!("value" in resolution)) throw new InvalidError('resolveAbandoned must return a `value` with the action "complete"');
     const { result } = await this.#encode(record, resolution.value);
     return { action, result };
   }
@@ -93,19 +98,19 @@ class Runner {
         const hadNoEffect = failure.error instanceof NoEffect;
         // After a lost hold, a resolver may already be deciding about the record.
         if ((hadNoEffect || (abortOnError && !hold.isLost)) && (await this.#settler.abort(attempt))) onAborted?.();
-        throw hadNoEffect ? new NotCompleted("no_effect", { cause: failure.error }) : failure;
+        throw hadNoEffect ? new NoEffectError({ cause: failure.error }) : failure;
       },
     );
     this.#settler.track(finishing).catch(() => {});
     if (await hold.outlasts(working)) return finishing;
-    finishing.catch((error) => error instanceof Unstorable && warnDropped(error.cause?.message));
-    throw new NotCompleted("hold_lost", { cause: hold.signal.reason.cause });
+    finishing.catch((error) => error instanceof UnstorableError && warnDropped(error.cause?.message));
+    throw new HoldLostError({ cause: hold.signal.reason.cause });
   }
 
   async #complete(attempt, original) {
     const { result, value } = await this.#encode(attempt, original);
     const stored = await this.#settler.complete(attempt, result).catch((cause) => {
-      throw cause.isFinal ? new Unstorable(value, cause) : new NotCompleted("unsettled", { cause, value });
+      throw cause.isFinal ? new UnstorableError({ cause, value }) : new UnsettledError({ cause, value });
     });
     return { outcome: "executed", value, stored };
   }
@@ -120,12 +125,12 @@ class Runner {
     try {
       const encoded = await this.#call("codec.encode", () => codec.encode(value));
       // `Buffer.from` would turn an array of anything into zeros.
-      if (typeof encoded !== "string" && !(encoded instanceof Uint8Array)) throw new TypeError("codec.encode must return a string or a Uint8Array");
+      if (typeof encoded !== "string" && !(encoded instanceof Uint8Array)) throw new InvalidError("codec.encode must return a string or a Uint8Array");
       const result = this.#encryption.encrypt(record, Buffer.from(encoded));
       validate.integer("the size in bytes", result.length, 0, validate.RESULT_BYTES_MAX);
       return { result, value: await this.#call("codec.decode", () => codec.decode(Buffer.from(encoded))) };
     } catch (cause) {
-      throw new Unstorable(value, cause);
+      throw new UnstorableError({ cause, value });
     }
   }
 
@@ -133,7 +138,7 @@ class Runner {
     try {
       return await this.#call("codec.decode", () => this.#settings.codec.decode(result));
     } catch (cause) {
-      throw new NotCompleted("undecodable", { cause });
+      throw new UndecodableError({ cause });
     }
   }
 }
@@ -141,7 +146,7 @@ class Runner {
 /** Returns the value of an outcome, or throws. */
 function valueOf({ outcome, ...details }) {
   if (outcome === "executed" || outcome === "replayed") return details.value;
-  throw new NotCompleted(outcome, details);
+  throw new OUTCOME_ERRORS[outcome](details);
 }
 
 module.exports = { Runner, runAgain, valueOf };

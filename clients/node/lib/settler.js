@@ -7,7 +7,6 @@
 
 const { randomBytes } = require("node:crypto");
 const { setTimeout: sleep } = require("node:timers/promises");
-const { Identity } = require("./identity.js");
 const { Store } = require("./store.js");
 const { TIMED_OUT, pauseMs, within } = require("./timeout.js");
 const validate = require("./validate.js");
@@ -40,11 +39,10 @@ class Settler {
   #tasks = new Set();
   #warned = new Set();
 
-  constructor(client, { commandTimeoutMs, deployment, settleForMs, retryForMs, waitMs }) {
-    if (commandTimeoutMs !== undefined) validate.duration("commandTimeoutMs", commandTimeoutMs);
-    this.#store = new Store(client, commandTimeoutMs, new Identity(deployment));
+  constructor(store, { settleForMs, retryForMs, waitMs }) {
+    this.#store = new Store(store);
     this.#settleForMs = settleForMs;
-    this.#retryForMs = validate.period("retryForMs", retryForMs ?? (this.#store.followsCluster ? CLUSTER_RETRY_FOR_MS : 0));
+    this.#retryForMs = validate.period("retryForMs", retryForMs ?? (this.#store.hasFailover ? CLUSTER_RETRY_FOR_MS : 0));
     this.#waitMs = validate.period("waitMs", waitMs);
   }
 
@@ -53,7 +51,7 @@ class Settler {
   }
 
   /**
-   * Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs, isKept, ageMs }`. The state `acquired` comes with an `attempt`.
+   * Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs, isKept, ageMs, mark }`. The state `acquired` comes with an `attempt`.
    * An operation adds `wantsFence`. A step adds `waitMs`, and `isCancelled()`, which gives the state `cancelled`.
    */
   async begin(operation) {
@@ -87,7 +85,7 @@ class Settler {
 
   async #beginWithNewToken(operation, retryEnd) {
     // idemctl needs the marks before the random part to resolve the record correctly.
-    const owner = (operation.encryptionKey?.mark ?? "") + (operation.resumable ? "resumable-" : "") + randomBytes(16).toString("hex");
+    const owner = (operation.encryptionKey?.mark ?? "") + (operation.mark ?? "") + randomBytes(16).toString("hex");
     const attempt = { ...operation, owner, retryable: this.#retryForMs > 0, unanswered: false };
     const { reply, error, repeated } = await this.#beginUntilAnswered(attempt, retryEnd);
     // The local deadline ends after the server's deadline.

@@ -2,20 +2,22 @@
 
 const { isGeneratorFunction } = require("node:util").types;
 const { warnFailure } = require("./callback.js");
+const { InvalidError } = require("./errors.js");
 
 const DAY_MS = 86_400_000;
 const WEEK_MS = 7 * DAY_MS;
 const RESULT_BYTES_MAX = 4 * 1024 * 1024;
+const NAME_LENGTH_MAX = 64;
 
 /** Fills in the defaults. Rejects unknown names, because a misspelled `fingerprint` would turn off conflict detection. */
 function withDefaults(options, defaults) {
   const names = Object.keys(defaults);
   if (typeof options !== "object" || options === null) {
-    throw new TypeError(`the options must be an object: { ${names.join(", ")} }`);
+    throw new InvalidError(`the options must be an object: { ${names.join(", ")} }`);
   }
   const merged = { ...defaults };
   for (const [name, value] of Object.entries(options)) {
-    if (!names.includes(name)) throw new TypeError(`unknown option ${name}; expected one of ${names.join(", ")}`);
+    if (!names.includes(name)) throw new InvalidError(`unknown option ${name}; expected one of ${names.join(", ")}`);
     if (value !== undefined) merged[name] = value;
   }
   return merged;
@@ -23,7 +25,7 @@ function withDefaults(options, defaults) {
 
 function integer(name, value, min, max) {
   if (Number.isInteger(value) && value >= min && value <= max) return value;
-  throw new RangeError(`${name} is ${value}, expected an integer from ${min} to ${max}`);
+  throw new InvalidError(`${name} is ${value}, expected an integer from ${min} to ${max}`);
 }
 
 function duration(name, value) {
@@ -32,12 +34,12 @@ function duration(name, value) {
 
 function period(name, value) {
   if (Number.isFinite(value) && value >= 0) return value;
-  throw new RangeError(`${name} is ${value}, expected a finite number of 0 or more`);
+  throw new InvalidError(`${name} is ${value}, expected a finite number of 0 or more`);
 }
 
 function type(name, value, expected) {
-  if (typeof value !== expected) throw new TypeError(`${name} must be a ${expected}`);
-  if (isGeneratorFunction(value)) throw new TypeError(`${name} is a generator, whose body would never run; pass an async function`);
+  if (typeof value !== expected) throw new InvalidError(`${name} must be a ${expected}`);
+  if (isGeneratorFunction(value)) throw new InvalidError(`${name} is a generator, whose body would never run; pass an async function`);
 }
 
 /** UTF-8 encodes all lone surrogates alike, so two different strings with them could name one operation. */
@@ -48,15 +50,21 @@ function isText(value) {
 /** Returns a copy of a string or byte array of 1 to `max` bytes. */
 function bytes(name, value, max, advice) {
   if (!isText(value) && !(value instanceof Uint8Array)) {
-    throw new TypeError(`${name} must be a well-formed string or a Uint8Array; ${advice}`);
+    throw new InvalidError(`${name} must be a well-formed string or a Uint8Array; ${advice}`);
   }
   const buffer = Buffer.from(value);
   if (buffer.length >= 1 && buffer.length <= max) return buffer;
-  throw new RangeError(`${name} has ${buffer.length} bytes, expected 1 to ${max}; ${advice}`);
+  throw new InvalidError(`${name} has ${buffer.length} bytes, expected 1 to ${max}; ${advice}`);
 }
 
 function fingerprint(value) {
   return bytes("fingerprint", value, 128, "pass a digest, as in digest([card, cents])");
+}
+
+/** Checks the name of a step or of a derived id. */
+function name(value) {
+  if (typeof value === "string" && value.length <= NAME_LENGTH_MAX && /^[\w.:-]+$/.test(value)) return;
+  throw new InvalidError(`the name must be a string of 1 to ${NAME_LENGTH_MAX} characters of A-Za-z0-9_.:-`);
 }
 
 /** Checks a retention and a hold. A hold that is longer than the retention is an error only when it is explicit. */
@@ -64,7 +72,7 @@ function times({ retentionMs, holdMs }, defaultHoldMs, maxRetentionMs) {
   integer("maxRetentionMs", maxRetentionMs, 1, 90 * DAY_MS);
   if (retentionMs > maxRetentionMs) {
     const advice = "raise maxRetentionMs, which the server's idem-max-ttl-ms must allow too";
-    throw new RangeError(`retentionMs is ${retentionMs}, expected at most ${maxRetentionMs}; ${advice}`);
+    throw new InvalidError(`retentionMs is ${retentionMs}, expected at most ${maxRetentionMs}; ${advice}`);
   }
   integer("retentionMs", retentionMs, 1, maxRetentionMs);
   return { retentionMs, holdMs: integer("holdMs", holdMs ?? Math.min(defaultHoldMs, retentionMs), 1, retentionMs) };
@@ -73,7 +81,7 @@ function times({ retentionMs, holdMs }, defaultHoldMs, maxRetentionMs) {
 /** Returns the action of a result of `resolveAbandoned`. */
 function action(resolution) {
   if (["complete", "runAgain", "unknown"].includes(resolution?.action)) return resolution.action;
-  throw new TypeError('resolveAbandoned must return an object whose action is "complete", "runAgain" or "unknown"');
+  throw new InvalidError('resolveAbandoned must return an object whose action is "complete", "runAgain" or "unknown"');
 }
 
 /** Wraps a metrics hook, whose failure must not change the outcome of an operation. */
@@ -88,4 +96,7 @@ function hook(name, callback) {
   };
 }
 
-module.exports = { DAY_MS, RESULT_BYTES_MAX, WEEK_MS, action, bytes, duration, fingerprint, hook, integer, isText, period, times, type, withDefaults };
+module.exports = {
+  DAY_MS, NAME_LENGTH_MAX, RESULT_BYTES_MAX, WEEK_MS,
+  action, bytes, duration, fingerprint, hook, integer, isText, name, period, times, type, withDefaults,
+};

@@ -2,19 +2,20 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { idempotency, storageKey } from "idemd/express";
-import { LIBRARIES, Server, require, serve, startProxy } from "./support.js";
+import { Server, require, serve, startProxy } from "./support.js";
 
 export const shared = await new Server().start();
 export const echo = (req, res) => res.status(201).json(req.body);
+const renderError = (error, _req, res, _next) => res.status(500).send(`error handler: ${error.message}`);
 const cases = [];
-/** Defines a test for Express 4 with ioredis and for Express 5 with node-redis. */
+/** Defines a test for Express 4 and for Express 5. */
 export const both = (name, body) => cases.push({ name, body });
 let apps = 0;
 
-async function startApp(t, express, client, handler, { before = [], inside = [express.json()], mount = "/", server = shared, ...options } = {}) {
+async function startApp(t, express, handler, { before = [], inside = [express.json()], mount = "/", server = shared, onError = renderError, ...options } = {}) {
   const namespace = `app ${apps++}`;
   const app = { namespace, runs: 0, outcomes: [], proxy: await startProxy(server) };
-  app.idempotent = idempotency(client(app.proxy), {
+  app.idempotent = idempotency(app.proxy.url, {
     namespace,
     principal: (req) => req.get("user"),
     scope: (req) => req.get("tenant") ?? "acme",
@@ -22,9 +23,8 @@ async function startApp(t, express, client, handler, { before = [], inside = [ex
     ...options,
   });
   const route = app.idempotent(inside, (...args) => (app.runs++, handler(...args)));
-  const onError = (error, _req, res, _next) => res.status(500).send(`error handler: ${error.message}`);
   app.post = await serve(t, express().use(mount, ...before, route, onError));
-  app.record = (key = "k") => storageKey({ namespace, principal: "ada", scope: "acme", key });
+  app.record = (key = "k") => storageKey({ namespace, principal: "ada", scope: "acme", key, keyPrefix: options.keyPrefix });
   app.state = (key) => server.state(app.record(key));
   return app;
 }
@@ -38,10 +38,10 @@ export function check(response, status, text) {
 
 export function runCases(title) {
   describe(title, { concurrency: 4 }, () => {
-    for (const [module, library] of [["express4", "ioredis"], ["express", "node-redis"]]) {
+    for (const module of ["express4", "express"]) {
       const express = require(module);
       for (const { name, body } of cases) {
-        test(`${module}, ${library}: ${name}`, (t) => body((...args) => startApp(t, express, LIBRARIES[library], ...args), express, t));
+        test(`${module}: ${name}`, (t) => body((...args) => startApp(t, express, ...args), express, t));
       }
     }
   });

@@ -3,24 +3,22 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import express from "express";
-import { Executor } from "idemd";
+import { Executor, RedisStore } from "idemd";
 import { idempotency } from "idemd/express";
-import { LIBRARIES, LONG, NO_HANDSHAKE, Server, require, serve, until } from "./support.js";
+import { LONG, Server, serve, until } from "./support.js";
 
-const { restarts, freezeMs, commandTimeoutMs, options } = LONG
+const { restarts, freezeMs, timeoutMs, options } = LONG
   ? { restarts: 10, freezeMs: 7000, options: [] }
-  : { restarts: 1, freezeMs: 1800, commandTimeoutMs: 1500 };
+  : { restarts: 1, freezeMs: 1800, timeoutMs: 1500 };
 
-/** Returns an executor call and an HTTP call per library. Each resolves to the value, or to undefined for "retry". */
+/** Returns an executor call and an HTTP call. Each resolves to the value, or to undefined for "retry". */
 async function startCallers(t, server, work) {
-  const callers = [];
-  for (const client of Object.values(LIBRARIES)) {
-    const once = new Executor(client(server), { prefix: "p:", commandTimeoutMs });
-    callers.push((key) => once.runOnce(key, () => work(key)).catch(({ code }) => assert.match(code, /unavailable|pending|unsettled/)));
-    const idempotent = idempotency(client(server), { namespace: "n", principal: () => "p", scope: () => "s", commandTimeoutMs });
-    const post = await serve(t, express().use(idempotent(async (req, res) => res.send(await work(req.get("idempotency-key"))))));
-    callers.push((key) => post({ key }).then(({ status, text }) => (status === 200 ? text : assert.match(text, /503|in-progress/))));
-  }
+  const [store, callers] = [new RedisStore(server.url, { timeoutMs }), []];
+  const once = new Executor(store, { prefix: "p:" });
+  callers.push((key) => once.runOnce(key, () => work(key)).catch(({ kind }) => assert.match(kind, /store|pending|unsettled/)));
+  const idempotent = idempotency(store, { namespace: "n", principal: () => "p", scope: () => "s" });
+  const post = await serve(t, express().use(idempotent(async (req, res) => res.send(await work(req.get("idempotency-key"))))));
+  callers.push((key) => post({ key }).then(({ status, text }) => (status === 200 ? text : assert.match(text, /503|in-progress/))));
   return callers;
 }
 
@@ -54,19 +52,17 @@ async function restartUnderLoad(t) {
   assert.match(String(await server.send("INFO")), /idem_pending_records:0\r/);
 }
 
-/** ioredis waits for the end of a load before it sends commands, unless its ready check is off. */
-async function settleAfterLoading(client, options) {
-  const server = await new Server(NO_HANDSHAKE).start();
-  const once = new Executor(client(server, options), { prefix: "p:", settleForMs: 10 });
+async function settleAfterLoading() {
+  const server = await new Server().start();
+  const once = new Executor(server.url, { prefix: "p:", settleForMs: 10 });
   const work = async () => {
     await server.stop();
     server.startLoading();
     return 7;
   };
-  await assert.rejects(once.runOnce("k", work), { code: /unsettled/ });
+  await assert.rejects(once.runOnce("k", work), { kind: /unsettled/ });
   const info = () => server.send("INFO", "everything").then(String, String);
-  const isWaiting = client === LIBRARIES.ioredis && !options;
-  await until(async () => (isWaiting ? /connected_clients:[2-9]/ : /errorstat_LOADING:count=([2-9]|\d\d)/).test(await info()));
+  await until(async () => /errorstat_LOADING:count=([2-9]|\d\d)/.test(await info()));
   await server.stop();
   await server.start();
   await once.idle();
@@ -83,23 +79,18 @@ async function failOverUnderLoad(t) {
   };
   await until(findPrimary);
 
-  const sentinels = nodes.map(({ host, port }) => ({ host, port }));
-  const clients = [
-    LIBRARIES.ioredis({}, { name: "shop", sentinels }),
-    require("redis").createSentinel({ name: "shop", sentinelRootNodes: sentinels }),
-  ];
+  const store = new RedisStore(nodes.map(({ url }) => url), { clusterName: "shop", timeoutMs: 3000 });
   // The limits are far above the defaults, because a stalled machine must not fail the test.
-  const patient = { retryForMs: 100_000, waitMs: 100_000, commandTimeoutMs: 3000 };
+  const patient = { retryForMs: 100_000, waitMs: 100_000 };
   const runs = [];
   const work = (key) => sleep(runs.push(key) % 50, key);
-  const callers = [];
-  for (const client of clients) {
-    const once = new Executor(client, { prefix: "p:", settleForMs: 100_000, ...patient });
-    const idempotent = idempotency(client, { namespace: "n", principal: () => "p", scope: () => "s", responseTimeoutMs: 100_000, ...patient });
-    const post = await serve(t, express().use(idempotent(async (req, res) => res.send(await work(req.get("idempotency-key"))))));
-    callers.push({ layer: once, call: (key) => once.runOnce(key, () => work(key)) });
-    callers.push({ layer: idempotent, call: async (key) => (await post({ key })).text });
-  }
+  const once = new Executor(store, { prefix: "p:", settleForMs: 100_000, ...patient });
+  const idempotent = idempotency(store, { namespace: "n", principal: () => "p", scope: () => "s", responseTimeoutMs: 100_000, ...patient });
+  const post = await serve(t, express().use(idempotent(async (req, res) => res.send(await work(req.get("idempotency-key"))))));
+  const callers = [
+    { layer: once, call: (key) => once.runOnce(key, () => work(key)) },
+    { layer: idempotent, call: async (key) => (await post({ key })).text },
+  ];
   let running = true;
   let slowestMs = 0;
   const answered = Array(8).fill(0);
@@ -119,7 +110,7 @@ async function failOverUnderLoad(t) {
       const primary = await until(findPrimary);
       if (fault === "SIGKILL") await primary.stop();
       else if (fault === "SIGSTOP") primary.process.kill(fault);
-      else await until(() => primary.send(fault).catch(({ reply }) => reply === "READONLY"));
+      else await until(() => primary.send(fault).catch(({ message }) => message.startsWith("READONLY")));
       await until(() => findPrimary(nodes.filter((node) => node !== primary), ""));
       await progress();
       if (fault === "SIGKILL") await start(primary);
@@ -136,9 +127,6 @@ async function failOverUnderLoad(t) {
 
 describe("availability", { concurrency: true }, () => {
   test(`40 clients and ${restarts} × SIGTERM, SIGKILL and SIGSTOP of the store`, restartUnderLoad);
-  for (const [name, client] of Object.entries(LIBRARIES)) {
-    test(`${name} repeats COMPLETE while the server loads`, () => settleAfterLoading(client));
-    test(`${name} without a handshake repeats COMPLETE after LOADING`, () => settleAfterLoading(client, NO_HANDSHAKE));
-  }
+  test("COMPLETE is repeated while the server loads", settleAfterLoading);
   test("callers see no error and no second run through failovers", failOverUnderLoad);
 });

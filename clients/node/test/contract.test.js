@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { test } from "node:test";
-import { MemoryStore } from "idemd";
+import { MemoryStore, RedisStore } from "idemd";
 import { storageKey } from "idemd/express";
-import { LIBRARIES, Server, VECTORS, internal, readTree, treePath, until } from "./support.js";
+import { Server, VECTORS, internal, readTree, treePath, until } from "./support.js";
 
 const { Store } = internal("store.js");
 const envelope = internal("http/envelope.js");
-const { fingerprint, operationKey } = internal("http/keys.js");
+const { fingerprint } = internal("http/keys.js");
 
 const QUOTED = String.raw`"[^"]*"(?:\*\d+)?`;
 
@@ -19,13 +19,13 @@ function toBytes(word) {
 }
 
 /** Uses the store's typed methods where they can express the command. */
-async function execute(store, words) {
+async function execute({ store, send }, words) {
   const [name, key, action, fingerprint, owner, last, option, holdMs] = words;
   const shape = `${name} ${action} ${words.length} ${option ?? ""}`.trim();
   const attempt = { key, fingerprint, owner };
   if (shape === "IDEM COMPLETE 6") return Number(await store.complete(attempt, last));
   if (shape === "IDEM ABORT 5") return Number(await store.abort(attempt));
-  if (shape !== "IDEM BEGIN 6" && shape !== "IDEM BEGIN 8 HOLD") return store.send([String(name), ...words.slice(1)]);
+  if (shape !== "IDEM BEGIN 6" && shape !== "IDEM BEGIN 8 HOLD") return send([String(name), ...words.slice(1)]);
   const reply = await store.begin({ ...attempt, retentionMs: last, holdMs });
   delete reply.forgotten;
   return Object.values(reply).map((part) => (part instanceof Date ? String(part.getTime()) : part));
@@ -35,7 +35,7 @@ function matches(pattern, reply) {
   const rest = pattern.slice(1);
   if (pattern === "any") return true;
   if (pattern === "nil") return reply === null;
-  if ("-!".includes(pattern[0])) return reply.mayHaveRun === false && rest.split("…").every((part) => reply.message.includes(part));
+  if ("-!".includes(pattern[0])) return reply instanceof Error && !reply.mayHaveRun && rest.split("…").every((part) => reply.message.includes(part));
   if (reply === null || reply instanceof Error) return false;
   if (pattern[0] === "+") return String(reply) === rest;
   if (pattern[0] === ":") return reply >= Number(rest.split("..")[0]) && reply <= Number(rest.split("..").at(-1));
@@ -74,28 +74,26 @@ test(`MemoryStore: ${memoryCases.length} contract cases`, async () => {
   assert.ok(memoryCases.length > 50);
   for (const text of memoryCases) {
     const memory = new MemoryStore();
-    const [store, send] = [new Store(memory), memory.send.bind(memory)];
+    const send = memory.send.bind(memory);
     const ttlMs = async (key) => (await send(["IDEM", key, "INSPECT"]))?.[9] ?? -2;
     const others = { PTTL: ttlMs, EXISTS: async (key) => Number((await ttlMs(key)) > 0), PING: () => "PONG" };
-    memory.send = (command) => others[command[0]]?.(command[1]) ?? send(command);
-    await runCase(text.split("\n"), store, { expire: async (key) => memory.advance(await ttlMs(key)), restart() {} });
+    memory.send = async (command) => others[command[0]]?.(command[1]) ?? send(command);
+    await runCase(text.split("\n"), { store: new Store(memory), send: memory.send }, { expire: async (key) => memory.advance(await ttlMs(key)), restart() {} });
   }
 });
 
-for (const [library, client] of Object.entries(LIBRARIES)) {
-  test(`${library}: ${cases.length} contract cases`, async () => {
-    assert.ok(cases.length > 50);
-    const server = await new Server().start();
-    const store = new Store(client(server), 30_000);
-    const expire = (key) => until(async () => (await store.send(["EXISTS", key])) === 0);
-    const restart = () => (store.disconnect(), server.stop().then(() => server.start()));
-    for (const text of cases) {
-      await store.send(["FLUSHALL"]);
-      await store.send(["HORIZON", "CLEAR"]);
-      await runCase(text.split("\n"), store, { expire, restart });
-    }
-  });
-}
+test(`RedisStore: ${cases.length} contract cases`, async () => {
+  assert.ok(cases.length > 50);
+  const server = await new Server().start();
+  const store = new RedisStore(server.url, { timeoutMs: 30_000 });
+  const expire = (key) => until(async () => (await store.send(["EXISTS", key])) === 0);
+  const restart = () => (store.disconnect(), server.stop().then(() => server.start()));
+  for (const text of cases) {
+    await store.send(["FLUSHALL"]);
+    await store.send(["HORIZON", "CLEAR"]);
+    await runCase(text.split("\n"), { store: new Store(store), send: (command) => store.send(command) }, { expire, restart });
+  }
+});
 
 const golden = (name) => readTree(`clients/rust-http/testdata/${name}`).trim();
 const BINARY = Buffer.from([0, 255, 13, 10]);
@@ -110,9 +108,12 @@ test("keys and fingerprints equal the golden vectors", () => {
     "fingerprint-full.hex": fingerprint({ ...ada, query: "dry=1", contentType: "application/json", body: '{"amount":5}' }),
     "fingerprint-bare.hex": fingerprint({ ...ada, body: "" }),
     "fingerprint-bytes.hex": fingerprint({ ...minimal, query: "", contentType: "", body: BINARY }),
-    "derived-key.txt": operationKey("idem:http:v1:{00}", "ff").derive("bank: charge"),
   };
   for (const [name, value] of Object.entries(vectors)) assert.equal(value, golden(name), name);
+});
+
+test("derived ids of requests equal the shared vectors", () => {
+  for (const { key, fingerprint, name, derived } of VECTORS.http_derived) assert.equal(internal("digest.js").derive(name, key, fingerprint), derived);
 });
 
 test("envelopes equal the golden vectors, and damaged envelopes are rejected", () => {

@@ -1,24 +1,14 @@
-// Shards and their clients for the tests.
+// Shards and their stores for the tests.
 import { execFile } from "node:child_process";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { Executor } from "idemd";
-import { Server, require, until } from "./support.js";
+import { Executor, RedisStore } from "idemd";
+import { Server, until } from "./support.js";
 
-/** The clients keep the libraries' defaults: offline queues and resends. */
-export const CLUSTERS = {
-  ioredis: ({ host, port }, { natMap, ...redisOptions } = {}) =>
-    new (require("ioredis").Cluster)([{ host, port }], { lazyConnect: true, natMap, redisOptions }),
-  "node-redis": ({ host, port }, { natMap, tls, ...login } = {}) =>
-    require("redis").createCluster({
-      rootNodes: [{ url: `redis${tls ? "s" : ""}://${host}:${port}` }],
-      nodeAddressMap: natMap,
-      defaults: { ...login, socket: tls && { tls: true, ...tls } },
-    }),
-};
 // The limits are far above the defaults, because a stalled machine must not fail a test.
-export const PATIENT = { retryForMs: 100_000, waitMs: 100_000, commandTimeoutMs: 100_000 };
-export const executor = (client, options) => new Executor(client, { prefix: "p:", settleForMs: 100_000, ...PATIENT, ...options });
+export const PATIENT = { retryForMs: 100_000, waitMs: 100_000 };
+export const sharded = ({ url }, options) => new RedisStore(url, { shards: true, timeoutMs: 100_000, ...options });
+export const executor = (store, options) => new Executor(store, { prefix: "p:", settleForMs: 100_000, ...PATIENT, ...options });
 
 /** Repeats the command until it succeeds, because a shard may have no primary yet. */
 export function shards(...words) {

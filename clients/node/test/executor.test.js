@@ -1,9 +1,9 @@
-// What the conformance suite does not cover: JavaScript's values, work that cannot be stopped, and the options of the Redis libraries.
+// What the conformance suite does not cover: JavaScript's values, and work that cannot be stopped.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import v8 from "node:v8";
-import { Executor, Unstorable } from "idemd";
-import { LIBRARIES, NO_HANDSHAKE, Server, gate, mustNotRun, nextWarning, recordWarnings, startProxy, until } from "./support.js";
+import { Executor, InvalidError, RedisStore, UnstorableError } from "idemd";
+import { Server, gate, mustNotRun, nextWarning, recordWarnings, startProxy, until } from "./support.js";
 
 const shared = await new Server().start();
 const failure = new Error("declined");
@@ -11,22 +11,22 @@ const fail = () => {
   throw failure;
 };
 const cases = [];
-/** Defines a test for both libraries. Each run has its own prefix and proxy, and with `ownServer` its own server. */
-const both = (name, body, { ownServer } = {}) => cases.push({ name, body, ownServer });
+/** Defines a test that has its own prefix and proxy, and with `ownServer` its own server. */
+const scenario = (name, body, { ownServer } = {}) => cases.push({ name, body, ownServer });
 
-async function setUp(prefix, client, server) {
+async function setUp(prefix, server) {
   const proxy = await startProxy(server);
   const outcomes = [];
-  const executor = (options) => new Executor(client(proxy), { prefix, onOutcome: (name) => outcomes.push(name), ...options });
+  const executor = (options) => new Executor(proxy.url, { prefix, onOutcome: (name) => outcomes.push(name), ...options });
   const abandon = async (key) => {
     const begin = () => server.send("IDEM", prefix + key, "BEGIN", "-", Buffer.from([255, 0]), "600000", "HOLD", "1");
     await until(async () => String((await begin())[0]) === "abandoned");
   };
   const state = (key) => server.state(prefix + key);
-  return { prefix, client, server, proxy, outcomes, executor, once: executor(), abandon, state };
+  return { prefix, server, proxy, outcomes, executor, once: executor(), abandon, state };
 }
 
-both("onOutcome gets each outcome, and an abandoned operation has its owner and time", async ({ once, outcomes, abandon }) => {
+scenario("onOutcome gets each outcome, and an abandoned operation has its owner and time", async ({ once, outcomes, abandon }) => {
   await assert.rejects(once.runOnce("k", fail, { abortOnError: true }), failure);
   for (const work of [() => 7, mustNotRun]) await once.runOnce("k", work);
   await abandon("dead");
@@ -35,7 +35,7 @@ both("onOutcome gets each outcome, and an abandoned operation has its owner and 
   assert.deepEqual(outcomes, ["aborted", "executed", "replayed", "abandoned"]);
 });
 
-both("the first call and the replay return the same value", async ({ once, executor }) => {
+scenario("the first call and the replay return the same value", async ({ once, executor }) => {
   const check = async (executor, key, value, expected = value) => {
     for (const work of [() => value, mustNotRun]) assert.deepEqual(await executor.runOnce(key, work), expected);
   };
@@ -44,63 +44,64 @@ both("the first call and the replay return the same value", async ({ once, execu
   await check(once, "date", new Date(0), "1970-01-01T00:00:00.000Z");
   const codec = { encode: v8.serialize, decode: v8.deserialize };
   await check(executor({ codec }), "v8", [1n, new Date(0), undefined, Buffer.from([255, 0])]);
-  await assert.rejects(once.runOnce("v8", mustNotRun), { code: "undecodable" });
+  await assert.rejects(once.runOnce("v8", mustNotRun), { kind: "undecodable" });
 });
 
-both("the prefix separates applications, whatever the client's options", async ({ client, server, prefix, state }) => {
-  for (const app of ["a:", "b:"]) {
-    const options = { keyPrefix: "ignored:", RESP: 2, protocol: 2, stringNumbers: true, enableAutoPipelining: true };
-    assert.equal(await new Executor(client(server, options), { prefix: prefix + app }).runOnce("k", () => app), app);
-    assert.equal(await state(`${app}k`), "completed");
-  }
-  const badDatabase = new Executor(client(server, { db: 99, database: 99 }), { prefix });
-  await assert.rejects(badDatabase.runOnce("k", mustNotRun), { code: "unavailable" });
+scenario("a store checks its URLs and options", async ({ server, prefix }) => {
+  const { url } = server;
+  const mistakes = [
+    [[], {}, /empty/], ["http://a", {}, /URL 1 is not/], [[url, "redis://a/x"], { shards: true }, /URL 2 is not/], [[url, url], {}, /clusterName or shards/],
+    [[url, "rediss://a"], { shards: true }, /another scheme/], [url, { shards: true, clusterName: "a" }, /either/], [url, { clusterName: "" }, /empty/],
+    [url, { tls: {} }, /rediss:/], [url, { timeoutMs: 0 }, /timeoutMs/], [url, { deployment: "A".repeat(32) }, /deployment/], [url, { name: "a" }, /unknown/],
+  ];
+  for (const [urls, options, message] of mistakes) assert.throws(() => new RedisStore(urls, options), { kind: "invalid", message });
+  await assert.rejects(new Executor(`${url}/99`, { prefix }).runOnce("k", mustNotRun), { kind: "store" });
 });
 
-both("invalid arguments fail before BEGIN", async ({ once, executor, proxy }) => {
+scenario("invalid arguments fail before BEGIN", async ({ once, executor, proxy }) => {
   const invalid = [{ prefix: undefined }, { retentionMs: 1.5 }, { hold: 1 }, { abortOnError: "no" }, { keyRing: {} }, { allowPlaintext: true }];
   invalid.push({ retryForMs: -1 }, { retryForMs: Infinity }, { waitMs: NaN }, { waitMs: "1" });
   for (const options of invalid) {
     assert.throws(() => executor(options), new RegExp(Object.keys(options)[0]));
   }
-  assert.throws(() => new Executor("redis://localhost", { prefix: "p" }), /unsupported client/);
+  assert.throws(() => new Executor({ duplicate() {} }, { prefix: "p" }), /must be a URL/);
   for (const key of [undefined, {}, "\ud800"]) await assert.rejects(once.runOnce(key, mustNotRun), /id of the operation/);
   await assert.rejects(once.runOnce("k", mustNotRun, "fingerprint"), /options must be an object/);
   await assert.rejects(once.runOnce("k", Promise.resolve()), /work must be a function/);
   assert.deepEqual(proxy.actions, []);
 });
 
-both("work that outlives its hold is signalled, and settled only when it ends", async ({ once, state }) => {
+scenario("work that outlives its hold is signalled, and settled only when it ends", async ({ once, state }) => {
   const check = async (key, finish, expected) => {
     const resume = gate();
     let signal;
     const work = (context) => (({ signal } = context), resume.then(finish));
     // On a slow machine, the hold can end before the work starts.
-    const code = () => once.runOnce(key, work, { holdMs: 500, abortOnError: true }).catch((error) => error.code);
-    await until(async () => (await code()) === "hold_lost");
+    const kind = () => once.runOnce(key, work, { holdMs: 500, abortOnError: true }).catch((error) => error.kind);
+    await until(async () => (await kind()) === "hold_lost");
     const idle = once.idle();
     assert.deepEqual([signal.aborted, await state(key)], [true, "pending"]);
     resume.open();
     await idle;
     assert.equal(await state(key), expected);
   };
-  const unstorable = [nextWarning(/dropped: .*BigInt/), check("unstorable", () => 1n, "pending")];
+  const unstorable = [nextWarning(/dropped: .*bigint/), check("unstorable", () => 1n, "pending")];
   await Promise.all([check("returns", () => 1, "completed"), check("throws", fail, "pending"), ...unstorable]);
 });
 
-both("a resolver, a codec or work of the wrong kind stores nothing", async ({ once, executor, abandon, state }) => {
+scenario("a resolver, a codec or work of the wrong kind stores nothing", async ({ once, executor, abandon, state }) => {
   const never = () => new Promise(() => {});
   await abandon("dead");
   await assert.rejects(executor({ settleForMs: 1 }).runOnce("dead", mustNotRun, { resolveAbandoned: never }), /no result of resolveAbandoned/);
   await assert.rejects(once.runOnce("dead", mustNotRun, { resolveAbandoned: fail }), failure);
-  for (const wrong of ["receipt", { action: "complete" }]) await assert.rejects(once.runOnce("dead", mustNotRun, { resolveAbandoned: () => wrong }), TypeError);
+  for (const wrong of ["receipt", { action: "complete" }]) await assert.rejects(once.runOnce("dead", mustNotRun, { resolveAbandoned: () => wrong }), InvalidError);
   await assert.rejects(once.runOnce("generator", async function* () {}), /generator/);
-  await assert.rejects(once.runOnce("function", () => mustNotRun), Unstorable);
+  await assert.rejects(once.runOnce("function", () => mustNotRun), UnstorableError);
   const failures = [never, () => Promise.reject(), () => Promise.reject(null)];
   const codecs = [...failures.flatMap((broken) => [{ encode: broken }, { decode: broken }]), { encode: (value) => value }, { encode() {} }];
   for (const [index, broken] of codecs.entries()) {
     const codec = { encode: JSON.stringify, decode: String, ...broken };
-    await assert.rejects(executor({ codec, settleForMs: 1, retryForMs: 60_000 }).runOnce(String(index), () => ["receipt"]), Unstorable);
+    await assert.rejects(executor({ codec, settleForMs: 1, retryForMs: 60_000 }).runOnce(String(index), () => ["receipt"]), UnstorableError);
     assert.equal(await state(index), "pending");
   }
   assert.deepEqual(await Promise.all(["dead", "generator", "function"].map(state)), ["pending", "missing", "pending"]);
@@ -108,20 +109,20 @@ both("a resolver, a codec or work of the wrong kind stores nothing", async ({ on
   for (const work of [() => 7, mustNotRun]) assert.equal((await promising.executeOnce("k", work)).value, 7);
 });
 
-both("COMPLETE outlives its caller, and an offline BEGIN is not queued", async ({ executor, server, state }) => {
+scenario("COMPLETE outlives its caller, and an offline BEGIN is not queued", async ({ executor, server, state }) => {
   const once = executor({ settleForMs: 50 });
-  await assert.rejects(once.runOnce("k", () => server.stop().then(() => 7)), { code: "unsettled", value: 7 });
+  await assert.rejects(once.runOnce("k", () => server.stop().then(() => 7)), { kind: "unsettled", value: 7 });
   await until(() => once.settling.operations === 1);
-  await assert.rejects(once.runOnce("offline", mustNotRun), { code: "unavailable" });
+  await assert.rejects(once.runOnce("offline", mustNotRun), { kind: "store" });
   await server.start();
   // A call can share a connection attempt that began before the start.
-  assert.equal(await until(() => once.runOnce("k", mustNotRun).catch(({ code }) => assert.equal(code, "unavailable"))), 7);
+  assert.equal(await until(() => once.runOnce("k", mustNotRun).catch(({ kind }) => assert.equal(kind, "store"))), 7);
   await once.idle();
   assert.deepEqual([await state("offline"), once.settling], ["missing", { operations: 0, bytes: 0 }]);
 }, { ownServer: true });
 
-both("COMPLETE is repeated while the server is at maxclients", async ({ client, server, prefix }) => {
-  const once = new Executor(client(server, NO_HANDSHAKE), { prefix });
+scenario("COMPLETE is repeated while the server is at maxclients", async ({ server, prefix }) => {
+  const once = new Executor(server.url, { prefix });
   const call = once.executeOnce("k", async () => {
     await server.send("CONFIG", "SET", "maxclients", "1");
     await server.send("CLIENT", "KILL", "TYPE", "normal");
@@ -134,18 +135,16 @@ both("COMPLETE is repeated while the server is at maxclients", async ({ client, 
 }, { ownServer: true });
 
 describe("the executor", { concurrency: 4 }, () => {
-  for (const [library, client] of Object.entries(LIBRARIES)) {
-    for (const [index, { name, body, ownServer }] of cases.entries()) {
-      test(`${library}: ${name}`, async () => {
-        await body(await setUp(`${library}:${index}:`, client, ownServer ? await new Server().start() : shared));
-      });
-    }
+  for (const [index, { name, body, ownServer }] of cases.entries()) {
+    test(name, async () => {
+      await body(await setUp(`${index}:`, ownServer ? await new Server().start() : shared));
+    });
   }
 });
 
 test("a failing hook does not change the outcome", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
-  assert.equal(await new Executor(LIBRARIES.ioredis(shared), { prefix: "hook:", onOutcome: fail }).runOnce("k", () => 1), 1);
+  assert.equal(await new Executor(shared.url, { prefix: "hook:", onOutcome: fail }).runOnce("k", () => 1), 1);
   assert.equal(warn.mock.callCount(), 1);
 });
 
@@ -153,7 +152,7 @@ for (const [count, bytes] of [[1024, 1], [16, 4 * 1024 * 1024]]) {
   test(`${count} waiting results of ${bytes} bytes make calls fail until the deadline`, async (t) => {
     const server = await new Server().start();
     const codec = { encode: () => Buffer.alloc(bytes), decode: () => 0 };
-    const once = new Executor(LIBRARIES.ioredis(server), { prefix: "p", codec, settleForMs: 1, commandTimeoutMs: 60_000 });
+    const once = new Executor(new RedisStore(server.url, { timeoutMs: 60_000 }), { prefix: "p", codec, settleForMs: 1 });
     const warnings = recordWarnings(t);
     const stopped = gate();
     let started = 0;

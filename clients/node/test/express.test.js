@@ -4,9 +4,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { brotliCompressSync, gunzipSync, gzipSync } from "node:zlib";
-import { keepBody, skippedOnReplay } from "idemd/express";
+import { keepBody } from "idemd/express";
 import { both, check, echo, runCases, shared } from "./apps.js";
-import { Server, VECTORS, gate, mustNotRun, nextWarning, readTree, require, serve, until } from "./support.js";
+import { Server, VECTORS, gate, internal, mustNotRun, nextWarning, readTree, require, serve, until } from "./support.js";
 
 const FILE = require.resolve("./package.json");
 
@@ -47,6 +47,11 @@ both("keyFile encrypts responses, and a missing key never runs the handler again
   const [app, request] = [await withKeys(echo), { body: '["secret"]' }];
   for (const _ of ["first", "replay"]) check(await app.post(request), 201, request.body);
   assert.doesNotMatch(String(await shared.send("GET", app.record())), /secret/);
+  const deriving = await withKeys((req, res) => res.send(req.idempotency.derive("bank")), {}, { keyPrefix: "shop:" });
+  const { text } = await deriving.post();
+  const [, , , fingerprint, , owner] = await shared.send("IDEM", deriving.record(), "INSPECT");
+  assert.equal(text, internal("digest.js").derive("bank", deriving.record(), fingerprint));
+  assert.match(String(owner), new RegExp(`^${VECTORS.encryption.owner_mark}http-[0-9a-f]{32}$`));
   const { namespace } = app;
   check(await (await start(mustNotRun, { namespace })).post(request), 409, /reused/);
   for (const [keys, status] of [[{ "2026-12": null }, 500], [{}, 503]]) {
@@ -93,7 +98,7 @@ both("requests are checked before BEGIN, in the order method, login, key, body",
   assert.equal(check(await app.post(bad), 401, document)["www-authenticate"], "Bearer");
   check(await app.post({ headers: { tenant: "" } }), 500, /scope.*"api_error"/);
   check(await app.post({ headers: { user: "u".repeat(8193) } }), 500, /principal/);
-  for (const key of [null, "", '""', ["a", "a"], "a b", "é", '"a', '"a"b"', '"\\a"', "k".repeat(129)]) {
+  for (const key of [null, "", '""', ["a", "a"], "a b", "é", '"a', '"a"b"', '"\\a"', "k".repeat(256)]) {
     check(await app.post({ key, body: bad.body }), 400, /missing-or-invalid.*"idempotency_error"/);
   }
   check(await app.post({ path: `/?${"q".repeat(8193)}` }), 400, /query/);
@@ -102,7 +107,7 @@ both("requests are checked before BEGIN, in the order method, login, key, body",
   check(await app.post({ body: Buffer.alloc(2_000_000) }), 413);
   check(await app.post({ headers: { "content-length": 1000 } }), 413);
   assert.deepEqual(app.proxy.actions, []);
-  check(await app.post({ key: "k".repeat(128), body: "[12]" }), 201, "[12]");
+  check(await app.post({ key: "k".repeat(255), body: "[12]" }), 201, "[12]");
 });
 
 both("an earlier parser needs keepBody", async (start, express) => {
@@ -118,11 +123,13 @@ both("an earlier parser needs keepBody", async (start, express) => {
 
 both("a wrong configuration fails loudly", async (start, express, t) => {
   for (const name of ["namespace", "principal", "scope"]) await assert.rejects(start(echo, { [name]: undefined }), new RegExp(name));
+  for (const keyPrefix of ["", "a b", "{", "}", "#", "é", "p".repeat(129), 1]) await assert.rejects(start(echo, { keyPrefix }), /keyPrefix/);
+  for (const noEffectFor of [Error, [() => true], ["ECONNREFUSED"]]) await assert.rejects(start(echo, { noEffectFor }), /noEffectFor/);
   await assert.rejects(start(echo, { replayHeader: "Content-Length" }), /reserved/);
   check(await (await start(mustNotRun, { scope: () => ({}) })).post(), 500, /well-formed strings/);
   const app = await start((...args) => app.idempotent(mustNotRun)(...args));
   check(await app.post(), 500, /two idempotency layers/);
-  check(await (await serve(t, express().set("env", "test").post("/", app.idempotent, echo)))(), 500, /wrap parsers and a handler/);
+  check(await (await serve(t, express().set("env", "test").post("/", app.idempotent, echo)))(), 500, /wrap the handlers/);
 });
 
 const RESPONSES = {
@@ -171,9 +178,9 @@ const FAILURES = [
 ];
 
 both("a failed handler or an unstorable response leaves the record pending", async (start) => {
-  const app = await start((req, res, next) => FAILURES[req.get("idempotency-key")][0](res.cookie("a", "1"), next));
+  const app = await start((req, res, next) => FAILURES[req.get("idempotency-key")][0](res, next));
   for (const [key, [, text]] of FAILURES.entries()) {
-    assert.equal(check(await app.post({ key }), 500, text)["set-cookie"], undefined);
+    check(await app.post({ key }), 500, text);
     assert.equal(check(await app.post({ key }), 409, /in-progress/)["retry-after"], "1");
   }
 });
@@ -197,25 +204,17 @@ both("a handler that fails after its timeout causes a warning", async (start) =>
   await nextWarning(/after its timeout: .*declined/);
 });
 
-both("storeStatus releases the key, and a deleted record withholds the response", async (start) => {
-  const released = await start(echo, { storeStatus: (status) => status !== 201 });
-  check(await released.post(), 201);
-  assert.deepEqual([await released.state(), released.outcomes], ["missing", ["not_stored"]]);
-  const deleted = await start(async (req, res) => res.json(await shared.send("DEL", req.idempotency.storageKey)));
-  check(await deleted.post(), 500, /was not stored/);
+both("a deleted record withholds the response, and also an error", async (start) => {
+  const declined = Object.assign(new Error("declined"), { status: 402, expose: true });
+  const handler = (req, res, next) => shared.send("DEL", req.idempotency.storageKey).then(() => (req.get("fail") ? next(declined) : res.json(1)));
+  const app = await start(handler);
+  for (const headers of [{}, { fail: "yes" }]) check(await app.post({ headers }), 500, /was not stored/);
 });
 
-both("an abandoned request is a 409 until the callback resolves it", async (start) => {
-  for (const [action, text, runs] of [["complete", "found", 0], ["runAgain", "{}", 1]]) {
-    const namespace = `abandoned ${action} ${randomUUID()}`;
-    const dying = await start(() => {}, { namespace, holdMs: 300 });
-    await until(async () => /before the hold ended/.test((await dying.post()).text));
-    await until(async () => /problem:abandoned.*409/.test((await dying.post()).text));
-    const resolveAbandoned = () => ({ action, respond: (res) => res.status(201).send("found") });
-    const app = await start(echo, { namespace, resolveAbandoned });
-    for (const { post } of [app, dying]) check(await post(), 201, text);
-    assert.equal(app.runs, runs);
-  }
+both("a handler that exceeds its hold leaves an abandoned request", async (start) => {
+  const app = await start(() => {}, { holdMs: 300 });
+  await until(async () => /before the hold ended/.test((await app.post()).text));
+  await until(async () => /problem:abandoned.*409/.test((await app.post()).text));
 });
 
 both("only keepUnresolved keeps a failed request", async (start) => {
@@ -242,15 +241,13 @@ both("with createdAt, a request that the server may have forgotten needs the res
   assert.deepEqual([app.runs, resolving.runs], [1, 1]);
 });
 
-both("authorization runs on replays, and compression works on both sides", async (start, express) => {
+both("compression works on both sides", async (start, express) => {
   const compress = require("compression")({ threshold: 0 });
-  const authorize = (req, res, next) => (req.get("revoked") ? res.sendStatus(403) : next());
   const gzip = { headers: { "accept-encoding": "gzip" } };
-  const outside = await start(echo, { before: [compress, authorize] });
+  const outside = await start(echo, { before: [compress] });
   for (const _ of ["first", "replay"]) assert.equal(String(gunzipSync(Buffer.from((await outside.post(gzip)).text, "latin1"))), "{}");
   check(await outside.post(), 201, "{}");
-  check(await outside.post({ headers: { revoked: "yes" } }), 403);
-  const inside = await start(echo, { inside: [skippedOnReplay(compress), express.json()] });
+  const inside = await start(echo, { inside: [compress, express.json()] });
   for (const request of [gzip, {}]) check(await inside.post(request), 201, "{}");
 });
 

@@ -4,14 +4,16 @@ import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { LONG, Server, readTree, require, until } from "./support.js";
+import { Server, readTree, require, until } from "./support.js";
 
 const server = await new Server().start();
 // The order of the examples is older than this server.
 await server.send("HORIZON", "CLEAR");
 const node = async (...args) => (await promisify(execFile)(process.execPath, args)).stdout.trim();
 const examples = [...readTree("clients/node/README.md").matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code);
-assert.equal(examples.length, 5, "each example needs a test");
+assert.equal(examples.length, 7, "each example needs a test");
+
+const MODULES = ["idemd", "idemd/express", "idemd/testing"];
 
 /** The provider records its charges in a file, which survives the worker. */
 const PRELUDE = `
@@ -24,9 +26,11 @@ const PRELUDE = `
     return "receipt";
   }
   const authenticate = (req, res, next) => ((req.user = { id: "ada", tenant: "acme" }), next());
+  const authorize = (req, res, next) => (req.get("Authorization") === "Bearer viewer" ? res.sendStatus(403) : next());
+  class BankUnreachable extends Error {}
 `;
 const run = (code) => node("--input-type=module", "-e", PRELUDE + code.replace("127.0.0.1:7379", server.address));
-const rejectsAnotherAmount = (code) => assert.rejects(run(`order.cents = 900; ${code}`), { stderr: /code: 'conflict'/ });
+const rejectsAnotherAmount = (code) => assert.rejects(run(`order.cents = 900; ${code}`), { stderr: /kind: 'conflict'/ });
 
 function chargesOnce(name, body) {
   test(name, async () => {
@@ -66,27 +70,25 @@ test("the example of MemoryStore gets its outcome", async () => {
   assert.equal(await run(`${examples[3]} console.log(outcome)`), "abandoned");
 });
 
-chargesOnce("the Express example replays its response", async () => {
-  const output = await run(`${examples[4]}
-    import { serve } from "./support.js";
-    const post = await serve({ after() {} }, app);
-    for (const _ of ["first", "replay"]) console.log((await post({ path: "/payments" })).text);
-    console.log((await post({ path: "/payments", body: '{"cents":900}' })).status);
-    process.exit();
-  `);
-  assert.equal(output, '"receipt"\n"receipt"\n409');
+test("the stores of the example accept their options", async () => {
+  await run(`const [ca, password] = ["", "p/w"]; ${examples[4]}`);
+});
+
+chargesOnce("the Express example passes its test", async () => {
+  await run(`${examples[5]}
+    const countCharges = () => fs.readFileSync("charges", "utf8").split("\\n").length;
+    ${examples[6]}`);
 });
 
 test("require and import give the same exports", async () => {
-  for (const module of ["idemd", "idemd/express"]) {
+  for (const module of MODULES) {
     for (const [name, value] of Object.entries(require(module))) assert.equal((await import(module))[name], value);
   }
 });
 
 test("the types pass tsc --strict", () => {
   const ts = require("typescript");
-  const own = ["types.ts", ...["idemd", "idemd/express"].map((module) => require.resolve(module).replace(/js$/, "d.ts"))];
-  if (LONG) own.push("types-node-redis.ts");
+  const own = ["types.ts", ...MODULES.map((module) => require.resolve(module).replace(/js$/, "d.ts"))];
   const options = { strict: true, module: ts.ModuleKind.Node16, lib: ["lib.es2022.d.ts"], types: ["node"] };
   const program = ts.createProgram(own, options);
   // Checking the libraries too would take long, and --skipLibCheck would also skip the package.

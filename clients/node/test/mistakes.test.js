@@ -1,7 +1,7 @@
-// Wrong set-ups and failing callbacks. No request may continue unprotected, and no replay may skip an authorization.
+// Wrong set-ups and failing callbacks. No request may continue unprotected.
 import assert from "node:assert/strict";
 import http from "node:http";
-import { idempotency, keepBody, skippedOnReplay } from "idemd/express";
+import { idempotency, keepBody } from "idemd/express";
 import { both, check, echo, runCases, shared } from "./apps.js";
 import { gate, mustNotRun, serve, until } from "./support.js";
 
@@ -9,7 +9,6 @@ import { gate, mustNotRun, serve, until } from "./support.js";
 const THROWN = [undefined, null, false, 0, "", "route", "router", Symbol("s"), Object.create(null)];
 const FAILURES = THROWN.flatMap((value) => [() => Promise.reject(value), () => { throw value; }]);
 const never = () => new Promise(() => {});
-const authorize = (req, res, next) => (req.get("revoked") ? res.sendStatus(403) : next());
 /** Fails in the way that the request's key selects. */
 const fail = (req) => FAILURES[req.get("idempotency-key")]();
 
@@ -71,37 +70,11 @@ both("only false from storeStatus releases the key, and onOutcome changes nothin
   assert.equal(await hanging.state(), "completed");
 });
 
-both("anything that a replay would skip is an error at start-up", async (start, express) => {
-  const { idempotent } = await start(echo);
-  const refusals = [
-    [[authorize, echo], /skip function 1 \(authorize\).*Move it before/],
-    [[[express.json(), [authorize]], echo], /skip function 2/],
-    [[echo, authorize], /skip function 1/],
-    [[express.json, echo], /skip function 1/],
-    [[express.Router().use(authorize, echo)], /router or application/],
-    [[express().use(authorize, echo)], /router or application/],
-    [[express.Router().use(authorize), echo], /skip function 1/],
-    [[idempotent(echo)], /two idempotency layers/],
-    ...[[], [express.json()], [undefined], [function* () {}], [(_error, _req, _res, _next) => {}]].map((steps) => [steps, /wrap parsers and a handler/]),
-  ];
-  skippedOnReplay(authorize);
-  for (const [steps, message] of refusals) assert.throws(() => idempotent(...steps), { name: "TypeError", message });
-});
-
-both("skippedOnReplay admits middleware and a router", async (start, express, t) => {
-  const { idempotent } = await start(echo);
-  let runs = 0;
-  const router = express.Router().post("/a", (_req, res) => res.json(runs));
-  const post = await serve(t, express().use("/v1", authorize, idempotent(skippedOnReplay((_req, _res, next) => (runs++, next()), router))));
-  for (const _ of ["first", "replay"]) check(await post({ path: "/v1/a" }), 200, "1");
-  check(await post({ path: "/v1/a", headers: { revoked: "yes" } }), 403);
-});
-
 both("middleware cannot start the handler twice, or after the timeout", async (start) => {
-  const twice = await start(echo, { inside: skippedOnReplay((_req, _res, next) => (next(), next())) });
+  const twice = await start(echo, { inside: (_req, _res, next) => (next(), next()) });
   check(await twice.post(), 201);
   const resume = gate();
-  const late = await start(echo, { inside: skippedOnReplay((_req, _res, next) => resume.then(next)), responseTimeoutMs: 1 });
+  const late = await start(echo, { inside: (_req, _res, next) => resume.then(next), responseTimeoutMs: 1 });
   check(await late.post(), 500, /response timeout/);
   resume.open();
   await late.idempotent.idle();
@@ -113,7 +86,7 @@ both("a misplaced function or another framework is an error on the first request
   const hidden = other.idempotent(mustNotRun);
   const mistakes = [
     [idempotency, /at start-up/],
-    [app.idempotent, /wrap parsers and a handler/],
+    [app.idempotent, /wrap the handlers/],
     [keepBody, /option of a parser/],
     [app.idempotent((...args) => hidden(...args)), /two idempotency layers/],
   ];

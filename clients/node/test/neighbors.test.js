@@ -2,19 +2,22 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, readdirSync } from "node:fs";
+import { IncomingMessage, createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { Writable } from "node:stream";
 import { setImmediate as tick } from "node:timers/promises";
 import { gunzipSync, gzipSync } from "node:zlib";
 import compression from "compression";
 import mung from "express-mung";
 import session from "express-session";
-import { skippedOnReplay } from "idemd/express";
+import expressWinston from "express-winston";
 import morgan from "morgan";
 import multer from "multer";
 import onHeaders from "on-headers";
+import winston from "winston";
 import { both, check, echo, runCases, shared } from "./apps.js";
-import { gate, mustNotRun, until } from "./support.js";
+import { gate, mustNotRun, serve, until } from "./support.js";
 
 const account = (_req, res) => res.status(201).json({ id: 1, secret: "s" });
 /** A second application of this filter would show in the result. */
@@ -56,32 +59,14 @@ both("a helper on res works from another asynchronous context", async (start) =>
   await Promise.all([checkBoth(app, 201, "[1]"), pooled]);
 });
 
-both("a filter in res.end or res.write runs once on each response", async (start) => {
+both("a filter in res.end runs once on each response, and a filter inside runs before the store", async (start) => {
   await checkBoth(await start(account, { before: [endFilter] }), 201, REDACTED);
   const writeFilter = replace("write", (write) => (body) => write(redactText(body)));
   const stream = (_req, res) => (res.write('{"id":1,"secret":"s"}'), res.end());
-  await checkBoth(await start(stream, { before: [writeFilter] }), 200, REDACTED);
   for (const [handler, filter, status] of [[account, endFilter, 201], [stream, writeFilter, 200]]) {
-    const app = await start(handler, { before: [compression()], inside: skippedOnReplay(filter) });
+    const app = await start(handler, { before: [compression()], inside: filter });
     await checkBoth(app, status, REDACTED);
     assert.equal(await isStored(app, "secret"), false);
-  }
-});
-
-both("a filter gets the handler's own calls of write and end, also beside compression", async (start) => {
-  const hide = (chunk) => (typeof chunk === "string" ? chunk.replace("secret", "******") : chunk);
-  const filter = (name) => replace(name, (old) => (chunk, ...rest) => old(hide(chunk), ...rest));
-  const cases = [
-    ["write", (res) => (res.write("é secret,"), res.write(Buffer.from("1,")), res.write("secret,"), res.end("2")), "é ******,1,******,2"],
-    ["end", (res) => (res.write("1,"), res.end("secret")), "1,******"],
-    ["end", (res) => res.end("secret"), "******"],
-    ["write", (res) => (Array.from({ length: 3000 }, () => res.write("x")), res.write("secret"), res.end()), `${"x".repeat(3000)}******`],
-  ];
-  for (const [name, respond, text] of cases) {
-    for (const before of [[filter(name)], [compression(), filter(name)]]) {
-      const app = await start((_req, res) => respond(res), { before });
-      for (const headers of await checkBoth(app, 200, Buffer.from(text).toString("latin1"))) assert.equal(headers["idemd-writes"], undefined);
-    }
   }
 });
 
@@ -107,48 +92,38 @@ both("a logger, on-headers, compression and a session see each response once", a
   assert.deepEqual(lines, ["200 ran\n", "200 undefined\n", "200 ran\n"]);
 });
 
-both("a replay is cut off if a filter reads a value that only the handler sets", async (start) => {
-  const warnings = [];
-  const onWarning = ({ message }) => warnings.push(message);
-  process.on("warning", onWarning);
-  const flags = [
-    ["res.locals.hide", (res) => (res.locals.hide = true), (res) => res.locals.hide],
-    ["res.locals.list", (res) => res.locals.list.push("secret"), (res) => res.locals.list.length],
-    ["res.locals.set", (res) => res.locals.set.add("secret"), (res) => res.locals.set.size],
-    ["req.rules", (res) => (res.req.rules.get("out").hide = true), (res) => res.req.rules.get("out").hide],
-    ["res.hide", (res) => (res.hide = true), (res) => res.hide],
-    ["req.hide", (res) => (res.req.hide = true), (res) => res.req.hide],
-    ["header.x-a", (res) => res.set("x-a", "1"), (res) => res.get("X-A")],
-    ["header.x-b", (res) => res.set("x-b", "1"), (res) => res.getHeaders()["x-b"]],
-  ];
-  const defaults = (req, res, next) => {
-    req.rules = new Map([["out", { hide: false }]]);
-    req.rules.set("cycle", req.rules);
-    Object.assign(res.locals, { list: [], set: new Set() });
-    next();
-  };
-  for (const [name, set, get] of flags) {
-    const hide = (end, res) => (body) => (res.removeHeader("content-length"), end(get(res) ? redactText(body) : body));
-    const handler = (req, res) => (set(res), account(req, res));
-    for (const wrap of [hide, (end, res) => (body) => tick(body).then(hide(end, res))]) {
-      const app = await start(handler, { before: [defaults, replace("end", wrap)] });
-      check(await app.post(), 201, REDACTED);
-      await assert.rejects(app.post(), { code: "ECONNRESET" });
-    }
-    await until(() => warnings.some((text) => text.includes(`read ${name},`) && text.includes("skippedOnReplay")));
-    await checkBoth(await start(handler, { before: [defaults, compression()], inside: skippedOnReplay(replace("end", hide)) }), 201, REDACTED);
-  }
-  process.off("warning", onWarning);
+both("a session and a logger that reads the handler's locals see a replay", async (start) => {
+  const lines = [];
+  const stream = new Writable({ write: (line, _encoding, done) => (lines.push(JSON.parse(line).meta.order), done()) });
+  const logger = expressWinston.logger({
+    transports: [new winston.transports.Stream({ stream })],
+    dynamicMeta: (req, res) => ({ order: `${res.locals.order} ${req.order} ${res.get("x-order")}` }),
+  });
+  const login = session({ secret: "s", resave: false, saveUninitialized: true });
+  const handler = (req, res) => res.set("x-order", (req.order = res.locals.order = req.session.order = 7)).json("paid");
+  for (const before of [[login, logger], [logger, login]]) await checkBoth(await start(handler, { before }), 200, '"paid"');
+  await until(() => lines.length === 4);
+  assert.deepEqual(lines, ["7 7 7", "undefined undefined undefined", "7 7 7", "undefined undefined undefined"]);
 });
 
-both("a logger in writeHead may read a value that a replay lacks", async (start) => {
-  const hook = replace("writeHead", (writeHead, res) => (status) => (res.locals.id, writeHead(status)));
-  await checkBoth(await start((_req, res) => ((res.locals.id = 7), res.end("ok")), { before: [hook] }), 200, "ok");
+both("middleware, a router, an application and an error handler inside run once", async (start, express, t) => {
+  const { idempotent } = await start(echo);
+  let runs = 0;
+  const count = (_req, _res, next) => (runs++, next());
+  const router = express.Router().post("/router/:id", (req, res) => res.json(req.params.id));
+  const application = express().post("/application", (req, res) => res.json(req.originalUrl));
+  const decline = () => Promise.reject(new RangeError("declined"));
+  const render = (error, _req, res, _next) => res.status(402).json(error instanceof RangeError);
+  const post = await serve(t, express().use("/v1", idempotent(count, [router, application], decline, mustNotRun, render)));
+  for (const [path, status, text] of [["/v1/router/7", 200, '"7"'], ["/v1/application", 200, '"/v1/application"'], ["/v1/other", 402, "true"]]) {
+    await checkBoth({ post }, status, text, { path, key: path });
+  }
+  assert.equal(runs, 3);
 });
 
 both("a header with the reserved prefix is never replayed or taken from a handler", async (start) => {
   await assert.rejects(start(mustNotRun, { replayHeaders: ["Idemd-Cost"] }), /Idemd-Cost cannot be replayed/);
-  const app = await start((_req, res) => res.set("idemd-writes", "s1").end("ok"));
+  const app = await start((_req, res) => res.set("idemd-error", "1").end("ok"));
   check(await app.post(), 200, "ok");
   assert.equal(await isStored(app, "idemd-"), false);
   const record = app.record();
@@ -158,24 +133,6 @@ both("a header with the reserved prefix is never replayed or taken from a handle
   await shared.send("IDEM", record, "BEGIN", fingerprint, "other", "60000");
   await shared.send("IDEM", record, "COMPLETE", fingerprint, "other", Buffer.from("\x02\0\xc8\x01\x05\x0cidemd-future\0\x011\0\0\0\x02ok", "latin1"));
   assert.equal(check(await app.post(), 200, "ok")["idemd-future"], undefined);
-});
-
-both("compression, a session and loggers replay a handler that sets locals and unstored headers", async (start) => {
-  const logger = replace("end", (end, res) => (body) => (JSON.stringify([res.locals, res.getHeaders(), res.locals.id, res.get("x-kept")]), end(body)));
-  const before = [
-    morgan((_, __, res) => res.locals.token, { stream: { write() {} } }),
-    compression({ threshold: 0 }),
-    session({ secret: "s", resave: false, saveUninitialized: true }),
-    logger,
-  ];
-  const handler = (_req, res) => {
-    Object.assign(res.locals, { id: 1, token: "private" });
-    res.cookie("c", "private").set({ "x-note": "private", "x-kept": "1", "cache-control": "no-store", vary: "origin" }).json(1);
-  };
-  const app = await start(handler, { before, loggedOnly: ["res.locals.id"], replayHeaders: ["x-kept"] });
-  const [first, replay] = await checkBoth(app, 200, undefined, { headers: { "accept-encoding": "gzip" } });
-  assert.doesNotMatch(JSON.stringify(replay), /private/);
-  assert.deepEqual([first["idemd-unstored"], replay["idemd-unstored"], await isStored(app, "private")], [undefined, undefined, false]);
 });
 
 both("the response of an earlier timeout is sent and not stored", async (start) => {
@@ -236,36 +193,27 @@ both("parsers give the same result as without the middleware", async (start, exp
   }
 });
 
+both("a body that arrives in parts, or only at the first read, is hashed whole", async (start, express, t) => {
+  const { idempotent } = await start(echo);
+  const covered = idempotent(express.text(), (req, res) => res.json([req.body, req.idempotency.body.length]));
+  // Serverless adapters create a request like this one, which is `complete` before it has its body.
+  const serverless = (outer, res) => {
+    const parts = ["a", "b", "c"];
+    const read = () => setImmediate(() => req.push(parts.shift() ?? null));
+    const req = Object.assign(new IncomingMessage({ readable: true }), { method: "POST", url: "/", complete: true, _read: read });
+    req.headers = { ...outer.headers, "content-type": "text/plain", "content-length": "3" };
+    express().use(covered)(req, res);
+  };
+  await checkBoth({ post: await serve(t, createServer(serverless)) }, 200, '["abc",3]');
+});
+
 both("a parser gets the body after the client has disconnected", async (start, express) => {
   const client = new AbortController();
   const disconnect = (req, _res, next) => (once(req.socket, "close").finally(() => setImmediate(next)).catch(() => {}), client.abort());
-  const app = await start(echo, { inside: [skippedOnReplay(disconnect), express.json()] });
+  const app = await start(echo, { inside: [disconnect, express.json()] });
   await assert.rejects(app.post({ body: "[1]", signal: client.signal }), { name: "AbortError" });
   await app.idempotent.idle();
   check(await app.post({ body: "[1]" }), 201, "[1]");
-});
-
-both("a parser's error reaches the error handler and releases the key", async (start, express) => {
-  const thrower = () => assert.fail("thrown");
-  const form = { "content-type": "application/x-www-form-urlencoded" };
-  const failures = [
-    [express.json(), { body: "{" }, /JSON/, "missing"],
-    [express.json({ verify: thrower }), {}, /thrown/, "missing"],
-    [express.json(), { headers: { "content-type": "application/json", "content-encoding": "gzip" } }, /header check/, "missing"],
-    [express.urlencoded({ extended: true }), { headers: form, body: `a${"[b]".repeat(40)}=1` }, /depth/, "missing"],
-    [multer().none(), upload("x"), /Unexpected/, "missing"],
-    [multer().none(), { ...upload("x"), body: "--b\r\nx" }, /Unexpected end/, "missing"],
-    [multer().none(), { ...upload("x"), body: "--b\r\n(\r\n\r\n\r\n--b--\r\n" }, /Malformed/, "missing"],
-    // Other functions may have had an effect.
-    [async () => thrower(), {}, /thrown/, "pending"],
-    [(req, _res, next) => req.resume().on("end", () => next({ message: "thrown", status: 429, type: "rate_limit_error" })), {}, /thrown/, "pending"],
-    [[express.json(), thrower], {}, /thrown/, "pending"],
-  ];
-  for (const [parser, request, text, state] of failures) {
-    const app = await start(mustNotRun, { inside: skippedOnReplay(parser) });
-    check(await app.post(request), 500, new RegExp(`^error handler: .*${text.source}`));
-    assert.equal(await app.state(), state);
-  }
 });
 
 both("an earlier reader of the body causes an error before BEGIN", async (start, express) => {

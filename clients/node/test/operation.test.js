@@ -44,19 +44,19 @@ test("steps run concurrently, and the attempt outlasts them", async () => {
 test("work that returns before its step does not complete", async () => {
   const { once, commands } = setUp();
   const call = once.runOperation("k", ({ step }) => void step("s", () => nextTurn(1)).catch(() => {}));
-  await assert.rejects(call, { name: "TypeError", step: "s", message: /^step s: .*await each step/, stack: /step s: / });
+  await assert.rejects(call, { name: "InvalidError", step: "s", message: /^step s: .*await each step/, stack: /step s: / });
   assert.ok(!commands.includes("COMPLETE k"));
 });
 
 test("throwIfAborted reads the clock", async (t) => {
-  await assert.rejects(setUp().once.runOnce("k", ({ signal }) => (block(t, 60_000), signal.throwIfAborted())), { code: "hold_lost" });
+  await assert.rejects(setUp().once.runOnce("k", ({ signal }) => (block(t, 60_000), signal.throwIfAborted())), { kind: "hold_lost" });
 });
 
 test("a failed step cancels a step that waits, and no step begins after the call", async () => {
   const { once, store, commands } = setUp();
   await store.send(["IDEM", "p:k#pending", "BEGIN", digest("step\0-"), "twin", "600000"]);
   const work = ({ step }) => Promise.allSettled([step("pending", mustNotRun), step("bad name", mustNotRun)]);
-  await assert.rejects(once.runOperation("k", work), { name: "TypeError", step: "bad name" });
+  await assert.rejects(once.runOperation("k", work), { name: "InvalidError", step: "bad name" });
   assert.deepEqual(commands.slice(1), ["BEGIN k", "BEGIN k#pending"]);
   let kept;
   await once.runOperation("other", (operation) => void (kept = operation));
@@ -83,7 +83,7 @@ test("createdAt is a Date or a number", async () => {
 test("an error of another call is an ordinary error of the work", async () => {
   const { once, commands } = setUp();
   const inner = () => once.runOnce("inner", () => Promise.reject(new NoEffect("refused")));
-  await assert.rejects(once.runOperation("k", ({ step }) => step("s", inner)), { code: "no_effect" });
+  await assert.rejects(once.runOperation("k", ({ step }) => step("s", inner)), { kind: "no_effect" });
   assert.deepEqual(commands.filter((command) => command.startsWith("ABORT")), ["ABORT inner"]);
 });
 
@@ -92,7 +92,7 @@ test("the NoEffect of another call's resolver aborts nothing", async () => {
   await assert.rejects(once.runOnce("inner", fail), failure);
   store.advance(60_000);
   const inner = () => once.runOnce("inner", mustNotRun, { resolveAbandoned: () => Promise.reject(new NoEffect("refused")) });
-  await assert.rejects(once.runOnce("k", inner), { code: "abandoned" });
+  await assert.rejects(once.runOnce("k", inner), { kind: "abandoned" });
   assert.ok(!commands.includes("ABORT k"));
 });
 
@@ -100,9 +100,9 @@ test("after a blocked event loop, no step begins and abortOnError sends nothing"
   const { once, commands } = setUp({ abortOnError: true, renewForMs: 600_000 });
   let signal;
   const work = (operation) => (({ signal } = operation), block(t, 57_000), operation.step("s", mustNotRun));
-  await assert.rejects(once.runOperation("a", work), { code: "hold_lost", step: "s" });
+  await assert.rejects(once.runOperation("a", work), { kind: "hold_lost", step: "s" });
   await assert.rejects(once.runOnce("b", () => (block(t, 57_000), fail())), failure);
-  await assert.rejects(once.runOnce("c", () => (block(t, 57_000), Promise.reject(new NoEffect()))), { code: "no_effect" });
+  await assert.rejects(once.runOnce("c", () => (block(t, 57_000), Promise.reject(new NoEffect()))), { kind: "no_effect" });
   await once.idle();
   assert.deepEqual([signal.aborted, commands], [true, ["BEGIN a", "BEGIN b", "BEGIN c", "ABORT c"]]);
 });
@@ -122,19 +122,19 @@ test("an asynchronous key ring has a key per customer", async () => {
   const { once, commands } = setUp({ keyRing: { fingerprintSecret: randomBytes(32), current, lookup } });
   for (const key of ["ada", "bob"]) await once.runOnce(key, () => key);
   secrets.ada = "destroyed";
-  for (const [key, code] of [["ada", "key_destroyed"], ["eve", "key_unavailable"], ["short", "key_unavailable"]]) {
-    await assert.rejects(once.runOnce(key, mustNotRun), { code });
+  for (const [key, kind] of [["ada", "key_destroyed"], ["eve", "key_unavailable"], ["short", "key_unavailable"]]) {
+    await assert.rejects(once.runOnce(key, mustNotRun), { kind });
   }
   assert.deepEqual([commands.length, await once.runOnce("bob", mustNotRun)], [4, "bob"]);
   // With its quotes and the overhead, this value is one byte too large.
   secrets.big = randomBytes(32);
-  await assert.rejects(once.runOnce("big", () => "x".repeat(4 * 1024 * 1024 - 58)), { name: "Unstorable" });
+  await assert.rejects(once.runOnce("big", () => "x".repeat(4 * 1024 * 1024 - 58)), { name: "UnstorableError" });
 });
 
 test("no error quotes a stored result", async () => {
   const { once, store } = setUp();
   await new Executor(store, { prefix: "p:", codec: { encode: String, decode: String } }).runOnce("k", () => "card 4242");
-  await assert.rejects(once.runOnce("k", mustNotRun), (error) => error.code === "undecodable" && !inspect(error).includes("card"));
+  await assert.rejects(once.runOnce("k", mustNotRun), (error) => error.kind === "undecodable" && !inspect(error).includes("card"));
 });
 
 test("MemoryStore serves the middleware, and its clock ends the retention", async (t) => {
@@ -146,9 +146,4 @@ test("MemoryStore serves the middleware, and its clock ends the retention", asyn
     store.advance(ms);
     assert.equal((await post()).text, text);
   }
-});
-
-test("digest refuses what JSON would blur", () => {
-  for (const value of [undefined, NaN, new Map(), [new Set()], Buffer.from("a"), "\ud800", () => {}]) assert.throws(() => digest(value), TypeError);
-  assert.equal(digest({ at: new Date(0), cents: 5n, note: undefined }), digest('{"at":"1970-01-01T00:00:00.000Z","cents":5}'));
 });

@@ -3,27 +3,21 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { internal } from "./support.js";
 
+const { Router } = internal("router.js");
 const never = () => new Promise(() => {});
+const routesTo = (primary) => ({ ranges: [{ first: 0, last: 16383, primary }], nodes: [primary] });
 
-test("the search for a primary asks the other nodes again while one is paused", async () => {
-  const open = new Set();
-  const sentinel = (address, connect) => ({
-    create() {
-      const driver = { connect, address: () => address, close: () => open.delete(driver) };
-      return open.add(driver), driver;
-    },
-  });
+test("a search asks the other nodes again while one is paused", async () => {
   let refusals = 2;
-  const electing = async () => assert.ok(refusals-- === 0);
-  const search = new (internal("search.js").PrimarySearch)([sentinel("paused", never), sentinel("new", electing)]);
-  await search.connect();
-  assert.deepEqual([search.address(), open.size], ["new", 1]);
-  search.close();
-  assert.equal(open.size, 0);
+  const readRoutes = async (address) => (address === "paused" ? never() : (assert.ok(refusals-- === 0), routesTo("new")));
+  assert.equal(await new Router(["paused", "new"], readRoutes, 60_000).primary("k"), "new");
 });
 
-test("the router does not wait for the map of a paused node", async () => {
-  let lookups = 0;
-  const readMap = async () => (lookups++ === 0 ? never() : { nodes: [], owner: () => "new" });
-  assert.equal(await new (internal("router.js").Router)({ seeds: ["a", "b"], readMap }).owner("k"), "new");
+test("a search asks a failed node last, because it may still name itself", async () => {
+  for (let round = 0; round < 10; round++) {
+    const router = new Router(["a", "b"], async (address) => routesTo(address), 60_000);
+    const cutOff = await router.primary("k");
+    router.suspect(cutOff);
+    assert.notEqual(await router.primary("k"), cutOff);
+  }
 });

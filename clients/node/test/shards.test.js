@@ -9,8 +9,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 import express from "express";
 import { idempotency } from "idemd/express";
-import { CLUSTERS, PATIENT, executor, shards, startPair, startShard } from "./deployments.js";
-import { Server, internal, mustNotRun, serve, startProxy, treePath, until } from "./support.js";
+import { PATIENT, executor, sharded, shards, startPair, startShard } from "./deployments.js";
+import { Server, serve, treePath, until } from "./support.js";
 
 async function growAndDrainUnderLoad(t) {
   const [home, [second], [third]] = await Promise.all([3, 1, 1].map((size) => startShard(t, size)));
@@ -23,13 +23,11 @@ async function growAndDrainUnderLoad(t) {
   const runs = [];
   const work = (key) => sleep(runs.push(key) % 50, key);
   const callers = [];
-  for (const client of Object.values(CLUSTERS)) {
-    const once = executor(client(home[0]));
-    const idempotent = idempotency(client(home[0]), { namespace: "n", principal: () => "p", scope: () => "s", responseTimeoutMs: 100_000, ...PATIENT });
-    const post = await serve(t, express().use(idempotent(async (req, res) => res.send(await work(req.get("idempotency-key"))))));
-    callers.push((key) => once.runOnce(key, () => work(key)));
-    callers.push(async (key) => (await post({ key })).text);
-  }
+  const once = executor(sharded(home[0]));
+  const idempotent = idempotency(sharded(home[0]), { namespace: "n", principal: () => "p", scope: () => "s", responseTimeoutMs: 100_000, ...PATIENT });
+  const post = await serve(t, express().use(idempotent(async (req, res) => res.send(await work(req.get("idempotency-key"))))));
+  callers.push((key) => once.runOnce(key, () => work(key)));
+  callers.push(async (key) => (await post({ key })).text);
   let running = true;
   const answered = Array(8).fill(0);
   const loops = answered.map(async (_, index) => {
@@ -59,64 +57,44 @@ async function growAndDrainUnderLoad(t) {
 describe("shards", { concurrency: 3 }, () => {
   test("callers see no error and no second run through growth, a failover and a drain", growAndDrainUnderLoad);
 
-  test("the router does not ask a failed node for the map", async () => {
-    const nodes = ["cut off", "new"].map((address) => ({ address, seed: address }));
-    const readMap = async (seed) => ({ nodes, owner: () => nodes.find((node) => node.seed === seed) });
-    const router = new (internal("router.js").Router)({ seeds: ["cut off"], readMap });
-    router.suspect(await router.owner("k"), false);
-    await until(async () => (await router.owner("k")).address === "new");
+  test("no command is redirected, and a frozen shard delays only its own keys", async (t) => {
+    const pair = await startPair(t);
+    const once = executor(sharded(pair[0]));
+    for (let index = 0; index < 20; index++) assert.equal(await once.runOnce(Buffer.from([200, index]), () => 1), 1);
+    for (const key of ["{}{a}", "}{a}", "{a", "{{a}}", "{b}{a}"]) assert.equal(await once.runOnce(key, () => 1), 1);
+    for (const node of pair) assert.doesNotMatch(String(await node.send("INFO", "errorstats")), /MOVED/);
+    pair[0].process.kill("SIGSTOP");
+    const delayed = once.runOnce("{b}", () => 2);
+    assert.equal(await once.runOnce("{a}", () => 3), 3);
+    pair[0].process.kill("SIGCONT");
+    assert.equal(await delayed, 2);
   });
 
-  for (const [library, client] of Object.entries(CLUSTERS)) {
-    test(`${library}: no command is redirected, and a frozen shard delays only its own keys`, async (t) => {
-      const pair = await startPair(t);
-      const once = executor(client(pair[0]));
-      for (let index = 0; index < 20; index++) assert.equal(await once.runOnce(Buffer.from([200, index]), () => 1), 1);
-      for (const node of pair) assert.doesNotMatch(String(await node.send("INFO", "errorstats")), /MOVED/);
-      assert.equal(await once.runOnce("{}{a}", () => 1), 1);
-      pair[0].process.kill("SIGSTOP");
-      const delayed = once.runOnce("{b}", () => 2);
-      assert.equal(await once.runOnce("{a}", () => 3), 3);
-      pair[0].process.kill("SIGCONT");
-      assert.equal(await delayed, 2);
+  test("COMPLETE reaches the new owner", async (t) => {
+    const [source, target] = await startPair(t);
+    // The first executor gets MOVED. The second finds its node stopped.
+    const [redirected, refused] = [executor(sharded(source)), executor(sharded(source))];
+    const outer = await refused.executeOnce("{b}1", async () => {
+      const inner = await redirected.executeOnce("{b}2", () => shards("rebalance", target, "--drain", source).then(() => 2));
+      assert.deepEqual(inner, { outcome: "executed", value: 2, stored: true });
+      return source.stop().then(() => 1);
     });
+    assert.deepEqual(outer, { outcome: "executed", value: 1, stored: true });
+    assert.deepEqual([await target.state("p:{b}1"), await target.state("p:{b}2")], ["completed", "completed"]);
+  });
 
-    test(`${library}: COMPLETE reaches the new owner`, async (t) => {
-      const [source, target] = await startPair(t);
-      // The first executor gets MOVED. The second finds its node stopped.
-      const [redirected, refused] = [executor(client(source)), executor(client(source))];
-      const outer = await refused.executeOnce("{b}1", async () => {
-        const inner = await redirected.executeOnce("{b}2", () => shards("rebalance", target, "--drain", source).then(() => 2));
-        assert.deepEqual(inner, { outcome: "executed", value: 2, stored: true });
-        return source.stop().then(() => 1);
-      });
-      assert.deepEqual(outer, { outcome: "executed", value: 1, stored: true });
-      assert.deepEqual([await target.state("p:{b}1"), await target.state("p:{b}2")], ["completed", "completed"]);
-    });
-
-    test(`${library}: the library does not resend a lost BEGIN`, async (t) => {
-      const [node] = await startPair(t);
-      const proxy = await startProxy(node);
-      const once = executor(client(node, { natMap: { [node.address]: { host: proxy.host, port: proxy.port } } }), { retryForMs: 0 });
-      await until(() => once.runOnce("{a}", () => 1).catch(() => {}));
-      proxy.faults.BEGIN = "reply";
-      await assert.rejects(once.runOnce("{b}", mustNotRun), { code: "unavailable" });
-      await once.idle();
-      assert.deepEqual([proxy.actions, await node.state("p:{b}")], [["BEGIN", "ABORT"], "missing"]);
-    });
-
-    test(`${library}: the package copies the login and the TLS options`, async (t) => {
-      const [node, dir] = [new Server({ username: "tester", password: "tester" }), mkdtempSync(join(tmpdir(), "site-"))];
-      const [secure, ca, password] = [{ host: node.host, port: node.port + 1000 }, join(dir, "ca.crt"), join(dir, "password")];
-      execFileSync(treePath("testsuite/clients/make-site"), [dir, node.host], { stdio: "pipe" });
-      await node.start(["--cluster-enabled", "yes", "--config", join(dir, "idemd.toml"), "--tls-port", secure.port]);
-      t.after(() => node.stop());
-      writeFileSync(password, "tester");
-      await shards("create", `${secure.host}:${secure.port}`, "--user", "tester", "--password-file", password, "--tls", "--cacert", ca);
-      await node.send("ACL", "SETUSER", "app", "on", ">secret", "~p:*", "+idem", "+info", "+cluster|slots");
-      const run = (password) => executor(client(secure, { username: "app", password, tls: { ca: readFileSync(ca) } })).runOnce("k", () => 1);
-      assert.equal(await run("secret"), 1);
-      await assert.rejects(run("wrong-secret"), (error) => /WRONGPASS/.test(error.message) && !/secret/.test(inspect(error, { depth: null })));
-    });
-  }
+  test("the login and the TLS options apply to each node", async (t) => {
+    const [node, dir] = [new Server({ username: "tester", password: "tester" }), mkdtempSync(join(tmpdir(), "site-"))];
+    const [secure, ca, password] = [{ host: node.host, port: node.port + 1000 }, join(dir, "ca.crt"), join(dir, "password")];
+    execFileSync(treePath("testsuite/clients/make-site"), [dir, node.host], { stdio: "pipe" });
+    await node.start(["--cluster-enabled", "yes", "--config", join(dir, "idemd.toml"), "--tls-port", secure.port]);
+    t.after(() => node.stop());
+    writeFileSync(password, "tester");
+    await shards("create", `${secure.host}:${secure.port}`, "--user", "tester", "--password-file", password, "--tls", "--cacert", ca);
+    await node.send("ACL", "SETUSER", "app", "on", ">secret", "~p:*", "+idem", "+cluster|slots");
+    const url = `rediss://app@${secure.host}:${secure.port}`;
+    const run = (password) => executor(sharded({ url }, { password, tls: { ca: readFileSync(ca) } })).runOnce("k", () => 1);
+    assert.equal(await run("secret"), 1);
+    await assert.rejects(run("wrong-secret"), (error) => /WRONGPASS/.test(error.message) && !/secret/.test(inspect(error, { depth: null })));
+  });
 });

@@ -1,4 +1,4 @@
-// Servers, clients and a faulty proxy for the tests.
+// Servers and a faulty proxy for the tests.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -19,28 +19,13 @@ export const treePath = (path) => join(PACKAGE, "../..", path);
 export const readTree = (path) => readFileSync(treePath(path), "utf8");
 export const VECTORS = JSON.parse(readTree("clients/testdata/vectors.json"));
 
-const Redis = require("ioredis");
-const { Store } = internal("store.js");
-
-/** Duplicating one client takes much less CPU than creating many. */
-let nodeRedis;
-/** The clients keep the libraries' defaults: offline queues, resends and no timeouts. */
-export const LIBRARIES = {
-  ioredis: ({ host, port }, options) => new Redis({ host, port, lazyConnect: true, ...options }),
-  "node-redis": ({ host, port }, options) =>
-    (nodeRedis ??= require("redis").createClient({ maintNotifications: "disabled" }))
-      .duplicate({ url: `redis://${host}:${port}`, ...options }),
-};
-
-/** With these options, a refusal of the connection arrives as the reply to the first IDEM command. */
-export const NO_HANDSHAKE = { protocol: 2, RESP: 2, enableReadyCheck: false, disableClientInfo: true };
+const { Connection } = internal("connection.js");
+const { inTime } = internal("timeout.js");
 
 /** Each process has its own loopback address, so no other test can take the port of a stopped server. */
 const HOST = `127.${100 + (process.pid >> 16)}.${(process.pid >> 8) & 255}.${process.pid & 255}`;
 let nextPort = 21_000;
 
-/** Tests also send commands to a server without an id. */
-const ANY_DEPLOYMENT = { connect: (driver) => driver.connect() };
 const children = [];
 process.on("exit", () => children.forEach((child) => child.kill("SIGKILL")));
 
@@ -48,11 +33,13 @@ export class Server {
   host = HOST;
   port = nextPort++;
   address = `${this.host}:${this.port}`;
+  url = `redis://${this.address}`;
   #dir = mkdtempSync(join(tmpdir(), "idemd-"));
-  #store;
+  #login;
+  #connecting;
 
   constructor(login) {
-    this.#store = new Store(LIBRARIES.ioredis(this, login), 30_000, ANY_DEPLOYMENT);
+    this.#login = { database: 0, ...login };
   }
 
   /** By default the server does not sync. Its replies still survive SIGKILL, and a busy disk causes no timeouts. */
@@ -94,14 +81,21 @@ export class Server {
   }
 
   async stop(signal = "SIGKILL") {
-    this.#store.disconnect();
+    this.#connecting = undefined;
     this.process.ref();
     this.process.kill(signal);
     await once(this.process, "exit");
   }
 
+  /** Unlike a RedisStore, this also works while the server has no deployment id. */
   send(...command) {
-    return this.#store.send(command);
+    const reopen = async () => {
+      const connection = new Connection(this.address);
+      await connection.open(this.#login);
+      return connection;
+    };
+    this.#connecting = this.#connecting?.then((connection) => (connection.isOpen ? connection : reopen()), reopen) ?? reopen();
+    return inTime("reply", 30_000, this.#connecting.then((connection) => connection.send(command)));
   }
 
   async state(key) {
@@ -116,6 +110,7 @@ export class Server {
  */
 export async function startProxy(server) {
   const proxy = { host: HOST, port: nextPort++, target: server, actions: [], faults: {} };
+  proxy.url = `redis://${HOST}:${proxy.port}`;
   const clients = [];
   proxy.cut = () => clients.splice(0).forEach((client) => client.destroy());
   const listener = net.createServer((client) => {

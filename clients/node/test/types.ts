@@ -1,27 +1,30 @@
 // This file is only compiled.
 import v8 from "node:v8";
 import express, { type Request, type Response } from "express";
-import { Executor, MemoryStore, NoEffect, NotCompleted, Unstorable, digest } from "idemd";
-import { idempotency, keepBody, skippedOnReplay } from "idemd/express";
-import { Cluster, Redis } from "ioredis";
+import { AbandonedError, Executor, IdemError, MemoryStore, NoEffect, RedisStore, UnstorableError, digest } from "idemd";
+import { idempotency, keepBody } from "idemd/express";
+import { assertIdempotent } from "idemd/testing";
 
-const once = new Executor(new Redis(), { prefix: "p:", deployment: "0".repeat(32), retryForMs: 1, waitMs: 1, maxRetentionMs: 7_776_000_000 });
-new Executor(new Redis(), { prefix: "p:", keepUnresolved: true, resumeForMs: 1 });
+const url = "redis://127.0.0.1";
+const once = new Executor(url, { prefix: "p:", retryForMs: 1, waitMs: 1, maxRetentionMs: 7_776_000_000 });
+new Executor(url, { prefix: "p:", keepUnresolved: true, resumeForMs: 1 });
 // @ts-expect-error: Each call has its own creation time.
-new Executor(new Redis(), { prefix: "p:", createdAt: 0 });
+new Executor(url, { prefix: "p:", createdAt: 0 });
 new Executor(new MemoryStore({ maxRetentionMs: 1 }), { prefix: "p:" });
-new Executor(new Cluster([]), { prefix: "p:" });
+new Executor(new RedisStore([url], { clusterName: "idem", deployment: "0".repeat(32), tls: { ca: "" } }), { prefix: "p:" });
+// @ts-expect-error: The package takes no client of a Redis library.
+new Executor({ duplicate() {} }, { prefix: "p:" });
 // @ts-expect-error: The prefix is required.
-new Executor(new Redis(), {});
+new Executor(url, {});
 
-new Executor(new Redis(), { prefix: "p:", keyRing: { fingerprintSecret: Buffer.alloc(32), current: async () => "destroyed" as const, lookup: () => Buffer.alloc(32) } });
+new Executor(url, { prefix: "p:", keyRing: { fingerprintSecret: Buffer.alloc(32), current: async () => "destroyed" as const, lookup: () => Buffer.alloc(32) } });
 
 const value = await once.runOnce("k", async ({ signal }) => ({ at: new Date(), flags: [signal.aborted] }));
 value satisfies { at: string; flags: boolean[] };
 // @ts-expect-error: JSON has no dates.
 value.at.getTime();
 (await once.runOnce("k", async () => {})) satisfies null;
-const exact = new Executor(new Redis(), { prefix: "p:", codec: { encode: v8.serialize, decode: v8.deserialize } });
+const exact = new Executor(url, { prefix: "p:", codec: { encode: v8.serialize, decode: v8.deserialize } });
 (await exact.runOnce("k", () => new Date())).getTime();
 
 const result = await once.executeOnce("k", () => 1, { resolveAbandoned: async () => ({ action: "complete", value: 2 }) });
@@ -31,8 +34,9 @@ if (result.outcome === "abandoned") result.forgotten satisfies boolean;
 // @ts-expect-error: A string is not a time.
 once.runOnce("k", () => 1, { createdAt: "2027-01-01" });
 if (result.outcome === "executed") result.value satisfies number;
-once.runOnce("k", () => 1).catch((error: unknown) => error instanceof NotCompleted && error.code === "pending");
-once.runOnce("k", () => 1n).catch((error: unknown) => error instanceof Unstorable && error.value);
+once.runOnce("k", () => 1).catch((error: unknown) => error instanceof IdemError && error.kind === "pending" && error.retryable);
+once.runOnce("k", () => 1).catch((error: unknown) => error instanceof AbandonedError && error.since.getTime());
+once.runOnce("k", () => 1n).catch((error: unknown) => error instanceof UnstorableError && error.value);
 
 const paid = await once.runOperation("k", async ({ fence, derive, resolveSteps, step }) => {
   resolveSteps(async ({ step, forgotten }) => (forgotten ? { action: "complete", value: step } : { action: "unknown" }));
@@ -45,11 +49,12 @@ await exact.executeOperation("k", async ({ step }) => (await step("a", () => new
 // @ts-expect-error: Work without an operation has no steps to resume.
 once.runOnce("k", () => Promise.reject(new NoEffect("refused", { cause: 1 })), { resumable: true });
 
-const idempotent = idempotency<Request, Response>(new Redis(), {
+const idempotent = idempotency<Request, Response>(url, {
   namespace: "shop",
   principal: (req) => req.get("user"),
   scope: () => "acme",
-  deployment: "0".repeat(32),
+  keyPrefix: "shop:",
+  noEffectFor: [RangeError, NoEffect],
   keyFile: "keys.json",
   allowPlaintext: true,
   keyHeader: "X-Key",
@@ -59,14 +64,14 @@ const idempotent = idempotency<Request, Response>(new Redis(), {
   retryForMs: 1,
   waitMs: 1,
   maxRetentionMs: 7_776_000_000,
-  resolveAbandoned: async ({ req }) => ({ action: "complete", respond: (res) => res.json(req.idempotency.storageKey) }),
+  resolveAbandoned: async ({ key, derive, scope }) => ({ action: "complete", respond: (res) => res.json([key, derive("bank"), scope]) }),
 });
 const app = express().use(express.json({ verify: keepBody }));
 app.post("/:id", idempotent(express.json(), [express.urlencoded()], async (req, res) => res.json([req.params.id, req.idempotency.derive("charge")])));
-app.post("/", idempotent(skippedOnReplay((_req: Request, _res: Response, next) => next()), (_req, res) => res.end()));
-idempotent(skippedOnReplay(express.Router()));
-const optional = idempotency<Request, Response>(new Redis(), { namespace: "n", principal: () => "p", scope: () => "s", keyRequired: false });
+app.post("/", idempotent(express.Router(), (error: Error, _req: Request, res: Response, _next: unknown) => res.json(error.message)));
+await assertIdempotent((key) => fetch("/", { headers: { "Idempotency-Key": key } }), { countEffects: () => 0, ignore: ["id"] });
+const optional = idempotency<Request, Response>(url, { namespace: "n", principal: () => "p", scope: () => "s", keyRequired: false });
 // @ts-expect-error: A request without a key has no operation.
 optional((req) => req.idempotency.storageKey);
 // @ts-expect-error: The scope is required.
-idempotency(new Redis(), { namespace: "shop", principal: () => "ada" });
+idempotency(url, { namespace: "shop", principal: () => "ada" });

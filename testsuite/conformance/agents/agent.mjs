@@ -1,37 +1,20 @@
-// The agent of the Node package: node agent.mjs ioredis|node-redis. ../README.md describes the protocol.
+// The agent of the Node package: ../README.md describes the protocol.
 import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 
-// Unlike `import`, `require` searches NODE_PATH.
-const require = createRequire(import.meta.url);
-const { Executor, NoEffect, NotCompleted, Unstorable, digest } = require("../../../clients/node");
-const redis = require({ ioredis: "ioredis", "node-redis": "redis" }[process.argv[2]]);
-/** Each `createClient` of node-redis would delay the timers of the other calls. */
-const template = process.argv[2] === "node-redis" && redis.createClient();
+// The package finds ioredis through NODE_PATH.
+import { Executor, IdemError, NoEffect, RedisStore, digest } from "../../../clients/node/index.js";
 
-function createClient({ kind, urls, tls: files }) {
+function openStore({ kind, urls, tls: files, deployment, timeout_ms: timeoutMs }) {
   const tls = files && Object.fromEntries(Object.entries(files).map(([name, path]) => [name, readFileSync(path)]));
-  const [isIoredis, socket] = [process.argv[2] === "ioredis", tls && { tls: true, ...tls }];
-  if (kind === "server") return isIoredis ? new redis.Redis(urls[0], { tls, lazyConnect: true }) : template.duplicate({ url: urls[0], socket });
-
-  const parsed = urls.map((url) => new URL(url));
-  const nodes = parsed.map(({ hostname, port }) => ({ host: hostname, port: Number(port) }));
-  const [username, password] = [parsed[0].username, parsed[0].password].map((text) => decodeURIComponent(text) || undefined);
-  const options = isIoredis ? { username, password, tls } : { username, password, socket };
-  if (kind === "shards" && isIoredis) return new redis.Cluster(nodes, { redisOptions: options, lazyConnect: true });
-  if (kind === "shards") return redis.createCluster({ rootNodes: urls.map((url) => ({ url })), defaults: options });
-  if (!isIoredis) return redis.createSentinel({ name: "idem", sentinelRootNodes: nodes, nodeClientOptions: options, sentinelClientOptions: options });
-  const search = { sentinelUsername: username, sentinelPassword: password, sentinelTLS: tls, enableTLSForSentinelMode: true };
-  return new redis.Redis({ name: "idem", sentinels: nodes, ...options, ...search, lazyConnect: true });
+  return new RedisStore(urls, { clusterName: kind === "cluster" ? "idem" : undefined, shards: kind === "shards", tls, deployment, timeoutMs });
 }
 
 const messages = (error) => (error ? [error.message, ...messages(error.cause)] : []);
 
 function describe(error) {
-  const isInvalid = error instanceof TypeError || error instanceof RangeError;
-  const code = error instanceof NotCompleted ? error.code : error instanceof Unstorable ? "unstorable" : isInvalid ? "invalid" : "work";
-  return { kind: code === "unavailable" ? "store" : code, message: messages(error).join(": "), step: error.step, value: error.value, forgotten: error.forgotten };
+  const { kind, retryable } = error instanceof IdemError ? error : { kind: "work", retryable: true };
+  return { kind, retryable, message: messages(error).join(": "), step: error.step, value: error.value, forgotten: error.forgotten };
 }
 
 const print = (id, event, fields) => console.log(JSON.stringify({ id, event, ...fields }));
@@ -66,8 +49,8 @@ class Call {
 
   resolve = (abandoned) => this.#resolve(abandoned);
 
-  async #resolve({ owner, forgotten }, step) {
-    this.print("resolving", { owner: String(owner), forgotten, step });
+  async #resolve({ key, derive, owner, forgotten }, step) {
+    this.print("resolving", { key, derived: derive("bank"), owner: String(owner), forgotten, step });
     const { do: action, value = null } = await this.#next();
     return { action: { return: "complete", run_again: "runAgain", unknown: "unknown" }[action], value };
   }
@@ -101,10 +84,10 @@ const calls = new Map();
 const REQUESTS = {
   open({ id, store, options: { resolver, ...options } = {} }) {
     const named = Object.entries(options).map(([name, value]) => [name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()), value]);
-    const settings = { ...Object.fromEntries(named), deployment: store.deployment, commandTimeoutMs: store.timeout_ms };
+    const settings = Object.fromEntries(named);
     // Each call replaces this resolver with its own.
     if (resolver) settings.resolveAbandoned = () => {};
-    executors.set(id, { once: new Executor(createClient(store), settings), resolver });
+    executors.set(id, { once: new Executor(openStore(store), settings), resolver });
     print(id, "opened");
   },
   async run({ id, executor, key, fingerprint, retention_ms, created_at_ms, operation, step_resolver, value_only }) {

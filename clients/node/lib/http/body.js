@@ -1,16 +1,19 @@
 // Reads the raw body for the fingerprint, and leaves it in `req` for the application's parser.
 "use strict";
 
+const { setImmediate: nextTurn } = require("node:timers/promises");
+const { InvalidError } = require("../errors.js");
 const { Problem } = require("./problem.js");
 
 // Without draining, a client that is still writing an oversized body would see a reset instead of the 413.
 const DRAIN_BYTES_MAX = 16 * 1024 * 1024;
 const DRAIN_MS_MAX = 2000;
+const PADDING = Buffer.alloc(1);
 
 const bodies = new WeakMap();
 
 function keepBody(req, _res, body) {
-  if (!(body instanceof Uint8Array)) throw new TypeError("idemd: keepBody is an option of a parser, as in express.json({ verify: keepBody })");
+  if (!(body instanceof Uint8Array)) throw new InvalidError("idemd: keepBody is an option of a parser, as in express.json({ verify: keepBody })");
   bodies.set(req, body);
 }
 
@@ -20,50 +23,67 @@ async function readBody(req, res, limit) {
   return bodies.get(req);
 }
 
-/** Never reads past the last byte, because a stream that has emitted `end` cannot be read again. */
-function peek(req, res, limit) {
+/**
+ * A stream that has emitted `end` cannot be read again, and it emits `end` once a read finds it empty.
+ * A byte of padding before the body therefore keeps even an empty body readable.
+ */
+async function peek(req, res, limit) {
   if (req.readableEnded && !req.readableDidRead) return Buffer.alloc(0);
   // Hashing the rest of a consumed body would give different requests the same fingerprint.
   if (req.readableDidRead || req.readableEncoding || req.readableFlowing) {
-    throw new Error(
+    throw new InvalidError(
       "idemd: earlier middleware has read the request body, so the request has no fingerprint. " +
         "Move the parser, as in idempotent(express.json(), handler), or use express.json({ verify: keepBody }).",
     );
   }
   if (req.destroyed) throw new Problem("requestBroken");
+  const padded = Number(req.headers["content-length"]) > limit ? undefined : await peekPadded(req, limit);
+  if (padded === undefined) {
+    if (!(await drain(req)) && !res.headersSent) res.setHeader("connection", "close");
+    throw new Problem("requestTooLarge");
+  }
+  // The stream has scheduled `end`, and withdraws it only if it still has data at the next tick.
+  await nextTurn();
+  req.read(PADDING.length);
+  return padded.subarray(PADDING.length);
+}
+
+/** Resolves to the padding and the body, which both stay in `req`. Resolves to undefined for a body over the limit. */
+function peekPadded(req, limit) {
+  const size = PADDING.length + limit + 1;
   return new Promise((resolve, reject) => {
-    const chunks = [];
-    let length = 0;
-    let drainTimer;
-    const stop = () => {
-      clearTimeout(drainTimer);
+    const fail = () => reject(new Problem("requestBroken"));
+    const take = () => {
+      // `read(size)` returns fewer bytes only at the end of the stream.
+      const padded = req.read(size);
+      if (padded === null) return;
       req.off("readable", take).off("close", fail);
+      if (padded.length === size) return resolve(undefined);
+      req.unshift(padded);
+      surviveDisconnect(req);
+      resolve(padded);
     };
-    const fail = () => {
-      stop();
-      if (!res.headersSent) res.setHeader("connection", "close");
-      reject(new Problem(drainTimer ? "requestTooLarge" : "requestBroken"));
+    req.unshift(PADDING);
+    req.on("readable", take).on("close", fail);
+  });
+}
+
+/** Resolves to whether the body has ended within the bounds. */
+function drain(req) {
+  return new Promise((resolve) => {
+    let length = 0;
+    const timer = setTimeout(() => stop(), DRAIN_MS_MAX);
+    const stop = () => {
+      clearTimeout(timer);
+      req.off("readable", take).off("end", stop).off("close", stop);
+      resolve(req.readableEnded);
     };
     const take = () => {
-      while (req.readableLength > 0) {
-        const chunk = req.read(req.readableLength);
-        length += chunk.length;
-        if (length <= limit) chunks.push(chunk);
-        else drainTimer ??= setTimeout(fail, DRAIN_MS_MAX);
-      }
-      if (length > DRAIN_BYTES_MAX) return fail();
-      // Node has no public property for this state. Serverless adapters set `complete` before they push the body.
-      if (!req._readableState.ended) return;
-      stop();
-      if (drainTimer) return reject(new Problem("requestTooLarge"));
-      const body = Buffer.concat(chunks);
-      req.unshift(body);
-      surviveDisconnect(req);
-      resolve(body);
+      for (let chunk; (chunk = req.read()) !== null; ) length += chunk.length;
+      if (length > DRAIN_BYTES_MAX) stop();
     };
-    if (Number(req.headers["content-length"]) > limit) drainTimer = setTimeout(fail, DRAIN_MS_MAX);
-    if (req._readableState.ended) take();
-    else req.on("readable", take).on("close", fail);
+    if (req.readableEnded) stop();
+    else req.on("readable", take).on("end", stop).on("close", stop);
   });
 }
 

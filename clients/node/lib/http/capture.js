@@ -12,46 +12,44 @@ const { ServerResponse } = require("node:http");
 const { warnFailure } = require("../callback.js");
 const { decompress } = require("./codings.js");
 const { hasNoBody } = require("./envelope.js");
+const { isError } = require("./handlers.js");
 const { Problem } = require("./problem.js");
-const { UNSTORED_HEADER, describeChanges, snapshot } = require("./unstored.js");
-const { WRITES_HEADER, describeWrites, mayFilter } = require("./writes.js");
 
 const FORWARDED = [
   "statusCode", "statusMessage", "headersSent", "writableEnded", "setHeader", "appendHeader", "removeHeader", "hasHeader",
   "getHeader", "getHeaders", "getHeaderNames", "writeHead", "flushHeaders", "write", "end", "send", "json",
 ];
+const NO_RESPONSE = "idemd: the handler ended without a response; it must respond or fail, and cannot pass the request on with next()";
 const NODE_RESPONSE = new ServerResponse({});
 const activeBuffer = new AsyncLocalStorage();
 
 /** Returns the properties that Express and the application have assigned to `res`, without those that replace Node's. A filter may not be enumerable. */
 const additions = (res) => Reflect.ownKeys(res).filter((name) => !(name in NODE_RESPONSE)).map((name) => [name, res[name]]);
 
-/** Resolves to the `{ status, headers, body }` that `handler` sends. Rejects with its error or with a Problem. */
+const headOf = (res) => ({ status: res.statusCode, message: res.statusMessage, headers: res.getHeaders() });
+
+/**
+ * Resolves to the `{ status, message, headers, body }` that `handler` sends, or rejects with a Problem.
+ * If the handler fails, the result has its `error` instead of a body.
+ */
 function capture(handler, req, res, limit) {
   const restore = { res: req.res, next: req.next, headers: req.headers };
   const buffered = cloneResponse(req, res);
+  const initial = headOf(buffered);
   forward(res, buffered);
-  let before;
   return new Promise((resolve, reject) => {
     bufferOutput(buffered, limit, resolve, reject);
     const fail = (error) => {
-      if (buffered.writableEnded) {
-        if (error) warnFailure("a handler failed after its response", error);
-      } else if (!error || error === "route" || error === "router") {
-        reject(new Error("idemd: the handler ended without a response; it must respond or fail, and cannot pass the request on with next()"));
-      } else reject(error);
+      if (buffered.writableEnded) return error && warnFailure("a handler failed after its response", error);
+      // The headers of a half-written response would not fit the error handler's body.
+      resolve({ ...(buffered.headersSent ? initial : headOf(buffered)), error: isError(error) ? error : new Error(NO_RESPONSE) });
     };
     // A retry may accept other encodings, so the stored response must be uncompressed.
     const headers = { ...req.headers, "accept-encoding": "identity" };
     // `sendFile` and `render` report their errors to `req.next`.
     Object.assign(req, { res: buffered, next: fail, headers });
-    before = mayFilter(res) && snapshot(req, buffered);
     activeBuffer.run(buffered, async () => handler(req, buffered, fail)).catch(fail);
-  }).then((sent) => {
-    const { status, headers, body, writes } = decompress(sent, limit);
-    const changes = before ? describeChanges(before, snapshot(req, buffered)) : undefined;
-    return { status, headers: { ...headers, [WRITES_HEADER]: describeWrites(res, writes), [UNSTORED_HEADER]: changes }, body };
-  }).finally(() => {
+  }).then((sent) => (sent.error ? sent : decompress(sent, limit))).finally(() => {
     Object.assign(req, restore);
     // A logger may read data that the handler or a filter has left on the response.
     for (const [name, value] of additions(buffered)) if (typeof value !== "function") Reflect.set(res, name, value);
@@ -93,7 +91,6 @@ function cloneResponse(req, res) {
 
 function bufferOutput(res, limit, resolve, reject) {
   const chunks = [];
-  const writes = [];
   let length = 0;
   let head;
   const close = (problem) => {
@@ -107,7 +104,7 @@ function bufferOutput(res, limit, resolve, reject) {
   res.addTrailers = () => close("trailers");
   res.writeHead = (...args) => {
     ServerResponse.prototype.writeHead.apply(res, args);
-    head = { status: res.statusCode, headers: res.getHeaders() };
+    head = headOf(res);
     const problem = unstorable(head);
     return problem ? close(problem) : res;
   };
@@ -118,14 +115,11 @@ function bufferOutput(res, limit, resolve, reject) {
     const callback = args.find((arg) => typeof arg === "function");
     const [chunk, encoding] = args.filter((arg) => typeof arg !== "function");
     res.flushHeaders();
-    const start = length;
     if (chunk && !res.destroyed && !res.finished && !hasNoBody(head.status)) {
       length += Buffer.byteLength(chunk, encoding);
       if (length > limit) close("responseTooLarge");
       else chunks.push(Buffer.from(chunk, encoding));
     }
-    const isText = typeof chunk === "string" && /^utf-?8$/i.test(encoding ?? "utf8");
-    if (!res.destroyed && !res.finished) writes.push({ isText, length: length - start });
     if (callback) process.nextTick(callback, res.destroyed ? new Error("idemd: the response is closed") : undefined);
     return !res.destroyed;
   };
@@ -133,7 +127,7 @@ function bufferOutput(res, limit, resolve, reject) {
   res.end = (...args) => {
     if (!write(...args) || res.finished) return res;
     res.finished = true;
-    resolve({ ...head, body: Buffer.concat(chunks), writes });
+    resolve({ ...head, body: Buffer.concat(chunks) });
     process.nextTick(() => {
       res.emit("finish");
       close();

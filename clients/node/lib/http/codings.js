@@ -10,7 +10,7 @@ const DECODERS = new Map([
   ["br", zlib.brotliDecompressSync], ["zstd", zlib.zstdDecompressSync],
 ]);
 
-/** Takes and returns `{ status, headers, body, writes }`. The new body has at most `limit` bytes. */
+/** Takes and returns `{ status, headers, body }`. The new body has at most `limit` bytes. */
 function decompress(response, limit) {
   const { "content-encoding": encoding = "", ...headers } = response.headers;
   let { body } = response;
@@ -21,7 +21,7 @@ function decompress(response, limit) {
   } catch (cause) {
     throw new Problem(cause.code === "ERR_BUFFER_TOO_LARGE" ? "responseTooLarge" : "encoded", { cause });
   }
-  return { ...response, headers, body, writes: body === response.body ? response.writes : [{ isText: false, length: body.length }] };
+  return { ...response, headers, body };
 }
 
 module.exports = { decompress };

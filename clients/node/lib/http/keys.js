@@ -1,7 +1,9 @@
-// Storage keys, fingerprints and derived keys. The golden vectors of the Rust layer pin these bytes.
+// Storage keys and fingerprints. The golden vectors of the Rust layer pin these bytes.
 "use strict";
 
 const { createHash } = require("node:crypto");
+
+const KEY_PREFIX = "idem:http:v1:";
 
 /** SHA-256 over fields with an 8-byte big-endian length prefix. An absent field is eight `ff` bytes. */
 function hashFields(...fields) {
@@ -19,8 +21,8 @@ function principalFields(principal) {
   return [principal.authenticationType ?? "", principal.issuer ?? "", principal.subject];
 }
 
-function storageKey({ namespace, principal, scope, key }) {
-  return `idem:http:v1:{${hashFields(namespace, ...principalFields(principal), scope, key)}}`;
+function storageKey({ namespace, principal, scope, key, keyPrefix = KEY_PREFIX }) {
+  return `${keyPrefix}{${hashFields(namespace, ...principalFields(principal), scope, key)}}`;
 }
 
 /** `overrides` has the name and the value of each method override. */
@@ -28,8 +30,4 @@ function fingerprint({ method, path, query, contentType, body, namespace, princi
   return hashFields(method, path, query, contentType, body, namespace, ...principalFields(principal), scope, ...overrides);
 }
 
-function operationKey(storageKey, fingerprint) {
-  return { storageKey, derive: (purpose) => hashFields(storageKey, fingerprint, purpose) };
-}
-
-module.exports = { fingerprint, operationKey, principalFields, storageKey };
+module.exports = { KEY_PREFIX, fingerprint, principalFields, storageKey };

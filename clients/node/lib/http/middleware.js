@@ -3,50 +3,49 @@
 // It wraps the handler and its parsers. Middleware in front of a handler cannot see an exception, and would store the error page.
 "use strict";
 
-const { ServerResponse } = require("node:http");
+const { STATUS_CODES, ServerResponse } = require("node:http");
 const { callInTime, warnFailure } = require("../callback.js");
+const { derive } = require("../digest.js");
 const { Encryption } = require("../encryption.js");
+const { InvalidError, NoEffect } = require("../errors.js");
 const { RESOLUTIONS_MAX, Settler } = require("../settler.js");
 const { TIMED_OUT, within } = require("../timeout.js");
 const validate = require("../validate.js");
 const { discardUnread } = require("./body.js");
 const { capture } = require("./capture.js");
-const { ParserFailure, USAGE, chain, checkSteps, layers, refuse } = require("./chain.js");
 const envelope = require("./envelope.js");
-const { operationKey } = require("./keys.js");
+const { USAGE, compose, isError } = require("./handlers.js");
 const { Problem } = require("./problem.js");
 const { accept, headerValues } = require("./request.js");
 const { checkSettings } = require("./settings.js");
-const { UNSTORED_HEADER, guardReplay } = require("./unstored.js");
-const { WRITES_HEADER, mayFilter, sendBody } = require("./writes.js");
+const thrown = require("./thrown.js");
 
-function idempotency(client, options) {
-  if (options instanceof ServerResponse) refuse(`call idempotent = idempotency(client, options) at start-up, then ${USAGE}`);
+/** Tells idemctl that the record's result is an envelope. */
+const OWNER_MARK = "http-";
+
+function idempotency(store, options) {
+  if (options instanceof ServerResponse) throw new InvalidError(`idemd: call idempotent = idempotency(url, options) at start-up, then ${USAGE}`);
   const settings = checkSettings(options);
-  const settler = new Settler(client, { ...settings, settleForMs: settings.responseTimeoutMs });
+  const settler = new Settler(store, { ...settings, settleForMs: settings.responseTimeoutMs });
   const layer = new Layer(settings, settler);
   const idempotent = (...handlers) => {
-    const steps = checkSteps(handlers);
-    const [plain, covered] = [chain(steps, { isCovered: false }), chain(steps, { isCovered: true })];
-    const middleware = (req, res, next) => {
+    const handler = compose(handlers);
+    return (req, res, next) => {
       // Other frameworks lack the full path for the fingerprint, or respond in ways that the buffer does not see.
       if (!(res instanceof ServerResponse) || typeof req.originalUrl !== "string" || typeof next !== "function") {
-        refuse("idempotent(…) needs the req, res and next of Express; with another framework, use the Executor or idem-gateway");
+        throw new InvalidError("idemd: idempotent(…) needs the req, res and next of Express; with another framework, use the Executor or idem-gateway");
       }
-      if (!settings.keyRequired && headerValues(req, settings.keyHeader).length === 0) plain(req, res, next);
-      else settler.track(layer.serve(covered, req, res)).catch((error) => next(asError(error)));
+      if (!settings.keyRequired && headerValues(req, settings.keyHeader).length === 0) handler(req, res, next);
+      else settler.track(layer.serve(handler, req, res)).catch((error) => next(asError(error)));
     };
-    layers.add(middleware);
-    return middleware;
   };
   idempotent.idle = () => settler.idle();
   return Object.defineProperty(idempotent, "settling", { get: () => settler.waiting });
 }
 
-/** For these values, Express would pass the request to the next matching route, which is not covered. */
-function asError(thrown) {
-  if (thrown && thrown !== "route" && thrown !== "router") return thrown;
-  return new Error(`idemd: a callback failed with the value ${String(thrown) || '""'}; throw an Error instead`);
+/** For other values, Express would pass the request to the next matching route, which is not covered. */
+function asError(value) {
+  return isError(value) ? value : new Error(`idemd: a callback failed with the value ${String(value) || '""'}; throw an Error instead`);
 }
 
 const rethrowAs = (code) => (cause) => {
@@ -55,7 +54,7 @@ const rethrowAs = (code) => (cause) => {
 
 /** A retry can succeed only if the store or the key ring has failed. */
 function rethrowUnread(cause) {
-  throw new Problem(["undecodable", "key_destroyed"].includes(cause.code) ? "malformedEnvelope" : "storeUnavailable", { cause });
+  throw new Problem(["undecodable", "key_destroyed"].includes(cause.kind) ? "malformedEnvelope" : "storeUnavailable", { cause });
 }
 
 class Layer {
@@ -70,20 +69,19 @@ class Layer {
     this.#encryption = new Encryption(settings, settings.responseTimeoutMs);
   }
 
+  /** Sends the response, or rejects with an error for the application's error handler. */
   async serve(handler, req, res) {
     const settings = this.#settings;
     let response;
     let isRunning = false;
     try {
-      const { key, fingerprint, body, ageMs } = await accept(req, res, settings);
+      const request = await accept(req, res, settings);
       // The outer middleware would store a 409 or 503 of this one.
       if (req.idempotency?.storageKey) throw new Problem("nested");
       if (this.#inFlight >= settings.maxDetached) throw new Problem("tooManyInFlight");
-      req.idempotency = { ...operationKey(key, fingerprint), body };
-      const { retentionMs, holdMs, keepUnresolved } = settings;
-      const operation = { key: Buffer.from(key), fingerprint, retentionMs, holdMs, isKept: keepUnresolved, ageMs };
-      response = await this.#counted(this.#attempt(operation, handler, req, res));
-      settings.onOutcome(response.outcome);
+      req.idempotency = { storageKey: request.storageKey, body: request.body };
+      response = await this.#counted(this.#attempt(request, handler, req, res));
+      settings.onOutcome(response.outcome, response.error);
     } catch (error) {
       if (!(error instanceof Problem)) {
         settings.onOutcome(req.idempotency ? "failed" : "refused", asError(error));
@@ -102,45 +100,51 @@ class Layer {
     return task.finally(() => this.#inFlight--);
   }
 
-  async #attempt(given, handler, req, res) {
+  async #attempt(request, handler, req, res) {
+    const { holdMs, retentionMs, keepUnresolved, responseTimeoutMs, maxResponseBytes } = this.#settings;
+    const { storageKey, fingerprint, ageMs } = request;
+    const given = { key: Buffer.from(storageKey), fingerprint, retentionMs, holdMs, isKept: keepUnresolved, ageMs, mark: OWNER_MARK };
+    let [reply, operation] = await this.#encryption.begin(given, (record) => this.#settler.begin(record)).catch(rethrowUnread);
     const cancel = new AbortController();
     req.idempotency.signal = cancel.signal;
-    let [reply, operation] = await this.#encryption.begin(given, (record) => this.#settler.begin(record)).catch(rethrowUnread);
+    // With the stored form of the fingerprint, idemctl can derive the same id from the record.
+    req.idempotency.derive = (name) => derive(name, storageKey, operation.fingerprint);
     for (let resolutions = 0; reply.state === "abandoned" && resolutions < RESOLUTIONS_MAX; resolutions++) {
-      const { action, result } = await this.#decide(operation, reply, req, res, cancel);
+      const { action, result } = await this.#decide(operation, request, reply, req, res, cancel);
       if (action === "unknown") break;
       reply = await this.#settler.resolve(operation, reply.owner, result).catch(rethrowAs("storeUnavailable"));
     }
-    if (reply.state === "completed") return { outcome: "replayed", ...envelope.decode(await this.#encryption.decrypt(operation, reply.result).catch(rethrowUnread)) };
+    if (reply.state === "completed") return this.#replay(operation, reply.result);
     if (reply.state !== "acquired") throw new Problem(reply.forgotten ? "forgotten" : reply.state);
 
     const { attempt } = reply;
     const holdLeftMs = () => attempt.holdEnd - performance.now();
-    const { holdMs, retentionMs, responseTimeoutMs, maxResponseBytes } = this.#settings;
     // A record that is held for its whole retention expires without being abandoned, unless it is kept.
     const holdEndsFirst = (attempt.isKept || holdMs < retentionMs) && holdLeftMs() < responseTimeoutMs;
-    const capturing = capture(handler, req, res, maxResponseBytes).catch(async (error) => {
-      if (!(error instanceof ParserFailure)) throw error;
-      // The handler did not run, so a retry may.
-      await this.#settler.abort(attempt);
-      throw error.cause;
-    });
+    const capturing = capture(handler, req, res, maxResponseBytes);
     const response = await within(holdEndsFirst ? holdLeftMs() : responseTimeoutMs, capturing);
-    if (response !== TIMED_OUT) return this.#store(attempt, response);
+    if (response !== TIMED_OUT) return this.#settle(attempt, response);
     // JavaScript cannot stop the handler, so its late response is stored for the retry.
-    const storing = capturing.then((late) => this.#store(attempt, late)).catch((error) => warnFailure("a request failed after its timeout", error));
+    const warn = (error) => error && warnFailure("a request failed after its timeout", error);
+    const storing = capturing.then((late) => this.#settle(attempt, late)).then(({ error }) => warn(error), warn);
     this.#settler.track(this.#counted(within(holdLeftMs(), storing)));
     cancel.abort();
     throw new Problem(holdEndsFirst ? "holdEnded" : "timeout");
   }
 
-  async #decide(operation, { owner, since, forgotten }, req, res, cancel) {
+  async #replay(operation, result) {
+    const stored = envelope.decode(await this.#encryption.decrypt(operation, result).catch(rethrowUnread));
+    return { outcome: "replayed", ...(thrown.ERROR_HEADER in stored.headers ? thrown.fromResponse(stored) : stored) };
+  }
+
+  async #decide(operation, { key, caller: { principal, scope } }, { owner, since, forgotten }, req, res, cancel) {
     const { resolveAbandoned, maxResponseBytes, responseTimeoutMs } = this.#settings;
     const decide = async () => {
-      const resolution = await resolveAbandoned({ req, owner, since, forgotten });
+      const resolution = await resolveAbandoned({ key, derive: req.idempotency.derive, principal, scope, req, owner, since, forgotten });
       const action = validate.action(resolution);
       if (action !== "complete") return { action };
       const response = await capture((_, buffered) => resolution.respond(buffered), req, res, maxResponseBytes);
+      if (response.error) throw response.error;
       return { action, result: this.#encode(operation, response) };
     };
     const decision = await within(responseTimeoutMs, decide());
@@ -162,17 +166,29 @@ class Layer {
     }
   }
 
-  #encode(record, response) {
-    const names = new Set([...this.#settings.replayHeaders, WRITES_HEADER, UNSTORED_HEADER]);
-    return this.#encryption.encrypt(record, envelope.encode(response, names));
+  #encode(record, response, privateHeaders = []) {
+    return this.#encryption.encrypt(record, envelope.encode(response, [...this.#settings.replayHeaders, ...privateHeaders]));
   }
 
-  async #store(attempt, response) {
-    if (await this.#releases(response.status)) {
-      await this.#settler.abort(attempt);
-      return { outcome: "not_stored", ...response };
-    }
-    const result = this.#encode(attempt, response);
+  /** Applies the table of results to the handler's response or error. */
+  async #settle(attempt, response) {
+    const { error } = response;
+    const status = error ? thrown.statusOf(error) : response.status;
+    if (status !== undefined && (await this.#releases(status))) return this.#release(attempt, response);
+    if (!error) return this.#complete(attempt, response, this.#encode(attempt, response));
+    if (error instanceof NoEffect) return this.#release(attempt, { ...response, error: isError(error.cause) ? error.cause : error });
+    if (this.#settings.noEffectFor.some((listed) => error instanceof listed)) return this.#release(attempt, response);
+    if (!thrown.isResult(error)) return { outcome: "failed", ...response };
+    const stored = thrown.toResponse(response, this.#settings.maxResponseBytes);
+    return this.#complete(attempt, response, this.#encode(attempt, stored, [thrown.ERROR_HEADER]));
+  }
+
+  async #release(attempt, response) {
+    await this.#settler.abort(attempt);
+    return { outcome: "not_stored", ...response };
+  }
+
+  async #complete(attempt, response, result) {
     const stored = await this.#settler.complete(attempt, result).catch(rethrowAs("completionUnknown"));
     if (!stored) throw new Problem("completionRefused");
     return { outcome: "executed", ...response };
@@ -180,23 +196,28 @@ class Layer {
 }
 
 /** Earlier middleware that has replaced `writeHead`, `write` or `end` sees each response here, and only here. */
-function send(res, { outcome, status, headers, body }, { replayHeader, loggedOnly }) {
+function send(res, response, { replayHeader }) {
   // Earlier middleware, such as a request timeout, may have responded.
-  if (res.headersSent) return;
-  // A first response started with a copy of all headers, and its handler may have removed some.
-  const isFirst = outcome === "executed" || outcome === "not_stored";
-  for (const name of isFirst ? res.getHeaderNames() : envelope.STORED_HEADERS) res.removeHeader(name);
+  if (!res.headersSent) setHead(res, response, replayHeader);
+  if (response.error) throw response.error;
+  if (!res.headersSent) res.end(response.body);
+}
+
+function setHead(res, { outcome, status, message, headers, body, error }, replayHeader) {
+  // The handler started with a copy of all headers, and may have removed some.
+  const isFromHandler = outcome === "executed" || outcome === "not_stored" || (outcome === "failed" && error);
+  const replaced = isFromHandler ? res.getHeaderNames() : error ? [] : envelope.STORED_HEADERS;
+  for (const name of replaced) if (!(name in headers)) res.removeHeader(name);
   const omitted = ["content-length", "transfer-encoding", "trailer", replayHeader && replayHeader.toLowerCase()];
   for (const [name, value] of Object.entries(headers)) {
     if (!omitted.includes(name) && !name.startsWith(envelope.RESERVED_PREFIX)) res.setHeader(name, value);
   }
   if (replayHeader && outcome === "replayed") res.setHeader(replayHeader, "true");
+  if (status !== undefined) res.statusCode = status;
+  if (message && message !== STATUS_CODES[status]) res.statusMessage = message;
   // Otherwise Node computes the length, which stays correct when a filter changes the body.
   const hasLength = "content-length" in headers || res.hasHeader("content-length");
-  if (hasLength && !envelope.hasNoBody(status)) res.setHeader("content-length", body.length);
-  res.statusCode = status;
-  if (UNSTORED_HEADER in headers && outcome === "replayed" && mayFilter(res)) guardReplay(res, headers, loggedOnly);
-  sendBody(res, body, headers[WRITES_HEADER]);
+  if (!error && hasLength && !envelope.hasNoBody(status)) res.setHeader("content-length", body.length);
 }
 
 module.exports = { idempotency };

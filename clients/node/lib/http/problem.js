@@ -27,7 +27,7 @@ const PROBLEMS = {
   keyMissing: badKey("Send one Idempotency-Key header."),
   keyRepeated: badKey("There is more than one Idempotency-Key header."),
   keyEmpty: badKey("The Idempotency-Key is empty."),
-  keyInvalid: badKey("The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted."),
+  keyInvalid: badKey("The Idempotency-Key must be 1 to 255 printable ASCII characters without spaces, optionally quoted."),
   creationTime: badKey(
     "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 1970 to 60 seconds in the future.",
   ),
@@ -50,7 +50,7 @@ const PROBLEMS = {
   abandoned: taken(
     "abandoned",
     "abandoned",
-    "The first request did not finish and may have taken effect. Check its effect before you use a new key.",
+    "The first request did not finish and may have taken effect. Retry with the same key after the service has resolved it.",
   ),
   forgotten: taken(
     "abandoned",
@@ -60,7 +60,7 @@ const PROBLEMS = {
   conflict: taken(
     "conflict",
     "reused",
-    "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request.",
+    "The method, URI, content type or body differs from the first request with this key, which may have taken effect. A retry must repeat that request exactly.",
   ),
   envelopeVersion: failed("The stored response was written by another version. The handler did not run."),
   malformedEnvelope: failed("The stored response cannot be read. The handler did not run."),

@@ -3,6 +3,7 @@
 
 const { ageSince, isCreationTime } = require("../age.js");
 const { callInTime } = require("../callback.js");
+const { InvalidError } = require("../errors.js");
 const { isText } = require("../validate.js");
 const { readBody } = require("./body.js");
 const keys = require("./keys.js");
@@ -12,7 +13,7 @@ const { METHODS, Problem } = require("./problem.js");
 /** With these headers, frameworks run a POST as another method. */
 const METHOD_OVERRIDES = ["x-http-method-override", "x-http-method", "x-method-override"];
 
-/** Returns the storage key, the fingerprint and the raw body of a request, and its `ageMs()` if it has a creation time. */
+/** Returns a request's caller, key, storage key, fingerprint and raw body, and its `ageMs()` if it has a creation time. */
 async function accept(req, res, settings) {
   if (!METHODS.includes(req.method)) throw new Problem("method");
   const caller = await identify(req, res, settings);
@@ -20,7 +21,8 @@ async function accept(req, res, settings) {
   const ageMs = settings.createdAt && (await askAge(req, key, settings));
   const fields = requestFields(req);
   const body = await readBody(req, res, settings.maxRequestBytes);
-  return { key: keys.storageKey({ ...caller, key }), fingerprint: keys.fingerprint({ ...caller, ...fields, body }), body, ageMs };
+  const storageKey = keys.storageKey({ ...caller, key, keyPrefix: settings.keyPrefix });
+  return { caller, key, storageKey, fingerprint: keys.fingerprint({ ...caller, ...fields, body }), body, ageMs };
 }
 
 async function identify(req, res, settings) {
@@ -30,7 +32,7 @@ async function identify(req, res, settings) {
   if (!fields.at(-1)) throw new Problem("unauthenticated");
   const scope = (await ask("scope")) ?? "";
   // Converting other values could give every caller the name "[object Object]".
-  if (![...fields, scope].every(isText)) throw new TypeError("the principal and the scope must be well-formed strings; convert ids with String()");
+  if (![...fields, scope].every(isText)) throw new InvalidError("the principal and the scope must be well-formed strings; convert ids with String()");
   if (fields.some((field) => Buffer.byteLength(field) > FIELD_BYTES_MAX)) throw new Problem("principal");
   if (scope === "" || Buffer.byteLength(scope) > FIELD_BYTES_MAX) throw new Problem("scope");
   return { namespace: settings.namespace, principal, scope };
@@ -57,7 +59,7 @@ function parseKey(values) {
     if (!/^"(?:[^"\\]|\\["\\])*"$/.test(key)) throw new Problem("keyInvalid");
     key = key.slice(1, -1).replace(/\\(.)/g, "$1");
   }
-  if (!/^[!-~]{1,128}$/.test(key)) throw new Problem(key === "" ? "keyEmpty" : "keyInvalid");
+  if (!/^[!-~]{1,255}$/.test(key)) throw new Problem(key === "" ? "keyEmpty" : "keyInvalid");
   return key;
 }
 

@@ -2,19 +2,20 @@
 "use strict";
 
 const { validateHeaderName, validateHeaderValue } = require("node:http");
+const { InvalidError } = require("../errors.js");
 const validate = require("../validate.js");
 const { RESERVED_PREFIX, STORED_HEADERS, isStorableName } = require("./envelope.js");
+const { KEY_PREFIX } = require("./keys.js");
 const { BODY_BYTES_MAX, FIELD_BYTES_MAX } = require("./limits.js");
 
 const DEFAULTS = {
   namespace: undefined,
   principal: undefined,
   scope: undefined,
-  deployment: undefined,
+  keyPrefix: KEY_PREFIX,
   keyHeader: "Idempotency-Key",
   keyRequired: true,
   replayHeaders: [],
-  loggedOnly: [],
   retryForMs: undefined,
   waitMs: 0,
   holdMs: undefined,
@@ -24,10 +25,10 @@ const DEFAULTS = {
   createdAt: undefined,
   resolveAbandoned: () => ({ action: "unknown" }),
   storeStatus: () => true,
+  noEffectFor: [],
   maxRequestBytes: 64 * 1024,
   maxResponseBytes: 64 * 1024,
   responseTimeoutMs: 30_000,
-  commandTimeoutMs: undefined,
   maxDetached: 1024,
   profile: "standard",
   replayHeader: "Idempotent-Replayed",
@@ -45,7 +46,7 @@ const RESERVED_HEADERS = /^(content-.*|idemd-.*|etag|last-modified|connection|tr
 
 function checkSettings(options) {
   const settings = validate.withDefaults(options, DEFAULTS);
-  const { challenge, replayHeader } = settings;
+  const { challenge, keyPrefix, noEffectFor, replayHeader } = settings;
   validate.bytes("namespace", settings.namespace, FIELD_BYTES_MAX, "pass a stable name for the service");
   for (const name of ["principal", "scope", "resolveAbandoned", "storeStatus"]) validate.type(name, settings[name], "function");
   for (const name of ["maxRequestBytes", "maxResponseBytes"]) validate.integer(name, settings[name], 1, BODY_BYTES_MAX);
@@ -53,18 +54,23 @@ function checkSettings(options) {
   validate.integer("maxDetached", settings.maxDetached, 1, 2 ** 32 - 1);
   validate.integer("retryAfterSeconds", settings.retryAfterSeconds, 0, 2 ** 32 - 1);
   validate.type("problemBase", settings.problemBase, "string");
-  if (!["standard", "ietf"].includes(settings.profile)) throw new RangeError('profile must be "standard" or "ietf"');
+  if (!["standard", "ietf"].includes(settings.profile)) throw new InvalidError('profile must be "standard" or "ietf"');
   validate.type("keyRequired", settings.keyRequired, "boolean");
   validate.type("keepUnresolved", settings.keepUnresolved, "boolean");
   if (settings.createdAt !== undefined) {
     validate.type("createdAt", settings.createdAt, "function");
-    if (!settings.keepUnresolved) throw new TypeError("createdAt needs keepUnresolved");
+    if (!settings.keepUnresolved) throw new InvalidError("createdAt needs keepUnresolved");
   }
-  if (!Array.isArray(settings.loggedOnly)) throw new TypeError('loggedOnly must be an array of names such as "res.locals.id"');
-  validateHeaderName(settings.keyHeader, "keyHeader");
-  if (challenge !== undefined) validateHeaderValue("WWW-Authenticate", challenge);
-  if (replayHeader !== false) validateHeaderName(replayHeader, "replayHeader");
-  if (RESERVED_HEADERS.test(replayHeader)) throw new RangeError(`replayHeader ${replayHeader} is reserved; choose another name`);
+  if (typeof keyPrefix !== "string" || !/^[!-~]{1,128}$/.test(keyPrefix) || /[{}#]/.test(keyPrefix)) {
+    throw new InvalidError("keyPrefix must be 1 to 128 printable ASCII characters without space, {, } or #");
+  }
+  if (!Array.isArray(noEffectFor) || !noEffectFor.every((each) => typeof each === "function" && each.prototype)) {
+    throw new InvalidError("noEffectFor must be an array of error classes; for any other error, throw NoEffect with that error as its cause");
+  }
+  checkHeader("keyHeader", settings.keyHeader);
+  if (challenge !== undefined) checkHeader("challenge", "WWW-Authenticate", challenge);
+  if (replayHeader !== false) checkHeader("replayHeader", replayHeader);
+  if (RESERVED_HEADERS.test(replayHeader)) throw new InvalidError(`replayHeader ${replayHeader} is reserved; choose another name`);
   return {
     ...settings,
     ...validate.times(settings, 2 * settings.responseTimeoutMs + 60_000, settings.maxRetentionMs),
@@ -73,13 +79,22 @@ function checkSettings(options) {
   };
 }
 
+function checkHeader(option, name, value = "") {
+  try {
+    validateHeaderName(name);
+    validateHeaderValue(name, value);
+  } catch (cause) {
+    throw new InvalidError(`${option} is invalid`, { cause });
+  }
+}
+
 function extraNames({ replayHeaders, replayHeader }) {
-  if (!Array.isArray(replayHeaders)) throw new TypeError("replayHeaders must be an array of header names");
+  if (!Array.isArray(replayHeaders)) throw new InvalidError("replayHeaders must be an array of header names");
   const names = replayHeaders.map((given) => {
-    validateHeaderName(given, "A name in replayHeaders");
+    checkHeader("replayHeaders", given);
     const name = given.toLowerCase();
     if (isStorableName(name) && !name.startsWith(RESERVED_PREFIX) && name !== (replayHeader && replayHeader.toLowerCase())) return name;
-    throw new RangeError(`the header ${given} cannot be replayed; remove it from replayHeaders`);
+    throw new InvalidError(`the header ${given} cannot be replayed; remove it from replayHeaders`);
   });
   return [...new Set(names)].filter((name) => !STORED_HEADERS.includes(name));
 }

@@ -1,0 +1,57 @@
+// Errors that are results, such as a declined card.
+//
+// The application's error handler runs outside the middleware, which therefore cannot store the rendered response.
+// It stores the error's data instead, and a replay passes a plain Error with that data to the same error handler.
+"use strict";
+
+const { Problem } = require("./problem.js");
+
+/** Marks an envelope whose body is the JSON `{ name, message, details }` of an error. */
+const ERROR_HEADER = "idemd-error";
+/** A retry can succeed after these statuses, for example with a new token. */
+const TEMPORARY_STATUSES = [401, 403, 408, 429];
+/** These properties describe the server, and can hold the credentials of a provider. */
+const UNSTORED_DETAILS = ["stack", "cause"];
+
+function statusOf({ status }) {
+  return Number.isInteger(status) && status >= 400 && status <= 599 ? status : undefined;
+}
+
+/** `expose` is the mark of http-errors. The error of an HTTP client has a `status` too, but it is the provider's. */
+function isResult(error) {
+  return error.expose === true && statusOf(error) < 500 && !TEMPORARY_STATUSES.includes(error.status);
+}
+
+/** An error handler renders details with `res.json`, so a detail counts if that can encode it. */
+function isEncodable(value) {
+  try {
+    return JSON.stringify(value) !== undefined;
+  } catch {
+    return false;
+  }
+}
+
+function toResponse({ error, headers }, limit) {
+  const details = Object.entries(error).filter(([name, value]) => !UNSTORED_DETAILS.includes(name) && isEncodable(value));
+  const data = { name: String(error.name ?? "Error"), message: String(error.message ?? ""), details: Object.fromEntries(details) };
+  const body = Buffer.from(JSON.stringify(data));
+  if (body.length > limit) throw new Problem("responseTooLarge");
+  return { status: error.status, headers: { ...headers, "content-type": "application/json", [ERROR_HEADER]: "1" }, body };
+}
+
+/** Returns the `error`, and the `headers` that the handler had set before it failed. */
+function fromResponse({ status, headers: { "content-type": _, ...headers }, body }) {
+  try {
+    const { name, message, details } = JSON.parse(body);
+    const error = new Error(message);
+    // http-errors keeps these in the prototype, so they are enumerable only if they are among the details.
+    for (const [key, value] of Object.entries({ name, status, statusCode: status, expose: true })) {
+      Object.defineProperty(error, key, { value, writable: true, configurable: true });
+    }
+    return { error: Object.defineProperties(error, Object.getOwnPropertyDescriptors(details)), headers };
+  } catch {
+    throw new Problem("malformedEnvelope");
+  }
+}
+
+module.exports = { ERROR_HEADER, fromResponse, isResult, statusOf, toResponse };

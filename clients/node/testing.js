@@ -1,0 +1,76 @@
+// A test for the user's whole application. It finds what the middleware cannot see from the inside. testing.d.ts documents it.
+"use strict";
+
+const assert = require("node:assert/strict");
+const { randomUUID } = require("node:crypto");
+const { isDeepStrictEqual } = require("node:util");
+const validate = require("./lib/validate.js");
+
+const DEFAULTS = { countEffects: undefined, ignore: [], sendRefused: undefined, key: undefined, replayHeader: "Idempotent-Replayed" };
+const REFUSING_STATUSES = [401, 403, 404];
+const OUTER_FILTER =
+  "Middleware or an error handler outside idempotent(…) probably needs a value that only the handler sets, or the class of its error. " +
+  "Move it inside.";
+
+/** Accepts a response of `fetch` or of supertest. */
+async function read(response, { ignore, replayHeader }) {
+  const headers = new Headers(response.headers);
+  const text = typeof response.text === "function" ? await response.text() : (response.text ?? response.body.toString("latin1"));
+  const isProblem = headers.get("content-type") === "application/problem+json";
+  const { detail, error } = (isProblem && parse(text, [])) || {};
+  return {
+    status: response.status,
+    text,
+    body: parse(text, ignore),
+    isReplay: headers.get(replayHeader) === "true",
+    // The middleware's own problem documents repeat their detail in the member `error`.
+    refusal: detail === error?.message ? detail : undefined,
+  };
+}
+
+function parse(text, ignore) {
+  try {
+    return JSON.parse(text, (name, value) => (ignore.includes(name) ? undefined : value));
+  } catch {
+    return text;
+  }
+}
+
+const show = ({ status, text }) => `${status} ${text}`;
+
+async function assertIdempotent(send, options) {
+  const settings = validate.withDefaults(options, DEFAULTS);
+  const { countEffects, sendRefused, key = randomUUID() } = settings;
+  validate.type("countEffects", countEffects, "function");
+  const before = await countEffects();
+  const countRuns = async () => (await countEffects()) - before;
+
+  const first = await read(await send(key), settings);
+  if (first.isReplay) assert.fail("The first response is a replay. Send the key that assertIdempotent passes to your function.");
+  if (first.refusal) assert.fail(`The middleware refused the first request: ${first.status} ${first.refusal}`);
+  const firstRuns = await countRuns();
+  if (firstRuns !== 1) assert.fail(`The first request had ${firstRuns} effects instead of 1. Its response was: ${show(first)}`);
+
+  let retry;
+  try {
+    retry = await read(await send(key), settings);
+  } catch (error) {
+    assert.fail(`The retry got no response (${error?.message}). ${OUTER_FILTER}`);
+  }
+  if ((await countRuns()) !== 1) {
+    assert.fail("The retry ran again. The route is probably not covered: put the effect inside idempotent(…), and send the key in its header.");
+  }
+  if (retry.refusal) assert.fail(`The middleware refused the retry, after the response ${show(first)}: ${retry.status} ${retry.refusal}`);
+  if (retry.status !== first.status || !isDeepStrictEqual(retry.body, first.body)) {
+    assert.fail(`The retry got ${show(retry)} instead of ${show(first)}. ${OUTER_FILTER} List a field that may differ in \`ignore\`.`);
+  }
+  if (!retry.isReplay) assert.fail(`The retry lacks ${settings.replayHeader}. The route is probably not covered by idempotent(…).`);
+
+  if (sendRefused === undefined) return;
+  const refused = await read(await sendRefused(key), settings);
+  if (refused.isReplay || !REFUSING_STATUSES.includes(refused.status) || (await countRuns()) !== 1) {
+    assert.fail(`The caller who must be refused got ${show(refused)}. A replay skips an authorization inside idempotent(…), so move it outside.`);
+  }
+}
+
+module.exports = { assertIdempotent };
