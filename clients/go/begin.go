@@ -43,6 +43,9 @@ func (r *record) newOwner() string {
 	if r.resumable {
 		owner = "resumable-" + owner
 	}
+	if r.isHTTP && r.parent == nil {
+		owner = "http-" + owner
+	}
 	if r.encryption != nil {
 		owner = r.encryption.mark + owner
 	}
@@ -179,6 +182,7 @@ func (c *claim) parseBegin(raw any) (beginReply, error) {
 		since, err = strconv.ParseInt(item[string](raw, 2), 10, 64)
 		length = 3
 		reply.abandoned = Attempt{Key: c.callKey, Step: c.step, Owner: item[string](raw, 1), Since: time.UnixMilli(since), prefix: c.prefix}
+		reply.abandoned.requestFingerprint = c.requestFingerprint()
 		reply.abandoned.Forgotten = strings.HasSuffix(reply.abandoned.Owner, forgottenSuffix)
 	default:
 		err = errUnexpectedReply

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"idemd.example/idemd/internal/bridge"
 )
 
 // Kind classifies an [Error]. Test it with [errors.Is]. Its string value is the same in all idemd libraries.
@@ -40,7 +42,7 @@ var messages = map[Kind]string{
 	ErrUnsettled:      "the work ran, but its result is not stored yet",
 	ErrKeyUnavailable: "the encryption key is unavailable",
 	ErrInvalid:        "invalid argument",
-	ErrConflict:       "the key was used with another fingerprint",
+	ErrConflict:       "the key was used with another fingerprint or key ring, and that operation may have run; a retry must repeat it exactly",
 	ErrUnstorable:     "the work ran, but its value cannot be stored",
 	ErrUndecodable:    "the work ran before, but its result cannot be read",
 	ErrKeyDestroyed:   "the encryption key was destroyed",
@@ -51,6 +53,11 @@ const forgottenMessage = "the server may have forgotten this operation, because 
 
 // Error describes the kind.
 func (k Kind) Error() string { return messages[k] }
+
+// Retryable reports whether a retry of the same call can succeed. After [ErrAbandoned], the operation needs a resolution first.
+func (k Kind) Retryable() bool {
+	return !slices.Contains([]Kind{ErrInvalid, ErrConflict, ErrUnstorable, ErrUndecodable, ErrKeyDestroyed}, k)
+}
 
 // Error is the error of a call, a step or a constructor.
 //
@@ -81,6 +88,9 @@ func (e *Error) Error() string {
 	}
 	return "idemd: " + text
 }
+
+// Retryable is [Kind.Retryable] for the error's kind.
+func (e *Error) Retryable() bool { return e.Kind.Retryable() }
 
 // Is reports whether target is the error's Kind.
 func (e *Error) Is(target error) bool { return target == e.Kind }
@@ -124,16 +134,12 @@ func NoEffect(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &noEffect{err}
+	return &bridge.NoEffect{Cause: err}
 }
-
-type noEffect struct{ error }
-
-func (n *noEffect) Unwrap() error { return n.error }
 
 func mayHaveEffect(err error) bool {
 	switch err := err.(type) {
-	case *noEffect:
+	case *bridge.NoEffect:
 		return false
 	case interface{ Unwrap() error }:
 		return mayHaveEffect(err.Unwrap())

@@ -28,7 +28,7 @@ type settings struct {
 	hold, retention, maxRetention, renewFor time.Duration
 	retryFor, wait, settleFor, resumeFor    time.Duration
 	abortOnError, resumable, allowPlaintext bool
-	keepUnresolved                          bool
+	keepUnresolved, isHTTP                  bool
 	hasHold, hasRing, hasResumeFor          bool
 	createdAt                               *creationTime
 	resolver                                any // a Resolver[T]

@@ -62,15 +62,22 @@ type Attempt struct {
 	// Forgotten means that the server has no record of an attempt, but may have lost one. The work may never have run.
 	Forgotten bool
 
-	prefix string
+	prefix             string
+	requestFingerprint *string // A pointer keeps it out of formatted output, where it would allow guesses of the request.
 }
 
 func (a Attempt) unresolved(cause error) *Error {
 	return &Error{Kind: ErrAbandoned, Forgotten: a.Forgotten, cause: cause}
 }
 
-// Derive returns the result of the attempt's [Operation.Derive].
-func (a Attempt) Derive(name string) (string, error) { return derive(a.prefix+a.Key, name) }
+// Derive returns the result of the attempt's [Operation.Derive]. For a step of an HTTP handler, it equals idemhttp.Derive.
+func (a Attempt) Derive(name string) (string, error) {
+	if a.requestFingerprint != nil {
+		// A client can reuse its key for another request after the retention.
+		return derive(a.prefix+a.Key+"\x00"+*a.requestFingerprint, name)
+	}
+	return derive(a.prefix+a.Key, name)
+}
 
 // Resolver finds out whether an abandoned attempt took effect. Its value counts only with [Completed].
 //

@@ -35,3 +35,15 @@ func TestReadmeReachesAFirstCall(t *testing.T) {
 	h.Equal(t, string(output), block("text", ""))
 	h.Equal(t, strings.Contains(string(h.Must(os.ReadFile(dir+"/go.mod"))), "opentelemetry"), false)
 }
+
+func TestReadmeQuotesTheHTTPQuickStarts(t *testing.T) {
+	var tested string
+	for _, name := range []string{"idemhttp", "idemgin", "idemecho"} {
+		tested += strings.Join(strings.Fields(h.Read("clients/go/"+name+"/quickstart_test.go")), " ")
+	}
+	for _, block := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(h.Read("clients/go/README.md"), -1)[1:] {
+		if !strings.Contains(tested, strings.Join(strings.Fields(block[1]), " ")) {
+			t.Errorf("no quickstart_test.go has this example:\n%s", block[1])
+		}
+	}
+}

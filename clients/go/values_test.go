@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"math/big"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -134,4 +136,20 @@ func TestKeyPerCustomer(t *testing.T) {
 	is(t, try(e, strings.Repeat("x", 33)+":1", mustNotRun), ErrKeyUnavailable)
 	is(t, try(e, "eve:1", mustNotRun), nil)
 	h.Equal(t, state(e, "bob:2"), "missing")
+}
+
+func TestDeriveOfARequestEqualsTheVectors(t *testing.T) {
+	for _, c := range h.Vector[[]struct{ Key, Fingerprint, Name, Derived string }]("http_derived") {
+		h.Equal(t, h.Must(Attempt{Key: c.Key, requestFingerprint: &c.Fingerprint}.Derive(c.Name)), c.Derived)
+	}
+}
+
+func TestRetryableKinds(t *testing.T) {
+	var final []Kind
+	for _, kind := range slices.Sorted(maps.Keys(messages)) {
+		if !fail(kind, nil).Retryable() {
+			final = append(final, kind)
+		}
+	}
+	h.Equal(t, final, []Kind{"conflict", "invalid", "key_destroyed", "undecodable", "unstorable"})
 }

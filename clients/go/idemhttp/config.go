@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"idemd.example/idemd"
+	"idemd.example/idemd/internal/bridge"
 )
 
 const (
@@ -50,6 +51,9 @@ type Config struct {
 	// MaxDetached limits the requests in flight, which outlive their clients. Further ones get 503. The default is 1024.
 	MaxDetached int
 
+	// KeyPrefix begins each storage key, so that each service can have its own ACL pattern. The default is "idem:http:v1:".
+	// It has 1 to 128 printable ASCII characters without a space, "{", "}" or "#". After a change, every retry runs again.
+	KeyPrefix string
 	// KeyHeader names the request's key. The default is "Idempotency-Key".
 	KeyHeader string
 	// KeyOptional passes a request without that header to the handler, unprotected.
@@ -66,12 +70,17 @@ type Config struct {
 	// Only a handler that ignores "Accept-Encoding: identity" needs one. The middleware closes each reader.
 	Decoders map[string]func(io.Reader) (io.ReadCloser, error)
 
-	// ReleaseStatuses free the key, so that a retry runs. The range is 200 to 599. By default, every status is stored.
+	// ReleaseStatuses free the key, so that a retry runs. They also apply to rendered errors. The range is 200 to 599.
 	// List a status only if the handler then had no effect.
 	ReleaseStatuses []int
+	// NoEffectFor lists the errors that free the key, like those from [idemd.NoEffect]. They match as in [errors.Is],
+	// but each of several joined errors must match. List an error only if the whole request then had no effect.
+	//
+	// It applies to idemgin, idemecho and [Middleware.Serve]. A handler behind [Middleware.Wrap] calls [SetEffect] instead.
+	NoEffectFor []error
 	// Resolve decides about an abandoned or forgotten request, like an [idemd.Resolver]. For [idemd.Completed], it writes the response to w.
 	// It serves all routes of the middleware. Without it, or after an error, the client gets 409.
-	Resolve func(w http.ResponseWriter, r *http.Request, since time.Time) (idemd.Resolution, error)
+	Resolve func(w http.ResponseWriter, r *http.Request, abandoned Abandoned) (idemd.Resolution, error)
 
 	// IETF changes the status for a reused key from 409 to 422.
 	IETF bool
@@ -87,11 +96,23 @@ type Config struct {
 	// AllowPlaintext is [idemd.WithAllowPlaintext].
 	AllowPlaintext bool
 
-	// Logger gets the cause of each 500 and 503 of the middleware. The default is [slog.Default].
+	// Logger gets the cause of each 500 and 503 of the middleware, and each error of a handler that leaves its record pending.
+	// The default is [slog.Default].
 	Logger *slog.Logger
 	// Tracer gets one span "idempotent_request" for each covered request, and can count the outcomes. They are executed,
 	// not_stored, replayed, pending, conflict, abandoned, refused, unavailable and failed.
 	Tracer idemd.Tracer
+}
+
+// Abandoned describes the request that [Config.Resolve] decides about.
+type Abandoned struct {
+	Key       string    // Key is the Idempotency-Key without quotes.
+	Principal Principal // Principal is the caller.
+	Scope     string    // Scope is the caller's tenant.
+	Since     time.Time // Since is the end of the hold, on the server's clock.
+	Forgotten bool      // Forgotten is [idemd.Attempt.Forgotten].
+	// Derive returns what [Derive] returned to the handler.
+	Derive func(name string) (string, error)
 }
 
 func (c *Config) setDefaults() {
@@ -102,12 +123,13 @@ func (c *Config) setDefaults() {
 	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, 64<<10)
 	c.MaxResponseBytes = cmp.Or(c.MaxResponseBytes, 64<<10)
 	c.MaxDetached = cmp.Or(c.MaxDetached, 1024)
+	c.KeyPrefix = cmp.Or(c.KeyPrefix, "idem:http:v1:")
 	c.KeyHeader = cmp.Or(c.KeyHeader, "Idempotency-Key")
 	c.ReplayMarker = cmp.Or(c.ReplayMarker, "Idempotent-Replayed")
 	c.ProblemBase = cmp.Or(c.ProblemBase, "urn:idem:http:problem:")
 	c.RetryAfterSeconds = cmp.Or(c.RetryAfterSeconds, 1)
 	c.Decoders, c.ReleaseStatuses = maps.Clone(c.Decoders), slices.Clone(c.ReleaseStatuses)
-	c.ReplayHeaders = slices.Clone(c.ReplayHeaders)
+	c.ReplayHeaders, c.NoEffectFor = slices.Clone(c.ReplayHeaders), slices.Clone(c.NoEffectFor)
 	for i, name := range c.ReplayHeaders {
 		c.ReplayHeaders[i] = strings.ToLower(name)
 	}
@@ -134,6 +156,8 @@ func (c *Config) check() error {
 		return errors.New("RetryAfterSeconds must be 1 or more")
 	case slices.ContainsFunc(c.ReleaseStatuses, func(status int) bool { return status < 200 || status > 599 }):
 		return errors.New("ReleaseStatuses must be 200 to 599")
+	case len(c.KeyPrefix) > 128 || !isPrintable(c.KeyPrefix) || strings.ContainsAny(c.KeyPrefix, "{}#"):
+		return errors.New("KeyPrefix must be 1 to 128 printable ASCII characters without a space, {, } or #")
 	case !namePattern.MatchString(strings.ToLower(c.KeyHeader)):
 		return errors.New("KeyHeader must be a header name")
 	case !isStorable(marker) || isNote(marker) || marker == "location" || slices.Contains(numberedHeaders, marker):
@@ -148,7 +172,7 @@ func (c *Config) executorOptions() []idemd.Option {
 	options := []idemd.Option{
 		idemd.WithRetention(c.Retention), idemd.WithMaxRetention(c.MaxRetention), idemd.WithHold(c.Hold),
 		idemd.WithWait(c.Wait), idemd.WithSettleFor(c.ResponseTimeout), idemd.WithLogger(c.Logger),
-		idemd.WithKeepUnresolved(c.KeepUnresolved),
+		idemd.WithKeepUnresolved(c.KeepUnresolved), bridge.ForHTTP.(idemd.Option),
 	}
 	if c.RetryFor != nil {
 		options = append(options, idemd.WithRetryFor(*c.RetryFor))

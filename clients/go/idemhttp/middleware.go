@@ -1,7 +1,10 @@
 // Package idemhttp runs an HTTP request once per Idempotency-Key, and replays its response to retries.
 //
-// Place authentication, authorization, CORS, compression and timeouts outside the [Middleware].
-// A replay skips everything inside it. The middleware shares its records with idem-gateway and the other idemd libraries.
+// Code inside the [Middleware] runs once, and its output is stored. Code outside runs for every request.
+// So place authentication, authorization, CORS, compression, timeouts and the recovery from panics outside.
+//
+// The middleware shares its records with idem-gateway and the other idemd libraries.
+// The modules idemgin and idemecho adapt it to gin and echo, and the package idemtest tests a covered route.
 package idemhttp
 
 import (
@@ -11,13 +14,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"reflect"
-	"runtime"
-	"runtime/debug"
 	"sync/atomic"
 	"time"
 
 	"idemd.example/idemd"
+	"idemd.example/idemd/internal/bridge"
 )
 
 // Middleware covers the handlers that it wraps. It is safe for concurrent use.
@@ -46,7 +47,7 @@ func New(store idemd.Store, namespace string, principal func(*http.Request) Prin
 	if err != nil {
 		return nil, fmt.Errorf("idemhttp: %w: %w", idemd.ErrInvalid, err)
 	}
-	executor, err := idemd.New(store, keyPrefix, config.executorOptions()...)
+	executor, err := idemd.New(store, config.KeyPrefix, config.executorOptions()...)
 	if err != nil {
 		return nil, err
 	}
@@ -64,67 +65,87 @@ func (m *Middleware) Close() error { return m.executor.Close() }
 // The handler runs on the request's goroutine. Its context keeps the request's values, but not its cancellation or deadline.
 // Its request has no Idempotency-Key, unless [Config.ForwardKey] is set.
 // It writes to a buffer, which is sent after it is stored. Flush sends nothing, Hijack fails, and 1xx responses are dropped.
-// A panic leaves the record pending and causes a 500; only [http.ErrAbortHandler] propagates.
+//
+// Each response that the handler writes is stored. A handler that writes neither a status nor a byte causes a 500,
+// and its record stays pending. A panic propagates, and also leaves the record pending.
 func (m *Middleware) Wrap(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if m.config.KeyOptional && len(r.Header.Values(m.config.KeyHeader)) == 0 || onlyRedirects(next, r) {
-			next.ServeHTTP(w, r)
-			return
-		}
-		ctx, outcome := context.WithoutCancel(r.Context()), "failed"
-		if m.config.Tracer != nil {
-			var end func(string, bool)
-			ctx, end = m.config.Tracer(ctx, "idempotent_request")
-			defer func() { end(outcome, outcome == "failed" || outcome == "unavailable") }()
-		}
-		x := &exchange{Middleware: m, w: w, r: r, next: next}
-		response, p := x.serve(ctx)
-		if p == nil {
-			outcome = response.outcome
-			response.send(w, m.config.ReplayMarker)
-			return
-		}
-		if outcome = p.outcome; p.status >= 500 || p == lengthRequired || x.cause != nil {
-			cmp.Or(m.config.Logger, slog.Default()).ErrorContext(ctx, "idemhttp: "+p.detail, "error", x.cause)
+	handler := func(w http.ResponseWriter, r *http.Request) error {
+		next.ServeHTTP(w, r)
+		return nil
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.Serve(w, r, handler, nil) })
+}
+
+// Covers reports whether the middleware protects r. It is false only with [Config.KeyOptional], for a request without a key.
+func (m *Middleware) Covers(r *http.Request) bool {
+	return !m.config.KeyOptional || len(r.Header.Values(m.config.KeyHeader)) > 0
+}
+
+// Serve is like [Middleware.Wrap], for one request and a handler that can return an error. Adapters for frameworks call it.
+//
+// render is the application's error handler, and writes the response for that error. The response is stored if its status is 4xx,
+// other than 401, 403, 408 and 429. Otherwise the record stays pending, unless [Config.NoEffectFor] or [idemd.NoEffect] frees it.
+//
+// Without render, no error is stored. Serve then returns the handler's error if the caller still has to render it.
+func (m *Middleware) Serve(w http.ResponseWriter, r *http.Request, handler func(http.ResponseWriter, *http.Request) error, render func(http.ResponseWriter, *http.Request, error)) error {
+	x := &exchange{Middleware: m, w: w, r: r, handler: handler, render: render}
+	if !m.Covers(r) {
+		x.run(w, r)
+		return x.unrenderedError()
+	}
+	ctx, outcome := context.WithoutCancel(r.Context()), "failed"
+	if m.config.Tracer != nil {
+		var end func(string, bool)
+		ctx, end = m.config.Tracer(ctx, "idempotent_request")
+		defer func() { end(outcome, outcome == "failed" || outcome == "unavailable") }()
+	}
+	logger := cmp.Or(m.config.Logger, slog.Default())
+	response, p := x.serve(ctx)
+	if p != nil {
+		if outcome = p.outcome; p.status >= 500 || x.cause != nil {
+			logger.ErrorContext(ctx, "idemhttp: "+p.detail, "error", errors.Join(x.cause, x.handlerError))
 		}
 		p.send(w, &m.config)
-	})
-}
-
-var redirectType = reflect.TypeOf(http.RedirectHandler("/", http.StatusTemporaryRedirect))
-
-// onlyRedirects finds the redirects of a ServeMux. They must not use the key, which belongs to the request at the new URL.
-func onlyRedirects(handler http.Handler, r *http.Request) bool {
-	if mux, ok := handler.(*http.ServeMux); ok {
-		handler, _ = mux.Handler(r)
+		return nil
 	}
-	return reflect.TypeOf(handler) == redirectType
+	if outcome = response.outcome; outcome == "failed" {
+		logger.ErrorContext(ctx, "idemhttp: The handler failed, so its record stays pending.", "error", x.handlerError)
+	}
+	response.send(w, m.config.ReplayMarker)
+	return x.unrenderedError()
 }
 
-// exchange is one covered request.
+// exchange is one request.
 type exchange struct {
 	*Middleware
-	w         http.ResponseWriter
-	r         *http.Request
-	next      http.Handler
-	body      []byte
-	createdAt time.Time // from Config.CreatedAt
-	first     *response // the handler's response
-	cause     error     // for the log
+	w       http.ResponseWriter
+	r       *http.Request
+	handler func(http.ResponseWriter, *http.Request) error
+	render  func(http.ResponseWriter, *http.Request, error)
+
+	operation    operation
+	body         []byte
+	createdAt    time.Time // from Config.CreatedAt
+	first        *response // the handler's response
+	handlerError error
+	cause        error // for the log
+}
+
+func (x *exchange) run(w http.ResponseWriter, r *http.Request) {
+	if x.handlerError = x.handler(w, r); x.handlerError != nil && x.render != nil {
+		x.render(w, r, bridge.Unmark(x.handlerError))
+	}
+}
+
+func (x *exchange) unrenderedError() error {
+	if x.render != nil {
+		return nil
+	}
+	return bridge.Unmark(x.handlerError)
 }
 
 func (x *exchange) serve(ctx context.Context) (_ *response, p *problem) {
-	afterPanic := callerPanicked
-	defer func() {
-		value := recover()
-		if value == http.ErrAbortHandler {
-			panic(value)
-		} else if value != nil {
-			p, x.cause = afterPanic, describePanic(value)
-		}
-	}()
-	op, p := x.accept()
-	if p != nil {
+	if x.operation, p = x.accept(); p != nil {
 		return nil, p
 	}
 	defer x.inFlight.Add(-1)
@@ -132,9 +153,7 @@ func (x *exchange) serve(ctx context.Context) (_ *response, p *problem) {
 		return nil, tooManyInFlight
 	}
 
-	afterPanic = panicked
-	ctx = context.WithValue(ctx, operationKey{}, op)
-	outcome, err := x.execute(ctx, op)
+	outcome, err := x.execute(ctx)
 	switch outcome := outcome.(type) {
 	case idemd.Executed[idemd.Raw]:
 		if !outcome.Stored {
@@ -151,44 +170,57 @@ func (x *exchange) serve(ctx context.Context) (_ *response, p *problem) {
 	case idemd.Conflict[idemd.Raw]:
 		return nil, conflict
 	}
-	// The no-effect error of a step frees only that step, and leaves the request pending.
-	failure := err.(*idemd.Error)
-	if failure.Kind == idemd.ErrNoEffect && failure.Step == "" || errors.Is(err, errUnknownEffect) {
-		x.first.outcome = "not_stored"
-		return x.first, nil
-	}
-	x.cause = err
-	return nil, problemFor(failure)
+	return x.notStored(err.(*idemd.Error))
 }
 
-func (x *exchange) execute(ctx context.Context, op operation) (idemd.Outcome[idemd.Raw], error) {
+// notStored chooses between the handler's response and a problem document.
+func (x *exchange) notStored(failure *idemd.Error) (*response, *problem) {
+	// The no-effect error of a step frees only that step, and leaves the request pending.
+	isReleased := failure.Kind == idemd.ErrNoEffect && failure.Step == ""
+	isUnknown := errors.Is(failure, errUnknownEffect)
+	failedAfterStep := failure.Step != "" && x.handlerError != nil && x.first != nil
+	switch {
+	case !isReleased && !isUnknown && !failedAfterStep:
+		x.cause = failure
+		return nil, problemFor(failure)
+	case x.first.status == 0 && x.unrenderedError() == nil:
+		// net/http would send an empty 200.
+		return nil, noResponse
+	case x.handlerError != nil && !isReleased:
+		x.first.outcome = "failed"
+	default:
+		x.first.outcome = "not_stored"
+	}
+	return x.first, nil
+}
+
+func (x *exchange) execute(ctx context.Context) (idemd.Outcome[idemd.Raw], error) {
+	op := x.operation
+	key := x.callKey(op.principal, op.scope, op.key)
 	options := []idemd.CallOption{idemd.WithResolver(x.resolve)}
 	if x.config.CreatedAt != nil {
 		options = append(options, idemd.WithCreatedAt(x.createdAt))
 	}
 	if !x.config.KeepUnresolved {
-		return idemd.Execute(ctx, x.executor, op.key, op.fingerprint(), x.handle, options...)
+		return idemd.Execute(ctx, x.executor, key, op.fingerprint, x.handle, options...)
 	}
 	// The handler may have steps, which need an operation.
-	return idemd.ExecuteOperation(ctx, x.executor, op.key, op.fingerprint(), func(ctx context.Context, _ idemd.Operation) (idemd.Raw, error) {
+	return idemd.ExecuteOperation(ctx, x.executor, key, op.fingerprint, func(ctx context.Context, _ idemd.Operation) (idemd.Raw, error) {
 		return x.handle(ctx)
 	}, options...)
 }
 
-// describePanic omits a value of the application, which can contain a response.
-func describePanic(value any) error {
-	if _, ok := value.(runtime.Error); !ok {
-		value = reflect.TypeOf(value)
-	}
-	return fmt.Errorf("panic: %v\n%s", value, debug.Stack())
-}
-
 func (x *exchange) handle(ctx context.Context) (_ idemd.Raw, err error) {
-	var effects atomic.Uint32
-	if x.first, err = x.capture(context.WithValue(ctx, effectKey{}, &effects), x.next); err != nil {
+	h := &handling{derive: bridge.DeriveOf(ctx)}
+	x.first, err = x.capture(ctx, h, x.run)
+	switch {
+	case err != nil && x.first != nil && x.handlerError != nil:
+		// The handler was cancelled. Its error may hide an effect, but the application still renders it.
+		return nil, errUnknownEffect
+	case err != nil:
 		return nil, err
 	}
-	if err = x.checkEffect(Effect(effects.Load())); err != nil {
+	if err = x.checkEffect(Effect(h.effects.Load())); err != nil {
 		return nil, err
 	}
 	return x.first.envelope(x.config.ReplayHeaders)
@@ -198,25 +230,28 @@ func (x *exchange) resolve(ctx context.Context, attempt idemd.Attempt) (_ idemd.
 	if x.config.Resolve == nil {
 		return nil, idemd.Unknown, nil
 	}
-	response, captureError := x.capture(ctx, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		resolution, err = x.config.Resolve(w, r, attempt.Since)
-	}))
+	abandoned := Abandoned{
+		Key: x.operation.key, Principal: x.operation.principal, Scope: x.operation.scope,
+		Since: attempt.Since, Forgotten: attempt.Forgotten, Derive: attempt.Derive,
+	}
+	response, captureError := x.capture(ctx, &handling{derive: attempt.Derive}, func(w http.ResponseWriter, r *http.Request) {
+		resolution, err = x.config.Resolve(w, r, abandoned)
+	})
 	if err = cmp.Or(err, ctx.Err(), captureError); err != nil || resolution != idemd.Completed {
 		return nil, resolution, err
 	}
-	// A stored response is final, so a missing one must not become an empty 200.
-	if response.isImplicit {
+	if response.status == 0 {
 		return nil, idemd.Unknown, errors.New("the function Resolve returned Completed without writing a response")
 	}
 	envelope, err := response.envelope(x.config.ReplayHeaders)
 	return envelope, resolution, err
 }
 
-// capture runs a handler on a copy of the request. Each error is a problem.
+// capture runs a handler on a copy of the request. Each error is a problem. The response is nil if it cannot be sent.
 //
-// It starts no goroutine, because chi reuses a request's route parameters after ServeHTTP has returned.
-func (x *exchange) capture(ctx context.Context, handler http.Handler) (*response, error) {
-	limited, cancel := context.WithTimeout(ctx, x.config.ResponseTimeout)
+// It starts no goroutine, because routers reuse a request's route parameters after ServeHTTP has returned.
+func (x *exchange) capture(ctx context.Context, h *handling, handler http.HandlerFunc) (*response, error) {
+	limited, cancel := context.WithTimeout(context.WithValue(ctx, handlingKey{}, h), x.config.ResponseTimeout)
 	defer cancel()
 	r := x.copyRequest(limited)
 	r.Header.Set("Accept-Encoding", "identity")
@@ -233,15 +268,16 @@ func (x *exchange) capture(ctx context.Context, handler http.Handler) (*response
 	}()
 
 	w := newRecorder(x.w, x.config.MaxResponseBytes, cancel)
-	handler.ServeHTTP(w, r)
-	// A cancelled handler often writes nothing, or an error that hides its effect.
+	defer w.abandon(x.config.ReplayMarker)
+	handler(w, r)
+	// A cancelled handler often writes an error that hides its effect.
 	holdError, timeoutError := ctx.Err(), limited.Err()
 	response, p := w.finish(&x.config)
 	switch {
 	case holdError != nil:
-		return nil, holdEnded
+		return response, holdEnded
 	case timeoutError == context.DeadlineExceeded:
-		return nil, timedOut
+		return response, timedOut
 	case p != nil:
 		return nil, p
 	}

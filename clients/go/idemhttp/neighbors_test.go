@@ -56,17 +56,15 @@ func TestCompression(t *testing.T) {
 }
 
 // https://github.com/homeylab/tdarr-exporter/pull/114: recovery swallows ErrAbortHandler, and appends its error to half a body.
-func TestPanicsBehindRecoverer(t *testing.T) {
-	everywhere(t, func(t *testing.T) {
-		for value, want := range map[error]string{io.EOF: `500 first {"type"`, http.ErrAbortHandler: "error "} {
-			a := start(t, &app{config: Config{MaxDetached: 1}, outer: layers{middleware.Recoverer}, handler: func(w http.ResponseWriter, _ *http.Request) {
-				io.WriteString(w, "half")
-				panic(value)
-			}})
-			h.Contains(t, "^"+a.send().text, "^"+want)
-			a.expectProblem(409, pending)
-		}
-	})
+func TestPanicReachesTheRecoveryUnchanged(t *testing.T) {
+	for _, value := range []error{io.EOF, http.ErrAbortHandler} {
+		a := (&app{config: Config{MaxDetached: 1}, outer: layers{recovering}, handler: func(w http.ResponseWriter, r *http.Request) {
+			respond(201, "half", "Location", "/receipt")(w, r)
+			panic(value)
+		}}).build(t)
+		h.Equal(t, a.expect("500 first "+value.Error()).Header.Get("Location"), "")
+		a.expectProblem(409, pending)
+	}
 }
 
 func TestTimeoutHandler(t *testing.T) {
@@ -102,14 +100,6 @@ func TestLateHandlerKeepsItsParametersAndStoresNothing(t *testing.T) {
 	})
 }
 
-func TestAuthorizationRunsBeforeAReplay(t *testing.T) {
-	everywhere(t, func(t *testing.T) {
-		a := start(t, &app{outer: layers{middleware.BasicAuth("shop", map[string]string{"ada": "secret"})}})
-		a.expect("201 first ok", func(r *http.Request) { r.SetBasicAuth("ada", "secret") })
-		a.expect("401 first ")
-	})
-}
-
 func TestWrongSetUpsFailLoudly(t *testing.T) {
 	everywhere(t, func(t *testing.T) {
 		twice := start(t, &app{inner: layers{new(app).build(t).once.Wrap}})
@@ -120,10 +110,9 @@ func TestWrongSetUpsFailLoudly(t *testing.T) {
 		parsed.expectProblem(500, bodyConsumed, form, chunked)
 		read := start(t, &app{outer: layers{before(func(_ http.ResponseWriter, r *http.Request) { io.CopyN(io.Discard, r.Body, 2) })}})
 		read.expectProblem(500, bodyConsumed)
-		read.expectProblem(411, lengthRequired, chunked)
-		read.expectProblem(411, lengthRequired, body("{}\n"), chunked)
 		h.Equal(t, twice.runs.Load()+parsed.runs.Load()+read.runs.Load(), 0)
 		read.expect("201 first ", func(r *http.Request) { r.Body, r.ContentLength = nil, 0 })
+		read.expect("201 replay ", body(""), chunked)
 	})
 }
 
@@ -131,7 +120,8 @@ func TestWrongSetUpsFailLoudly(t *testing.T) {
 func TestUploadsAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
-	a := start(t, &app{handler: func(_ http.ResponseWriter, r *http.Request) {
+	a := start(t, &app{handler: func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(http.StatusOK)
 		h.Equal(t, r.ParseMultipartForm(0), nil)
 		h.Equal(t, len(h.Must(os.ReadDir(dir))), 1)
 	}})
@@ -140,16 +130,10 @@ func TestUploadsAreRemoved(t *testing.T) {
 	h.Equal(t, len(h.Must(os.ReadDir(dir))), 0)
 }
 
-func TestRedirectOfAWrappedMuxDoesNotUseTheKey(t *testing.T) {
-	mux := http.NewServeMux()
-	mux.Handle("/pay/", respond(201, "ok"))
-	for _, handler := range []http.Handler{mux, middleware.RequestID(mux)} {
-		a := new(app).build(t)
-		a.router = a.once.Wrap(handler)
-		moved := target(a.send(target("/pay")).Header.Get("Location"))
-		a.expect("201 first ok", moved)
-		a.expect("201 replay ok", moved)
-	}
+func TestDecompressionOutsideMayKeepTheContentLength(t *testing.T) {
+	unzip := before(func(_ http.ResponseWriter, r *http.Request) { r.Body = h.Must(gzip.NewReader(r.Body)) })
+	a := (&app{outer: layers{unzip}}).build(t)
+	a.expect("201 first ok", body(gzipped("ok")), header("Content-Encoding", "gzip"))
 }
 
 func TestProxiesDoNotResend(t *testing.T) {

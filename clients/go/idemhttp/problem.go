@@ -35,11 +35,10 @@ var (
 	nested              = refused(500, "The service is misconfigured: this route has two idempotency layers.")
 	wrongScope          = refused(500, "The service is misconfigured: the scope is empty or too long.")
 	principalTooLong    = refused(500, "The service is misconfigured: the principal is too long.")
-	callerPanicked      = refused(500, "The callback for the principal, the scope or the creation time panicked. The handler did not run.")
 	keyMissing          = badKey("Send one Idempotency-Key header.")
 	keyRepeated         = badKey("There is more than one Idempotency-Key header.")
 	keyEmpty            = badKey("The Idempotency-Key is empty.")
-	keyInvalid          = badKey("The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted.")
+	keyInvalid          = badKey("The Idempotency-Key must be 1 to 255 printable ASCII characters without spaces, optionally quoted.")
 	creationTimeInvalid = badKey("This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 1970 to 60 seconds in the future.")
 	pathTooLong         = refused(400, "The path is longer than 8192 bytes.")
 	queryTooLong        = refused(400, "The query is longer than 8192 bytes.")
@@ -57,17 +56,16 @@ var (
 	pending = &problem{"pending", 409, "in-progress", "A request with this Idempotency-Key is in progress",
 		"The first request is still running or has failed. Retry later with the same key and request."}
 	abandoned = &problem{"abandoned", 409, "abandoned", "A request with this Idempotency-Key was abandoned",
-		"The first request did not finish and may have taken effect. Check its effect before you use a new key."}
+		"The first request did not finish and may have taken effect. Retry with the same key after the service has resolved it."}
 	forgotten = &problem{"abandoned", 409, "abandoned", "A request with this Idempotency-Key was abandoned",
 		"An earlier request with this key may have been forgotten, and may have taken effect. The service must check its effect before it can run the request."}
 	conflict = &problem{"conflict", 409, "reused", "Idempotency-Key was used for another request",
-		"The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."}
+		"The method, URI, content type or body differs from the first request with this key, which may have taken effect. A retry must repeat that request exactly."}
 
 	keyDestroyed      = failed("The encryption key was destroyed, so its stored responses are erased. The handler did not run.")
 	undecryptable     = failed("The stored response cannot be decrypted. The handler did not run.")
 	envelopeVersion   = failed("The stored response was written by another version. The handler did not run.")
 	malformedEnvelope = failed("The stored response cannot be read. The handler did not run.")
-	panicked          = failed("The handler panicked.")
 	timedOut          = failed("The handler did not finish within the response timeout.")
 	holdEnded         = failed("The handler did not finish before the hold ended.")
 	completionRefused = failed("The handler ran, but its response was not stored: the record has expired, or was deleted or resolved.")
@@ -83,11 +81,11 @@ var (
 
 // Only this package has these texts.
 var (
-	bodyConsumed   = refused(500, "The service is misconfigured: earlier middleware has read the request body.")
-	lengthRequired = refused(411, "The request body is empty, or earlier middleware has read it. Send a Content-Length.")
-	encoded        = failed("The handler ran, but its Content-Encoding is invalid or has no decoder.")
-	lateError      = failed("The handler began a response, and then reported an error.")
-	stepFailed     = failed("The handler ran, but one of its steps did not finish.")
+	bodyConsumed = refused(500, "The service is misconfigured: earlier middleware has read the request body.")
+	noResponse   = failed("The handler ran, but wrote no response.")
+	encoded      = failed("The handler ran, but its Content-Encoding is invalid or has no decoder.")
+	lateError    = failed("The handler began a response, and then reported an error.")
+	stepFailed   = failed("The handler ran, but one of its steps did not finish.")
 )
 
 func unresolved(isForgotten bool) *problem {

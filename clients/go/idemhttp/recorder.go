@@ -62,7 +62,7 @@ func (w *recorder) WriteHeader(status int) {
 
 // commit fixes the status and the headers. Only its first call counts.
 func (w *recorder) commit(status int) {
-	if w.response.status != 0 {
+	if w.response.status != 0 || w.finished {
 		return
 	}
 	w.response.status, w.response.header = status, w.live.Clone()
@@ -81,10 +81,11 @@ func (w *recorder) commit(status int) {
 func (w *recorder) Write(data []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.finished {
+		return 0, net.ErrClosed
+	}
 	w.commit(http.StatusOK)
 	switch {
-	case w.finished:
-		return 0, net.ErrClosed
 	case len(data) > 0 && hasNoBody(w.response.status):
 		return 0, http.ErrBodyNotAllowed
 	case len(w.response.body)+len(data) > w.limit:
@@ -118,8 +119,9 @@ func (w *recorder) finish(config *Config) (*response, *problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := &w.response
-	w.finished, r.isImplicit = true, r.status == 0
-	w.commit(http.StatusOK)
+	if w.finished = true; r.status == 0 {
+		r.header = w.live.Clone()
+	}
 	for name := range w.live {
 		if name == "Trailer" || strings.HasPrefix(name, http.TrailerPrefix) {
 			return nil, trailers
@@ -138,12 +140,21 @@ func (w *recorder) finish(config *Config) (*response, *problem) {
 	return r, nil
 }
 
+// abandon ends the recording after a panic. The application's recovery gets the headers that it would get without the middleware.
+func (w *recorder) abandon(marker string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.finished && w.response.status == 0 {
+		(&response{header: w.live}).send(w.outer, marker)
+	}
+	w.finished = true
+}
+
 type response struct {
-	outcome    string
-	status     int
-	header     http.Header
-	body       []byte
-	isImplicit bool // The handler wrote nothing.
+	outcome string
+	status  int // The status is 0 if the handler wrote nothing.
+	header  http.Header
+	body    []byte
 }
 
 func hasNoBody(status int) bool { return status == 204 || status == 205 || status == 304 }
@@ -210,7 +221,9 @@ func (r *response) send(w http.ResponseWriter, marker string) {
 		// The handler began with a copy of the outer headers, and may have removed some.
 		return !slices.Contains(outerHeaders, name)
 	})
-	header["Content-Type"] = nil // no sniffing
+	if len(r.body) > 0 {
+		header["Content-Type"] = nil // no sniffing
+	}
 	for name, values := range r.header {
 		canonical := http.CanonicalHeaderKey(name)
 		if canonical != "Content-Length" && !slices.Contains(outerHeaders, canonical) && !isNote(name) && !strings.EqualFold(name, marker) {
@@ -220,7 +233,9 @@ func (r *response) send(w http.ResponseWriter, marker string) {
 	if isReplay && marker != "-" {
 		header.Set(marker, "true")
 	}
-	w.WriteHeader(r.status)
+	if r.status != 0 {
+		w.WriteHeader(r.status)
+	}
 	if len(r.body) > 0 {
 		w.Write(r.body) // After an error, the client's retry gets the replay.
 	}

@@ -17,8 +17,6 @@ import (
 	"time"
 )
 
-const keyPrefix = "idem:http:v1:"
-
 var methods = []string{"POST", "PUT", "PATCH", "DELETE"}
 
 // Principal is the authenticated caller. Each principal has its own keys. Each field has at most 8192 bytes.
@@ -29,29 +27,24 @@ type Principal struct {
 }
 
 // StorageKey returns the key of a request's record, for idemctl. key is the Idempotency-Key without quotes.
-func StorageKey(namespace string, principal Principal, scope, key string) string {
-	return keyPrefix + "{" + hashFields(append(callerFields(namespace, principal, scope), key)...) + "}"
+func (m *Middleware) StorageKey(principal Principal, scope, key string) string {
+	return m.config.KeyPrefix + m.callKey(principal, scope, key)
+}
+
+func (m *Middleware) callKey(principal Principal, scope, key string) string {
+	return "{" + hashFields(append(callerFields(m.namespace, principal, scope), key)...) + "}"
 }
 
 func callerFields(namespace string, p Principal, scope string) []any {
 	return []any{namespace, p.AuthenticationType, p.Issuer, p.Subject, scope}
 }
 
-type operationKey struct{}
-
+// operation identifies a request that has passed all checks.
 type operation struct {
-	key         string        // without keyPrefix
-	fingerprint func() string // Formatted output must not show it, because it allows guesses of the request.
-}
-
-// Derive returns an idempotency key for a provider: 64 hexadecimal digits that are equal for all retries of a request.
-// Use another purpose for each call in a handler. It fails unless ctx belongs to a covered request or to its resolver.
-func Derive(ctx context.Context, purpose string) (string, error) {
-	op, ok := ctx.Value(operationKey{}).(operation)
-	if !ok {
-		return "", errors.New("idemhttp: Derive needs the context of a covered request with a key")
-	}
-	return hashFields(keyPrefix+op.key, op.fingerprint(), purpose), nil
+	principal   Principal
+	scope       string
+	key         string // the Idempotency-Key without quotes
+	fingerprint string
 }
 
 // hashFields takes strings, byte slices, and nil for an absent field.
@@ -75,7 +68,7 @@ func hashFields(fields ...any) string {
 // accept checks the method, the login, the key, the body and the creation time, in this order.
 func (x *exchange) accept() (op operation, _ *problem) {
 	r := x.r
-	if r.Context().Value(operationKey{}) != nil {
+	if r.Context().Value(handlingKey{}) != nil {
 		return op, nested
 	}
 	if !slices.Contains(methods, r.Method) {
@@ -116,7 +109,7 @@ func (x *exchange) accept() (op operation, _ *problem) {
 		}
 	}
 	fingerprint := hashFields(fields...)
-	return operation{StorageKey(x.namespace, principal, scope, key)[len(keyPrefix):], func() string { return fingerprint }}, nil
+	return operation{principal, scope, key, fingerprint}, nil
 }
 
 // readCreationTime checks the range of [idemd.WithCreatedAt] itself, because a wrong time is the client's fault.
@@ -161,10 +154,14 @@ func parseKey(values []string) (string, *problem) {
 	if key == "" {
 		return "", keyEmpty
 	}
-	if len(key) > 128 || strings.ContainsFunc(key, func(c rune) bool { return c < '!' || c > '~' }) {
+	if len(key) > 255 || !isPrintable(key) {
 		return "", keyInvalid
 	}
 	return key, nil
+}
+
+func isPrintable(text string) bool {
+	return !strings.ContainsFunc(text, func(c rune) bool { return c < '!' || c > '~' })
 }
 
 // requestFields returns the method, the path, the query and the content type.
@@ -211,10 +208,8 @@ func readBody(r *http.Request, limit int64) (body []byte, _ *problem) {
 	case len(body) == 0 && (r.ContentLength > 0 || len(r.PostForm) > 0 || r.MultipartForm != nil):
 		// The fingerprint would not cover the body, so another request could get this response.
 		return nil, bodyConsumed
-	case r.ContentLength < 0 && len(bytes.TrimSpace(body)) == 0:
-		// net/http does not show whether this body was empty or consumed. A JSON decoder can leave the final newline.
-		return nil, lengthRequired
-	case r.ContentLength > 0 && r.ContentLength != int64(len(body)):
+	case r.ContentLength > 0 && r.ContentLength != int64(len(body)) && r.Header.Get("Content-Encoding") == "":
+		// Decompressing middleware often leaves the length of the compressed body.
 		return nil, wrongLength
 	}
 	return body, nil

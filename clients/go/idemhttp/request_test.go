@@ -3,6 +3,7 @@ package idemhttp
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -20,14 +21,13 @@ func TestRefusedRequestsDoNotUseTheKey(t *testing.T) {
 		a, long := start(t, &app{config: Config{MaxRequestBytes: 2, Challenge: "Bearer"}}), strings.Repeat("x", 8193)
 		h.Equal(t, a.expectProblem(405, wrongMethod, method("GET"), header("User")).Header.Get("Allow"), "POST, PUT, PATCH, DELETE")
 		h.Equal(t, a.expectProblem(401, unauthenticated, header("User"), key()).Header.Get("WWW-Authenticate"), "Bearer")
-		a.expectProblem(500, callerPanicked, header("User", "panic"))
 		a.expectProblem(500, principalTooLong, header("User", long))
 		a.expectProblem(500, wrongScope, header("Tenant"))
 		a.expectProblem(500, wrongScope, header("Tenant", long))
-		a.expectProblem(400, keyMissing, key(), body("long"))
+		a.expectProblem(400, keyMissing, key(), body("long")) // The key is checked before the body.
 		a.expectProblem(400, keyRepeated, key("k", "k"))
 		a.expectProblem(400, keyEmpty, key(`""`))
-		for _, wrong := range []string{"a b", "é", `"k`, `"k";a=1`, `"\k"`, long[:129]} {
+		for _, wrong := range []string{"a b", "é", `"k`, `"k";a=1`, `"\k"`} {
 			a.expectProblem(400, keyInvalid, key(wrong))
 		}
 		a.expectProblem(400, pathTooLong, target(long))
@@ -56,7 +56,7 @@ func TestKeysAndFingerprints(t *testing.T) {
 	everywhere(t, func(t *testing.T) {
 		a := start(t, &app{})
 		a.expect("201 first ok")
-		for _, same := range []change{chunked, key(`"k"`), header("Accept", "a/b")} {
+		for _, same := range []change{chunked, header("Accept", "a/b")} {
 			a.expect("201 replay ok", same)
 		}
 		// https://github.com/mikkelchokolate/Veil/issues/65: the fingerprint omits the Content-Type.
@@ -64,10 +64,10 @@ func TestKeysAndFingerprints(t *testing.T) {
 			header("Content-Type", "a/b"), header("X-Http-Method-Override", "DELETE")} {
 			a.expectProblem(409, conflict, other)
 		}
-		for _, other := range []change{key("K"), header("User", "bob"), header("Tenant", "other")} {
+		for _, other := range []change{key("K"), header("Tenant", "other")} {
 			a.expect("201 first ok", other)
 		}
-		h.Equal(t, a.runs.Load(), 4)
+		h.Equal(t, a.runs.Load(), 3)
 		a.store.(*idemd.MemoryStore).Advance(24 * time.Hour)
 		a.expect("201 first ok")
 	})
@@ -103,38 +103,17 @@ func TestWrongOptionsAreNamed(t *testing.T) {
 	} {
 		check(word, config)
 	}
+	for _, prefix := range []string{"a b", "a{", "a}", "a#", "é", strings.Repeat("x", 129)} {
+		check("KeyPrefix", Config{KeyPrefix: prefix})
+	}
 	for _, name := range append(h.Vector[[]string]("replay_headers", "refused"), "Idemd-Note") {
 		check("ReplayHeaders", Config{ReplayHeaders: []string{name}})
 	}
 }
 
-// https://github.com/LerianStudio/midaz/issues/1023: a duplicate gets the same error during and after the first request.
-func TestDisconnectCancelsNothing(t *testing.T) {
-	everywhere(t, func(t *testing.T) {
-		ctx, disconnect := context.WithCancel(t.Context())
-		outer, release := make(chan context.Context, 3), make(chan struct{})
-		a := start(t, &app{
-			outer: layers{before(func(_ http.ResponseWriter, r *http.Request) { outer <- r.Context() })},
-			handler: func(w http.ResponseWriter, r *http.Request) {
-				original := <-outer
-				disconnect()
-				<-original.Done()
-				<-release
-				h.Equal(t, r.Context().Err(), nil)
-				io.WriteString(w, r.PathValue("id"))
-			},
-		})
-		a.expect("error context canceled", func(r *http.Request) { *r = *r.WithContext(ctx) })
-		h.Equal(t, a.expectProblem(409, pending).Header.Get("Retry-After"), "1")
-		close(release)
-		h.Equal(t, a.once.Idle(t.Context()), nil)
-		a.expect("200 replay 1")
-	})
-}
-
 func TestWaitAndMaxDetached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := (&app{config: Config{MaxDetached: 2, Wait: time.Minute}, handler: func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) }}).build(t)
+		a := (&app{config: Config{MaxDetached: 2, Wait: time.Minute}, handler: func(w http.ResponseWriter, _ *http.Request) { time.Sleep(time.Second); w.WriteHeader(200) }}).build(t)
 		for _, want := range []string{"200 first ", "200 replay "} {
 			go a.expect(want)
 			synctest.Wait()
@@ -145,42 +124,35 @@ func TestWaitAndMaxDetached(t *testing.T) {
 	})
 }
 
-func TestResolver(t *testing.T) {
-	everywhere(t, func(t *testing.T) {
-		resolve := func(w http.ResponseWriter, r *http.Request, _ time.Time) (idemd.Resolution, error) {
-			switch text := h.Must(io.ReadAll(r.Body)); r.Header.Get("Decision") {
-			case "completed":
-				w.Write(text)
-				return idemd.Completed, nil
-			case "silent":
-				return idemd.Completed, nil
-			case "again":
-				return idemd.RunAgain, nil
-			case "error":
-				return idemd.RunAgain, io.EOF
-			}
-			return idemd.Unknown, nil
+func silent(http.ResponseWriter, *http.Request) {}
+
+func TestResolverThatFailsChangesNothing(t *testing.T) {
+	resolve := func(w http.ResponseWriter, r *http.Request, abandoned Abandoned) (idemd.Resolution, error) {
+		h.Equal(t, fmt.Sprintln(abandoned.Key, abandoned.Principal, abandoned.Scope, abandoned.Since.IsZero(), abandoned.Forgotten), "k {gateway  ada} acme false false\n")
+		h.Equal(t, h.Must(Derive(r.Context(), "bank")), h.Must(abandoned.Derive("bank")))
+		switch r.Header.Get("Decision") {
+		case "error":
+			return idemd.RunAgain, io.EOF
+		case "panic":
+			panic("bug")
+		case "completed":
+			io.Copy(w, r.Body)
 		}
-		a := start(t, &app{config: Config{Resolve: resolve}, inner: layers{before(func(_ http.ResponseWriter, r *http.Request) {
-			if r.Header.Get("Decision") == "" {
-				panic("the worker dies")
-			}
-		})}})
-		for decision, want := range map[string]string{"completed": "200 replay ok", "again": "201 first ok"} {
-			a.expectProblem(500, panicked, key(decision))
-			a.store.(*idemd.MemoryStore).Advance(time.Hour)
-			for _, undecided := range []string{"unknown", "silent", "error"} {
-				a.expectProblem(409, abandoned, key(decision), header("Decision", undecided))
-			}
-			a.expect(want, key(decision), header("Decision", decision))
-		}
-	})
+		return idemd.Completed, nil
+	}
+	a := (&app{config: Config{Resolve: resolve}, outer: layers{recovering}, handler: silent}).build(t)
+	a.expectProblem(500, noResponse)
+	a.store.(*idemd.MemoryStore).Advance(time.Hour)
+	a.expectProblem(409, abandoned, header("Decision", "write nothing"))
+	a.expectProblem(409, abandoned, header("Decision", "error"))
+	a.expect("500 first bug", header("Decision", "panic"))
+	a.expect("200 replay ok", header("Decision", "completed"), key(`"k"`))
 }
 
 func TestOnlyKeepUnresolvedOutlastsTheRetention(t *testing.T) {
 	for keep, status := range map[bool]int{false: 500, true: 409} {
-		a := (&app{config: Config{KeepUnresolved: keep}, handler: func(http.ResponseWriter, *http.Request) { panic("the worker dies") }}).build(t)
-		a.expectProblem(500, panicked)
+		a := (&app{config: Config{KeepUnresolved: keep}, handler: silent}).build(t)
+		a.expectProblem(500, noResponse)
 		a.store.(*idemd.MemoryStore).Advance(25 * time.Hour)
 		h.Equal(t, a.send().StatusCode, status)
 	}
@@ -199,7 +171,8 @@ func TestCreatedAt(t *testing.T) {
 			h.Equal(t, key, "k")
 			return createdAtOfBody(r, key)
 		},
-		Resolve: func(_ http.ResponseWriter, r *http.Request, _ time.Time) (idemd.Resolution, error) {
+		Resolve: func(_ http.ResponseWriter, r *http.Request, abandoned Abandoned) (idemd.Resolution, error) {
+			h.Equal(t, abandoned.Forgotten, true)
 			switch r.Header.Get("Decision") {
 			case "again":
 				return idemd.RunAgain, nil

@@ -25,7 +25,7 @@ func gzipped(text string) string {
 // The first response and the replay must equal the response of net/http without the middleware.
 func TestResponsesEqualThoseOfNetHTTP(t *testing.T) {
 	handlers := map[string]http.HandlerFunc{
-		"silent":   func(http.ResponseWriter, *http.Request) {},
+		"empty":    func(w http.ResponseWriter, _ *http.Request) { w.Write(nil) },
 		"error":    respond(500, "\x00\xff\r\n", "Content-Type", "text/csv; charset=iso-8859-1"),
 		"sniffed":  respond(200, "<html>"),
 		"no-body":  respond(204, "dropped"),
@@ -112,7 +112,8 @@ func TestUnstorableResponsesStayPending(t *testing.T) {
 			respond(200, "data:", "Content-Type", "Text/Event-Stream; charset=utf-8")(w, r)
 			<-r.Context().Done()
 		}},
-		{panicked, func(w http.ResponseWriter, _ *http.Request) { w.(http.Flusher).Flush(); panic("late") }},
+		{noResponse, silent},
+		{noResponse, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusEarlyHints) }},
 	}
 	everywhere(t, func(t *testing.T) {
 		for _, c := range cases {
@@ -148,6 +149,8 @@ func TestRedirectOfAHandler(t *testing.T) {
 			handler := func(w http.ResponseWriter, r *http.Request) {
 				if r.PathValue("id") == "1" {
 					http.Redirect(w, r, "/a/pay/2", status)
+				} else {
+					w.WriteHeader(http.StatusOK)
 				}
 			}
 			follow := func(a *app) change { return target(a.expect(fmt.Sprint(status, " first ")).Header.Get("Location")) }

@@ -3,9 +3,11 @@ package idemhttp
 import (
 	"context"
 	"encoding/hex"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -50,7 +52,7 @@ func TestGatewaySharesKeys(t *testing.T) {
 		for _, wrong := range []change{key("a"), key("a b"), key(`""`), key("k", "k"), header("User"), header("Content-Type", "a/b", "a/b")} {
 			a.expect(a.send(wrong, gateway).text, wrong)
 		}
-		h.Equal(t, strings.Contains(server.Ask("GET", StorageKey("shop", ada, "acme", `b\`)), "paid"), !isEncrypted)
+		h.Equal(t, strings.Contains(server.Ask("GET", a.once.StorageKey(ada, "acme", `b\`)), "paid"), !isEncrypted)
 		h.Equal(t, a.runs.Load(), 1)
 	}
 }
@@ -58,12 +60,13 @@ func TestGatewaySharesKeys(t *testing.T) {
 func TestNoResponseIsSentBeforeItIsStored(t *testing.T) {
 	t.Parallel()
 	server, killed := h.Node(t).Ready(), make(chan struct{})
-	a := (&app{store: connect(t, server), config: Config{ForwardKey: true}, inner: layers{before(func(_ http.ResponseWriter, r *http.Request) {
+	var a *app
+	a = (&app{store: connect(t, server), config: Config{ForwardKey: true}, inner: layers{before(func(_ http.ResponseWriter, r *http.Request) {
 		switch name := r.Header.Get("Idempotency-Key"); name {
 		case "deleted":
-			server.Ask("DEL", StorageKey("shop", ada, "acme", name))
+			server.Ask("DEL", a.once.StorageKey(ada, "acme", name))
 		case "rejected":
-			server.Ask("SET", StorageKey("shop", ada, "acme", name), "text")
+			server.Ask("SET", a.once.StorageKey(ada, "acme", name), "text")
 		case "killed":
 			server.Kill()
 			close(killed)
@@ -87,29 +90,87 @@ func TestNoResponseIsSentBeforeItIsStored(t *testing.T) {
 func golden(name string) string { return h.Read("clients/rust-http/testdata/" + name) }
 
 func TestHashesEqualTheVectors(t *testing.T) {
-	accept := func(namespace string, principal Principal, scope string, r *http.Request, headers http.Header) operation {
+	type hashes struct{ key, fingerprint string }
+	accept := func(namespace string, principal Principal, scope string, r *http.Request, headers http.Header) hashes {
 		m := h.Must(New(&idemd.MemoryStore{}, namespace, func(*http.Request) Principal { return principal }, func(*http.Request) string { return scope }, Config{}))
 		r.Header = headers
 		op, _ := (&exchange{Middleware: m, r: r}).accept()
-		return op
+		return hashes{m.StorageKey(op.principal, op.scope, op.key), op.fingerprint}
 	}
 	headers := http.Header{"Idempotency-Key": {"8e03978e"}}
-	post := func(target, body string) operation {
+	post := func(target, body string) hashes {
 		return accept("shop", Principal{"Bearer", "https://issuer.example", "ada"}, "acme", httptest.NewRequest("POST", target, strings.NewReader(body)), headers)
 	}
-	h.Equal(t, keyPrefix+post("/", "").key, golden("storage-key-full.txt"))
-	h.Equal(t, post("http://proxied/payments", "").fingerprint(), golden("fingerprint-bare.hex"))
+	h.Equal(t, post("/", "").key, golden("storage-key-full.txt"))
+	h.Equal(t, post("http://proxied/payments", "").fingerprint, golden("fingerprint-bare.hex"))
 	headers.Set("Content-Type", "application/json")
-	h.Equal(t, post("/payments?dry=1", `{"amount":5}`).fingerprint(), golden("fingerprint-full.hex"))
+	h.Equal(t, post("/payments?dry=1", `{"amount":5}`).fingerprint, golden("fingerprint-full.hex"))
 	headers["X-Http-Method-Override"], headers["X-Http-Method"], headers["X-Method-Override"] = []string{"DELETE", "PATCH"}, []string{"put"}, []string{""}
-	h.Equal(t, post("/payments?dry=1", `{"amount":5}`).fingerprint(), golden("fingerprint-overrides.hex"))
+	h.Equal(t, post("/payments?dry=1", `{"amount":5}`).fingerprint, golden("fingerprint-overrides.hex"))
 
 	op := accept("n", Principal{Subject: "x"}, "é", httptest.NewRequest("DELETE", "/a%2Fb/?", strings.NewReader("\x00\xff\r\n")),
 		http.Header{"Idempotency-Key": {`"\"\\"`}, "Content-Type": {""}})
-	h.Equal(t, keyPrefix+op.key, golden("storage-key-bytes.txt"))
-	h.Equal(t, op.fingerprint(), golden("fingerprint-bytes.hex"))
-	ctx := context.WithValue(t.Context(), operationKey{}, operation{"{00}", func() string { return "ff" }})
-	h.Equal(t, h.Must(Derive(ctx, "bank: charge")), golden("derived-key.txt"))
+	h.Equal(t, op.key, golden("storage-key-bytes.txt"))
+	h.Equal(t, op.fingerprint, golden("fingerprint-bytes.hex"))
+}
+
+// idemctl computes the derived id from the record, so the id must depend on the fingerprint that the record has.
+func TestDeriveAndOwnerMarkFollowTheRecord(t *testing.T) {
+	t.Parallel()
+	server, ring := h.Node(t).Ready(), h.Must(idemd.ReadKeyFile(h.KeyFile(t)))
+	store, encrypted := connect(t, server), h.Vector[string]("encryption", "owner_mark")
+	// expected derives an id from the record alone.
+	expected := func(key string) string {
+		fingerprint := regexp.MustCompile(`fingerprint (\w+)`).FindStringSubmatch(server.Ask("IDEM", key, "INSPECT"))[1]
+		return h.Must(idemd.Operation{Key: key + "\x00" + fingerprint}.Derive("bank"))
+	}
+	start := func(config Config, mark string) *app {
+		config.KeepUnresolved = true
+		a := &app{store: store, config: config}
+		a.handler = func(w http.ResponseWriter, r *http.Request) {
+			key := a.once.StorageKey(ada, "acme", "k")
+			h.Equal(t, h.Must(Derive(r.Context(), "bank")), expected(key))
+			h.Contains(t, server.Ask("IDEM", key, "INSPECT"), "owner "+mark+"http-")
+			w.WriteHeader(http.StatusCreated)
+			h.Must(idemd.Step(r.Context(), "step", func(context.Context) (bool, error) {
+				h.Equal(t, strings.Contains(server.Ask("IDEM", key+"#step", "INSPECT"), "http-"), false)
+				return true, nil
+			}))
+		}
+		return a.build(t)
+	}
+	start(Config{KeyPrefix: "plain:"}, "").expect("201 first ")
+	start(Config{KeyPrefix: "encrypted:", KeyRing: ring}, encrypted).expect("201 first ")
+}
+
+func TestPlainRecordKeepsItsDerivedIDAfterAMigrationToAKeyRing(t *testing.T) {
+	var ids []string
+	derive := func(_ http.ResponseWriter, r *http.Request) { ids = append(ids, h.Must(Derive(r.Context(), "bank"))) }
+	resolve := func(w http.ResponseWriter, r *http.Request, _ Abandoned) (idemd.Resolution, error) {
+		derive(w, r)
+		return idemd.RunAgain, nil
+	}
+	store, ring := &idemd.MemoryStore{}, h.Must(idemd.ReadKeyFile(h.KeyFile(t)))
+	(&app{store: store, handler: derive}).build(t).send()
+	store.Advance(time.Hour)
+	(&app{store: store, handler: derive, config: Config{KeyRing: ring, AllowPlaintext: true, Resolve: resolve}}).build(t).send()
+	h.Equal(t, ids, []string{ids[0], ids[0], ids[0]})
+}
+
+func TestResolverOfAStepDerivesTheIDsOfItsHandler(t *testing.T) {
+	runAgain := func(http.ResponseWriter, *http.Request, Abandoned) (idemd.Resolution, error) {
+		return idemd.RunAgain, nil
+	}
+	a := (&app{config: Config{KeepUnresolved: true, Resolve: runAgain}, handler: func(w http.ResponseWriter, r *http.Request) {
+		resolve := func(_ context.Context, step idemd.Attempt) (bool, idemd.Resolution, error) {
+			return h.Must(step.Derive("bank")) == h.Must(Derive(r.Context(), "bank")), idemd.Completed, nil
+		}
+		isEqual, _ := idemd.Step(r.Context(), "step", func(context.Context) (bool, error) { return false, io.EOF }, idemd.WithStepResolver(resolve))
+		fmt.Fprint(w, isEqual)
+	}}).build(t)
+	a.expectProblem(500, stepFailed)
+	a.store.(*idemd.MemoryStore).Advance(time.Hour)
+	a.expect("200 first true")
 }
 
 func TestEnvelopesEqualTheVectors(t *testing.T) {
@@ -152,7 +213,7 @@ func TestRecordsOfOtherLibraries(t *testing.T) {
 	planted := func(envelope []byte) *app {
 		a := new(app).build(t)
 		fingerprint := hashFields(append([]any{"POST", "/pay/1", nil, nil, "ok"}, callerFields("shop", ada, "acme")...)...)
-		h.Must(idemd.Run(t.Context(), a.once.executor, StorageKey("shop", ada, "acme", "k")[len(keyPrefix):], fingerprint,
+		h.Must(idemd.Run(t.Context(), a.once.executor, a.once.callKey(ada, "acme", "k"), fingerprint,
 			func(context.Context) (idemd.Raw, error) { return envelope, nil }))
 		return a
 	}
@@ -179,9 +240,9 @@ func TestUnreadableResponseDoesNotRunAgain(t *testing.T) {
 func TestNoGoroutineOutlivesClose(t *testing.T) {
 	server, before := h.Node(t).Ready(), goleak.IgnoreCurrent()
 	store := h.Must(idemd.Open(server.URL(), idemd.WithTimeout(h.Patience)))
-	a := (&app{store: store, handler: func(http.ResponseWriter, *http.Request) { server.Kill() }}).build(t)
+	a := (&app{store: store, handler: func(w http.ResponseWriter, _ *http.Request) { server.Kill(); w.WriteHeader(200) }}).build(t)
 	// A short ResponseTimeout would also limit the handler.
-	a.once.executor = h.Must(idemd.New(store, keyPrefix, idemd.WithHold(time.Hour), idemd.WithSettleFor(time.Millisecond)))
+	a.once.executor = h.Must(idemd.New(store, "shop:", idemd.WithHold(time.Hour), idemd.WithSettleFor(time.Millisecond)))
 	a.expectProblem(503, completionUnknown)
 	h.Contains(t, a.once.Close(), "1 unfinished")
 	h.Equal(t, store.Close(), nil)

@@ -47,9 +47,6 @@ func everywhere(t *testing.T, test func(t *testing.T)) {
 }
 
 func principalOf(r *http.Request) Principal {
-	if r.Header.Get("User") == "panic" {
-		panic("no user")
-	}
 	return Principal{AuthenticationType: "gateway", Subject: r.Header.Get("User")}
 }
 
@@ -156,6 +153,18 @@ func (a *app) expectProblem(status int, p *problem, changes ...change) reply {
 	h.Equal(a.t, got.Header.Get("Content-Type"), "application/problem+json")
 	h.Contains(a.t, got.text, p.detail)
 	return got
+}
+
+// recovering stands for the application's recovery from panics.
+func recovering(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer func() {
+			if value := recover(); value != nil {
+				respond(500, fmt.Sprint(value))(w, r)
+			}
+		}()
+		next.ServeHTTP(w, r)
+	})
 }
 
 // before returns middleware that calls f before the next handler.

@@ -97,7 +97,7 @@ func duration(ms any) time.Duration {
 
 func describe(err error) fields {
 	failure := err.(*idemd.Error)
-	described := fields{"kind": failure.Kind, "message": err.Error(), "value": failure.Value()}
+	described := fields{"kind": failure.Kind, "message": err.Error(), "value": failure.Value(), "retryable": failure.Retryable()}
 	if failure.Step != "" {
 		described["step"] = failure.Step
 	}
@@ -253,14 +253,16 @@ func (c *call) run() (err error) {
 }
 
 func (c *call) resolve(_ context.Context, abandoned idemd.Attempt) (any, idemd.Resolution, error) {
-	return c.decide(fields{"owner": abandoned.Owner, "forgotten": abandoned.Forgotten})
+	return c.decide(abandoned, fields{})
 }
 
 func (c *call) resolveAnyStep(_ context.Context, abandoned idemd.Attempt) (any, idemd.Resolution, error) {
-	return c.decide(fields{"owner": abandoned.Owner, "forgotten": abandoned.Forgotten, "step": abandoned.Step})
+	return c.decide(abandoned, fields{"step": abandoned.Step})
 }
 
-func (c *call) decide(resolving fields) (any, idemd.Resolution, error) {
+func (c *call) decide(abandoned idemd.Attempt, resolving fields) (any, idemd.Resolution, error) {
+	resolving["owner"], resolving["forgotten"] = abandoned.Owner, abandoned.Forgotten
+	resolving["key"], resolving["derived"] = abandoned.Key, must(abandoned.Derive("bank"))
 	c.print("resolving", resolving)
 	next := <-c.instructions
 	return next.Value, map[string]idemd.Resolution{"return": idemd.Completed, "run_again": idemd.RunAgain}[next.Do], nil

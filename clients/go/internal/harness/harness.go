@@ -94,9 +94,9 @@ func Path(name string) string {
 func Read(name string) string { return strings.TrimSpace(string(Must(os.ReadFile(Path(name))))) }
 
 // Vector decodes a part of the shared vectors.
-func Vector[T any](section, name string) (value T) {
+func Vector[T any](path ...string) (value T) {
 	raw := []byte(Read("clients/testdata/vectors.json"))
-	for _, field := range []string{section, name} {
+	for _, field := range path {
 		var object map[string]json.RawMessage
 		Must(0, json.Unmarshal(raw, &object))
 		raw = object[field]

@@ -1,0 +1,139 @@
+// Package idemgin runs a request to a gin route once per Idempotency-Key, and replays its response to retries.
+//
+// It adapts the package idemhttp, which describes the settings and the responses.
+package idemgin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/gin-gonic/gin"
+
+	"idemd.example/idemd"
+	"idemd.example/idemd/idemhttp"
+	"idemd.example/idemd/internal/bridge"
+)
+
+// Middleware covers the routes that have one of its handlers. It is safe for concurrent use.
+type Middleware struct{ core *idemhttp.Middleware }
+
+type contextKey struct{}
+
+// New is [idemhttp.New], with functions that get gin's context.
+func New(store idemd.Store, namespace string, principal func(*gin.Context) idemhttp.Principal, scope func(*gin.Context) string, config idemhttp.Config) (*Middleware, error) {
+	if principal == nil || scope == nil {
+		return nil, fmt.Errorf("idemgin: %w: the functions for the principal and the scope must not be nil", idemd.ErrInvalid)
+	}
+	core, err := idemhttp.New(store, namespace, forRequest(principal), forRequest(scope), config)
+	if err != nil {
+		return nil, err
+	}
+	return &Middleware{core}, nil
+}
+
+func forRequest[T any](f func(*gin.Context) T) func(*http.Request) T {
+	return func(r *http.Request) T { return f(r.Context().Value(contextKey{}).(*gin.Context)) }
+}
+
+// Handler covers the later handlers of a route like [idemhttp.Middleware.Wrap]. List it after authentication and authorization.
+// [idemhttp.Derive] and [idemhttp.SetEffect] also take the gin.Context.
+//
+// A handler fails if it adds to c.Errors and writes no body, as c.Error and c.AbortWithError do.
+// The status of the rendered error decides whether it is stored, so pass the application's middleware that renders c.Errors
+// as errorHandler. That middleware may also stay in use for the whole router. Handler calls it after the last handler,
+// and then empties c.Errors, so that no error is rendered twice.
+//
+// If errorHandler is nil, c.Errors is left to outer middleware, and a failure is never stored. Its status is 500 by default.
+func (m *Middleware) Handler(errorHandler gin.HandlerFunc) gin.HandlerFunc {
+	return func(c *gin.Context) {
+		if m.core.Covers(c.Request) {
+			(&exchange{c: c, errorHandler: errorHandler}).serve(m.core)
+			return
+		}
+		c.Next()
+		unmark(c.Errors)
+	}
+}
+
+// exchange is one covered request.
+type exchange struct {
+	c            *gin.Context
+	errorHandler gin.HandlerFunc
+	inner        *writer // It is nil unless the handlers ran.
+	failure      error
+}
+
+func (x *exchange) serve(core *idemhttp.Middleware) {
+	c := x.c
+	request, outer := c.Request, c.Writer
+	defer func() {
+		c.Request, c.Writer = request, outer
+		if x.inner == nil {
+			c.Abort() // Otherwise gin would run the handlers after a replay.
+		}
+	}()
+	var render func(http.ResponseWriter, *http.Request, error)
+	if x.errorHandler != nil {
+		render = func(http.ResponseWriter, *http.Request, error) { x.render() }
+	}
+	unrendered := core.Serve(outer, request.WithContext(context.WithValue(request.Context(), contextKey{}, c)), x.handle, render)
+	if unrendered == nil && x.failure != nil {
+		c.Errors = nil // The response is complete, so outer middleware must not add to it.
+	}
+	// Outer middleware can still choose the status of an unrendered error, unless a handler has sent one.
+	if unrendered == nil || x.inner.Written() {
+		outer.WriteHeaderNow()
+	}
+}
+
+func (x *exchange) handle(w http.ResponseWriter, r *http.Request) error {
+	c := x.c
+	x.inner = newWriter(w, c.Writer.Status())
+	c.Request, c.Writer = r, x.inner
+	c.Set(bridge.ContextName, r.Context())
+	earlier := len(c.Errors)
+	c.Next()
+
+	added := c.Errors[min(earlier, len(c.Errors)):]
+	if x.inner.Size() <= 0 {
+		for _, err := range added {
+			x.failure = errors.Join(x.failure, err.Err)
+		}
+	}
+	unmark(added)
+	switch {
+	case x.failure == nil && len(added) > 0 && x.errorHandler != nil:
+		x.render()
+	case x.failure == nil:
+		x.inner.finish()
+	case x.errorHandler == nil:
+		x.inner.finishFailure()
+	}
+	return x.failure
+}
+
+// render relies on c.Next, which does nothing after the last handler.
+func (x *exchange) render() {
+	x.errorHandler(x.c)
+	x.c.Errors = nil
+	x.inner.finish()
+}
+
+func unmark(list []*gin.Error) {
+	for _, err := range list {
+		err.Err = bridge.Unmark(err.Err)
+	}
+}
+
+// StorageKey is [idemhttp.Middleware.StorageKey].
+func (m *Middleware) StorageKey(principal idemhttp.Principal, scope, key string) string {
+	return m.core.StorageKey(principal, scope, key)
+}
+
+// Idle is [idemhttp.Middleware.Idle].
+func (m *Middleware) Idle(ctx context.Context) error { return m.core.Idle(ctx) }
+
+// Close is [idemhttp.Middleware.Close].
+func (m *Middleware) Close() error { return m.core.Close() }

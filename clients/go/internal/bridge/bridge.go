@@ -1,0 +1,36 @@
+// Package bridge has what the packages of this library share with each other, but not with their users.
+//
+// The modules idemgin and idemecho can be built with a later version of this package, so keep the names that they use.
+package bridge
+
+import "context"
+
+// Derive is the function Derive of one operation.
+type Derive = func(name string) (string, error)
+
+// The package idemd sets these variables, because this package cannot import its types.
+var (
+	// ForHTTP is the idemd.Option of an executor whose calls are HTTP requests.
+	ForHTTP any
+	// DeriveOf returns the function Derive of the call whose work has received ctx.
+	DeriveOf func(ctx context.Context) Derive
+)
+
+// ContextName is the key under which a gin.Context has the context of its covered request.
+// By default, a gin.Context finds only values whose key is a string.
+const ContextName = "idemhttp.context"
+
+// NoEffect is the result of idemd.NoEffect.
+type NoEffect struct{ Cause error }
+
+func (n *NoEffect) Error() string { return n.Cause.Error() }
+func (n *NoEffect) Unwrap() error { return n.Cause }
+
+// Unmark returns the error that the application has passed to idemd.NoEffect, or else err.
+// Error handlers often use type assertions, which the mark would defeat.
+func Unmark(err error) error {
+	if marked, ok := err.(*NoEffect); ok {
+		return Unmark(marked.Cause)
+	}
+	return err
+}
