@@ -5,6 +5,7 @@ import com.fasterxml.jackson.core.JsonFactory;
 import com.fasterxml.jackson.core.JsonGenerator;
 import com.fasterxml.jackson.core.JsonParser;
 import com.fasterxml.jackson.core.JsonToken;
+import io.idemd.AbandonedAttempt;
 import io.idemd.Call;
 import io.idemd.Codec;
 import io.idemd.Fingerprints;
@@ -174,17 +175,19 @@ public final class Agent {
         return follow(operation);
     }
 
-    private Resolution<Object> resolve(Outcome.Abandoned<Object> abandoned) throws InterruptedException {
-        print("resolving", "owner", abandoned.owner(), "forgotten", abandoned.forgotten());
-        return decide();
+    private Resolution<Object> resolve(AbandonedAttempt abandoned) throws InterruptedException {
+        return decide(abandoned);
     }
 
-    private Resolution<Object> resolveStep(String step, Outcome.Abandoned<?> abandoned) throws InterruptedException {
-        print("resolving", "step", step, "owner", abandoned.owner(), "forgotten", abandoned.forgotten());
-        return decide();
+    private Resolution<Object> resolveStep(String step, AbandonedAttempt abandoned) throws InterruptedException {
+        return decide(abandoned, "step", step);
     }
 
-    private Resolution<Object> decide() throws InterruptedException {
+    private Resolution<Object> decide(AbandonedAttempt abandoned, Object... more) throws InterruptedException {
+        List<Object> fields = new ArrayList<>(List.of(more));
+        Collections.addAll(fields, "owner", abandoned.owner(), "forgotten", abandoned.forgotten());
+        Collections.addAll(fields, "key", abandoned.key(), "derived", abandoned.derive("bank"));
+        print("resolving", fields.toArray());
         Fields decision = instructions.take();
         return switch (decision.text("do")) {
             case "return" -> Resolution.completed(decision.get("value"));
@@ -250,13 +253,14 @@ public final class Agent {
         List<Object> fields = new ArrayList<>(List.of("message", message, "kind"));
         if (error instanceof IdemException own) {
             fields.add(own.kind().name().toLowerCase(Locale.ROOT));
+            Collections.addAll(fields, "retryable", own.retryable());
             own.step().ifPresent(step -> Collections.addAll(fields, "step", step));
             own.value().ifPresent(value -> Collections.addAll(fields, "value", value));
             if (own.kind() == IdemException.Kind.ABANDONED) {
                 Collections.addAll(fields, "forgotten", own.forgotten());
             }
         } else {
-            fields.add("work");
+            Collections.addAll(fields, "work", "retryable", true);
         }
         print(event, fields.toArray());
     }

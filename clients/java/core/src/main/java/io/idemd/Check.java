@@ -3,10 +3,13 @@ package io.idemd;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.time.Duration;
+import java.util.regex.Pattern;
 
 /** Checks arguments. No message quotes a string, because it can be a secret. */
 final class Check {
     static final long LONGEST_MS = Duration.ofDays(90).toMillis();
+
+    private static final Pattern NAME = Pattern.compile("[\\w.:-]{1,64}");
 
     private Check() {}
 
@@ -41,6 +44,11 @@ final class Check {
             throw IdemException.invalid(name + " must not be empty");
         }
         return value;
+    }
+
+    static String name(String name) {
+        that(name != null && NAME.matcher(name).matches(), "a name must have 1 to 64 characters of A-Za-z0-9_.:-");
+        return name;
     }
 
     static String fingerprint(String value) {

@@ -14,10 +14,19 @@ record Claim(
         String ownerMark,
         boolean wantsFence,
         long repeatMs) {
+    /** Tells idemctl that the result is a response, and which formula derives the ids. */
+    static final String HTTP_MARK = "http-";
+
     record Times(long retentionMs, long holdMs, long renewForMs, long waitMs, long resumeForMs) {}
 
     String fingerprint() {
         return storedFingerprint.value();
+    }
+
+    String derive(String name) {
+        return ownerMark.endsWith(HTTP_MARK)
+                ? DerivedIds.ofRequest(name, key, fingerprint())
+                : DerivedIds.ofOperation(name, key);
     }
 
     Claim withOtherFingerprint() {

@@ -42,8 +42,20 @@ final class Claims {
         times(options.hold, null, null);
     }
 
+    String fullKey(Call<?> call) {
+        return prefix + call.key;
+    }
+
     Claim of(Call<?> call, boolean isOperation, Encryption encryption) {
-        String key = prefix + call.key;
+        return of(call, isOperation, encryption, resumable ? "resumable-" : "");
+    }
+
+    Claim ofRequest(Call<?> call, Encryption encryption) {
+        return of(call, false, encryption, Claim.HTTP_MARK);
+    }
+
+    private Claim of(Call<?> call, boolean isOperation, Encryption encryption, String mark) {
+        String key = fullKey(call);
         Check.that(key.getBytes(UTF_8).length <= KEY_BYTES_MAX, "the prefix and the key must be shorter than 16 MiB");
         Check.that(!isOperation || !key.contains("#"), "the prefix and the key of an operation must not contain #");
         Check.that(!resumable || isOperation, "resumable needs work with steps; call runOperation");
@@ -52,7 +64,6 @@ final class Claims {
         Check.that(isKept || call.createdAt == null, "createdAt needs the option keepUnresolved, which is off");
         Age age = call.createdAt == null ? null : Age.since(call.createdAt);
         Claim.Times times = times(call.hold, call.retention, call.renewFor);
-        String mark = resumable ? encryption.ownerMark + "resumable-" : encryption.ownerMark;
         return new Claim(
                 key,
                 encryption.fingerprint(call.fingerprint),
@@ -60,7 +71,7 @@ final class Claims {
                 isKept,
                 age,
                 encryption.currentKey(key),
-                mark,
+                encryption.ownerMark + mark,
                 isOperation,
                 0);
     }

@@ -27,11 +27,12 @@ import java.util.function.Function;
  * executor's own and the end of the work is cleared too.
  */
 public final class IdemExecutor implements AutoCloseable {
-    private final Claims claims;
+    final Claims claims;
+    final Runner runner;
+    final AtomicInteger calls = new AtomicInteger();
+
     private final boolean abortOnError;
     private final boolean resumable;
-    private final Runner runner;
-    private final AtomicInteger calls = new AtomicInteger();
     private final AtomicBoolean isClosed = new AtomicBoolean();
 
     private IdemExecutor(Builder options) {
@@ -120,13 +121,28 @@ public final class IdemExecutor implements AutoCloseable {
         return this.<T, E>call(call, true, (own, span) -> new Operation(runner, call.key, own, span).run(work));
     }
 
+    /**
+     * {@return the id that {@link Operation#derive} gives for this call} Work without an operation can use it too.
+     *
+     * @param call the call
+     * @param name the name of the effect
+     * @throws IdemException of the kind {@code INVALID} for a malformed name
+     */
+    public String derive(Call<?> call, String name) {
+        return DerivedIds.ofOperation(name, claims.fullKey(Check.given("call", call)));
+    }
+
     private <T, E extends Throwable> Outcome<T> call(
             Call<T> call, boolean isOperation, BiFunction<Hold, Tracer.Span, T> body) throws E {
         Check.given("call", call);
         Resolver<T> resolver = resumable ? abandoned -> Resolution.runAgain() : call.resolver;
-        var policy = new Runner.Policy<>(call.codec, resolver, abortOnError, null, 0);
-        Function<Tracer.Span, Outcome<T>> inSpan = span ->
-                runner.execute(claims.of(call, isOperation, runner.encryption), policy, own -> body.apply(own, span));
+        var policy = new Runner.Policy<>(call.key, call.codec, resolver, abortOnError, null, 0);
+        return this.<T, E>enter(span ->
+                runner.execute(claims.of(call, isOperation, runner.encryption), policy, own -> body.apply(own, span)));
+    }
+
+    /** Counts and traces one call, and unwraps the exception of its work. */
+    <T, E extends Throwable> Outcome<T> enter(Function<Tracer.Span, Outcome<T>> inSpan) throws E {
         calls.incrementAndGet();
         try {
             // Running work needs its nested calls to finish.

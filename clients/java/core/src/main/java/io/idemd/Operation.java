@@ -1,15 +1,12 @@
 package io.idemd;
 
-import java.nio.ByteBuffer;
 import java.util.LinkedHashMap;
 import java.util.Map;
 import java.util.Set;
-import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
-import java.util.regex.Pattern;
 
 /**
  * One attempt of an operation with steps. Several threads may run its steps at once.
@@ -22,7 +19,6 @@ import java.util.regex.Pattern;
  * follow a step that <i>returns</i> its failure.
  */
 public final class Operation {
-    private static final Pattern NAME = Pattern.compile("[\\w.:-]{1,64}");
     private static final String ENDED = "the operation's work has ended; wait for each step in that work";
 
     final Hold hold;
@@ -66,12 +62,7 @@ public final class Operation {
      * @throws IdemException of the kind {@code INVALID} for a malformed name
      */
     public String derive(String name) {
-        checkName(name);
-        byte[] hash = Fingerprints.sha256("derive\0" + name + "\0" + hold.attempt.claim.key());
-        hash[6] = (byte) (hash[6] & 0x0f | 0x80);
-        hash[8] = (byte) (hash[8] & 0x3f | 0x80);
-        ByteBuffer bytes = ByteBuffer.wrap(hash);
-        return new UUID(bytes.getLong(), bytes.getLong()).toString();
+        return hold.attempt.claim.derive(name);
     }
 
     /**
@@ -159,14 +150,14 @@ public final class Operation {
     private <T> Outcome<T> execute(Step<T> step, Work<T, ?> work) {
         checkAttempt();
         Check.that(hold.attempt.claim.isKept(), "steps need the option keepUnresolved, which is off");
-        checkName(step.name);
+        Check.name(step.name);
         Check.that(names.add(step.name), "this attempt has already used the name; give each effect its own name");
         step.checkOptions();
         Check.given("work", work);
         StoredFingerprint input = step.fingerprint == null ? null : runner.encryption.fingerprint(step.fingerprint);
         Claim claim = hold.attempt.claim.step(step.name, input, hold.attempt.operationAge, runner.encryption.ownerMark);
-        var policy =
-                new Runner.Policy<>(step.codec, abandoned -> resolve(step, abandoned), false, this, step.repeatForMs());
+        var policy = new Runner.Policy<>(
+                key, step.codec, abandoned -> resolve(step, abandoned), false, this, step.repeatForMs());
         Outcome<T> outcome = runner.execute(claim, policy, own -> own.run(() -> runner.guard.around(work)));
         if (outcome instanceof Outcome.Executed<T> executed && !executed.stored()) {
             hold.lose("the record of a step was deleted or resolved");
@@ -177,7 +168,7 @@ public final class Operation {
 
     /** One StepResolver serves steps of all types, so only the step's codec can reject a wrong value. */
     @SuppressWarnings("unchecked")
-    private <T> Resolution<T> resolve(Step<T> step, Outcome.Abandoned<T> abandoned) throws Exception {
+    private <T> Resolution<T> resolve(Step<T> step, AbandonedAttempt abandoned) throws Exception {
         return step.resolver != null
                 ? step.resolver.resolve(abandoned)
                 : (Resolution<T>) stepResolver.resolve(step.name, abandoned);
@@ -234,10 +225,5 @@ public final class Operation {
         } finally {
             lock.unlock();
         }
-    }
-
-    private static void checkName(String name) {
-        Check.that(
-                name != null && NAME.matcher(name).matches(), "a name must have 1 to 64 characters of A-Za-z0-9_.:-");
     }
 }

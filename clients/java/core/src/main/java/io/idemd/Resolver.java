@@ -14,5 +14,5 @@ public interface Resolver<T> {
      * @return the decision, never null
      * @throws Exception to fail the call with {@code ABANDONED} and leave the record unchanged
      */
-    Resolution<T> resolve(Outcome.Abandoned<T> abandoned) throws Exception;
+    Resolution<T> resolve(AbandonedAttempt abandoned) throws Exception;
 }

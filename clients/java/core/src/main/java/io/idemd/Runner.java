@@ -16,8 +16,17 @@ import org.reactivestreams.Publisher;
 
 /** Takes one record from BEGIN to COMPLETE, on the caller's thread. Calls and steps both use it. */
 final class Runner {
-    /** The resolver can be null. Only a step has a parent. {@code repeatForMs} is 0 unless the step is repeatable. */
-    record Policy<T>(Codec<T> codec, Resolver<T> resolver, boolean abortOnError, Operation parent, long repeatForMs) {}
+    /**
+     * The key is the call's, without the prefix. The resolver can be null. Only a step has a parent. {@code
+     * repeatForMs} is 0 unless the step is repeatable.
+     */
+    record Policy<T>(
+            String key,
+            Codec<T> codec,
+            Resolver<T> resolver,
+            boolean abortOnError,
+            Operation parent,
+            long repeatForMs) {}
 
     /** After "run again", the server can report a forgotten attempt too. More rounds need a loss during the call. */
     private static final int RESOLUTIONS_MAX = 2;
@@ -45,6 +54,14 @@ final class Runner {
 
     /** Throws WorkFailure, StepFailure or IdemException, as the body does. */
     <T> Outcome<T> execute(Claim given, Policy<T> policy, Function<Hold, T> body) {
+        Reply reply = begin(given, policy);
+        return reply.state() == State.ACQUIRED
+                ? complete(reply.attempt(), policy.codec, run(reply.attempt(), policy, body))
+                : withoutRun(reply, policy.codec);
+    }
+
+    /** Returns the key's state after any repeat and any decision of the resolver. */
+    <T> Reply begin(Claim given, Policy<T> policy) {
         guard.beforeBegin();
         Runnable check = () -> checkWanted(policy.parent);
         Reply reply = acquirer.begin(given, check);
@@ -57,9 +74,13 @@ final class Runner {
         if (reply.state() == State.ABANDONED && policy.resolver != null) {
             reply = resolve(reply, policy, check);
         }
+        return reply;
+    }
+
+    <T> Outcome<T> withoutRun(Reply reply, Codec<T> codec) {
         return switch (reply.state()) {
-            case ACQUIRED -> complete(reply.attempt(), policy.codec, run(reply.attempt(), policy, body));
-            case COMPLETED -> new Outcome.Replayed<>(decode(reply.attempt().claim, policy.codec, reply.data()));
+            case ACQUIRED -> throw new IllegalArgumentException("an acquired key needs its work");
+            case COMPLETED -> new Outcome.Replayed<>(decode(reply.attempt().claim, codec, reply.data()));
             case PENDING -> new Outcome.Pending<>();
             case ABANDONED -> abandoned(reply);
             case CONFLICT -> new Outcome.Conflict<>();
@@ -94,7 +115,9 @@ final class Runner {
         Reply reply = first;
         for (int round = 0; round < RESOLUTIONS_MAX; round++) {
             check.run();
-            Resolution<T> resolution = ask(policy.resolver, abandoned(reply));
+            Claim operation = policy.parent == null ? reply.attempt().claim : policy.parent.hold.attempt.claim;
+            Resolution<T> resolution =
+                    ask(policy.resolver, new AbandonedAttempt(policy.key, operation, abandoned(reply)));
             if (resolution.action == Resolution.Action.UNKNOWN) {
                 break;
             }
@@ -106,7 +129,7 @@ final class Runner {
         return reply;
     }
 
-    private static <T> Resolution<T> ask(Resolver<T> resolver, Outcome.Abandoned<T> abandoned) {
+    private static <T> Resolution<T> ask(Resolver<T> resolver, AbandonedAttempt abandoned) {
         Resolution<T> resolution;
         try {
             resolution = resolver.resolve(abandoned);
@@ -134,7 +157,7 @@ final class Runner {
         return acquirer.begin(old.claim, check);
     }
 
-    private <T> T run(Attempt attempt, Policy<T> policy, Function<Hold, T> body) {
+    <T> T run(Attempt attempt, Policy<T> policy, Function<Hold, T> body) {
         Hold hold = new Hold(store, scheduler, settler, attempt, policy.parent == null ? null : policy.parent.hold);
         holds.add(hold);
         boolean aborts = true;
@@ -167,7 +190,7 @@ final class Runner {
         }
     }
 
-    private <T> Outcome<T> complete(Attempt attempt, Codec<T> codec, T value) {
+    <T> Outcome.Executed<T> complete(Attempt attempt, Codec<T> codec, T value) {
         byte[] result = encode(attempt.claim, codec, value);
         try {
             return new Outcome.Executed<>(value, settler.complete(attempt, result, settleForMs));

@@ -11,5 +11,5 @@ public interface StepResolver {
      * @return the decision, never null; a value must have the type of the step's codec
      * @throws Exception to fail the step with {@code ABANDONED} and leave its record unchanged
      */
-    Resolution<?> resolve(String step, Outcome.Abandoned<?> abandoned) throws Exception;
+    Resolution<?> resolve(String step, AbandonedAttempt abandoned) throws Exception;
 }

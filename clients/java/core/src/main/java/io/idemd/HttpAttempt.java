@@ -1,0 +1,132 @@
+package io.idemd;
+
+import io.idemd.Acquirer.Reply;
+import io.idemd.Acquirer.State;
+
+/**
+ * One attempt of an HTTP request. This class serves the Spring Boot starter, and can change in any release.
+ *
+ * <p>A framework renders the response after the handler has ended. The attempt therefore stays open after the work,
+ * until the adapter completes it with that response, aborts it, or closes it and so leaves the record pending.
+ *
+ * @hidden
+ */
+public final class HttpAttempt implements AutoCloseable {
+    private final IdemExecutor executor;
+    private final Runner runner;
+    private final Call<Object> call;
+
+    /** Null unless the attempt is open. */
+    private Attempt attempt;
+
+    private Resolution<Object> completion;
+
+    /**
+     * Creates an attempt that has not begun.
+     *
+     * @param executor the executor
+     * @param call the call; its codec gets responses, but no value of the work or the resolver
+     */
+    public HttpAttempt(IdemExecutor executor, Call<Object> call) {
+        this.executor = executor;
+        this.runner = executor.runner;
+        this.call = call;
+    }
+
+    /**
+     * Acts like {@link IdemExecutor#execute}, but stores nothing, and does not call {@link Guard#around}.
+     *
+     * @param work the handler
+     * @return the outcome; {@code Executed} has the value of the work or the resolver, which the adapter must render
+     * @throws Throwable the work's exception, after which the attempt is still open, or an {@link IdemException}
+     */
+    public Outcome<Object> begin(Work<Object, ?> work) throws Throwable {
+        var policy =
+                new Runner.Policy<>(call.key, call.codec, call.resolver == null ? null : this::ask, false, null, 0);
+        return executor.enter(span -> {
+            Reply reply = runner.begin(executor.claims.ofRequest(call, runner.encryption), policy);
+            if (completion != null) {
+                open(new Attempt(reply.attempt().claim, reply.data()));
+                return new Outcome.Executed<>(completion.value, false);
+            }
+            if (reply.state() != State.ACQUIRED) {
+                return runner.withoutRun(reply, call.codec);
+            }
+            open(reply.attempt());
+            try {
+                return new Outcome.Executed<>(runner.run(attempt, policy, hold -> hold.run(work)), false);
+            } catch (IdemException e) {
+                close();
+                throw e;
+            }
+        });
+    }
+
+    /** Holds back the decision "completed", because its value is not rendered yet. */
+    private Resolution<Object> ask(AbandonedAttempt abandoned) throws Exception {
+        Resolution<Object> resolution = call.resolver.resolve(abandoned);
+        if (resolution == null || resolution.action != Resolution.Action.COMPLETED) {
+            return resolution;
+        }
+        completion = resolution;
+        return Resolution.unknown();
+    }
+
+    /** An open attempt counts as a call, so that a shutdown waits for its COMPLETE. */
+    private void open(Attempt opened) {
+        attempt = opened;
+        executor.calls.incrementAndGet();
+    }
+
+    /** {@return whether the record waits for {@link #complete} or {@link #abort}} */
+    public boolean isOpen() {
+        return attempt != null;
+    }
+
+    /** {@return whether the value came from the resolver, and the work did not run} */
+    public boolean isResolved() {
+        return completion != null;
+    }
+
+    /**
+     * {@return the open attempt's idempotency key for a provider}
+     *
+     * @param name the name of the effect
+     */
+    public String derive(String name) {
+        return attempt.claim.derive(name);
+    }
+
+    /**
+     * Stores the response of the open attempt.
+     *
+     * @param response the value for the call's codec
+     * @return false if the record had expired, or was deleted or resolved
+     * @throws IdemException of the kind {@code UNSTORABLE} or {@code UNSETTLED}
+     */
+    public boolean complete(Object response) {
+        try {
+            return runner.complete(attempt, call.codec, response).stored();
+        } finally {
+            close();
+        }
+    }
+
+    /** Frees the key of the open attempt. */
+    public void abort() {
+        try {
+            runner.settler.abort(attempt).join();
+        } finally {
+            close();
+        }
+    }
+
+    /** Leaves the record as it is. */
+    @Override
+    public void close() {
+        if (attempt != null) {
+            attempt = null;
+            executor.calls.decrementAndGet();
+        }
+    }
+}
