@@ -10,15 +10,12 @@ import org.aopalliance.aop.Advice;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.PointcutAdvisor;
-import org.springframework.aop.aspectj.AbstractAspectJAdvice;
 import org.springframework.aop.framework.Advised;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.aop.interceptor.AsyncExecutionInterceptor;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.aop.support.StaticMethodMatcherPointcutAdvisor;
-import org.springframework.cache.interceptor.CacheInterceptor;
-import org.springframework.dao.support.PersistenceExceptionTranslationInterceptor;
 import org.springframework.transaction.interceptor.TransactionInterceptor;
 import org.springframework.util.Assert;
 import org.springframework.validation.beanvalidation.MethodValidationInterceptor;
@@ -109,21 +106,12 @@ final class AdviceChain {
         Assert.isTrue(
                 intercepts(method),
                 "The proxy hides the method. Make the method public, and set spring.aop.proxy-target-class=true.");
-        List<Advice> outside = chain.subList(0, position);
-        for (Advice advice : outside) {
-            Assert.isTrue(
-                    !isTransaction(advice), "A second proxy opens a transaction around the method. Remove that proxy.");
-            Assert.isTrue(
-                    !(advice instanceof AsyncExecutionInterceptor),
-                    "@Async hides the outcome from the caller. Move @Async to a method of another bean.");
-        }
-        // Unknown advice may authorize or retry. A replay would skip it, or it would repeat the work.
-        for (Advice advice : chain.subList(position + 1, chain.size())) {
-            Assert.isTrue(
-                    isTransaction(advice) || isHarmless(advice) || isValidation(advice) && outside.contains(advice),
-                    "The advice %s would run inside @Idempotent.".formatted(name(advice))
-                            + " Order it before transactions, or move @Transactional to another bean.");
-        }
+        Assert.isTrue(
+                chain.subList(0, position).stream().noneMatch(AdviceChain::isTransaction),
+                "A second proxy opens a transaction around the method. Remove that proxy.");
+        Assert.isTrue(
+                chain.stream().noneMatch(AsyncExecutionInterceptor.class::isInstance),
+                "@Async hides the outcome from the caller. Move @Async to a method of another bean.");
     }
 
     private boolean intercepts(CoveredMethod covered) {
@@ -154,19 +142,5 @@ final class AdviceChain {
 
     private static boolean isValidation(Advice advice) {
         return advice instanceof MethodValidationInterceptor;
-    }
-
-    private static boolean isHarmless(Advice advice) {
-        return advice == CoveredMethod.ENTRY
-                || advice instanceof PersistenceExceptionTranslationInterceptor
-                || advice instanceof CacheInterceptor
-                || name(advice).startsWith("io.micrometer.");
-    }
-
-    private static String name(Advice advice) {
-        return (advice instanceof AbstractAspectJAdvice aspect
-                        ? aspect.getAspectJAdviceMethod().getDeclaringClass()
-                        : advice.getClass())
-                .getName();
     }
 }

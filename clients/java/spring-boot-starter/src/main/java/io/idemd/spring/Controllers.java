@@ -2,29 +2,24 @@ package io.idemd.spring;
 
 import io.idemd.Call;
 import io.idemd.Fingerprints;
+import io.idemd.HttpAttempt;
 import io.idemd.IdemException;
 import io.idemd.Outcome;
-import jakarta.servlet.ServletResponse;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.Part;
 import java.io.InputStream;
-import java.io.OutputStream;
 import java.io.Reader;
-import java.io.Writer;
 import java.lang.reflect.Method;
 import java.security.Principal;
 import java.time.Instant;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
-import java.util.Locale;
 import java.util.Objects;
 import java.util.TreeMap;
-import java.util.concurrent.atomic.AtomicReference;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInvocation;
-import org.springframework.beans.BeanUtils;
 import org.springframework.beans.BeanWrapper;
 import org.springframework.beans.PropertyAccessorFactory;
 import org.springframework.core.MethodParameter;
@@ -32,29 +27,26 @@ import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.annotation.AnnotatedMethod;
 import org.springframework.http.HttpEntity;
-import org.springframework.http.HttpHeaders;
-import org.springframework.http.ResponseEntity;
-import org.springframework.ui.Model;
 import org.springframework.util.Assert;
-import org.springframework.util.ReflectionUtils;
+import org.springframework.util.ObjectUtils;
 import org.springframework.util.StringUtils;
 import org.springframework.web.bind.annotation.ModelAttribute;
 import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.bind.annotation.RequestMapping;
 import org.springframework.web.bind.annotation.RequestPart;
-import org.springframework.web.bind.annotation.ResponseBody;
-import org.springframework.web.context.request.NativeWebRequest;
 import org.springframework.web.context.request.RequestContextHolder;
 import org.springframework.web.context.request.ServletRequestAttributes;
+import org.springframework.web.context.request.async.DeferredResult;
+import org.springframework.web.context.request.async.WebAsyncTask;
 import org.springframework.web.multipart.MultipartFile;
 import org.springframework.web.multipart.MultipartRequest;
 import org.springframework.web.service.annotation.HttpExchange;
-import org.springframework.web.servlet.ModelAndView;
-import org.springframework.web.servlet.View;
+import org.springframework.web.servlet.mvc.method.annotation.ResponseBodyEmitter;
+import org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody;
 
 /** The additional rules for a covered method of a Spring MVC controller. */
 final class Controllers {
-    private static final Pattern KEY = Pattern.compile("[!-~]{1,128}");
+    private static final Pattern KEY = Pattern.compile("[!-~]{1,255}");
 
     /** Two identity providers can use one subject. These are properties of Spring Security's tokens. */
     private static final List<String> ISSUERS = List.of(
@@ -65,40 +57,13 @@ final class Controllers {
 
     private Controllers() {}
 
-    static void check(Method method, Class<?> type) {
+    static void check(Method method, ResolvableType result, List<KeyExpression> fingerprint) {
         Assert.isTrue(
                 AnnotatedElementUtils.hasAnnotation(method, RequestMapping.class)
                         || AnnotatedElementUtils.hasAnnotation(method, HttpExchange.class),
                 "The controller's method has no request mapping, so its user is unknown. Move it to a service.");
-        Class<?> result = method.getReturnType();
-        boolean hasBody = AnnotatedElementUtils.hasAnnotation(method, ResponseBody.class)
-                || AnnotatedElementUtils.hasAnnotation(type, ResponseBody.class);
-        Assert.isTrue(
-                result == ResponseEntity.class
-                        || hasBody
-                                && !isAny(
-                                        result,
-                                        ModelAndView.class,
-                                        View.class,
-                                        Model.class,
-                                        HttpEntity.class,
-                                        HttpHeaders.class),
-                "The starter cannot replay a view or bare headers. Return a response body or a ResponseEntity.");
-        for (Class<?> parameter : method.getParameterTypes()) {
-            Assert.isTrue(
-                    !isAny(parameter, ServletResponse.class, OutputStream.class, Writer.class, NativeWebRequest.class),
-                    "The method can write to the servlet response, which a replay would omit."
-                            + " Return a ResponseEntity.");
-        }
-        ReflectionUtils.doWithFields(
-                type,
-                field -> Assert.isTrue(
-                        !isAny(field.getType(), ServletResponse.class),
-                        "The controller can write to the servlet response through the field " + field.getName()
-                                + ". Remove that field."));
-    }
-
-    static void checkBodies(Method method, List<KeyExpression> fingerprint) {
+        Signatures.checkFinished(result.toClass());
+        Signatures.checkFinished(result.as(HttpEntity.class).getGeneric().toClass());
         for (MethodParameter parameter : new AnnotatedMethod(method).getMethodParameters()) {
             int index = parameter.getParameterIndex();
             boolean isBody = isBody(ResolvableType.forMethodParameter(parameter))
@@ -113,7 +78,7 @@ final class Controllers {
 
     private static boolean isBody(ResolvableType type) {
         return Stream.concat(Stream.of(type, type.getComponentType()), Stream.of(type.getGenerics()))
-                .anyMatch(each -> isAny(
+                .anyMatch(each -> Signatures.isAny(
                         each.toClass(),
                         HttpEntity.class,
                         MultipartFile.class,
@@ -123,81 +88,85 @@ final class Controllers {
                         Reader.class));
     }
 
-    private static boolean isAny(Class<?> type, Class<?>... supertypes) {
-        return Arrays.stream(supertypes).anyMatch(supertype -> supertype.isAssignableFrom(type));
+    static boolean isAsynchronous(Class<?> type) {
+        return Signatures.isAny(
+                type, DeferredResult.class, WebAsyncTask.class, ResponseBodyEmitter.class, StreamingResponseBody.class);
     }
 
     static Object invoke(CoveredMethod method, MethodInvocation invocation) throws Throwable {
-        var exchange = (ServletRequestAttributes) RequestContextHolder.currentRequestAttributes();
-        HttpServletRequest request = exchange.getRequest();
+        var attributes = (ServletRequestAttributes) RequestContextHolder.currentRequestAttributes();
+        HttpServletRequest request = attributes.getRequest();
+        Exchange exchange = Exchange.of(request);
+        Assert.state(
+                exchange != null,
+                "The request did not pass the IdempotencyFilter, which stores the response. With MockMvc, use"
+                        + " @AutoConfigureMockMvc, or call addFilters(context.getBean(IdempotencyFilter.class)) last.");
+        exchange.enter();
+        var attempt = new HttpAttempt(method.executor(), call(method, invocation.getArguments(), request, exchange));
+        exchange.begin(attempt, method.releaseStatus());
+
+        Outcome<Object> outcome;
+        try {
+            outcome = attempt.begin(() -> {
+                try {
+                    return Transactions.watch(
+                            () -> method.proceed(invocation, attempt::derive, listed -> {}), exchange::noteRollback);
+                } catch (Throwable e) {
+                    exchange.noteThrown(e);
+                    throw e;
+                }
+            });
+        } catch (IdemException e) {
+            // After the error of a nested operation, "the handler did not run" would be false.
+            throw e == exchange.thrown() ? e : translate(e, exchange);
+        }
+        if (outcome instanceof Outcome.Executed<Object> executed) {
+            return executed.value();
+        }
+        if (outcome instanceof Outcome.Replayed<Object> replayed) {
+            throw exchange.answer(((StoredResponse) replayed.value()).asReplay());
+        }
+        if (outcome instanceof Outcome.Abandoned<Object> abandoned) {
+            throw exchange.answer(abandoned.forgotten() ? Problem.FORGOTTEN : Problem.ABANDONED, null);
+        }
+        throw exchange.answer(outcome instanceof Outcome.Pending ? Problem.PENDING : Problem.CONFLICT, null);
+    }
+
+    private static Call<Object> call(
+            CoveredMethod method, Object[] arguments, HttpServletRequest request, Exchange exchange) {
         Principal user = request.getUserPrincipal();
-        Object[] arguments = invocation.getArguments();
-        String key = digest(user) + ":" + clientKey(method.key(arguments), request);
+        reject(user == null || !StringUtils.hasText(user.getName()), Problem.UNAUTHENTICATED, exchange);
+        String key = clientKey(method.key(arguments), request, exchange);
         List<Object> fingerprint = method.fingerprint(arguments);
         // One name under two kinds of login may be one user or two. A conflict is safe in both cases.
         Collections.addAll(
                 fingerprint,
                 user.getClass().getSimpleName(),
-                request.getServerName().toLowerCase(Locale.ROOT),
                 request.getMethod(),
                 request.getRequestURI(),
                 request.getQueryString());
         new TreeMap<>(request.getParameterMap())
                 .forEach((name, values) -> fingerprint.add(List.of(name, Arrays.asList(values))));
 
-        Call<Object> call = method.call(key, fingerprint, arguments);
-        if (method.hasCreatedAt()) {
-            call = withCreatedAt(call, method.createdAt(arguments));
+        Call<Object> call =
+                method.withResolver(method.call(digest(user) + ":" + key, fingerprint), key, user, arguments);
+        if (!method.hasCreatedAt()) {
+            return call;
         }
-
-        var nested = new AtomicReference<IdemException>();
-        Outcome<Object> outcome;
-        try {
-            outcome = method.executor().execute(call, () -> {
-                try {
-                    return CoveredMethod.proceed(invocation);
-                } catch (IdemException e) {
-                    nested.set(e);
-                    throw e;
-                }
-            });
-        } catch (IdemException e) {
-            // After the error of a nested operation, "the handler did not run" would be false.
-            throw e == nested.get() ? e : translate(e);
-        }
-        if (outcome instanceof Outcome.Replayed<Object> replayed) {
-            if (exchange.getResponse() != null) {
-                exchange.getResponse().setHeader("Idempotent-Replayed", "true");
-            }
-            return replayed.value();
-        }
-        if (outcome instanceof Outcome.Executed<Object> executed) {
-            reject(!executed.stored(), Problem.COMPLETION_REFUSED);
-            return executed.value();
-        }
-        reject(outcome instanceof Outcome.Pending, Problem.PENDING);
-        reject(outcome instanceof Outcome.Abandoned<Object> abandoned && abandoned.forgotten(), Problem.FORGOTTEN);
-        reject(outcome instanceof Outcome.Abandoned, Problem.ABANDONED);
-        throw new Problem.Failure(Problem.CONFLICT, null);
-    }
-
-    private static Call<Object> withCreatedAt(Call<Object> call, Instant createdAt) {
+        Instant createdAt = method.createdAt(arguments);
         try {
             return call.createdAt(createdAt);
         } catch (IdemException e) {
-            throw new Problem.Failure(Problem.CREATED_AT_INVALID, e);
+            throw exchange.answer(Problem.CREATED_AT_INVALID, null);
         }
     }
 
     private static String digest(Principal user) {
-        reject(user == null || !StringUtils.hasText(user.getName()), Problem.UNAUTHENTICATED);
         BeanWrapper token = PropertyAccessorFactory.forBeanPropertyAccess(user);
         Object details = property(token, "principal");
-        // Spring Security falls back to toString(), which can change with each request.
-        boolean isPlain =
-                details == null || details instanceof Principal || BeanUtils.isSimpleValueType(details.getClass());
+        // Spring Security falls back to toString(). That of Object gives each retry another key.
         Assert.state(
-                isPlain || !user.getName().equals(details.toString()),
+                details == null || !user.getName().equals(ObjectUtils.identityToString(details)),
                 "The authenticated principal has no stable name. Let its class implement java.security.Principal.");
         String issuer = ISSUERS.stream()
                 .map(path -> property(token, path))
@@ -212,32 +181,35 @@ final class Controllers {
         return token.isReadableProperty(path) ? token.getPropertyValue(path) : null;
     }
 
-    private static String clientKey(String given, HttpServletRequest request) {
-        reject(given == null, Problem.KEY_MISSING);
+    private static String clientKey(String given, HttpServletRequest request, Exchange exchange) {
+        reject(given == null, Problem.KEY_MISSING, exchange);
         // Spring joins repeated headers with commas, which would give a new key.
-        reject(Collections.list(request.getHeaders("Idempotency-Key")).size() > 1, Problem.KEY_REPEATED);
+        reject(Collections.list(request.getHeaders("Idempotency-Key")).size() > 1, Problem.KEY_REPEATED, exchange);
         boolean isQuoted = given.length() > 1 && given.startsWith("\"") && given.endsWith("\"");
         String key = isQuoted ? given.substring(1, given.length() - 1).replaceAll("\\\\([\"\\\\])", "$1") : given;
-        reject(key.isEmpty(), Problem.KEY_EMPTY);
-        reject(!KEY.matcher(key).matches(), Problem.KEY_INVALID);
+        reject(key.isEmpty(), Problem.KEY_EMPTY, exchange);
+        reject(!KEY.matcher(key).matches(), Problem.KEY_INVALID, exchange);
         return key;
     }
 
-    private static RuntimeException translate(IdemException error) {
+    private static Throwable translate(IdemException error, Exchange exchange) {
         return switch (error.kind()) {
-            case STORE, KEY_UNAVAILABLE -> new Problem.Failure(Problem.STORE_UNAVAILABLE, error);
-            case ABANDONED -> new Problem.Failure(error.forgotten() ? Problem.FORGOTTEN : Problem.ABANDONED, error);
-            case UNSETTLED -> new Problem.Failure(Problem.COMPLETION_UNKNOWN, error);
-            case UNDECODABLE, KEY_DESTROYED -> new Problem.Failure(Problem.MALFORMED_ENVELOPE, error);
-            case UNSTORABLE -> new Problem.Failure(Problem.UNSTORABLE, error);
-            case HOLD_LOST -> new Problem.Failure(Problem.HOLD_ENDED, error);
+            case NO_EFFECT -> {
+                // The key is free, and the application renders the original error.
+                exchange.noteThrown(Objects.requireNonNullElse(error.getCause(), error));
+                yield exchange.thrown();
+            }
+            case STORE, KEY_UNAVAILABLE -> exchange.answer(Problem.STORE_UNAVAILABLE, error);
+            case ABANDONED -> exchange.answer(error.forgotten() ? Problem.FORGOTTEN : Problem.ABANDONED, error);
+            case UNDECODABLE, KEY_DESTROYED -> exchange.answer(Problem.MALFORMED_ENVELOPE, error);
+            case HOLD_LOST -> exchange.answer(Problem.HOLD_ENDED, error);
             default -> error;
         };
     }
 
-    private static void reject(boolean condition, Problem problem) {
+    private static void reject(boolean condition, Problem problem, Exchange exchange) {
         if (condition) {
-            throw new Problem.Failure(problem, null);
+            throw exchange.answer(problem, null);
         }
     }
 }

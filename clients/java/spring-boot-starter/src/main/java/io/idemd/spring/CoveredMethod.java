@@ -7,13 +7,19 @@ import io.idemd.IdemException;
 import io.idemd.IdemExecutor;
 import io.idemd.MemoryStore;
 import io.idemd.NoEffectException;
+import java.io.UncheckedIOException;
 import java.lang.reflect.Method;
+import java.security.Principal;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Consumer;
+import java.util.function.UnaryOperator;
 import java.util.stream.Collectors;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
@@ -26,14 +32,19 @@ import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.env.Environment;
 import org.springframework.stereotype.Controller;
+import org.springframework.transaction.TransactionException;
 import org.springframework.util.Assert;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.StringUtils;
+import org.springframework.web.client.ResourceAccessException;
 
 /** The pointcut and the advice of one annotated method. The constructor checks the declaration. */
 final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodInterceptor {
-    private static final boolean HAS_MVC = ClassUtils.isPresent(
+    static final boolean HAS_MVC = ClassUtils.isPresent(
             "org.springframework.web.servlet.DispatcherServlet", CoveredMethod.class.getClassLoader());
+
+    private static final boolean HAS_REST_CLIENT = ClassUtils.isPresent(
+            "org.springframework.web.client.ResourceAccessException", CoveredMethod.class.getClassLoader());
 
     private static final String ENTERED = CoveredMethod.class.getName() + ".entered";
 
@@ -54,6 +65,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
     private final Duration hold;
     private final Duration retention;
     private final Duration renewFor;
+    private final Set<Integer> releaseStatus;
     private final ResolvableType result;
     private final boolean isController;
     private volatile Prepared prepared;
@@ -73,15 +85,16 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         annotation = merged.synthesize();
         // With colons, the name "a:b" and the key "c" would equal the name "a" and the key "b:c".
         Assert.isTrue(name().matches("[A-Za-z0-9_.-]{1,64}"), "The name must have 1 to 64 characters of A-Za-z0-9_.-");
-        key = new KeyExpression(annotation.key(), annotated, beans);
+        key = new KeyExpression(annotation.key(), annotated, type, beans).checkTypes();
         fingerprint = Arrays.stream(annotation.fingerprint())
-                .map(text -> new KeyExpression(text, annotated, beans))
+                .map(text -> new KeyExpression(text, annotated, type, beans).checkTypes())
                 .toList();
         Assert.isTrue(
                 fingerprint.stream().noneMatch(KeyExpression::isJoined),
                 "The fingerprint uses +. List its values separately.");
-        createdAt =
-                annotation.createdAt().isEmpty() ? null : new TimeExpression(annotation.createdAt(), annotated, beans);
+        createdAt = annotation.createdAt().isEmpty()
+                ? null
+                : new TimeExpression(annotation.createdAt(), annotated, type, beans);
         hold = duration("hold", annotation.hold());
         retention = duration("retention", annotation.retention());
         renewFor = duration("renewFor", annotation.renewFor());
@@ -89,15 +102,21 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
                 ? ResolvableType.forClass(Void.class)
                 : ResolvableType.forMethodReturnType(method, type);
         Signatures.checkMethod(method, type);
-        Signatures.checkResult(body());
-        SelfCalls.reject(method, type);
+        if (annotation.checkSelfCalls()) {
+            SelfCalls.reject(method, type);
+        }
         isController = AnnotatedElementUtils.hasAnnotation(type, Controller.class);
         keepUnresolved = keepUnresolved(annotation.keepUnresolved());
+        releaseStatus = Arrays.stream(annotation.releaseStatus()).boxed().collect(Collectors.toUnmodifiableSet());
+        Assert.isTrue(
+                releaseStatus.stream().allMatch(status -> isController && status >= 200 && status <= 599),
+                "releaseStatus needs a controller, and statuses from 200 to 599.");
         if (isController) {
             Assert.isTrue(
                     HAS_MVC, "The starter covers only the controllers of Spring MVC. Move the method to a service.");
-            Controllers.check(method, type);
-            Controllers.checkBodies(method, fingerprint);
+            Controllers.check(method, result, fingerprint);
+        } else {
+            Signatures.checkValue(result);
         }
     }
 
@@ -124,14 +143,6 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         }
     }
 
-    private boolean isResponse() {
-        return result.toClass().getName().equals("org.springframework.http.ResponseEntity");
-    }
-
-    private ResolvableType body() {
-        return isResponse() ? result.getGeneric() : result;
-    }
-
     /** Gets the other beans at the end of the start, or at an earlier call. A repeat is harmless. */
     void prepare() {
         if (prepared != null) {
@@ -140,17 +151,19 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         var executor = beans.getBean(IdemdAutoConfiguration.EXECUTOR, IdemExecutor.class);
         checkResolver();
         checkOptions();
-        Codec<Object> json = JsonCodecs.of(body().getType(), method.getDeclaringClass(), type, beans);
-        ResultTypes.check(body(), json);
-        prepared = new Prepared(executor, isResponse() ? new ResponseCodec(json) : json);
+        prepared = new Prepared(
+                executor,
+                isController
+                        ? StoredResponse.CODEC
+                        : JsonCodecs.of(result.getType(), method.getDeclaringClass(), type, beans));
     }
 
     private void checkResolver() {
         String bean = annotation.resolver();
         if (!bean.isEmpty()) {
             Assert.isTrue(
-                    beans.containsBean(bean) && beans.isTypeMatch(bean, IdempotentResolver.class),
-                    "The resolver '" + bean + "' must be an IdempotentResolver bean.");
+                    beans.containsBean(bean) && beans.isTypeMatch(bean, CallResolver.class),
+                    "The resolver '" + bean + "' must be a CallResolver bean.");
         }
     }
 
@@ -181,19 +194,52 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
             return Controllers.invoke(this, invocation);
         }
         Object[] arguments = invocation.getArguments();
-        Call<Object> call = call(key(arguments), fingerprint(arguments), arguments);
-        return executor().run(hasCreatedAt() ? call.createdAt(createdAt(arguments)) : call, () -> proceed(invocation));
+        String key = key(arguments);
+        Call<Object> call = withResolver(call(key, fingerprint(arguments)), key, null, arguments);
+        var listed = new AtomicReference<Throwable>();
+        try {
+            return executor()
+                    .run(
+                            hasCreatedAt() ? call.createdAt(createdAt(arguments)) : call,
+                            () -> proceed(invocation, name -> executor().derive(call, name), listed::set));
+        } catch (IdemException e) {
+            if (listed.get() == null) {
+                throw e;
+            }
+            ExecutorGuard.FAILURES.add(listed.get());
+            throw listed.get();
+        }
     }
 
-    /** Frees the key after a failure before the body, such as a transaction that cannot begin. */
-    static Object proceed(MethodInvocation invocation) throws Throwable {
+    /**
+     * Runs the method. An exception that frees the key becomes a NoEffectException, and {@code onListed} gets it first
+     * if noEffectFor lists it.
+     */
+    Object proceed(MethodInvocation invocation, UnaryOperator<String> derive, Consumer<Throwable> onListed)
+            throws Throwable {
         var call = (ProxyMethodInvocation) invocation;
         call.setUserAttribute(ENTERED, false);
         try {
-            return call.proceed();
-        } catch (RuntimeException e) {
-            throw (boolean) call.getUserAttribute(ENTERED) ? e : new NoEffectException("the method did not begin", e);
+            return Idempotency.run(
+                    derive,
+                    annotation.checkRollbacks() ? call::proceed : () -> Transactions.ignoreRollbacks(call::proceed));
+        } catch (Throwable e) {
+            if (isListed(e)) {
+                onListed.accept(e);
+                throw new NoEffectException("noEffectFor lists the exception", e);
+            }
+            if (e instanceof TransactionException && !(boolean) call.getUserAttribute(ENTERED)) {
+                throw new NoEffectException("the method's transaction did not begin", e);
+            }
+            throw e;
         }
+    }
+
+    private boolean isListed(Throwable error) {
+        boolean isWrapper =
+                error instanceof UncheckedIOException || HAS_REST_CLIENT && error instanceof ResourceAccessException;
+        return Arrays.stream(annotation.noEffectFor())
+                .anyMatch(listed -> listed.isInstance(error) || isWrapper && listed.isInstance(error.getCause()));
     }
 
     String key(Object[] arguments) {
@@ -215,19 +261,20 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
     }
 
     /** Returns the call without its creation time, because a controller reports a wrong time as the client's fault. */
-    @SuppressWarnings("unchecked")
-    Call<Object> call(String key, List<Object> fingerprint, Object[] arguments) {
+    Call<Object> call(String key, List<Object> fingerprint) {
         // The core rejects a null or empty key as INVALID, so the name must not hide it.
         Call<Object> call =
                 withOptions(Call.of(StringUtils.hasLength(key) ? name() + ":" + key : key, prepared.codec()));
-        if (!fingerprint.isEmpty()) {
-            call = call.fingerprint(Fingerprints.digest(fingerprint));
+        return fingerprint.isEmpty() ? call : call.fingerprint(Fingerprints.digest(fingerprint));
+    }
+
+    @SuppressWarnings("unchecked")
+    Call<Object> withResolver(Call<Object> call, String key, Principal user, Object[] arguments) {
+        if (annotation.resolver().isEmpty()) {
+            return call;
         }
-        if (!annotation.resolver().isEmpty()) {
-            call = call.resolver(abandoned -> beans.getBean(annotation.resolver(), IdempotentResolver.class)
-                    .resolve(key(arguments), arguments.clone()));
-        }
-        return call;
+        return call.resolver(attempt -> beans.getBean(annotation.resolver(), CallResolver.class)
+                .resolve(new AbandonedCall(attempt, key, user, arguments)));
     }
 
     private <T> Call<T> withOptions(Call<T> call) {
@@ -239,6 +286,10 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
 
     IdemExecutor executor() {
         return prepared.executor();
+    }
+
+    Set<Integer> releaseStatus() {
+        return releaseStatus;
     }
 
     String name() {

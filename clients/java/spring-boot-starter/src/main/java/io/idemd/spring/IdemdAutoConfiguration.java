@@ -123,8 +123,18 @@ public final class IdemdAutoConfiguration {
     @ConditionalOnClass(HandlerExceptionResolver.class)
     static class Mvc {
         @Bean
-        HandlerExceptionResolver idemdProblemSender() {
-            return new Problem.Sender();
+        HandlerExceptionResolver idemdErrorObserver(ObjectProvider<HandlerExceptionResolver> resolvers) {
+            return new ErrorObserver(resolvers);
+        }
+
+        @Bean
+        IdempotencyFilter idemdFilter() {
+            return new IdempotencyFilter();
+        }
+
+        @Bean
+        IdempotencyFilter.Listener idemdRequestListener() {
+            return new IdempotencyFilter.Listener();
         }
     }
 }

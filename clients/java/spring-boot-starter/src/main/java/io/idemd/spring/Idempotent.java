@@ -16,16 +16,17 @@ import java.lang.annotation.Target;
  * </pre>
  *
  * <p>A call without a result throws {@link io.idemd.IdemException}. The method's own exception
- * propagates unchanged, and the record stays pending. A method that certainly had no effect throws
- * {@link io.idemd.NoEffectException}, which frees the key.
+ * propagates unchanged, and the record stays pending. An exception that certainly had no effect is
+ * listed in {@link #noEffectFor}, or is a {@link io.idemd.NoEffectException}, and frees the key.
  *
  * <p>The advice runs inside method security, validation and retries, and outside transactions. A
  * call inside an open transaction throws {@link
  * org.springframework.transaction.IllegalTransactionStateException}. A normal return after a
  * rollback throws {@link org.springframework.transaction.UnexpectedRollbackException}.
  *
- * <p>In a controller, each authenticated user has separate keys, and errors become problem
- * documents. The start fails for a method that the starter cannot cover.
+ * <p>In a controller, each authenticated user has separate keys, and the result is the rendered
+ * response. That includes an exception that the application renders with a 4xx status other than
+ * 401, 403, 408 and 429. The start fails for a method that the starter cannot cover.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
@@ -80,9 +81,46 @@ public @interface Idempotent {
     /**
      * Names the bean that decides about an abandoned attempt. Without one, such a call fails.
      *
-     * @return the name of an {@link IdempotentResolver} bean
+     * @return the name of a {@link CallResolver} bean
      */
     String resolver() default "";
+
+    /**
+     * Lists the exceptions that prove that the whole method had no effect. Such an exception frees the key, and then
+     * propagates unchanged. As in {@code rollbackFor}, subclasses match too.
+     *
+     * <p>Causes do not match, because a database that refuses a connection after the charge has the same cause as a bank
+     * that refuses one. The only exceptions are two wrappers that merely carry an IOException: {@code
+     * UncheckedIOException}, and the {@code ResourceAccessException} of RestClient and RestTemplate. List {@code
+     * ConnectException} for those clients, and never their wrapper, which also reports a timeout after the charge.
+     *
+     * @return classes that the method cannot throw after its first effect
+     */
+    Class<? extends Throwable>[] noEffectFor() default {};
+
+    /**
+     * Lists the statuses after which a controller had no effect. Such a response frees the key and is not stored,
+     * whether the method returns it or an exception handler renders it.
+     *
+     * @return statuses from 200 to 599
+     */
+    int[] releaseStatus() default {};
+
+    /**
+     * Whether the start fails if the method's own class calls it. The check reads bytecode, and cannot tell a call on
+     * {@code this} from a call on an injected proxy.
+     *
+     * @return false only if each such call uses the proxy
+     */
+    boolean checkSelfCalls() default true;
+
+    /**
+     * Whether a success after a rollback fails the call. The check cannot tell a lost write from a transaction that the
+     * method has repeated or does not need. A controller's status from 400 is not a success.
+     *
+     * @return false if the method handles its rollbacks itself
+     */
+    boolean checkRollbacks() default true;
 
     /**
      * Overrides {@code idemd.hold}: how long the method may run before its thread is interrupted.

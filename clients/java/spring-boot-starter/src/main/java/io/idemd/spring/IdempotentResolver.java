@@ -3,21 +3,24 @@ package io.idemd.spring;
 import io.idemd.Resolution;
 
 /**
- * Decides about an attempt whose hold has ended without a result, or that the server may have
- * forgotten. {@link Idempotent#resolver} names the bean.
+ * A {@link CallResolver} that needs only the key and the arguments.
  *
  * @param <T> the return type of the covered method, or {@link Void}
  */
 @FunctionalInterface
-public interface IdempotentResolver<T> {
+public interface IdempotentResolver<T> extends CallResolver<T> {
     /**
-     * Finds out whether the abandoned attempt took effect. The resolver runs on the caller's thread.
+     * Acts like {@link CallResolver#resolve}.
      *
-     * @param key the value of {@link Idempotent#key}. In a controller, two users can send the same
-     *     key, so search only the current user's operations.
+     * @param key the value of {@link AbandonedCall#key}
      * @param arguments the arguments of the current call
      * @return the decision
-     * @throws Exception if the lookup fails. The call then fails, and the record stays abandoned.
+     * @throws Exception if the lookup fails
      */
     Resolution<T> resolve(String key, Object[] arguments) throws Exception;
+
+    @Override
+    default Resolution<T> resolve(AbandonedCall call) throws Exception {
+        return resolve(call.key(), call.arguments().toArray());
+    }
 }

@@ -5,7 +5,6 @@ import java.lang.reflect.Method;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.util.ArrayList;
-import java.util.Date;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
@@ -13,11 +12,10 @@ import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
 import java.util.stream.IntStream;
-import org.springframework.beans.BeanUtils;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.context.expression.BeanFactoryResolver;
 import org.springframework.core.DefaultParameterNameDiscoverer;
-import org.springframework.core.convert.TypeDescriptor;
+import org.springframework.core.ResolvableType;
 import org.springframework.expression.BeanResolver;
 import org.springframework.expression.spel.ExpressionState;
 import org.springframework.expression.spel.SpelEvaluationException;
@@ -26,6 +24,7 @@ import org.springframework.expression.spel.SpelNode;
 import org.springframework.expression.spel.ast.BeanReference;
 import org.springframework.expression.spel.ast.OpPlus;
 import org.springframework.expression.spel.ast.StringLiteral;
+import org.springframework.expression.spel.ast.TypeReference;
 import org.springframework.expression.spel.ast.VariableReference;
 import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.expression.spel.support.StandardEvaluationContext;
@@ -46,14 +45,28 @@ final class KeyExpression {
     private static final Set<SpelMessage> IN_BEAN =
             Set.of(SpelMessage.EXCEPTION_DURING_BEAN_RESOLUTION, SpelMessage.EXCEPTION_DURING_PROPERTY_READ);
 
+    private static final List<Class<?>> ACCEPTED = List.of(
+            String.class,
+            Long.class,
+            Integer.class,
+            Short.class,
+            Byte.class,
+            BigDecimal.class,
+            BigInteger.class,
+            Double.class,
+            Float.class,
+            UUID.class,
+            Enum.class);
+
     private final String text;
     private final BeanResolver beans;
     private final Map<String, Integer> variables = new HashMap<>();
+    private final Map<String, ResolvableType> types = new HashMap<>();
     private final Set<Integer> inputs = new HashSet<>();
     private final List<SpelNode> operands = new ArrayList<>();
 
     /** The parameter names are those of {@code annotated}; an override can have other names. */
-    KeyExpression(String text, Method annotated, BeanFactory beans) {
+    KeyExpression(String text, Method annotated, Class<?> beanType, BeanFactory beans) {
         this.text = text;
         this.beans = new BeanFactoryResolver(beans);
         String[] names = new DefaultParameterNameDiscoverer().getParameterNames(annotated);
@@ -64,6 +77,7 @@ final class KeyExpression {
                 variables.put(names[i], i);
             }
         }
+        variables.forEach((name, i) -> types.put(name, ResolvableType.forMethodParameter(annotated, i, beanType)));
         split(new SpelExpressionParser().parseRaw(text).getAST());
         boolean hasInput = false;
         for (int i = 0; i < operands.size(); i++) {
@@ -86,14 +100,9 @@ final class KeyExpression {
         }
     }
 
-    /** Returns whether the node reads a parameter or a bean. */
+    /** Returns whether the node reads a parameter, a bean or a class. */
     private boolean checkInputs(SpelNode node) {
         require(!(node instanceof OpPlus), "has a nested +, which can hide a null. Move that part into a method.");
-        // SpEL also calls a method that is written as a property.
-        require(
-                !node.toStringAST().matches("hashCode(\\(.*)?"),
-                "uses hashCode, which does not identify a value. Select an id.");
-        require(!node.toStringAST().equals("toString"), "needs parentheses after toString.");
         if (node instanceof VariableReference) {
             String name = node.toStringAST();
             require(
@@ -102,11 +111,27 @@ final class KeyExpression {
             inputs.add(variables.get(name.substring(1)));
             return true;
         }
-        boolean hasInput = node instanceof BeanReference;
+        boolean hasInput = node instanceof BeanReference || node instanceof TypeReference;
         for (int i = 0; i < node.getChildCount(); i++) {
             hasInput |= checkInputs(node.getChild(i));
         }
         return hasInput;
+    }
+
+    /** Fails if the declared type of a value rules out a key. */
+    KeyExpression checkTypes() {
+        for (Class<?> type : declaredTypes()) {
+            if (!DeclaredTypes.canBe(type, ACCEPTED)) {
+                throw wrongType(type);
+            }
+        }
+        return this;
+    }
+
+    List<Class<?>> declaredTypes() {
+        return operands.stream()
+                .<Class<?>>map(node -> DeclaredTypes.of(node, types))
+                .toList();
     }
 
     boolean reads(int parameter) {
@@ -120,10 +145,6 @@ final class KeyExpression {
     private StandardEvaluationContext context(Object[] arguments) {
         var context = new StandardEvaluationContext();
         context.setBeanResolver(beans);
-        context.addMethodResolver((unused, target, name, types) -> {
-            checkPrinted(target, name, types);
-            return null;
-        });
         variables.forEach((name, index) -> context.setVariable(name, arguments[index]));
         return context;
     }
@@ -157,19 +178,6 @@ final class KeyExpression {
     /** Keeps ("a:b", "c") apart from ("a", "b:c"). */
     private static String escape(String value, String separator) {
         return value.replace("\\", "\\\\").replace(separator, "\\" + separator);
-    }
-
-    /** The text of an object can contain its address, and then each duplicate has a new key. */
-    private void checkPrinted(Object target, String method, List<TypeDescriptor> arguments) {
-        if (method.equals("toString") || method.equals("valueOf") && target == String.class) {
-            Class<?> printed = target instanceof Class && !arguments.isEmpty()
-                    ? arguments.get(0) == null ? Void.class : arguments.get(0).getType()
-                    : target.getClass();
-            // The text of a Date depends on the JVM's time zone.
-            if (!BeanUtils.isSimpleValueType(printed) || Date.class.isAssignableFrom(printed)) {
-                throw wrongType(printed);
-            }
-        }
     }
 
     private Object value(SpelNode node, StandardEvaluationContext context) {

@@ -1,18 +1,11 @@
 package io.idemd.spring;
 
-import jakarta.servlet.http.HttpServletRequest;
-import jakarta.servlet.http.HttpServletResponse;
-import java.io.IOException;
+import io.idemd.spring.StoredResponse.Header;
 import java.nio.charset.StandardCharsets;
-import org.apache.commons.logging.Log;
-import org.apache.commons.logging.LogFactory;
-import org.springframework.core.Ordered;
-import org.springframework.core.annotation.Order;
+import java.util.ArrayList;
 import org.springframework.http.HttpStatus;
-import org.springframework.web.servlet.HandlerExceptionResolver;
-import org.springframework.web.servlet.ModelAndView;
 
-/** The problem documents (RFC 9457) of a controller. Except for UNSTORABLE, the bytes equal those of the HTTP layers. */
+/** The problem documents (RFC 9457) of a controller. Apart from UNSTORABLE and ROLLED_BACK, the bytes equal those of the HTTP layers. */
 enum Problem {
     UNAUTHENTICATED(401, "The request has no authenticated subject."),
     KEY_MISSING(400, Kind.BAD_KEY, "Send one Idempotency-Key header."),
@@ -21,7 +14,7 @@ enum Problem {
     KEY_INVALID(
             400,
             Kind.BAD_KEY,
-            "The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted."),
+            "The Idempotency-Key must be 1 to 255 printable ASCII characters without spaces, optionally quoted."),
     CREATED_AT_INVALID(
             400,
             Kind.BAD_KEY,
@@ -34,7 +27,8 @@ enum Problem {
     ABANDONED(
             409,
             Kind.ABANDONED,
-            "The first request did not finish and may have taken effect. Check its effect before you use a new key."),
+            "The first request did not finish and may have taken effect."
+                    + " Retry with the same key after the service has resolved it."),
     FORGOTTEN(
             409,
             Kind.ABANDONED,
@@ -43,8 +37,8 @@ enum Problem {
     CONFLICT(
             409,
             Kind.REUSED,
-            "The method, URI, content type or body differs from the first request with this key."
-                    + " Use a new key for a new request."),
+            "The method, URI, content type or body differs from the first request with this key,"
+                    + " which may have taken effect. A retry must repeat that request exactly."),
     STORE_UNAVAILABLE(503, "The idempotency store is unavailable. The handler did not run."),
     COMPLETION_UNKNOWN(
             503, "The handler ran, but it is unclear whether its response was stored. Retry with the same key."),
@@ -52,6 +46,7 @@ enum Problem {
             500,
             "The handler ran, but its response was not stored: the record has expired, or was deleted or resolved."),
     UNSTORABLE(500, "The handler ran, but its response cannot be stored. Do not retry with a new key."),
+    ROLLED_BACK(500, "The handler ran, but its transaction was rolled back. Do not retry with a new key."),
     MALFORMED_ENVELOPE(500, "The stored response cannot be read. The handler did not run."),
     HOLD_ENDED(500, "The handler did not finish before the hold ended.");
 
@@ -80,43 +75,12 @@ enum Problem {
         """.formatted(type, title, status, detail, error, detail);
     }
 
-    /** Carries a problem from the advice to the {@link Sender}. */
-    @SuppressWarnings("serial")
-    static final class Failure extends RuntimeException {
-        private final Problem problem;
-
-        Failure(Problem problem, Throwable cause) {
-            super(problem.document, cause);
-            this.problem = problem;
+    StoredResponse response() {
+        var headers = new ArrayList<Header>();
+        headers.add(new Header("Content-Type", "application/problem+json"));
+        if (status == 503 || this == PENDING) {
+            headers.add(new Header("Retry-After", "1"));
         }
-    }
-
-    /** Precedes the application's handlers, where a catch-all would turn a 409 into a 500. */
-    @Order(Ordered.HIGHEST_PRECEDENCE)
-    static final class Sender implements HandlerExceptionResolver {
-        private static final Log LOG = LogFactory.getLog(Problem.class);
-
-        @Override
-        public ModelAndView resolveException(
-                HttpServletRequest request, HttpServletResponse response, Object handler, Exception error) {
-            if (!(error instanceof Failure failure)) {
-                return null;
-            }
-            Problem problem = failure.problem;
-            if (problem.status >= 500) {
-                LOG.warn("A covered request failed with " + problem + ".", failure.getCause());
-            }
-            response.setStatus(problem.status);
-            response.setContentType("application/problem+json");
-            if (problem.status == 503 || problem == PENDING) {
-                response.setHeader("Retry-After", "1");
-            }
-            try {
-                response.getOutputStream().write(problem.document.getBytes(StandardCharsets.US_ASCII));
-            } catch (IOException e) {
-                LOG.debug("The client has disconnected.", e);
-            }
-            return new ModelAndView();
-        }
+        return new StoredResponse(status, headers, document.getBytes(StandardCharsets.US_ASCII));
     }
 }

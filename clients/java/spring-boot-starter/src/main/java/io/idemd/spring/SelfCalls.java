@@ -114,8 +114,9 @@ final class SelfCalls {
                     receiver.isInterface() && !member.isInterface() && fieldTypes.contains(receiver.getName());
             Assert.isTrue(
                     isDelegate,
-                    "Its own class calls it in %s.%s, which can bypass the proxy. Move one method to another bean."
-                            .formatted(className.replace('/', '.'), caller));
+                    "Its own class calls it in %s.%s, which can bypass the proxy."
+                                    .formatted(className.replace('/', '.'), caller)
+                            + " Move one method to another bean. If the call uses the proxy, set checkSelfCalls = false.");
         }
     }
 }

@@ -1,42 +1,32 @@
 package io.idemd.spring;
 
+import java.io.InputStream;
+import java.io.Reader;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.lang.reflect.Type;
 import java.lang.reflect.TypeVariable;
-import java.util.Arrays;
 import java.util.Collection;
 import java.util.HashSet;
+import java.util.Iterator;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Flow;
+import java.util.concurrent.Future;
+import java.util.stream.BaseStream;
+import java.util.stream.Stream;
+import org.springframework.core.KotlinDetector;
 import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.core.io.InputStreamSource;
 import org.springframework.transaction.event.TransactionalEventListener;
 import org.springframework.util.Assert;
 
 /** Rejects the methods that a proxy cannot intercept, or whose result cannot be replayed. */
 final class Signatures {
-    /** The work of these types continues after the method returns. Most libraries are optional. */
-    private static final Set<String> UNFINISHED = Set.of(
-            "java.io.InputStream",
-            "java.io.Reader",
-            "java.util.Iterator",
-            "java.util.concurrent.Callable",
-            "java.util.concurrent.CompletionStage",
-            "java.util.concurrent.Flow$Publisher",
-            "java.util.concurrent.Future",
-            "java.util.stream.BaseStream",
-            "kotlin.sequences.Sequence",
-            "kotlinx.coroutines.Job",
-            "kotlinx.coroutines.flow.Flow",
-            "org.reactivestreams.Publisher",
-            "org.springframework.core.io.InputStreamSource",
-            "org.springframework.web.context.request.async.DeferredResult",
-            "org.springframework.web.context.request.async.WebAsyncTask",
-            "org.springframework.web.servlet.mvc.method.annotation.ResponseBodyEmitter",
-            "org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody");
-
     private Signatures() {}
 
     static void checkMethod(Method method, Class<?> type) {
@@ -47,21 +37,29 @@ final class Signatures {
                 !AnnotatedElementUtils.hasAnnotation(method, TransactionalEventListener.class),
                 "@TransactionalEventListener runs before Spring releases the transaction."
                         + " Call the method from an @Async listener in another bean.");
-        for (Class<?> parameter : method.getParameterTypes()) {
-            Assert.isTrue(
-                    !parameter.getName().equals("kotlin.coroutines.Continuation"),
-                    "A suspending function returns before its work ends. Cover a blocking function.");
-        }
+        Assert.isTrue(
+                !KotlinDetector.isSuspendingFunction(method),
+                "A suspending function returns before its work ends. Cover a blocking function.");
     }
 
-    static void checkResult(ResolvableType result) {
+    /** Rejects a type whose work continues after the method has returned. */
+    static void checkFinished(Class<?> type) {
+        Assert.isTrue(
+                !isAny(type, Callable.class, CompletionStage.class, Flow.Publisher.class, Future.class)
+                        && ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) == null
+                        && !(CoveredMethod.HAS_MVC && Controllers.isAsynchronous(type)),
+                unfinished(type));
+    }
+
+    /** Checks the result of a method whose value the starter stores as JSON. */
+    static void checkValue(ResolvableType result) {
         Assert.isTrue(
                 result.toClass() != Object.class,
                 "The result has no declared type, so a replay cannot restore it. Declare its class.");
-        checkFinished(result, new HashSet<>());
+        checkValue(result, new HashSet<>());
     }
 
-    private static void checkFinished(ResolvableType result, Set<Type> seen) {
+    private static void checkValue(ResolvableType result, Set<Type> seen) {
         if (!seen.add(result.getType())) {
             return;
         }
@@ -69,24 +67,29 @@ final class Signatures {
         Assert.isTrue(
                 !(result.getType() instanceof TypeVariable<?> && result.resolve() == null),
                 "The result has an open type variable, so a replay cannot restore it. Declare its class.");
+        checkFinished(type);
         Assert.isTrue(
-                !isUnfinished(type)
-                        && ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) == null,
-                "The method returns " + type.getSimpleName() + ", a future or a stream. Return a finished value.");
+                !isAny(
+                        type,
+                        InputStream.class,
+                        InputStreamSource.class,
+                        Reader.class,
+                        Iterator.class,
+                        BaseStream.class),
+                unfinished(type));
         for (ResolvableType generic : result.getGenerics()) {
             Assert.isTrue(
-                    generic.toClass() != Object.class
-                            || Map.class.isAssignableFrom(type)
-                            || Collection.class.isAssignableFrom(type),
+                    generic.toClass() != Object.class || isAny(type, Map.class, Collection.class),
                     "The content of " + type.getSimpleName() + " has no declared type. Declare its class.");
-            checkFinished(generic, seen);
+            checkValue(generic, seen);
         }
     }
 
-    private static boolean isUnfinished(Class<?> type) {
-        return type != null
-                && (UNFINISHED.contains(type.getName())
-                        || isUnfinished(type.getSuperclass())
-                        || Arrays.stream(type.getInterfaces()).anyMatch(Signatures::isUnfinished));
+    private static String unfinished(Class<?> type) {
+        return "The method returns " + type.getSimpleName() + ", a future or a stream. Return a finished value.";
+    }
+
+    static boolean isAny(Class<?> type, Class<?>... supertypes) {
+        return Stream.of(supertypes).anyMatch(supertype -> supertype.isAssignableFrom(type));
     }
 }

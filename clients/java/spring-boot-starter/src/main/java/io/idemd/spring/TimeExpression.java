@@ -6,16 +6,24 @@ import java.time.Instant;
 import java.time.OffsetDateTime;
 import java.time.ZonedDateTime;
 import java.util.Date;
+import java.util.List;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.util.Assert;
 
-/** The expression of {@link Idempotent#createdAt}. Like a key, it must read a parameter or a bean. */
+/** The expression of {@link Idempotent#createdAt}. */
 final class TimeExpression {
+    private static final List<Class<?>> ACCEPTED =
+            List.of(Instant.class, OffsetDateTime.class, ZonedDateTime.class, Date.class, Long.class);
+
     private final KeyExpression expression;
 
-    TimeExpression(String text, Method annotated, BeanFactory beans) {
-        expression = new KeyExpression(text, annotated, beans);
+    TimeExpression(String text, Method annotated, Class<?> beanType, BeanFactory beans) {
+        expression = new KeyExpression(text, annotated, beanType, beans);
         Assert.isTrue(!expression.isJoined(), "createdAt uses +. Select one time.");
+        Class<?> declared = expression.declaredTypes().get(0);
+        if (!DeclaredTypes.canBe(declared, ACCEPTED)) {
+            throw wrongType(declared);
+        }
     }
 
     /** Returns null if the value is null. */
@@ -37,10 +45,12 @@ final class TimeExpression {
         if (value instanceof Long unixMs) {
             return Instant.ofEpochMilli(unixMs);
         }
-        // A LocalDateTime depends on the JVM's time zone, and an int can hold only seconds.
-        throw IdemException.invalid(
-                expression.describe(
-                        "yields a " + value.getClass().getTypeName()
-                                + ". createdAt needs an Instant, an OffsetDateTime, a ZonedDateTime, a Date, or Unix ms as a long."));
+        throw wrongType(value.getClass());
+    }
+
+    /** A LocalDateTime depends on the JVM's time zone, and an int can hold only seconds. */
+    private IdemException wrongType(Class<?> type) {
+        return IdemException.invalid(expression.describe("yields a " + type.getTypeName()
+                + ". createdAt needs an Instant, an OffsetDateTime, a ZonedDateTime, a Date, or Unix ms as a long."));
     }
 }

@@ -1,17 +1,12 @@
 package io.idemd.spring;
 
 import io.idemd.Work;
-import java.sql.Connection;
-import java.sql.SQLException;
 import java.util.Collections;
 import java.util.LinkedHashSet;
 import java.util.Set;
 import java.util.WeakHashMap;
 import java.util.stream.Stream;
-import org.postgresql.core.BaseConnection;
-import org.postgresql.core.TransactionState;
 import org.springframework.beans.factory.ListableBeanFactory;
-import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -53,14 +48,12 @@ final class Transactions implements TransactionExecutionListener {
     }
 
     private static synchronized void listenTo(PlatformTransactionManager manager) {
-        if (!(manager instanceof ConfigurableTransactionManager configurable)) {
-            throw new IllegalStateException(ClassUtils.getDescriptiveType(manager)
-                    + " does not report rollbacks. Use a ConfigurableTransactionManager.");
+        if (manager instanceof ConfigurableTransactionManager configurable) {
+            // Another thread may be reading the manager's own collection.
+            var listeners = new LinkedHashSet<>(configurable.getTransactionExecutionListeners());
+            listeners.add(LISTENER);
+            configurable.setTransactionExecutionListeners(listeners);
         }
-        // Another thread may be reading the manager's own collection.
-        var listeners = new LinkedHashSet<>(configurable.getTransactionExecutionListeners());
-        listeners.add(LISTENER);
-        configurable.setTransactionExecutionListeners(listeners);
     }
 
     static void rejectOpen() {
@@ -73,6 +66,15 @@ final class Transactions implements TransactionExecutionListener {
     }
 
     static <T> T watch(Work<T, ?> work) throws Throwable {
+        return watch(work, () -> {
+            throw new UnexpectedRollbackException(
+                    "A transaction of idempotent work was rolled back, so the library stores no result."
+                            + " If that rollback is intended, set checkRollbacks = false.");
+        });
+    }
+
+    /** Calls {@code onRollback} if the work returns after a rollback. */
+    static <T> T watch(Work<T, ?> work, Runnable onRollback) throws Throwable {
         Long outer = ROLLBACKS.get();
         long before = outer == null ? 0 : outer;
         ROLLBACKS.set(before);
@@ -80,14 +82,24 @@ final class Transactions implements TransactionExecutionListener {
             T value = work.run();
             rejectOpen();
             if (ROLLBACKS.get() != before) {
-                throw new UnexpectedRollbackException(
-                        "A transaction of idempotent work was rolled back, so the library stores no result.");
+                onRollback.run();
             }
             return value;
         } finally {
             if (outer == null) {
                 ROLLBACKS.remove();
             }
+        }
+    }
+
+    /** Hides the work's rollbacks from the calls that watch it. */
+    static <T> T ignoreRollbacks(Work<T, ?> work) throws Throwable {
+        Long outer = ROLLBACKS.get();
+        ROLLBACKS.remove();
+        try {
+            return work.run();
+        } finally {
+            ROLLBACKS.set(outer);
         }
     }
 
@@ -102,7 +114,7 @@ final class Transactions implements TransactionExecutionListener {
 
     @Override
     public void beforeCommit(TransactionExecution transaction) {
-        if (HAS_POSTGRES && ROLLBACKS.get() != null && PostgresState.hasFailed()) {
+        if (HAS_POSTGRES && ROLLBACKS.get() != null && PostgresInternals.hasFailedTransaction()) {
             count(transaction);
         }
     }
@@ -124,25 +136,6 @@ final class Transactions implements TransactionExecutionListener {
         Long rollbacks = ROLLBACKS.get();
         if (rollbacks != null && !transaction.isReadOnly() && !transaction.isNested()) {
             ROLLBACKS.set(rollbacks + 1);
-        }
-    }
-
-    /** After a failed statement, PostgreSQL turns COMMIT into ROLLBACK. Its driver reports success. */
-    private static final class PostgresState {
-        static boolean hasFailed() {
-            return TransactionSynchronizationManager.getResourceMap().values().stream()
-                    .anyMatch(resource -> resource instanceof ConnectionHolder holder
-                            && holder.getConnectionHandle() != null
-                            && hasFailed(holder.getConnection()));
-        }
-
-        private static boolean hasFailed(Connection connection) {
-            try {
-                return connection.isWrapperFor(BaseConnection.class)
-                        && connection.unwrap(BaseConnection.class).getTransactionState() == TransactionState.FAILED;
-            } catch (SQLException e) {
-                return true;
-            }
         }
     }
 }

@@ -17,7 +17,10 @@ import io.idemd.Resolution;
 import io.micrometer.observation.Observation;
 import io.micrometer.observation.ObservationRegistry;
 import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.math.BigDecimal;
+import java.net.ConnectException;
+import java.net.SocketException;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDateTime;
@@ -35,6 +38,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.UnaryOperator;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.web.client.ResourceAccessException;
 
 class CallsTest {
     record Order(String id, String card, BigDecimal amount) {}
@@ -62,7 +66,7 @@ class CallsTest {
             return ++runs;
         }
 
-        @Idempotent(name = "work", key = "#id", resolver = "lookup")
+        @Idempotent(name = "work", key = "#id", resolver = "lookup", noEffectFor = SocketException.class)
         public String work(String id, Callable<String> work) throws Exception {
             return work.call();
         }
@@ -84,8 +88,12 @@ class CallsTest {
     };
 
     private final ApplicationContextRunner runner = runner(Payments.class)
-            .withBean("lookup", IdempotentResolver.class, () -> (IdempotentResolver<String>) (key, arguments) ->
-                    key.equals("lost") ? Resolution.runAgain() : Resolution.completed(key + "/" + arguments[0]));
+            .withBean("lookup", CallResolver.class, () -> (CallResolver<String>) call -> switch (call.key()) {
+                case "lost" -> Resolution.runAgain();
+                case "derived" -> Resolution.completed(call.derive("bank"));
+                default ->
+                    Resolution.completed(call.key() + "/" + call.arguments().get(0));
+            });
 
     @Test
     void aRepeatReplaysAndARefundDoesNot() {
@@ -127,6 +135,49 @@ class CallsTest {
             Contexts.endHolds(context);
             assertThat(payments.work("done", () -> "again")).isEqualTo("done/done");
             assertThat(payments.work("lost", () -> "again")).isEqualTo("again");
+        });
+    }
+
+    @Test
+    void aListedExceptionFreesTheKeyAndPropagatesUnchanged() {
+        runner.run(context -> {
+            var payments = context.getBean(Payments.class);
+            var refused = new ConnectException();
+            for (Exception error :
+                    List.of(refused, new UncheckedIOException(refused), new ResourceAccessException("", refused))) {
+                assertThatThrownBy(() -> payments.work("1", () -> {
+                            throw error;
+                        }))
+                        .isSameAs(error)
+                        .matches(IdempotentMethods::isFailureOfWork);
+            }
+            assertThatThrownBy(() -> payments.work("1", () -> {
+                        throw new IllegalStateException(refused);
+                    }))
+                    .isInstanceOf(IllegalStateException.class);
+            assertFails(Kind.PENDING, () -> payments.work("1", () -> "again"));
+        });
+    }
+
+    @Test
+    void theMethodAndItsResolverDeriveTheIdOfTheOperation() {
+        runner.run(context -> {
+            var payments = context.getBean(Payments.class);
+            var derived = new ArrayList<String>();
+            assertThatThrownBy(() -> payments.work("derived", () -> {
+                        payments.refund(ORDER);
+                        derived.add(Idempotency.derive("bank"));
+                        return TIMEOUT.call();
+                    }))
+                    .isInstanceOf(IOException.class);
+            Contexts.endHolds(context);
+            derived.add(payments.work("derived", TIMEOUT));
+            try (var store = new MemoryStore();
+                    var other = IdemExecutor.builder(store, "test:work:").build()) {
+                String expected = other.runOperation(Call.of("derived", Codec.utf8()), op -> op.derive("bank"));
+                assertThat(derived).containsExactly(expected, expected);
+            }
+            assertThatThrownBy(() -> Idempotency.derive("bank")).isInstanceOf(IllegalStateException.class);
         });
     }
 
@@ -175,16 +226,6 @@ class CallsTest {
             return run;
         }
 
-        @Idempotent(name = "printed", key = "#id.toString()")
-        public int printed(Object id, int run) {
-            return run;
-        }
-
-        @Idempotent(name = "converted", key = "T(String).valueOf(#id)")
-        public int converted(Object id, int run) {
-            return run;
-        }
-
         @Idempotent(name = "hex", key = "T(java.util.HexFormat).of().formatHex(#id)")
         public int hex(Object id, int run) {
             return run;
@@ -212,11 +253,9 @@ class CallsTest {
                     var keys = context.getBean(Keys.class);
                     for (Object id : List.of(UUID.randomUUID(), Kind.STORE)) {
                         assertThat(keys.plain(id, 1)).isEqualTo(keys.plain(id.toString(), 2));
-                        assertThat(keys.printed(id, 1)).isOne();
                     }
                     assertThat(keys.hex(new byte[1], 1)).isEqualTo(keys.hex(new byte[1], 2));
-                    assertFails(Kind.INVALID, () -> keys.printed(new byte[1], 1));
-                    assertFails(Kind.INVALID, () -> keys.converted(new Object(), 1));
+                    assertFails(Kind.INVALID, () -> keys.plain(new byte[1], 1));
                     assertFails(Kind.INVALID, () -> keys.parsed("secret", 1));
                     assertThat(trace(catchThrowable(() -> keys.parsed("secret", 1))))
                             .doesNotContain("secret");

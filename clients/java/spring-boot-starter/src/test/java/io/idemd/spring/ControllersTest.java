@@ -5,15 +5,12 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.post;
 
 import com.fasterxml.jackson.databind.ObjectMapper;
-import io.idemd.Call;
-import io.idemd.Codec;
 import io.idemd.IdemExecutor;
 import io.idemd.MemoryStore;
-import io.idemd.NoEffectException;
-import io.idemd.Resolution;
-import io.idemd.Store;
 import io.idemd.testing.Idemd;
 import java.io.IOException;
+import java.net.ConnectException;
+import java.net.SocketTimeoutException;
 import java.nio.file.Files;
 import java.security.Principal;
 import java.time.Duration;
@@ -21,13 +18,15 @@ import java.util.EnumSet;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
-import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
 import org.springframework.context.annotation.Bean;
 import org.springframework.http.HttpStatus;
 import org.springframework.http.ResponseEntity;
 import org.springframework.mock.web.MockHttpServletResponse;
+import org.springframework.retry.annotation.Backoff;
+import org.springframework.retry.annotation.EnableRetry;
+import org.springframework.retry.annotation.Retryable;
 import org.springframework.security.authentication.TestingAuthenticationToken;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.annotation.web.configuration.EnableWebSecurity;
@@ -49,46 +48,26 @@ import org.springframework.web.context.WebApplicationContext;
 import org.springframework.web.server.ResponseStatusException;
 import org.springframework.web.servlet.config.annotation.EnableWebMvc;
 
+/** The keys, users and options of a controller, with MockMvc. */
 class ControllersTest {
     record Receipt(int run) {}
 
     @RestController
     static class Api {
-        @Autowired
-        Store store;
-
-        int runs;
+        static int runs;
 
         @PostMapping("/{action}")
         @Idempotent(name = "pay", key = "#key", fingerprint = "#body")
-        public ResponseEntity<List<Receipt>> pay(
+        public List<Receipt> pay(
                 @PathVariable String action,
                 @RequestHeader(name = "Idempotency-Key", required = false) String key,
                 @RequestBody String body) {
-            switch (action) {
+            runs++;
+            return switch (action) {
                 case "fail" -> throw new IllegalStateException();
-                case "refuse" ->
-                    throw new NoEffectException("unknown card", new ResponseStatusException(HttpStatus.NOT_FOUND));
-                case "expire" -> ((MemoryStore) store).advance(Duration.ofDays(2));
-                case "nested" -> {
-                    var closed = IdemExecutor.builder(store, "nested:").build();
-                    closed.close();
-                    closed.run(Call.of("1", Codec.utf8()), () -> "");
-                }
-                case "huge" -> {
-                    return ResponseEntity.ok()
-                            .header("Location", "x".repeat(70_000))
-                            .build();
-                }
-                case "empty" -> {
-                    return ResponseEntity.noContent().build();
-                }
-                default -> runs++;
-            }
-            return ResponseEntity.status(201)
-                    .header("location", "/receipts/" + runs)
-                    .header("Set-Cookie", "session=1")
-                    .body(List.of(new Receipt(runs)));
+                case "decline" -> throw new ResponseStatusException(HttpStatus.PAYMENT_REQUIRED);
+                default -> List.of(new Receipt(runs));
+            };
         }
     }
 
@@ -128,9 +107,12 @@ class ControllersTest {
                 .withUserConfiguration(Web.class, Api.class)
                 .withUserConfiguration(beans)
                 .run(started -> {
+                    Api.runs = 0;
                     context = started;
                     mvc = MockMvcBuilders.webAppContextSetup(started)
-                            .addFilters(started.getBean("springSecurityFilterChain", jakarta.servlet.Filter.class))
+                            .addFilters(
+                                    started.getBean("springSecurityFilterChain", jakarta.servlet.Filter.class),
+                                    started.getBean(IdempotencyFilter.class))
                             .build();
                     test.execute();
                 });
@@ -160,46 +142,45 @@ class ControllersTest {
     }
 
     @Test
-    void aResponseReplaysWithoutItsCookie() {
+    void aDeclineIsStoredAlthoughMockMvcRendersNoErrorPage() {
         serve(() -> {
-            assertThat(send("/pay", "k").getHeaderNames())
-                    .contains("Set-Cookie")
-                    .doesNotContain("Idempotent-Replayed");
-            var replay = send("/pay", "\"k\"");
-            assertThat(replay.getStatus()).isEqualTo(201);
-            assertThat(replay.getContentAsString()).isEqualTo("[{\"run\":1}]");
-            assertThat(replay.getHeader("Location")).isEqualTo("/receipts/1");
-            assertThat(replay.getHeaderNames()).contains("Idempotent-Replayed").doesNotContain("Set-Cookie");
-            for (int i = 0; i < 2; i++) {
-                assertThat(send("/empty", "e").getStatus()).isEqualTo(204);
-                assertThat(send("/refuse", "r").getStatus()).isEqualTo(404);
-            }
+            assertThat(send("/decline", "k").getStatus()).isEqualTo(402);
+            assertThat(send("/decline", "k").getStatus()).isEqualTo(402);
+            assertThat(Api.runs).isOne();
         });
     }
 
-    @RestController
-    static class Finder {
-        @PostMapping("/find")
-        @Idempotent(name = "find", key = "#key", resolver = "finder")
-        public String pay(@RequestHeader("Idempotency-Key") String key) {
-            throw new ResponseStatusException(HttpStatus.BAD_GATEWAY);
-        }
+    @Test
+    void aRequestWithoutTheFilterFailsBeforeBegin() {
+        serve(() -> {
+            var request =
+                    post("/pay").content("42").header("Idempotency-Key", "k").principal(() -> "ann");
+            assertThatThrownBy(() ->
+                            MockMvcBuilders.webAppContextSetup(context).build().perform(request))
+                    .hasMessageContaining("did not pass the IdempotencyFilter");
+            assertThat(sendAs(() -> "ann").getContentAsString()).isEqualTo("[{\"run\":1}]");
+        });
+    }
 
-        @Bean
-        static IdempotentResolver<String> finder() {
-            return (key, arguments) -> Resolution.completed(key);
+    @EnableRetry
+    @RestController
+    static class Retried {
+        @PostMapping("/retried")
+        @Retryable(backoff = @Backoff(1))
+        @Idempotent(name = "retried", key = "#key", noEffectFor = ConnectException.class)
+        public String pay(@RequestHeader("Idempotency-Key") String key) throws IOException {
+            throw ++Api.runs == 1 ? new ConnectException() : new SocketTimeoutException("timeout");
         }
     }
 
-    /** With another key, the resolver would miss the charge, and run it again. */
     @Test
-    void theResolverGetsTheKeyThatTheMethodSaw() {
+    void anOuterRetryRepeatsOnlyAnAttemptWithoutAnEffect() {
         Executable test = () -> {
-            assertThat(send("/find", "k").getStatus()).isEqualTo(502);
-            Contexts.endHolds(context);
-            assertThat(send("/find", "k").getContentAsString()).isEqualTo("k");
+            assertThat(send("/retried", "k").getContentAsString()).isEqualTo("timeout");
+            assertProblem(send("/retried", "k"), 409, "problem:in-progress", "1");
+            assertThat(Api.runs).isEqualTo(2);
         };
-        serve(test, Finder.class);
+        serve(test, Retried.class, CatchAll.class);
     }
 
     @RestController
@@ -242,14 +223,13 @@ class ControllersTest {
             assertProblem(sendAs(new PreAuthenticatedAuthenticationToken("ann", "")), 409, "reused", null);
             assertThatThrownBy(() -> sendAs(new TestingAuthenticationToken(new Object(), "")))
                     .hasMessageContaining("no stable name");
-            assertThatThrownBy(() -> sendAs(new TestingAuthenticationToken(new Receipt(1), "")))
-                    .hasMessageContaining("no stable name");
         });
     }
 
     private MockHttpServletResponse sendAs(Principal user) throws Exception {
         var request = post("/pay").content("42").header("Idempotency-Key", "k").principal(user);
         return MockMvcBuilders.webAppContextSetup(context)
+                .addFilters(context.getBean(IdempotencyFilter.class))
                 .build()
                 .perform(request)
                 .andReturn()
@@ -265,25 +245,19 @@ class ControllersTest {
         Executable test = () -> {
             assertThat(send("/fail", "k").getStatus()).isEqualTo(599);
             assertProblem(send("/fail", "k"), 409, pending, "1");
-            assertProblem(send("a.ann", "/fail", "43", "k"), 409, "problem:reused", null);
             assertProblem(send("/pay", "k"), 409, "problem:reused", null);
             assertProblem(send("/fail?dry=1", "k"), 409, "problem:reused", null);
-            assertProblem(send("http://tenant2/fail", "k"), 409, "problem:reused", null);
+            assertProblem(send("http://other-host/fail", "k"), 409, "problem:in-progress", "1");
             var form = post("/fail")
                     .content("42")
                     .param("cents", "1")
                     .header("Authorization", "Bearer a.ann")
                     .header("Idempotency-Key", "k");
             assertProblem(mvc.perform(form).andReturn().getResponse(), 409, "problem:reused", null);
-            assertProblem(send("/huge", "h"), 500, "cannot be stored", null);
             Contexts.endHolds(context);
             assertProblem(send("/fail", "k"), 409, "problem:abandoned", null);
-            assertProblem(send("a.ann", "/pay", "42"), 400, "Send one", null);
             assertProblem(send("a.ann", "/pay", "42", "k", "k"), 400, "more than one", null);
             assertProblem(send("/pay", ""), 400, "is empty", null);
-            assertProblem(send("/pay", "k".repeat(129)), 400, "1 to 128", null);
-            assertProblem(send("/expire", "e"), 500, "was not stored", null);
-            assertThat(send("/nested", "n").getStatus()).isEqualTo(599);
             context.getBean(IdemExecutor.class).close();
             assertProblem(send("/pay", "k"), 503, "store is unavailable", "1");
         };
@@ -293,8 +267,8 @@ class ControllersTest {
     @Test
     void theTextsEqualThoseOfTheNodePackage() throws IOException {
         String node = Files.readString(Idemd.REPOSITORY.resolve("clients/node/lib/http/problem.js"));
-        for (Problem problem : EnumSet.complementOf(EnumSet.of(Problem.UNSTORABLE))) {
-            var document = new ObjectMapper().readTree(new Problem.Failure(problem, null).getMessage());
+        for (Problem problem : EnumSet.complementOf(EnumSet.of(Problem.UNSTORABLE, Problem.ROLLED_BACK))) {
+            var document = new ObjectMapper().readTree(problem.response().body());
             assertThat(node).contains(document.get("detail").toString());
             if (!document.get("type").asText().equals("about:blank")) {
                 assertThat(node).contains(document.get("title").toString());

@@ -3,11 +3,10 @@ package io.idemd.spring;
 import static io.idemd.spring.Contexts.assertStartFails;
 import static io.idemd.spring.Contexts.runner;
 
-import com.fasterxml.jackson.annotation.JsonProperty;
 import io.idemd.spring.Contexts.Counter;
-import jakarta.servlet.http.HttpServletResponse;
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
+import java.time.LocalDateTime;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
@@ -18,7 +17,6 @@ import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.beans.BeanUtils;
 import org.springframework.http.RequestEntity;
 import org.springframework.http.ResponseEntity;
-import org.springframework.stereotype.Controller;
 import org.springframework.transaction.event.TransactionalEventListener;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
@@ -195,18 +193,11 @@ class DeclarationsTest {
     }
 
     @Fails("a future or a stream")
+    @RestController
     static class ReturnsEvents {
+        @PostMapping
         @Idempotent(name = "a", key = "#id")
         public ResponseEntity<SseEmitter> run(String id) {
-            return null;
-        }
-    }
-
-    // A lock cannot cover a suspending function: https://github.com/lukas-krecan/ShedLock/issues/3479
-    @Fails("suspending")
-    static class Suspends {
-        @Idempotent(name = "a", key = "#id")
-        public Object run(String id, kotlin.coroutines.Continuation next) {
             return null;
         }
     }
@@ -267,28 +258,10 @@ class DeclarationsTest {
         public void run(String id, String other) {}
     }
 
-    @Fails("IdempotentResolver bean")
+    @Fails("CallResolver bean")
     static class NoResolver {
         @Idempotent(name = "a", key = "#id", resolver = "absent")
         public void run(String id, String other) {}
-    }
-
-    @Fails("servlet response")
-    @RestController
-    static class WritesResponse {
-        @PostMapping
-        @Idempotent(name = "a", key = "#id")
-        public void run(String id, HttpServletResponse response) {}
-    }
-
-    @Fails("replay a view")
-    @Controller
-    static class ReturnsView {
-        @PostMapping
-        @Idempotent(name = "a", key = "#id")
-        public String run(String id) {
-            return null;
-        }
     }
 
     @Fails("no request mapping")
@@ -309,10 +282,6 @@ class DeclarationsTest {
 
     record Envelope<T>(T data) {}
 
-    record Created(
-            @JsonProperty(access = JsonProperty.Access.READ_ONLY)
-            String id) {}
-
     @Fails("no declared type")
     static class OpenEnvelope {
         @Idempotent(name = "a", key = "#id")
@@ -321,47 +290,35 @@ class DeclarationsTest {
         }
     }
 
-    static class Fluent {
-        private String id;
+    record Order(String id, List<String> items, LocalDateTime time, Envelope<byte[]> file) {}
 
-        public String id() {
-            return id;
-        }
+    @Fails("DeclarationsTest$Order. Select a string")
+    static class WholeObject {
+        @Idempotent(name = "a", key = "#order.id", fingerprint = "#order")
+        public void run(Order order) {}
     }
 
-    @Fails("does not see the field id")
-    static class FluentResult {
-        @Idempotent(name = "a", key = "#id")
-        public Fluent run(String id) {
-            return null;
-        }
+    @Fails("uses a java.util.List")
+    static class ListInFingerprint {
+        @Idempotent(name = "a", key = "#order.id", fingerprint = "#order?.items()")
+        public void run(Order order) {}
     }
 
-    @Fails("READ_ONLY property id")
-    static class ReadOnly {
-        @Idempotent(name = "a", key = "#id")
-        public List<Created> run(String id) {
-            return null;
-        }
+    @Fails("uses a byte[]")
+    static class BytesInKey {
+        @Idempotent(name = "a", key = "#order.id + ':' + #order.file.data")
+        public void run(Order order) {}
     }
 
-    @Fails("cannot restore java.lang.Runnable")
-    static class Undecodable {
-        @Idempotent(name = "a", key = "#id")
-        public Envelope<List<Runnable>> run(String id) {
-            return null;
-        }
+    @Fails("yields a java.time.LocalDateTime")
+    static class LocalTime {
+        @Idempotent(name = "a", key = "#order.id", createdAt = "#order.time")
+        public void run(Order order) {}
     }
 
-    @Fails("uses hashCode")
-    static class HashedKey {
-        @Idempotent(name = "a", key = "#id?.hashCode()")
-        public void run(String id) {}
-    }
-
-    @Fails("uses no parameter")
-    static class CreatedNow {
-        @Idempotent(name = "a", key = "#id", createdAt = "T(java.time.Instant).now()")
+    @Fails("releaseStatus needs a controller")
+    static class ServiceWithStatus {
+        @Idempotent(name = "a", key = "#id", releaseStatus = 423)
         public void run(String id) {}
     }
 

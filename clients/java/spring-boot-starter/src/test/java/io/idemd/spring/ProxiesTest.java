@@ -87,6 +87,28 @@ class ProxiesTest {
         }
     }
 
+    static class CallsItsProxy {
+        @Autowired
+        @Lazy
+        CallsItsProxy self;
+
+        @Idempotent(name = "echo", key = "#id", checkSelfCalls = false)
+        public int echo(String id, int value) {
+            return value;
+        }
+
+        public int twice() {
+            return self.echo("1", 1) + self.echo("1", 5);
+        }
+    }
+
+    @Test
+    void theCheckForSelfCallsCanBeTurnedOff() {
+        runner(CallsItsProxy.class)
+                .run(context ->
+                        assertThat(context.getBean(CallsItsProxy.class).twice()).isEqualTo(2));
+    }
+
     static class Hidden extends Counter implements Runnable {
         @Override
         public void run() {}

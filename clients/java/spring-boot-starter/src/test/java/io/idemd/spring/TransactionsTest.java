@@ -15,7 +15,6 @@ import io.idemd.IdemExecutor;
 import io.idemd.NoEffectException;
 import io.idemd.OperationWork;
 import io.idemd.Work;
-import io.idemd.spring.Contexts.Counter;
 import jakarta.validation.ConstraintViolationException;
 import jakarta.validation.constraints.Positive;
 import java.io.IOException;
@@ -101,6 +100,11 @@ class TransactionsTest {
             work.run();
         }
 
+        @Idempotent(name = "unchecked", key = "#id", checkRollbacks = false)
+        public void unchecked(int id, Runnable work) {
+            work.run();
+        }
+
         @Transactional
         public void callee(int id, Runnable then) {
             insert(id);
@@ -168,6 +172,15 @@ class TransactionsTest {
             };
             assertThatThrownBy(() -> ledger.plain(1, work)).isInstanceOf(UnexpectedRollbackException.class);
             ledger.plain(3, Fault.EXCEPTION);
+        });
+    }
+
+    @Test
+    void theCheckForRollbacksCanBeTurnedOff() {
+        runner.run(context -> {
+            var ledger = context.getBean(Ledger.class);
+            ledger.plain(1, () -> ledger.unchecked(1, () -> ledger.callee(1, Fault.ROLLBACK_ONLY)));
+            ledger.unchecked(1, Fault.EXCEPTION);
         });
     }
 
@@ -315,22 +328,23 @@ class TransactionsTest {
         });
     }
 
-    @EnableTransactionManagement(order = 0)
-    static class TransactionsFirst {}
-
     @Aspect
-    static class Permissions {
+    static class Audit {
+        int calls;
+
         @Before("@annotation(io.idemd.spring.Idempotent)")
-        public void check() {}
+        public void log() {
+            calls++;
+        }
     }
 
     @Test
-    void adviceInsideTheTransactionFailsTheStart() {
-        assertStartFails(runner(TransactionsFirst.class, Guarded.class), "would run inside");
-        assertStartFails(runner(TransactionsFirst.class, Retried.class), "RetryOperationsInterceptor would run inside");
-        assertStartFails(runner.withUserConfiguration(Permissions.class), "Permissions would run inside");
-        runner(Counter.class, Permissions.class)
-                .run(context -> assertThat(context).hasNotFailed());
+    void adviceInsideTheTransactionRunsOnce() {
+        runner.withUserConfiguration(Audit.class).run(context -> {
+            context.getBean(Ledger.class).post(1, () -> {});
+            context.getBean(Ledger.class).post(1, () -> {});
+            assertThat(context.getBean(Audit.class).calls).isOne();
+        });
     }
 
     @Test

@@ -1,0 +1,54 @@
+package io.idemd.spring;
+
+import io.idemd.AbandonedAttempt;
+import java.security.Principal;
+import java.util.Arrays;
+import java.util.Collections;
+import java.util.List;
+
+/** The argument of a {@link CallResolver}: a call that left no result, or that the server may have forgotten. */
+public final class AbandonedCall {
+    private final AbandonedAttempt attempt;
+    private final String key;
+    private final Principal principal;
+    private final List<Object> arguments;
+
+    AbandonedCall(AbandonedAttempt attempt, String key, Principal principal, Object[] arguments) {
+        this.attempt = attempt;
+        this.key = key;
+        this.principal = principal;
+        this.arguments = Collections.unmodifiableList(Arrays.asList(arguments));
+    }
+
+    /**
+     * {@return the value of {@link Idempotent#key}} A controller's key has no quotes. Two users can send the same one,
+     * so search by {@link #derive} or together with the {@link #principal}.
+     */
+    public String key() {
+        return key;
+    }
+
+    /**
+     * {@return the id that {@link Idempotency#derive} gave the abandoned attempt}
+     *
+     * @param name the name of the effect
+     */
+    public String derive(String name) {
+        return attempt.derive(name);
+    }
+
+    /** {@return the authenticated user of a controller's request, or null for any other method} */
+    public Principal principal() {
+        return principal;
+    }
+
+    /** {@return the arguments of the current call, which has the same key and fingerprint} */
+    public List<Object> arguments() {
+        return arguments;
+    }
+
+    /** {@return whether the server had no record, but may have lost one} The method may never have begun. */
+    public boolean forgotten() {
+        return attempt.forgotten();
+    }
+}
