@@ -4,6 +4,7 @@ import signal
 import subprocess
 from contextlib import ExitStack, suppress
 
+import django_client  # noqa: F401 - configures Django before a test imports REST framework or Ninja
 import pytest
 import redis
 from support import Awaited, Proxy, Server, free_port, until

@@ -4,31 +4,27 @@ import asyncio
 import gzip
 import json
 import time
-from functools import partial
 from types import SimpleNamespace
 
 import brotli
 import pytest
 import zstandard
 from asgi_client import ADA, FINGERPRINT, KEY, call, check, golden, layer, policy, raw, request
-from asgiref.wsgi import WsgiToAsgi
-from django.core.handlers.asgi import ASGIHandler
-from fastapi import APIRouter, FastAPI
+from fastapi import FastAPI
 from starlette.applications import Starlette
-from starlette.authentication import requires
 from starlette.background import BackgroundTask
-from starlette.endpoints import HTTPEndpoint
+from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
-from starlette.middleware.authentication import AuthenticationMiddleware
 from starlette.middleware.base import BaseHTTPMiddleware
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.responses import FileResponse, JSONResponse, Response, StreamingResponse
 from starlette.routing import Mount, Route
 from support import PATIENCE, ROOT, VECTORS, example, lose_command, never, until
 
-from idemd import Completed, RunAgain
+from idemd import Completed, InvalidError, RunAgain
 from idemd._http._keys import hash_fields
 from idemd._http._problems import _TITLES, Problem
+from idemd._http._response import Response as Stored
 from idemd.asgi import IdempotencyMiddleware, OperationKey, Principal, operation_key, storage_key
 
 
@@ -44,7 +40,8 @@ def test_golden_keys_and_fingerprints(server):
     assert hash_fields("DELETE", "/a%2Fb/", "", "", b"\0\xff\r\n", "n", *minimal, "é") == golden(
         "fingerprint-bytes.hex"
     )
-    assert OperationKey("idem:http:v1:{00}", "ff").derive("bank: charge") == golden("derived-key.txt")
+    for case in VECTORS["http_derived"]:
+        assert OperationKey(case["key"], case["fingerprint"]).derive(case["name"]) == case["derived"]
 
 
 FULL = [(b"last-modified", b"Wed, 21 Oct 2015 07:28:00 GMT"), (b"content-language", b"en"), (b"ETag", b'"1"')]
@@ -96,7 +93,7 @@ def test_problem_documents_match_the_rust_layer(server):
         (Problem.KEY_MISSING, {}, {"key": None, "chunks": [None]}),
         (Problem.KEY_REPEATED, {}, {"headers": [("idempotency-key", "a")]}),
         *[(Problem.KEY_EMPTY, {}, {"key": key}) for key in ["", '""']],
-        *[(Problem.KEY_INVALID, {}, {"key": key}) for key in ["a b", "é", "k" * 129, '"', '"a"b', r'"\n"', "a\n"]],
+        *[(Problem.KEY_INVALID, {}, {"key": key}) for key in ["a b", "é", "k" * 256, '"', '"a"b', r'"\n"', "a\n"]],
         (Problem.PATH, {}, {"target": "/" * 8193}),
         (Problem.QUERY, {}, {"target": "/?" + "q" * 8193}),
         (Problem.CONTENT_TYPE_REPEATED, {}, {"headers": [("content-type", "a")] * 2}),
@@ -115,7 +112,13 @@ def test_invalid_options(server):
     for name, value in invalid.items():
         with pytest.raises(ValueError, match=name):
             policy(server, **{name: value})
-    for name in VECTORS["replay_headers"]["refused"]:
+    for prefix in ("", "a b", "a{", "a}", "a#", "é", "p" * 129):
+        with pytest.raises(InvalidError, match="key_prefix"):
+            policy(server, key_prefix=prefix)
+    for errors in (OSError, [OSError()], ["OSError"]):
+        with pytest.raises(InvalidError, match="no_effect_for"):
+            policy(server, no_effect_for=errors)
+    for name in [*VECTORS["replay_headers"]["refused"], "idemd-cost"]:
         with pytest.raises(ValueError, match=f"replay_headers contains {name.upper()!r}"):
             policy(server, replay_headers=[name.upper()])
     with pytest.raises(ValueError, match="x-again"):
@@ -288,7 +291,8 @@ def test_files_streams_and_compression(server, tmp_path):
 
 @pytest.mark.parametrize("app", [raises, StreamingResponse(broken()), Response(background=BackgroundTask(raises))])
 def test_an_exception_passes_through_even_after_the_response(server, app):
-    response = call(layer(server, app))
+    # An error after the start of a response follows the handler's effect, whatever its class.
+    response = call(layer(server, app, no_effect_for=[] if app is raises else [ZeroDivisionError]))
     assert (response.status, bool(response.error), server.state(KEY)) == (None, True, "pending")
 
 
@@ -333,25 +337,38 @@ def test_the_router_decides_and_outer_middleware_works(server):
 
 @pytest.mark.parametrize("framework", [Starlette, FastAPI])
 def test_a_whole_application_is_rejected(server, framework):
-    for inner in (framework(), GZipMiddleware(framework()), APIRouter()):
-        with pytest.raises(TypeError, match="whole application"):
-            layer(server, inner)
+    with pytest.raises(InvalidError, match="whole application"):
+        layer(server, framework())
     app = framework()
-    app.add_middleware(GZipMiddleware)
     app.add_middleware(IdempotencyMiddleware, policy=policy(server))
-    with pytest.raises(TypeError, match="whole application"):
+    with pytest.raises(InvalidError, match="whole application"):
         call(app)
+
+
+def test_a_middleware_inside_runs_once_and_its_error_is_a_result(server):
+    runs = []
+
+    async def decline(request, inner):
+        runs.append(await inner(request))
+        raise HTTPException(402)
+
+    middleware = [Middleware(IdempotencyMiddleware, policy(server)), Middleware(BaseHTTPMiddleware, decline)]
+    app = Starlette(routes=[Route("/payments", lambda _: Response(), methods=["POST"], middleware=middleware)])
+    assert ([call(app).status for _ in range(2)], len(runs)) == ([402, 402], 1)
+
+
+def test_the_notes_of_earlier_versions_are_not_replayed(server):
+    server.abandon(KEY, FINGERPRINT)
+    headers = {b"idemd-unstored": b"request.state.id", b"x-a": b"1", b"idemd-filtered": b"true"}
+    envelope = Stored(200, list(headers.items())).encode(headers)
+    server.redis.execute_command("IDEM", KEY, "COMPLETE", FINGERPRINT, "dead", envelope)
+    assert set(call(layer(server, never)).headers) == {"x-a", "idempotent-replayed", "content-length"}
 
 
 def test_the_handler_is_cancelled_when_the_hold_ends(server):
     app = layer(server, lambda *_: asyncio.Event().wait(), hold=0.1)
     # On a slow machine, the hold can end before the handler starts.
     check(until(lambda: (response := call(app)).status != 503 and response), Problem.HOLD_ENDED)
-
-
-def test_an_excluded_status_frees_the_key(server):
-    assert call(layer(server, raw(429), store_status=lambda status: status != 429)).status == 429
-    assert server.state(KEY) == "missing"
 
 
 def test_a_response_is_not_sent_unless_it_is_stored(server, proxy, caplog):
@@ -428,32 +445,6 @@ def test_created_at_can_read_the_key_and_the_body(server):
     assert outcomes == ["refused"] * 3 + ["executed", "abandoned", "executed"]
 
 
-def test_authorization_behind_the_middleware_is_rejected(server):
-    def closure(app):
-        return lambda *asgi: app(*asgi)
-
-    covered, guarded = Middleware(IdempotencyMiddleware, policy=policy(server)), requires("payer")(lambda request: 1)
-    login, api = Middleware(AuthenticationMiddleware, backend=None), APIRouter()
-    api.post("/payments")(lambda: 1)
-    for endpoint, inner in [
-        (guarded, []),
-        (type("Pay", (HTTPEndpoint,), {"post": guarded}), []),
-        (type("Pay", (HTTPEndpoint,), {"dispatch": never}), []),
-        (never, [login]),
-        (never, [Middleware(closure)]),
-        (never, [covered]),
-    ]:
-        route = partial(Route, "/payments", endpoint, methods=["POST"])
-        with pytest.raises(TypeError, match="replay would skip"):
-            call(Starlette(routes=[route(middleware=[covered, *inner])]))
-        with pytest.raises(TypeError, match="replay would skip"):
-            Mount("", routes=[Mount("", routes=[route(middleware=inner)])], middleware=[covered])
-    for routes, inner in [([Mount("", FastAPI())], []), (api.routes, []), ([], [login]), ([], [Middleware(closure)])]:
-        with pytest.raises(TypeError, match="replay would skip"):
-            Mount("", routes=routes, middleware=[covered, *inner])
-    assert server.redis.dbsize() == 0
-
-
 def test_the_redirect_of_a_mounted_router_does_not_use_the_key(server):
     routes = [Mount("/b", routes=[Route("/payments/", Response(status_code=201), methods=["POST"])])]
     app = Starlette(routes=[Mount("/a", routes=routes, middleware=[Middleware(IdempotencyMiddleware, policy(server))])])
@@ -468,27 +459,3 @@ def test_method_overrides_are_in_the_fingerprint(server):
     assert hash_fields(*bare) == FINGERPRINT
     overrides = "x-http-method", "a", "x-http-method", "b", "x-method-override", "c"
     assert server.inspect(KEY)["fingerprint"].decode() == hash_fields(*bare, *overrides)
-
-
-def test_fastapi_cannot_drop_the_middleware_of_an_included_route(server):
-    middleware = [Middleware(GZipMiddleware), Middleware(IdempotencyMiddleware, policy=policy(server))]
-    router = APIRouter(routes=[Route("/pay", lambda _: Response(), methods=["POST"], middleware=middleware)])
-    with pytest.raises(TypeError, match="would drop the IdempotencyMiddleware of '/pay'"):
-        FastAPI().include_router(router)
-
-
-def test_a_foreign_application_is_rejected_but_a_plain_endpoint_works(server):
-    class Plain:
-        async def __call__(self, scope, receive, send):
-            await Response(status_code=201)(scope, receive, send)
-
-    django = ASGIHandler.__new__(ASGIHandler)
-    for app in (django, django.handle, WsgiToAsgi(never), type("Other", (Plain,), {"url_map": {}})()):
-        with pytest.raises(TypeError, match="whole application"):
-            layer(server, app)
-    covered = [Middleware(IdempotencyMiddleware, policy=policy(server))]
-    for app in (layer(server, Plain()), Starlette(routes=[Mount("", Plain(), middleware=covered)])):
-        with pytest.raises(TypeError, match="whole application"):
-            call(app)
-    app = Starlette(routes=[Route("/payments", Plain(), middleware=covered)])
-    assert ["idempotent-replayed" in call(app).headers for _ in range(2)] == [False, True]

@@ -6,12 +6,14 @@ from types import SimpleNamespace
 
 import flask
 import pytest
-from asgi_client import ADA, KEY, call, check, layer, raw
+from asgi_client import ADA, FINGERPRINT, KEY, call, check, layer, raw
+from starlette.requests import Request
 from support import VECTORS, example, never
 
 import idemd
 from idemd import AsyncExecutor, Executor, MemoryStore
 from idemd._http._problems import Problem
+from idemd.asgi import OperationKey, operation_key
 from idemd.flask import Policy, idempotent
 
 
@@ -45,7 +47,7 @@ def test_only_asyncio_accepts_an_async_ring():
     once = AsyncExecutor(MemoryStore(), prefix="t:", key_ring=ring)
     assert [asyncio.run(once.run_once("k", work)) for work in (lambda: asyncio.sleep(0, 1), never)] == [1, 1]
     for wrong in (ring, "keys.json"):
-        with pytest.raises(TypeError, match="key_ring"):
+        with pytest.raises(idemd.InvalidError, match="key_ring"):
             Executor(MemoryStore(), prefix="t:", key_ring=wrong)
 
 
@@ -93,3 +95,24 @@ def test_a_migration_finds_a_step_whose_operation_has_changed_its_form(key_file)
     with pytest.raises(idemd.NoEffectError):
         migrating.run_operation("k", pay_and_abort, "request")
     assert migrating.run_operation("k", lambda op: op.step("s", never, fingerprint="input"), "request") == 1
+
+
+@pytest.mark.parametrize("is_plain_record", [False, True])
+def test_derive_uses_the_stored_fingerprint_and_the_owner_has_both_marks(server, key_file, is_plain_record):
+    derived = []
+
+    async def handler(scope, receive, send):
+        derived.append(operation_key(Request(scope)).derive("bank"))
+        await raw(201)(scope, receive, send)
+
+    def resolve(request, abandoned):
+        derived.append(abandoned.derive("bank"))
+        return idemd.RunAgain()
+
+    if is_plain_record:
+        server.abandon(KEY, FINGERPRINT)
+    call(layer(server, handler, key_file=key_file(), allow_plaintext=True, resolve_abandoned=resolve))
+    record = server.inspect(KEY)
+    assert (record["fingerprint"].decode() == FINGERPRINT) == is_plain_record
+    assert derived == [OperationKey(KEY, record["fingerprint"].decode()).derive("bank")] * (1 + is_plain_record)
+    assert record["owner"].decode().startswith(VECTORS["encryption"]["owner_mark"] + "http-")

@@ -2,7 +2,6 @@
 
 import asyncio
 import datetime
-import enum
 import functools
 import pickle
 import time
@@ -12,7 +11,6 @@ from decimal import Decimal
 
 import celery
 import pytest
-from rq.decorators import job
 from support import fail, never, until
 
 import idemd
@@ -105,7 +103,7 @@ def test_created_at_is_an_aware_datetime_or_unix_seconds(executor, proxy, method
 def test_other_types_and_units_of_created_at_send_nothing(executor, proxy):
     naive = datetime.datetime.now()
     for created_at in (naive, naive.date(), naive.isoformat(), time.time() * 1000, 10**400, float("nan"), True):
-        with pytest.raises((TypeError, ValueError), match=r"created_at .* from 1970 to 60 seconds in the future"):
+        with pytest.raises(idemd.InvalidError, match=r"created_at .* from 1970 to 60 seconds in the future"):
             executor(proxy.url).run_once("k", never, created_at=created_at)
     assert proxy.actions == []
 
@@ -117,7 +115,7 @@ def test_a_task_takes_created_at_from_its_arguments():
     with pytest.raises(idemd.AbandonedError) as raised:
         charge("old", created=0)
     assert pickle.loads(pickle.dumps(raised.value)).forgotten
-    with pytest.raises(TypeError, match="created_at function returned None"):
+    with pytest.raises(idemd.InvalidError, match="created_at function returned None"):
         charge("undated", None)
     with pytest.raises(ValueError, match="keep_unresolved"):
         Executor(idemd.MemoryStore(), prefix="t:", keep_unresolved=False).task("{order}", created_at=never)
@@ -130,7 +128,7 @@ def test_invalid_arguments_send_nothing(executor, proxy):
         with pytest.raises(ValueError, match=next(iter(options))):
             executor(proxy.url, **options)
     for options in [*durations, {"key": None}, {"fingerprint": 7}, {"renew_for": -1}]:
-        with pytest.raises((TypeError, ValueError), match=next(iter(options))):
+        with pytest.raises(idemd.InvalidError, match=next(iter(options))):
             executor(proxy.url).run_once(**{"key": "k", "work": never, **options})
     assert proxy.actions == []
 
@@ -142,7 +140,7 @@ def test_the_blocking_executor_rejects_async_work(server):
         lambda: once.task("{delay}")(asyncio.sleep),
         lambda: once.run_once("wrapped", lambda: asyncio.sleep(0)),
     ]:
-        with pytest.raises(TypeError, match="AsyncExecutor"):
+        with pytest.raises(idemd.InvalidError, match="AsyncExecutor"):
             call()
     assert (server.state("t:k"), server.state("t:wrapped")) == ("missing", "pending")
 
@@ -153,13 +151,13 @@ def test_a_task_key_must_name_parameters(server):
     with pytest.raises(ValueError, match="oid"):
         once.task("{oid}")(lambda order_id: 1)
     for order in (None, "", object(), {1, 2}):
-        with pytest.raises(TypeError, match="order in the key"):
+        with pytest.raises(idemd.InvalidError, match="order in the key"):
             once.task("c:{order!s}")(lambda order: never())(order)
 
 
 def test_a_resolver_must_return_a_decision(executor, server):
     server.abandon("t:k")
-    with pytest.raises(TypeError, match="resolve_abandoned"):
+    with pytest.raises(idemd.InvalidError, match="resolve_abandoned"):
         executor(server.url, resolve_abandoned=lambda *_: "receipt").run_once("k", never)
 
 
@@ -199,20 +197,20 @@ def test_task_keys_do_not_depend_on_the_calling_style(server):
         once.task("order")
 
 
-def test_the_digest_of_common_types():
-    order, noon = uuid.UUID(int=1), datetime.datetime(2030, 1, 2, 12, tzinfo=datetime.UTC)
-    for value, same in [
-        (order, str(order)),
-        ({order: [Decimal("1.50"), Decimal("1e2"), Decimal("-0.0")]}, {str(order): ["1.5", "100", "0"]}),
-        (Decimal(f"1.{'0' * 40}1"), f"1.{'0' * 40}1"),
-        (Decimal("1e999999999"), "1e+999999999"),
-        ([noon.astimezone(datetime.timezone.max), noon.date()], ["2030-01-02T12:00:00+00:00", "2030-01-02"]),
-        (Completed(enum.Enum("Currency", {"EUR": "eur"}).EUR), {"value": "eur"}),
-    ]:
-        assert idemd.digest(value) == idemd.digest(same)
-    for value in (Decimal("NaN"), {order: 1, str(order): 2}, {1}, object()):
-        with pytest.raises((TypeError, ValueError)):
-            idemd.digest(value)
+@pytest.mark.parametrize(
+    "value",
+    [Decimal(1), uuid.UUID(int=1), datetime.date.min, Completed(5), {1}, b"x", float("nan"), {(1,): 1}, object()],
+)
+def test_digest_refuses_what_is_not_json_and_names_its_path(value):
+    with pytest.raises(idemd.InvalidError, match=r"request\['items'\]\[1\]"):
+        idemd.digest({"items": [1, value]})
+
+
+def test_each_error_has_the_name_of_its_kind_and_tells_whether_to_retry():
+    errors = [each for name, each in vars(idemd).items() if name.endswith("Error") and name != "IdemError"]
+    assert all(each.__name__ == each.kind.title().replace("_", "") + "Error" for each in errors)
+    permanent = {each.kind for each in errors if not each.retryable}
+    assert (len(errors), permanent) == (13, {"invalid", "conflict", "unstorable", "undecodable", "key_destroyed"})
 
 
 def test_a_task_that_cannot_be_covered_is_rejected(server):
@@ -220,21 +218,18 @@ def test_a_task_that_cannot_be_covered_is_rejected(server):
         never()
 
     once = Executor(server.url, prefix="t:")
-    queues = celery.Celery(set_as_current=False).task, celery.shared_task, job("default", connection=server.redis)
+    queues = celery.Celery(set_as_current=False).task, celery.shared_task
     for queue in queues:
-        with pytest.raises(TypeError, match="above the queue's decorator"):
+        with pytest.raises(idemd.InvalidError, match="below the queue's decorator"):
             once.task("{order}")(queue(charge))
-    del charge.delay
-    with pytest.raises(TypeError, match="skip the decorator"):
-        once.task("{order}")(functools.wraps(charge)(lambda order: charge(order)))
-    with pytest.raises(TypeError, match="generator"):
+    with pytest.raises(idemd.InvalidError, match="generator"):
         once.task("{order}")(lambda order: (yield))
-    with pytest.raises(TypeError, match="returned None"):
+    with pytest.raises(idemd.InvalidError, match="returned None"):
         once.task("{order}", fingerprint=lambda order: None)(charge)(1)
     with pytest.raises(ValueError, match="would share keys"):
         once.task("{refund}")(lambda refund: 1)
     with pytest.raises(ValueError, match="share the key"):
         once.task("{{order}}")
-    with pytest.raises(TypeError, match="abort_on_error"):
+    with pytest.raises(idemd.InvalidError, match="abort_on_error"):
         Executor(server.url, prefix="t:", abort_on_error="false")
     assert server.redis.dbsize() == 0

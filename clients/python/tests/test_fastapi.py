@@ -6,12 +6,15 @@ from typing import Annotated
 
 import pytest
 from asgi_client import ADA, KEY, call, check, policy, request
-from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Header, HTTPException, Request
-from fastapi.routing import APIRoute
-from pydantic import create_model
-from starlette.authentication import requires
+from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Header, HTTPException, Request, Response
+from fastapi.exceptions import ResponseValidationError
+from opentelemetry import trace
+from pydantic import BaseModel
+from slowapi import Limiter
+from slowapi.errors import RateLimitExceeded
 from support import PATIENCE, fail
 
+from idemd import InvalidError
 from idemd._http._problems import Problem
 from idemd.fastapi import idempotent_route
 
@@ -62,17 +65,8 @@ def test_the_router_decides(server):
     assert (call(app, "/balance", "GET", None).body, call(app, method="PUT").headers["allow"]) == (b"7", "POST")
     assert "requestBody" in app.openapi()["paths"]["/payments"]["post"]
     assert call(application(server, pay, key_required=False), key=None, **body).status == 201
-    with pytest.raises(TypeError, match="generator"):
+    with pytest.raises(InvalidError, match="generator"):
         application(server, lambda: (yield))
-
-
-def test_only_handled_exceptions_are_stored(server):
-    def pay(cents: int):
-        raise HTTPException(402) if cents else ZeroDivisionError
-
-    responses = [call(application(server, pay), f"/payments?cents={cents}", key=cents) for cents in "0011"]
-    assert [response.status for response in responses] == [500, 409, 402, 402]
-    assert responses[-1].headers["idempotent-replayed"] == "true"
 
 
 @pytest.mark.parametrize(("customer", "status", "state"), [(1, 201, "completed"), (2, 500, "pending")])
@@ -137,38 +131,35 @@ def test_a_request_that_is_cancelled_in_a_dependency_does_not_begin(server):
     assert server.redis.dbsize() == 0
 
 
-def test_a_covered_router_accepts_no_unprotected_route(server):
-    route_class = idempotent_route(policy(server))
-    outer, plain, late = APIRouter(route_class=route_class), APIRouter(), FastAPI()
-    late.post("/payments")(lambda: 1)
-    for add in [
-        lambda: outer.include_router(plain, prefix="/v1"),
-        lambda: outer.add_route("/payments", lambda request: 1, ["POST"]),
-        lambda: outer.add_api_route("/payments", lambda: 1, methods=["POST"], route_class_override=APIRoute),
-        lambda: outer.mount("/v1", FastAPI()),
-        lambda: setattr(late.router, "route_class", route_class),
-    ]:
-        with pytest.raises(TypeError, match="would run unprotected"):
-            add()
-    app, inner = FastAPI(), APIRouter(route_class=route_class)
-    app.router.route_class = route_class
-    outer.include_router(inner, prefix="/b")
-    app.include_router(outer, prefix="/a")
-    inner.post("/payments", response_model=create_model("Out", id=int))(lambda: {"id": 1, "secret": "x"})
-    responses = [call(app, "/a/b/payments") for _ in range(2)]
-    assert [(each.body, "idempotent-replayed" in each.headers) for each in responses] == [
-        (b'{"id":1}', n) for n in (0, 1)
-    ]
+def test_a_rate_limiter_and_a_tracing_decorator_run_inside(server):
+    limiter = Limiter(key_func=lambda request: "ada")
+
+    @limiter.limit("1/day")
+    @trace.get_tracer("shop").start_as_current_span("pay")
+    def pay(request: Request):
+        return 1
+
+    app = application(server, pay, no_effect_for=[RateLimitExceeded])
+    assert [call(app, key=key).status for key in "aabb"] == [201, 201, 429, 429]
+    assert server.redis.dbsize() == 1
 
 
-def test_a_decorated_endpoint_is_rejected(server):
-    with pytest.raises(TypeError, match=r"skip the decorator requires.*dependency"):
-        application(server, requires("payer")(lambda request: 1))
+class Order(BaseModel):
+    cents: int
 
 
-def test_a_route_class_on_the_application_is_rejected(server):
-    route_class = idempotent_route(policy(server))
-    with pytest.raises(TypeError, match=r"app\.router\.route_class"):
-        FastAPI().route_class = route_class
-    with pytest.raises(TypeError, match="route_class"):
-        FastAPI(route_class=route_class)
+def test_quoted_annotations_are_evaluated_in_the_module_of_the_endpoint(server):
+    def pay(order: "Order") -> "Order":
+        return order
+
+    body = {"headers": [("content-type", "application/json")], "chunks": [b'{"cents":5}']}
+    assert call(application(server, pay), **body).body == b'{"cents":5}'
+
+
+def test_a_rendered_error_of_the_response_model_is_not_a_result(server):
+    def pay() -> Order:
+        return {}
+
+    app = application(server, pay, no_effect_for=[ResponseValidationError])
+    app.add_exception_handler(ResponseValidationError, lambda *_: Response(status_code=502))
+    assert (call(app).status, server.state(KEY)) == (502, "pending")

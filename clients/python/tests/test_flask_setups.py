@@ -1,8 +1,8 @@
-"""Orders of decorators, and frameworks on top of Flask. Each set-up works, or fails before the work."""
+"""Orders of decorators, and frameworks on top of Flask."""
 
 import time
-from dataclasses import dataclass, replace
-from functools import partial, wraps
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import apiflask
 import flask
@@ -11,9 +11,9 @@ import flask_restx
 import flask_smorest
 import marshmallow
 import pytest
-from flask.views import MethodView
-from support import never
+from support import fail, never
 
+from idemd import InvalidError
 from idemd.flask import Policy, Principal, idempotent
 
 Out = marshmallow.Schema.from_dict({"id": marshmallow.fields.Int()})
@@ -106,77 +106,6 @@ def test_outer_decorators_add_headers_to_replays_and_cannot_compress_the_stored_
         assert response.headers["Access-Control-Allow-Origin"] == "*"
 
 
-@pytest.mark.parametrize("blueprint", [False, True])
-def test_idempotent_above_a_route_fails(policy, blueprint):
-    app = flask.Flask("shop")
-    routes = flask.Blueprint("pay", "pay") if blueprint else app
-
-    @routes.post("/below", endpoint="below")
-    @idempotent(policy)
-    @routes.post("/pay")
-    def pay():
-        never()
-
-    idempotent(policy)(routes.post("/called")(lambda: never()))
-    if blueprint:
-        app.register_blueprint(routes)
-    for path in ("/pay", "/called"):
-        with pytest.raises(TypeError, match="above the route"):
-            post(app, path)
-
-
-def test_a_function_can_serve_a_covered_and_a_plain_route(policy):
-    def pay():
-        return "paid"
-
-    app = flask.Flask("shop")
-    app.post("/pay", endpoint="covered")(idempotent(policy)(pay))
-    app.post("/plain")(pay)
-    assert ["Idempotent-Replayed" in post(app, path).headers for path in ["/plain", "/pay"] * 2] == [0, 0, 0, 1]
-
-
-def with_wraps(view):
-    return wraps(view)(lambda: view())
-
-
-def without_wraps(view):
-    return lambda: view()
-
-
-class AsObject:
-    def __init__(self, view):
-        self.view = view
-
-
-@pytest.mark.parametrize("login", [with_wraps, without_wraps, AsObject, apiflask.HTTPTokenAuth().login_required])
-def test_a_decorator_below_idempotent_is_rejected(policy, login):
-    with pytest.raises(TypeError, match=r"skip the decorator.*directly above def"):
-
-        @idempotent(policy)
-        @login
-        def pay():
-            pass
-
-
-def test_only_the_methods_of_a_class_can_be_covered(policy):
-    class Listed(MethodView):
-        decorators = (idempotent(policy),)
-
-    class Dispatched(MethodView):
-        post = never
-
-        @idempotent(policy)
-        def dispatch_request(self):
-            never()
-
-    with pytest.raises(TypeError, match="decorate its methods"):
-        Listed.as_view("pay")
-    app = flask.Flask("shop")
-    app.post("/pay")(Dispatched.as_view("pay"))
-    with pytest.raises(TypeError, match="decorate the methods"):
-        post(app)
-
-
 async def coroutine(*_):
     pass
 
@@ -194,7 +123,7 @@ async def coroutine(*_):
     ],
 )
 def test_a_faulty_option_fails_at_construction(policy, options):
-    with pytest.raises((TypeError, ZeroDivisionError)):
+    with pytest.raises((InvalidError, ZeroDivisionError)):
         replace(policy, **options)
 
 
@@ -232,56 +161,6 @@ def test_a_check_after_the_view_stops_a_replay(policy, reject):
     assert [post(app).status_code, post(app, Revoked="1").status_code] == [200, 404]
 
 
-def test_a_known_serializer_may_fail_on_a_replay(policy):
-    app = flask.Flask("shop")
-    serialize = flask_restful.marshal_with({"id": flask_restful.fields.Integer(attribute=lambda value: value["id"])})
-    app.post("/pay")(serialize(idempotent(policy)(lambda: PAYMENT)))
-    assert [post(app).json for _ in range(2)] == [{"id": 1}] * 2
-
-
-@pytest.mark.parametrize("always", [False, True])
-def test_a_replay_has_the_body_that_after_request_produced(policy, always):
-    app = flask.Flask("shop")
-    app.post("/pay")(idempotent(policy)(lambda: flask.g.setdefault("hide", True) and PAYMENT))
-
-    @app.after_request
-    def redact(response):
-        if always or "hide" in flask.g:
-            response.set_data(flask.json.dumps({"data": response.json.get("id")}))
-        response.headers["Access-Control-Allow-Origin"] = "*"
-        return response
-
-    for each in (post(app), post(app)):
-        assert (each.json, each.headers["Access-Control-Allow-Origin"]) == ({"data": 1}, "*")
-        assert "Idemd-Filtered" not in each.headers
-
-
-@dataclass
-class Shop:
-    name: str
-
-    def __call__(self):
-        return self.name
-
-
-@pytest.mark.parametrize("build", [Shop, lambda name: Shop(name).__call__, lambda name: partial(str, name)])
-def test_idempotent_above_the_route_of_an_object_fails(policy, build):
-    app = flask.Flask("shop")
-    idempotent(policy)(app.post("/above", endpoint="above")(build("a")))
-    app.post("/pay", endpoint="covered")(idempotent(policy)(build("a")))
-    app.post("/plain", endpoint="plain")(build("a"))
-    with pytest.raises(TypeError, match="above the route"):
-        post(app, "/above")
-    assert ["Idempotent-Replayed" in post(app, path).headers for path in ["/plain", "/pay"] * 2] == [0, 0, 0, 1]
-
-
-def test_a_handler_cannot_mark_its_body_as_filtered(policy, server):
-    app = flask.Flask("shop")
-    app.post("/pay")(idempotent(policy)(lambda: (PAYMENT, {"Idemd-Filtered": "true"})))
-    post(app)
-    assert b"idemd-" not in server.redis.get(*server.redis.keys())
-
-
 def test_created_at_gets_the_request_and_the_key(policy):
     def created_at(request, key):
         return time.time() if key == "new" else request.args.get("created", type=float)
@@ -291,3 +170,34 @@ def test_created_at_gets_the_request_and_the_key(policy):
     assert post(app).status_code == 400
     assert "forgotten" in post(app, "/pay?created=0").json["detail"]
     assert post(app, **{"Idempotency-Key": "new"}).text == "paid"
+
+
+def test_a_filter_of_the_view_is_inside_and_after_request_is_outside(policy):
+    app = flask.Flask("shop")
+
+    @app.post("/pay")
+    @idempotent(policy)
+    def pay():
+        flask.after_this_request(lambda response: response.set_data("filtered") or response)
+        return "secret"
+
+    app.after_request(lambda response: response.set_data(b"<%s>" % response.data) or response)
+    assert [post(app).text for _ in range(2)] == ["<filtered>"] * 2
+
+
+def test_a_rendered_failure_of_an_outer_commit_is_not_a_result(policy, server):
+    app = flask.Flask("shop")
+    pay = idempotent(replace(policy, no_effect_for=[OSError]))(lambda: ("paid", 201))
+    app.post("/pay")(lambda: pay() and fail(OSError()))
+    app.register_error_handler(OSError, lambda _: ("", 503))
+    assert (post(app).status_code, server.state(*server.redis.keys())) == (503, "pending")
+
+
+def test_a_copy_of_the_request_context_does_not_end_the_call(policy):
+    def pay():
+        with ThreadPoolExecutor() as pool:
+            return pool.submit(flask.copy_current_request_context(lambda: "paid")).result()
+
+    app = flask.Flask("shop")
+    app.post("/pay")(idempotent(policy)(pay))
+    assert [post(app).text for _ in range(2)] == ["paid"] * 2

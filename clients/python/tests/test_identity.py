@@ -9,6 +9,7 @@ from asgi_client import call, check, layer
 from support import Server, free_port, never, until
 from test_shards import PATIENT, pair, redirects, shards, start_shard  # noqa: F401
 
+import idemd
 from idemd import Executor, Store, StoreError
 from idemd._http._problems import Problem
 
@@ -40,7 +41,7 @@ def test_a_configured_id(server):
     assert server.redis.dbsize() == 1
     with pytest.raises(ValueError, match="32 hexadecimal digits"):
         Store(server.url, deployment="")
-    with pytest.raises(TypeError, match="pass it to Store"):
+    with pytest.raises(idemd.InvalidError, match="pass it to Store"):
         Executor(Store(server.url), prefix="t:", deployment=OTHER)
 
 

@@ -181,13 +181,30 @@ def test_the_error_of_a_step_survives_pickle(step, kind):
     assert once.execute_once("k", never) == Pending()
 
 
+def test_no_effect_in_a_repeat_does_not_promise_another_run():
+    store = MemoryStore()
+    once = Executor(store, prefix="t:", resumable=True)
+
+    def pay(error):
+        once.run_operation("k", lambda op: op.step("s", lambda: fail(error), repeatable=True))
+
+    with pytest.raises(idemd.NoEffectError, match="a retry runs it again"):
+        pay(idemd.NoEffect)
+    store.advance(60)
+    with pytest.raises(TimeoutError):
+        pay(TimeoutError)
+    store.advance(60)
+    with pytest.raises(idemd.NoEffectError, match="an earlier one may have had, so the record stays pending"):
+        pay(idemd.NoEffect)
+
+
 def test_a_resolver_cannot_abort_the_operation_around_it():
     store = MemoryStore()
     once = Executor(store, prefix="t:", resumable=True)
     with pytest.raises(ZeroDivisionError):
         once.run_operation("k", lambda op: op.step("s", lambda: 1 / 0))
     store.advance(60)
-    with pytest.raises(TypeError, match="return None"):
+    with pytest.raises(idemd.InvalidError, match="return None"):
         once.run_operation("k", lambda op: op.step("s", never, resolve_abandoned=lambda *_: fail(idemd.NoEffect)))
     assert once.execute_operation("k", never) == Pending()
 
@@ -275,7 +292,7 @@ def test_the_queue_does_not_see_the_operation():
         return [op.key, self.name.endswith("pay"), cents]
 
     assert (pay("a"), str(inspect.signature(pay.run))) == (["a", True, 5], "(order, cents=5)")
-    with pytest.raises(TypeError, match="first parameter"):
+    with pytest.raises(idemd.InvalidError, match="first parameter"):
         once.task("b{order}", operation=True)(lambda *, order: 1)
     with pytest.raises(ValueError, match="operation=True"):
         once.task("c{order}", resumable=True)

@@ -157,7 +157,7 @@ type(app.backend).mark_as_retry = lambda *args, **options: None
             for id in ids
         ]
 
-    assert results("a", "rich", "a", "rich") == [{"cents": 5}, sys.modules["shop"].RICH] * 2
+    assert results("a", "rich", "a", "rich") == [{"cents": 5}, list(sys.modules["shop"].RICH)] * 2
     # A retry would end with another error, or only after it had run the work again.
     assert isinstance(results("unstorable")[0], UnstorableError)
     with pytest.raises(ConflictError):

@@ -76,11 +76,6 @@ def check_replay(site, *request, status, body=None, **options):
     return first, replay
 
 
-@both
-def test_the_readme(site, name):
-    assert json.loads(check_replay(site, name, "/payments?cents=5", status=201)[0].body) == {"cents": 5}
-
-
 @pytest.mark.parametrize("writer", ["django", "django-asgi", "flask", "fastapi"])
 def test_a_record_replays_in_the_other_adapters(site, writer):
     target = "/payments?cents=5" if writer == "fastapi" else "/function/a%2Fb/%c3%a9?q=%c3%a9"
@@ -103,25 +98,17 @@ def test_only_the_listed_headers_are_replayed(site, name, route):
 
 
 @both
-@pytest.mark.parametrize(
-    ("kind", "status", "body"),
-    [("missing", 404, None), ("handled", 402, b"handled"), ("stream", 200, b"ab"), ("file", 200, b"ab")],
-)
-def test_expected_exceptions_and_streams_are_stored(site, name, kind, status, body):
-    check_replay(site, name, f"/function/{kind}", status=status, body=body)
+@pytest.mark.parametrize("kind", ["stream", "file"])
+def test_streams_are_stored(site, name, kind):
+    check_replay(site, name, f"/function/{kind}", status=200, body=b"ab")
 
 
 @both
 @pytest.mark.parametrize(
-    ("kind", "answer"),
-    [("raises", 500), ("failed", 502), ("endless", Problem.RESPONSE_TOO_LARGE), ("events", Problem.EVENT_STREAM)],
+    ("kind", "problem"), [("endless", Problem.RESPONSE_TOO_LARGE), ("events", Problem.EVENT_STREAM)]
 )
-def test_a_failure_stays_pending(site, name, kind, answer):
-    response = site.post(name, f"/function/{kind}")
-    if isinstance(answer, Problem):
-        check(response, answer)
-    else:
-        assert response.status == answer
+def test_an_unstorable_response_stays_pending(site, name, kind, problem):
+    check(site.post(name, f"/function/{kind}"), problem)
     check(site.post(name, f"/function/{kind}"), Problem.PENDING)
 
 
@@ -159,29 +146,16 @@ def test_a_form_that_the_csrf_check_has_parsed_is_in_the_fingerprint(site, name,
     check(site.post(name, f"/{route}/upload", form % b"two", headers=headers), Problem.REUSED)
 
 
-@both
-def test_an_abandoned_request_is_resolved(site, server, name):
-    site.post(name, "/function/raises")
-    fingerprint = server.inspect(KEY)["fingerprint"]
-    server.redis.delete(KEY)
-    server.abandon(KEY, fingerprint)
-    response = site.post(name, "/function/raises")
-    assert (response.status, response.body, site.runs()) == (202, b"resolved", 1)
-
-
 @pytest.mark.parametrize(
     ("name", "target", "status"),
     [
         ("django", "/payments?cents=5", 302),
         ("django", "/class/echo", 302),
-        ("django", "/rest/echo", 403),
-        ("flask", "/function/echo", 401),
     ],
 )
 def test_a_revoked_login_gets_no_replay(site, server, name, target, status):
     assert site.post(name, target, user="").status == status
-    if name == "django":
-        assert site.post(name, target, headers={}).status == 403
+    assert site.post(name, target, headers={}).status == 403
     assert (server.redis.dbsize(), site.post(name, target).status) == (0, 201)
     site.revoke()
     assert site.post(name, target).status == status
@@ -189,7 +163,7 @@ def test_a_revoked_login_gets_no_replay(site, server, name, target, status):
 
 @pytest.mark.parametrize(
     ("target", "status", "body"),
-    [("/function/template", 200, b"filtered"), ("/rest/data", 201, b'{"a":1}'), ("/rest/invalid", 400, b'["invalid"]')],
+    [("/function/template", 200, b"filtered"), ("/rest/data", 201, b'{"a":1}')],
 )
 def test_django_stores_a_deferred_response_after_rendering(site, target, status, body):
     headers = CSRF | {"Content-Type": "application/json"}
@@ -197,7 +171,7 @@ def test_django_stores_a_deferred_response_after_rendering(site, target, status,
     check(site.post("django", target, b'{"a": 2}', headers=headers), Problem.REUSED)
 
 
-@pytest.mark.parametrize("route", ["function", "class", "rest"])
+@pytest.mark.parametrize("route", ["function", "class", "rest", "enclosed"])
 @pytest.mark.parametrize("alias", ["default", "ledger"])
 def test_django_commits_before_complete(site, sites, server, route, alias):
     with closing(sqlite3.connect(sites.directory / f"{alias}.db")) as database:
@@ -215,29 +189,15 @@ def test_django_views_keep_their_transactions(site):
     for route, options in [("function", {}), ("optional", {"key": None}), ("class", {"method": "GET"})]:
         assert site.post("django", f"/{route}/atomic", **options).body == b"[True, True]"
     assert site.post("django", "/exempt/atomic", key="other").body == b"[True, False]"
-    assert (site.post("django", "/enclosed/echo", key="enclosed").status, site.runs()) == (500, 4)
 
 
-def test_django_rejects_views_that_it_cannot_cover(monkeypatch):
-    from django.contrib.auth.decorators import login_required
-    from django.views import View
-
-    from idemd.django import Policy, idempotent
-
-    async def post(request):
-        pass
-
-    cover = idempotent(Policy("redis://localhost", namespace="shop", principal=str, scope=str))
-    for view in (post, type("Async", (View,), {"post": post})):
-        with pytest.raises(TypeError, match="async view"):
-            cover(view)
-    for view in (login_required(lambda request: None), View.as_view(), View.dispatch):
-        with pytest.raises(TypeError, match="authorization"):
-            cover(view)
-    # This process may have no Django settings.
-    monkeypatch.setattr("idemd.django.connections", [])
-    with pytest.raises(TypeError, match="already covered"):
-        cover(type("Child", (cover(type("Base", (View,), {})),), {}))
+@pytest.mark.parametrize("name", ["test_api.py", "test_views.py", "test_app.py"])
+def test_the_tests_of_the_readme(site, sites, name):
+    code = example(name, "") + "test_payments()"
+    if name == "test_views.py":
+        login = "from django.test import Client; client = Client(headers={'Authorization': 'ada'})"
+        code = f"import django_site; {login}\n{code.replace('test_payments()', 'test_payments(client)')}"
+    subprocess.run([sys.executable, "-c", code], cwd=sites.directory, check=True)
 
 
 @both

@@ -57,9 +57,10 @@ def options(fields, *names):
 
 
 def describe(error):
-    kind = getattr(error, "kind", "invalid" if isinstance(error, ValueError | TypeError) else "work")
+    kind, retryable = (error.kind, error.retryable) if isinstance(error, idemd.IdemError) else ("work", True)
     fields = {name: getattr(error, name) for name in ERROR_FIELDS if getattr(error, name, None) is not None}
-    return {"kind": kind, "message": "".join(traceback.format_exception(error, limit=0)), **fields}
+    message = "".join(traceback.format_exception(error, limit=0))
+    return {"kind": kind, "retryable": retryable, "message": message, **fields}
 
 
 class Request:
@@ -147,7 +148,8 @@ class Request:
             self.print("step_error", **{"step": name} | describe(error))
 
     async def resolve(self, key, abandoned, **step):
-        self.print("resolving", owner=abandoned.owner.decode(), forgotten=abandoned.forgotten, **step)
+        operation = {"key": abandoned.key, "derived": abandoned.derive("bank")}
+        self.print("resolving", owner=abandoned.owner.decode(), forgotten=abandoned.forgotten, **operation, **step)
         decision = await self.next()
         return {"return": idemd.Completed(decision.get("value")), "run_again": idemd.RunAgain()}.get(decision["do"])
 

@@ -8,7 +8,8 @@
 The rules are coroutines and exist once. `_runtime` runs them with or without an event loop.
 """
 
-from ._codec import Codec, digest
+from ._codec import Codec, Json, digest
+from ._derive import AbandonedOperation
 from ._errors import (
     AbandonedError,
     ConflictError,
@@ -48,6 +49,7 @@ from ._store import Store
 __all__ = [
     "Abandoned",
     "AbandonedError",
+    "AbandonedOperation",
     "Acquired",
     "AsyncExecutor",
     "AsyncOperation",
@@ -61,6 +63,7 @@ __all__ = [
     "HoldLostError",
     "IdemError",
     "InvalidError",
+    "Json",
     "KeyDestroyedError",
     "KeyRing",
     "KeyUnavailableError",

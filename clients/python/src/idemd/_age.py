@@ -5,6 +5,8 @@ from datetime import datetime
 from time import monotonic, time
 from typing import TypeAlias
 
+from ._errors import InvalidError
+
 Instant: TypeAlias = datetime | float
 """An aware `datetime`, or Unix seconds."""
 Age: TypeAlias = Callable[[], int]
@@ -16,18 +18,18 @@ EXPECTED = f"an aware datetime or Unix seconds, from 1970 to {FUTURE_SECONDS_MAX
 
 
 def age_since(created_at: object) -> Age:
-    """Follows the system clock. Raises `TypeError` or `ValueError` unless `created_at` is a valid `Instant`."""
+    """Follows the system clock. Raises `InvalidError` unless `created_at` is a valid `Instant`."""
     if isinstance(created_at, datetime):
         # Python would assume the local time zone, and workers in two zones would disagree by hours.
         if created_at.utcoffset() is None:
-            raise ValueError(f"created_at is {created_at}, which has no time zone; expected {EXPECTED}")
+            raise InvalidError(f"created_at is {created_at}, which has no time zone; expected {EXPECTED}")
         seconds = created_at.timestamp()
     elif isinstance(created_at, int | float) and not isinstance(created_at, bool):
         seconds = created_at
     else:
-        raise TypeError(f"created_at has the type {type(created_at).__name__}, expected {EXPECTED}")
+        raise InvalidError(f"created_at has the type {type(created_at).__name__}, expected {EXPECTED}")
     if not 0 <= seconds <= time() + FUTURE_SECONDS_MAX:
-        raise ValueError(f"created_at is {created_at}, expected {EXPECTED}")
+        raise InvalidError(f"created_at is {created_at}, expected {EXPECTED}")
     return lambda: max(0, int(1000 * (time() - seconds)))
 
 

@@ -22,7 +22,7 @@ from typing import TypeAlias
 from . import _validate as validate
 from ._age import Age, growing_age
 from ._encryption import Encryption, EncryptionKey
-from ._errors import StoreError
+from ._errors import InvalidError, StoreError
 from ._memory import MemoryStore
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending, Resolution, RunAgain
 from ._router import ClusterClient
@@ -58,7 +58,8 @@ class Attempt:
     keep: bool = False
     age: Age | None = None
     fenced: bool = False
-    resumable: bool = False
+    mark: bytes = b""
+    """Tells idemctl what kind of record this is: `resumable-` or `http-`."""
     step: str | None = None
     repeat_for_ms: int | None = None
     """An abandoned step is taken over while its operation is younger."""
@@ -89,8 +90,7 @@ class Attempt:
 
     def new_owner(self, ring_mark: bytes) -> None:
         """idemctl needs the marks before the random part to resolve the record correctly."""
-        marks = ring_mark + (b"resumable-" if self.resumable else b"")
-        self.owner, self.tries, self.unanswered = marks + secrets.token_hex(16).encode(), 0, False
+        self.owner, self.tries, self.unanswered = ring_mark + self.mark + secrets.token_hex(16).encode(), 0, False
 
 
 class Attempts:
@@ -166,7 +166,7 @@ class Attempts:
                 case RunAgain():
                     await self._abort(abandoned)
                 case _:
-                    raise TypeError("resolve_abandoned must return Completed(value), RunAgain() or None")
+                    raise InvalidError("resolve_abandoned must return Completed(value), RunAgain() or None")
             # Another caller may have resolved the operation first.
             reply = await self._begin(attempt)
         return reply
@@ -345,7 +345,7 @@ def open_store(store: StoreLike, deployment: str | None) -> Store | MemoryStore:
     if not isinstance(store, Store | MemoryStore):
         return Store(store, deployment=deployment)
     if deployment is not None:
-        raise TypeError("deployment cannot change an existing Store; pass it to Store")
+        raise InvalidError("deployment cannot change an existing Store; pass it to Store")
     return store
 
 

@@ -8,8 +8,9 @@ from typing import Any, ClassVar, NamedTuple
 from . import _validate as validate
 from ._age import Instant, age_since
 from ._attempts import Attempt, Attempts, StoreLike, open_store
-from ._codec import Codec, Json
+from ._codec import Codec
 from ._encryption import Encryption
+from ._errors import InvalidError
 from ._hold import Hold
 from ._key_ring import KeyRing
 from ._operation import BaseOperation
@@ -33,6 +34,7 @@ class CallOptions(NamedTuple):
     operation: type[BaseOperation] | None = None
     """The class of the work's argument, if the work takes one."""
     created_at: Instant | None = None
+    result_type: object = None
 
 
 class BaseExecutor:
@@ -84,7 +86,7 @@ class BaseExecutor:
             resolve_abandoned: Gets the key without the prefix, and finds out whether abandoned or forgotten work took
                 effect.
             resumable: Promises that all effects are in steps, so a call takes an abandoned operation over.
-            codec: Replaces JSON.
+            codec: Replaces JSON, and converts every result type by itself.
             key_ring: Encrypts results, and hides fingerprints.
             key_file: The path of a key file, instead of `key_ring`.
             allow_plaintext: Accepts records from before the key ring.
@@ -109,7 +111,7 @@ class BaseExecutor:
         runtime = self._runtime_class()
         encryption = Encryption(runtime, key_ring, key_file, allow_plaintext)
         self._attempts = Attempts(store, runtime, encryption, settle_for, on_outcome, retry_for, wait)
-        self._runner = Runner(self._attempts, codec or Json())
+        self._runner = Runner(self._attempts, self._prefix, codec)
 
     @property
     def unsettled(self) -> int:
@@ -129,9 +131,11 @@ class BaseExecutor:
         if not (self._resumable if resumable is None else validate.flag("resumable", resumable)):
             return self._resolve_abandoned
         if self._abort_on_error or self._resolve_abandoned:
-            raise ValueError("resumable excludes abort_on_error and resolve_abandoned; give the steps their resolvers")
+            raise InvalidError(
+                "resumable excludes abort_on_error and resolve_abandoned; give the steps their resolvers"
+            )
         if not has_operation:
-            raise ValueError("resumable work must have its effects in steps; use run_operation, or operation=True")
+            raise InvalidError("resumable work must have its effects in steps; use run_operation, or operation=True")
         return run_again
 
     async def _execute(
@@ -142,9 +146,10 @@ class BaseExecutor:
             validate.arguments(work, takes_operation=options.operation is not None)
             resolver = self._resolver(options.resumable, options.operation is not None)
             attempt = self._new_attempt(key, fingerprint, options)
-            attempt.resumable = resolver is run_again
+            attempt.mark = b"resumable-" if resolver is run_again else b""
+            runner = self._runner.with_type(options.result_type)
             traced.outcome = "work"
-            outcome = await self._runner.begin(attempt, key, resolver) or await self._run(attempt, key, work, options)
+            outcome = await runner.begin(attempt, key, resolver) or await self._run(runner, attempt, key, work, options)
             traced.outcome = type(outcome).__name__.lower()
         self._attempts.count(traced.outcome)
         return outcome
@@ -152,7 +157,7 @@ class BaseExecutor:
     def _new_attempt(self, key: str, fingerprint: str | bytes | None, options: CallOptions) -> Attempt:
         storage_key = self._prefix + validate.text("key", key)
         if options.operation and b"#" in storage_key:
-            raise ValueError("the key or the prefix of an operation contains #, which is reserved for its steps")
+            raise InvalidError("the key or the prefix of an operation contains #, which is reserved for its steps")
         durations_ms = self._durations_ms(options)
         attempt = Attempt(storage_key, validate.fingerprint(fingerprint), *durations_ms)
         attempt.keep, attempt.fenced = self._keep_unresolved, bool(options.operation)
@@ -161,8 +166,10 @@ class BaseExecutor:
             attempt.age = age_since(options.created_at)
         return attempt
 
-    async def _run(self, attempt: Attempt, key: str, work: Callable[..., Any], options: CallOptions) -> Outcome[Any]:
-        runner, hold = self._runner, Hold()
+    async def _run(
+        self, runner: Runner, attempt: Attempt, key: str, work: Callable[..., Any], options: CallOptions
+    ) -> Outcome[Any]:
+        hold = Hold()
         if options.operation:
             run = partial(options.operation(runner, key, attempt, hold, self._resume_for_ms)._run, work)
         else:

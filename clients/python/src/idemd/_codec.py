@@ -1,15 +1,14 @@
 """Converts values to results and fingerprints."""
 
-import dataclasses
-import decimal
 import hashlib
 import json
-from datetime import UTC, date, datetime, time
-from enum import Enum
-from typing import Any, Protocol
-from uuid import UUID
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any, Protocol, TypeAlias
 
-_EXACT = decimal.Context(decimal.MAX_PREC, Emin=decimal.MIN_EMIN, Emax=decimal.MAX_EMAX)
+from ._errors import InvalidError
+
+Json: TypeAlias = bool | int | float | str | Sequence["Json"] | Mapping[str, "Json"] | None
 
 
 class Codec(Protocol):
@@ -20,8 +19,8 @@ class Codec(Protocol):
     def loads(self, result: bytes, /) -> Any: ...
 
 
-class Json:
-    """Strict JSON, which the Rust and Node clients can read."""
+class JsonCodec:
+    """Strict JSON, which the other libraries can read."""
 
     def dumps(self, value: Any, /) -> bytes:
         return json.dumps(value, separators=(",", ":"), allow_nan=False).encode()
@@ -30,46 +29,36 @@ class Json:
         return json.loads(result)
 
 
-def digest(request: Any) -> str:
+def digest(request: Json | bytes) -> str:
     """Returns a stable fingerprint: SHA-256 as 64 hexadecimal digits.
 
     The input is `request` itself for bytes, UTF-8 for a string, and otherwise compact JSON with sorted keys.
-    A `Decimal`, a `UUID`, a date and a time count as their text, an enum as its value, and a dataclass as its fields.
+    Raises `InvalidError` for any other value.
     """
-    request = _plain(request)
     if not isinstance(request, str | bytes):
-        request = json.dumps(request, separators=(",", ":"), sort_keys=True, ensure_ascii=False, allow_nan=False)
+        request = json.dumps(_plain(request, "request"), separators=(",", ":"), sort_keys=True, ensure_ascii=False)
     return hashlib.sha256(request.encode() if isinstance(request, str) else request).hexdigest()
 
 
-def _name(name: Any) -> Any:
+def _plain(value: object, path: str) -> Any:
+    if isinstance(value, list | tuple):
+        return [_plain(each, f"{path}[{index}]") for index, each in enumerate(value)]
+    if isinstance(value, dict):
+        plain = {_name(name, path): _plain(each, f"{path}[{name!r}]") for name, each in value.items()}
+        if len(plain) < len(value):
+            raise InvalidError(f"two keys of {path} have the same text; give digest keys of one type")
+        return plain
+    if isinstance(value, str | int | None) or (isinstance(value, float) and math.isfinite(value)):
+        return value
+    raise InvalidError(
+        f"digest takes only JSON, but {path} is a non-JSON {type(value).__name__}; pass its text or fields"
+    )
+
+
+def _name(name: object, path: str) -> str:
     """Other languages sort the text of a key, so 10 precedes 9."""
-    return json.dumps(name, allow_nan=False) if isinstance(name, int | float | None) else name
-
-
-def _plain(value: Any) -> Any:
-    """Equal values get the same text: a database may return 1.50 for 1.5, or a time in another zone."""
-    match value:
-        case Enum():
-            return _plain(value.value)
-        case decimal.Decimal() if not value.is_finite():
-            raise ValueError(f"digest got the Decimal {value}, expected a finite number")
-        case decimal.Decimal():
-            value = _EXACT.plus(value).normalize(_EXACT)
-            return f"{value:f}" if abs(value.adjusted()) < 100 else f"{value:e}"
-        case UUID():
-            return str(value)
-        case datetime() if value.utcoffset() is not None:
-            return value.astimezone(UTC).isoformat()
-        case date() | time():
-            return value.isoformat()
-        case list() | tuple():
-            return [_plain(each) for each in value]
-        case dict():
-            plain = {_name(_plain(name)): _plain(each) for name, each in value.items()}
-            if len(plain) < len(value):
-                raise ValueError("digest got a dict in which two keys have the same text; use keys of one type")
-            return plain
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: _plain(getattr(value, field.name)) for field in dataclasses.fields(value)}
-    return value
+    if isinstance(name, str):
+        return name
+    if isinstance(name, int):
+        return json.dumps(name)
+    raise InvalidError(f"digest takes only JSON, but {path} has a key of the type {type(name).__name__}; use str()")

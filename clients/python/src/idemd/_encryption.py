@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from . import _validate as validate
-from ._errors import KeyDestroyedError, KeyUnavailableError, UndecodableError
+from ._errors import InvalidError, KeyDestroyedError, KeyUnavailableError, UndecodableError
 from ._key_ring import FileKeyRing, KeyRing, is_key_id
 from ._runtime import Blocking, Runtime
 
@@ -44,16 +44,16 @@ class Encryption:
     ) -> None:
         if file is not None:
             if ring is not None:
-                raise TypeError("key_ring and key_file exclude each other; remove one")
+                raise InvalidError("key_ring and key_file exclude each other; remove one")
             ring = FileKeyRing(file)
         self._runtime, self._ring = runtime, ring
         self.allow_plaintext = validate.flag("allow_plaintext", allow_plaintext)
         if ring is None:
             if allow_plaintext:
-                raise ValueError("allow_plaintext needs key_ring or key_file")
+                raise InvalidError("allow_plaintext needs key_ring or key_file")
             return
         if not all(hasattr(ring, name) for name in ("fingerprint_secret", "current", "lookup")):
-            raise TypeError("key_ring needs fingerprint_secret, current and lookup; for a path, use key_file")
+            raise InvalidError("key_ring needs fingerprint_secret, current and lookup; for a path, use key_file")
         for name in ("current", "lookup"):
             validate.callback(f"key_ring.{name}", getattr(ring, name), may_be_async=not isinstance(runtime, Blocking))
         self._fingerprint_secret = _checked(ring.fingerprint_secret)
@@ -83,7 +83,7 @@ class Encryption:
         match await self._ask(partial(self._ring.current, key.decode()), "a current key"):
             case (key_id, secret) if is_key_id(key_id):
                 return EncryptionKey(key_id, _checked(secret))
-        raise ValueError("key_ring.current must return an id of 1 to 128 printable ASCII characters, and a secret")
+        raise InvalidError("key_ring.current must return an id of 1 to 128 printable ASCII characters, and a secret")
 
     async def decrypt(self, key: bytes, fingerprint: bytes, stored: bytes) -> bytes:
         if not stored.startswith(MAGIC):
@@ -117,7 +117,7 @@ class Encryption:
 
 def _checked(secret: object) -> bytes:
     if not (isinstance(secret, bytes) and len(secret) == SECRET_BYTES):
-        raise ValueError(f"each secret of key_ring must have the type bytes and the length {SECRET_BYTES}")
+        raise InvalidError(f"each secret of key_ring must have the type bytes and the length {SECRET_BYTES}")
     return secret
 
 

@@ -8,15 +8,19 @@ from ._outcomes import Abandoned
 class IdemError(Exception):
     """The base of the package's errors.
 
-    `kind` is the error's name in docs/reference/libraries.md. `step` is the name of the step that failed, if any.
+    `kind` is the error's name in docs/reference/libraries.md. `retryable` tells whether a later call with the same
+    key can succeed. `step` is the name of the step that failed, if any.
     """
 
-    kind: ClassVar[str] = "work"
+    kind: ClassVar[str]
+    retryable: ClassVar[bool] = False
     step: str | None = None
 
 
 class NotCompleted(IdemError):
     """The call has no confirmed result. A consumer must not acknowledge its message."""
+
+    retryable = True
 
 
 class PendingError(NotCompleted):
@@ -29,6 +33,7 @@ class ConflictError(NotCompleted):
     """The key was used with another fingerprint. A retry cannot succeed."""
 
     kind = "conflict"
+    retryable = False
 
 
 class AbandonedError(NotCompleted):
@@ -112,11 +117,14 @@ class KeyUnavailableError(NotCompleted):
 
 
 class NoEffect(Exception):
-    """Work raises this error when it certainly had no effect. The executor frees the key of that step or call."""
+    """Work raises this error when it certainly had no effect. The executor frees the key of that step or call.
+
+    An HTTP handler raises it from another error, which the application then renders: `raise NoEffect from error`.
+    """
 
 
 class NoEffectError(NotCompleted):
-    """The work raised `NoEffect`, and the executor has sent ABORT. This error aborts no outer step or call."""
+    """The work raised `NoEffect`. This error aborts no outer step or call."""
 
     kind = "no_effect"
 
@@ -124,9 +132,11 @@ class NoEffectError(NotCompleted):
 class WorkError(NotCompleted):
     """A step was cancelled, as by `asyncio.timeout`, and the operation's work continued. It may have taken effect."""
 
+    kind = "work"
+
 
 class InvalidError(IdemError, ValueError):
-    """A step has a wrong argument, repeats a name, or begins after its call has ended."""
+    """An argument or an option is wrong, or a step repeats a name or begins after its call has ended."""
 
     kind = "invalid"
 

@@ -2,15 +2,17 @@
 
 import inspect
 from collections.abc import Awaitable, Callable
-from functools import partial, wraps
+from functools import cache, partial, wraps
 from typing import Any, Concatenate, Literal, ParamSpec, TypeVar, overload
 
 from . import _validate as validate
 from ._age import Instant
 from ._base_executor import BaseExecutor, CallOptions
-from ._decorators import reject_decorators
+from ._codec import Json
+from ._errors import InvalidError
 from ._operation import AsyncOperation, Operation
 from ._outcomes import Outcome
+from ._result_type import return_type
 from ._runner import value_of
 from ._runtime import Asyncio, Blocking
 from ._task_key import KeyFormatter
@@ -18,12 +20,40 @@ from ._validate import Duration
 
 P = ParamSpec("P")
 T = TypeVar("T")
+J = TypeVar("J", bound=Json)
 
 
 class Executor(BaseExecutor):
     """Runs blocking work once per key. Threads and forked processes can share an executor."""
 
     _runtime_class = Blocking
+
+    @overload
+    def run_once(
+        self,
+        key: str,
+        work: Callable[[], J],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+    ) -> J: ...
+
+    @overload
+    def run_once(
+        self,
+        key: str,
+        work: Callable[[], T],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        result_type: object,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+    ) -> T: ...
 
     def run_once(
         self,
@@ -33,22 +63,62 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
     ) -> T:
         """Returns the value of `work`, from now or from an earlier call.
 
         Raises an `IdemError` or the work's exception.
-        `fingerprint` has 1 to 128 bytes and identifies the request; see `digest`. The value passes through the codec.
+        `fingerprint` has 1 to 128 bytes and identifies the request; see `digest`.
         The executor cannot stop blocking work when the hold ends, so the work needs its own timeouts.
+
+        The value passes through JSON, also in the first call. For any other value, `result_type` names its type: a
+        dataclass, a Pydantic model, `Decimal`, `list[Receipt]` or another type that Pydantic converts.
 
         `created_at` is the time at which the operation was created: an aware `datetime` or Unix seconds, from 1970 to a
         minute in the future. It must be the same in every delivery, and not after the first attempt. With it, an
         operation that the server may have forgotten is abandoned, instead of running again.
         """
         return value_of(
-            self.execute_once(key, work, fingerprint, hold, retention, created_at=created_at, renew_for=renew_for)
+            self.execute_once(
+                key,
+                work,
+                fingerprint,
+                hold,
+                retention,
+                result_type=result_type,
+                created_at=created_at,
+                renew_for=renew_for,
+            )
         )
+
+    @overload
+    def execute_once(
+        self,
+        key: str,
+        work: Callable[[], J],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+    ) -> Outcome[J]: ...
+
+    @overload
+    def execute_once(
+        self,
+        key: str,
+        work: Callable[[], T],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        result_type: object,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+    ) -> Outcome[T]: ...
 
     def execute_once(
         self,
@@ -58,12 +128,42 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
     ) -> Outcome[T]:
         """Like `run_once`, but returns the outcome. Only `Executed` and `Replayed` mean that the work is done."""
-        options = CallOptions(hold, retention, renew_for, created_at=created_at)
+        options = CallOptions(hold, retention, renew_for, created_at=created_at, result_type=result_type)
         return Blocking.run(self._execute(key, work, fingerprint, options))
+
+    @overload
+    def run_operation(
+        self,
+        key: str,
+        work: Callable[[Operation], J],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+        resumable: bool | None = None,
+    ) -> J: ...
+
+    @overload
+    def run_operation(
+        self,
+        key: str,
+        work: Callable[[Operation], T],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        result_type: object,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+        resumable: bool | None = None,
+    ) -> T: ...
 
     def run_operation(
         self,
@@ -73,6 +173,7 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
         resumable: bool | None = None,
@@ -80,9 +181,46 @@ class Executor(BaseExecutor):
         """Like `run_once`, but `work` gets an `Operation`. Neither the key nor the prefix may contain `#`."""
         return value_of(
             self.execute_operation(
-                key, work, fingerprint, hold, retention, created_at=created_at, renew_for=renew_for, resumable=resumable
+                key,
+                work,
+                fingerprint,
+                hold,
+                retention,
+                result_type=result_type,
+                created_at=created_at,
+                renew_for=renew_for,
+                resumable=resumable,
             )
         )
+
+    @overload
+    def execute_operation(
+        self,
+        key: str,
+        work: Callable[[Operation], J],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+        resumable: bool | None = None,
+    ) -> Outcome[J]: ...
+
+    @overload
+    def execute_operation(
+        self,
+        key: str,
+        work: Callable[[Operation], T],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        result_type: object,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+        resumable: bool | None = None,
+    ) -> Outcome[T]: ...
 
     def execute_operation(
         self,
@@ -92,12 +230,13 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
         resumable: bool | None = None,
     ) -> Outcome[T]:
         """Like `run_operation`, but returns the outcome. A step that fails still raises its error."""
-        options = CallOptions(hold, retention, renew_for, resumable, Operation, created_at)
+        options = CallOptions(hold, retention, renew_for, resumable, Operation, created_at, result_type)
         return Blocking.run(self._execute(key, work, fingerprint, options))
 
     @overload
@@ -111,6 +250,7 @@ class Executor(BaseExecutor):
         retention: Duration | None = None,
         renew_for: Duration | None = None,
         resumable: bool | None = None,
+        result_type: object = None,
         operation: Literal[False] = False,
     ) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
 
@@ -125,6 +265,7 @@ class Executor(BaseExecutor):
         retention: Duration | None = None,
         renew_for: Duration | None = None,
         resumable: bool | None = None,
+        result_type: object = None,
         operation: Literal[True],
     ) -> Callable[[Callable[Concatenate[Operation, P], T]], Callable[P, T]]: ...
 
@@ -138,6 +279,7 @@ class Executor(BaseExecutor):
         retention: Duration | None = None,
         renew_for: Duration | None = None,
         resumable: bool | None = None,
+        result_type: object = None,
         operation: bool = False,
     ) -> Callable[[Callable[..., T]], Callable[..., T]]:
         """Decorates a Celery or RQ task with `run_once`, or with `run_operation` if `operation` is true.
@@ -145,9 +287,10 @@ class Executor(BaseExecutor):
         `key` is a format string over the task's parameters, such as `"charge:{order_id}"`, or a function.
         That function, `fingerprint` and `created_at` get the task's arguments.
         With `operation`, the function's first parameter is the `Operation`. The queue does not see that parameter.
+        `result_type` is the function's return annotation by default.
         """
         if isinstance(key, str) and all(field is None for _, field, _, _ in KeyFormatter().parse(key)):
-            raise ValueError(f"all calls would share the key {key!r}; name a parameter, as in 'charge:{{order_id}}'")
+            raise InvalidError(f"all calls would share the key {key!r}; name a parameter, as in 'charge:{{order_id}}'")
         validate.callback("key", None if isinstance(key, str) else key)
         validate.callback("fingerprint", fingerprint)
         validate.callback("created_at", created_at)
@@ -158,17 +301,17 @@ class Executor(BaseExecutor):
         self._durations_ms(options)
 
         def decorate(function: Callable[..., T]) -> Callable[..., T]:
-            # The queue has registered the bare function, and its workers would run that one.
-            if any(hasattr(function, name) for name in ("delay", "send_with_options", "call_local")):
-                raise TypeError(
-                    "once.task is above the queue's decorator and covers nothing; put it directly above def"
-                )
+            _check_is_function(function)
             validate.work(function, may_be_async=False)
-            reject_decorators(function, "put once.task directly above def")
-            signature = _without_operation(function) if operation else inspect.signature(function)
+            signature = _without_operation(function) if operation else validate.signature(function)
             if isinstance(key, str):
                 KeyFormatter().check(key, signature)
                 self._task_keys.claim(key, function)
+
+            # The annotation may name a class that the module defines later, so the first call evaluates it.
+            @cache
+            def find_type() -> object:
+                return return_type(function) if result_type is None and not self._runner.own_codec else result_type
 
             @wraps(function)
             def run(*args: Any, **kwargs: Any) -> T:
@@ -181,11 +324,13 @@ class Executor(BaseExecutor):
                 storage_key = self._prefix + validate.text("key", name)
                 token = fingerprint(*call.args, **call.kwargs) if fingerprint else None
                 if fingerprint and token is None:
-                    raise TypeError("the fingerprint function returned None; return idemd.digest(request)")
+                    raise InvalidError("the fingerprint function returned None; return idemd.digest(request)")
                 created = created_at(*call.args, **call.kwargs) if created_at else None
                 if created_at and created is None:
-                    raise TypeError("the created_at function returned None; return an aware datetime or Unix seconds")
-                call_options = options._replace(created_at=created)
+                    raise InvalidError(
+                        "the created_at function returned None; return an aware datetime or Unix seconds"
+                    )
+                call_options = options._replace(created_at=created, result_type=find_type())
 
                 def work(*first: Operation) -> T:
                     return function(*first, *args, **kwargs)
@@ -215,6 +360,20 @@ class AsyncExecutor(BaseExecutor):
 
     _runtime_class = Asyncio
 
+    @overload
+    async def run_once(
+        self,
+        key: str,
+        work: Callable[[], Awaitable[J]],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+    ) -> J: ...
+
+    @overload
     async def run_once(
         self,
         key: str,
@@ -223,13 +382,63 @@ class AsyncExecutor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        result_type: object,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+    ) -> T: ...
+
+    async def run_once(
+        self,
+        key: str,
+        work: Callable[[], Awaitable[T]],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
     ) -> T:
         """Like `Executor.run_once`, but cancels the work and raises `HoldLostError` when the hold is lost."""
         return value_of(
-            await self.execute_once(key, work, fingerprint, hold, retention, created_at=created_at, renew_for=renew_for)
+            await self.execute_once(
+                key,
+                work,
+                fingerprint,
+                hold,
+                retention,
+                result_type=result_type,
+                created_at=created_at,
+                renew_for=renew_for,
+            )
         )
+
+    @overload
+    async def execute_once(
+        self,
+        key: str,
+        work: Callable[[], Awaitable[J]],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+    ) -> Outcome[J]: ...
+
+    @overload
+    async def execute_once(
+        self,
+        key: str,
+        work: Callable[[], Awaitable[T]],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        result_type: object,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+    ) -> Outcome[T]: ...
 
     async def execute_once(
         self,
@@ -239,12 +448,42 @@ class AsyncExecutor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
     ) -> Outcome[T]:
         """Like `run_once`, but returns the outcome. Only `Executed` and `Replayed` mean that the work is done."""
-        options = CallOptions(hold, retention, renew_for, created_at=created_at)
+        options = CallOptions(hold, retention, renew_for, created_at=created_at, result_type=result_type)
         return await self._execute(key, work, fingerprint, options)
+
+    @overload
+    async def run_operation(
+        self,
+        key: str,
+        work: Callable[[AsyncOperation], Awaitable[J]],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+        resumable: bool | None = None,
+    ) -> J: ...
+
+    @overload
+    async def run_operation(
+        self,
+        key: str,
+        work: Callable[[AsyncOperation], Awaitable[T]],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        result_type: object,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+        resumable: bool | None = None,
+    ) -> T: ...
 
     async def run_operation(
         self,
@@ -254,6 +493,7 @@ class AsyncExecutor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
         resumable: bool | None = None,
@@ -261,9 +501,46 @@ class AsyncExecutor(BaseExecutor):
         """Like `run_once`, but `work` gets an `AsyncOperation`. Neither the key nor the prefix may contain `#`."""
         return value_of(
             await self.execute_operation(
-                key, work, fingerprint, hold, retention, created_at=created_at, renew_for=renew_for, resumable=resumable
+                key,
+                work,
+                fingerprint,
+                hold,
+                retention,
+                result_type=result_type,
+                created_at=created_at,
+                renew_for=renew_for,
+                resumable=resumable,
             )
         )
+
+    @overload
+    async def execute_operation(
+        self,
+        key: str,
+        work: Callable[[AsyncOperation], Awaitable[J]],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+        resumable: bool | None = None,
+    ) -> Outcome[J]: ...
+
+    @overload
+    async def execute_operation(
+        self,
+        key: str,
+        work: Callable[[AsyncOperation], Awaitable[T]],
+        fingerprint: str | bytes | None = None,
+        hold: Duration | None = None,
+        retention: Duration | None = None,
+        *,
+        result_type: object,
+        created_at: Instant | None = None,
+        renew_for: Duration | None = None,
+        resumable: bool | None = None,
+    ) -> Outcome[T]: ...
 
     async def execute_operation(
         self,
@@ -273,12 +550,13 @@ class AsyncExecutor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
+        result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
         resumable: bool | None = None,
     ) -> Outcome[T]:
         """Like `run_operation`, but returns the outcome. A step that fails still raises its error."""
-        options = CallOptions(hold, retention, renew_for, resumable, AsyncOperation, created_at)
+        options = CallOptions(hold, retention, renew_for, resumable, AsyncOperation, created_at, result_type)
         return await self._execute(key, work, fingerprint, options)
 
     async def idle(self, timeout: float | None = None) -> bool:
@@ -286,8 +564,14 @@ class AsyncExecutor(BaseExecutor):
         return await self._attempts.idle(timeout)
 
 
+def _check_is_function(task: object) -> None:
+    """Celery's decorator returns an object. It has registered the bare function, which its workers would run."""
+    if not (inspect.isroutine(task) or isinstance(task, partial)):
+        raise InvalidError("once.task got an object instead of a function; put it below the queue's decorator")
+
+
 def _without_operation(function: Callable[..., Any]) -> inspect.Signature:
     try:
-        return inspect.signature(partial(function, None))
+        return validate.signature(partial(function, None))
     except ValueError:
-        raise TypeError("with operation=True, the task's first parameter must take the operation") from None
+        raise InvalidError("with operation=True, the task's first parameter must take the operation") from None

@@ -6,6 +6,8 @@ from typing import Any
 
 import redis
 
+from ._errors import InvalidError
+
 
 class ForeignDeploymentError(redis.ConnectionError):
     """The text names the node. redis-py closes the connection."""
@@ -14,7 +16,7 @@ class ForeignDeploymentError(redis.ConnectionError):
 class Identity:
     def __init__(self, deployment: str | None) -> None:
         if deployment is not None and not (isinstance(deployment, str) and re.fullmatch("[0-9a-fA-F]{32}", deployment)):
-            raise ValueError(
+            raise InvalidError(
                 f"deployment is {deployment!r}, expected the 32 hexadecimal digits that DEPLOYMENT returns"
             )
         # `setdefault` lets one of several threads win, without a lock that a forked child could inherit.

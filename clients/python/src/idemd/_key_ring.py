@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Protocol
 
-from ._errors import KeyDestroyedError
+from ._errors import InvalidError, KeyDestroyedError
 
 
 class KeyRing(Protocol):
@@ -33,7 +33,7 @@ class KeyRing(Protocol):
 
 
 class FileKeyRing:
-    """Reads a key file once; docs/reference/libraries.md has its format. Raises `ValueError`."""
+    """Reads a key file once; docs/reference/libraries.md has its format. Raises `InvalidError`."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         try:
@@ -42,13 +42,13 @@ class FileKeyRing:
             keys = fields.get("keys")
             self._current: str = fields.get("current", "")
             if not isinstance(keys, dict) or not all(map(is_key_id, keys)):
-                raise ValueError("keys must map ids of 1 to 128 printable ASCII characters without spaces to secrets")
+                raise InvalidError("keys must map ids of 1 to 128 printable ASCII characters without spaces to secrets")
             self._secrets = {name: None if text is None else _secret("each key", text) for name, text in keys.items()}
             if not (is_key_id(self._current) and self._secrets.get(self._current)):
-                raise ValueError("current must name a key with a secret")
+                raise InvalidError("current must name a key with a secret")
         except (OSError, ValueError) as error:
             reason = error.strerror if isinstance(error, OSError) else error
-            raise ValueError(f"cannot use the key_file {os.fspath(path)}: {reason}") from None
+            raise InvalidError(f"cannot use the key_file {os.fspath(path)}: {reason}") from None
 
     def current(self, key: str, /) -> tuple[str, bytes]:
         return self._current, self.lookup(self._current)
@@ -68,10 +68,10 @@ def _parse(text: bytes) -> dict[str, Any]:
     with suppress(ValueError, RecursionError):
         if isinstance(fields := json.loads(text), dict):
             return fields
-    raise ValueError("expected a JSON object")
+    raise InvalidError("expected a JSON object")
 
 
 def _secret(name: str, text: object) -> bytes:
     if not (isinstance(text, str) and re.fullmatch("[0-9a-fA-F]{64}", text)):
-        raise ValueError(f"{name} must have 64 hexadecimal digits")
+        raise InvalidError(f"{name} must have 64 hexadecimal digits")
     return bytes.fromhex(text)

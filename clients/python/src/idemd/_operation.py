@@ -1,25 +1,26 @@
 """The operation that work receives, and the rules of its steps. Each step is a record of its own."""
 
 import hashlib
-import re
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeAlias, TypeVar, cast
-from uuid import UUID
+from typing import Any, TypeAlias, TypeVar, cast, overload
 
 from . import _validate as validate
 from ._attempts import Attempt
+from ._codec import Json
+from ._derive import AbandonedOperation, derive
 from ._errors import InvalidError, UnsettledError, UnstorableError, WorkError, name_step
 from ._hold import Hold
-from ._outcomes import Abandoned, Outcome, Resolution
+from ._outcomes import Outcome, Resolution
 from ._runner import ResolveAbandoned, Runner, value_of
 from ._runtime import Blocking
 from ._tracing import Span
 from ._validate import Duration
 
 T = TypeVar("T")
-ResolveSteps: TypeAlias = Callable[[str, str, Abandoned], Resolution[Any] | Awaitable[Resolution[Any]]]
+J = TypeVar("J", bound=Json)
+ResolveSteps: TypeAlias = Callable[[str, str, AbandonedOperation], Resolution[Any] | Awaitable[Resolution[Any]]]
 
 
 @dataclass(eq=False)
@@ -32,6 +33,7 @@ class Step:
     repeatable: bool
     repeat_for: Duration | None
     resolver: ResolveAbandoned | None
+    result_type: object
 
 
 class BaseOperation:
@@ -71,9 +73,7 @@ class BaseOperation:
 
         `name` has 1 to 64 characters of `A-Za-z0-9_.:-`.
         """
-        data = bytearray(hashlib.sha256(b"derive\0%s\0%s" % (_name(name), self._attempt.key)).digest()[:16])
-        data[6], data[8] = data[6] & 0x0F | 0x80, data[8] & 0x3F | 0x80
-        return str(UUID(bytes=bytes(data)))
+        return derive(name, self._attempt.key)
 
     async def _run(self, work: Callable[[Any], Any]) -> Any:
         """Runs the operation's work. The error that ended the attempt replaces the work's value or exception."""
@@ -131,7 +131,7 @@ class BaseOperation:
                 raise
 
     async def _execute_step(self, step: Step) -> Outcome[Any]:
-        runner, hold = self._runner, self._hold
+        runner, hold = self._runner.with_type(step.result_type), self._hold
         attempt, resolver = self._prepare(step)
         if outcome := await runner.begin(attempt, self._key, resolver):
             return outcome
@@ -151,16 +151,13 @@ class BaseOperation:
     def _prepare(self, step: Step) -> tuple[Attempt, ResolveAbandoned]:
         """Checks the arguments, and claims the name."""
         parent = self._attempt
-        try:
-            validate.needs_keep("a step", parent.keep)
-            key = b"%s#%s" % (parent.key, _name(step.name))
-            validate.work(step.work, may_be_async=self._may_be_async)
-            validate.arguments(step.work, takes_operation=False)
-            validate.callback("resolve_abandoned", step.resolver, may_be_async=self._may_be_async)
-            repeat_for_ms = validate.repeat_for_ms(step.repeat_for, step.repeatable)
-            stored_forms = self._stored_forms(step.fingerprint)
-        except (TypeError, ValueError) as error:
-            raise InvalidError(str(error)) from None
+        validate.needs_keep("a step", parent.keep)
+        key = b"%s#%s" % (parent.key, validate.name(step.name))
+        validate.work(step.work, may_be_async=self._may_be_async)
+        validate.arguments(step.work, takes_operation=False)
+        validate.callback("resolve_abandoned", step.resolver, may_be_async=self._may_be_async)
+        repeat_for_ms = validate.repeat_for_ms(step.repeat_for, step.repeatable)
+        stored_forms = self._stored_forms(step.fingerprint)
         attempt = Attempt(
             key,
             stored_forms[0],
@@ -191,7 +188,9 @@ class BaseOperation:
         forms = [hidden, plain] if parent.fingerprint == parent.stored_forms[0] else [plain, hidden]
         return [hashlib.sha256(b"step\0" + each).hexdigest().encode() for each in dict.fromkeys(forms)]
 
-    def _resolve(self, step: Step, key: str, abandoned: Abandoned) -> Resolution[Any] | Awaitable[Resolution[Any]]:
+    def _resolve(
+        self, step: Step, key: str, abandoned: AbandonedOperation
+    ) -> Resolution[Any] | Awaitable[Resolution[Any]]:
         if step.resolver:
             return step.resolver(key, abandoned)
         return self._step_resolver(step.name, key, abandoned) if self._step_resolver else None
@@ -219,15 +218,41 @@ class BaseOperation:
 class Operation(BaseOperation):
     """What the work of `Executor.run_operation` receives. Threads can share it until the work ends."""
 
+    @overload
+    def step(
+        self,
+        name: str,
+        work: Callable[[], J],
+        *,
+        fingerprint: str | bytes | None = None,
+        repeatable: bool = False,
+        repeat_for: Duration | None = None,
+        resolve_abandoned: Callable[[str, AbandonedOperation], Resolution[J]] | None = None,
+    ) -> J: ...
+
+    @overload
     def step(
         self,
         name: str,
         work: Callable[[], T],
         *,
+        result_type: object,
         fingerprint: str | bytes | None = None,
         repeatable: bool = False,
         repeat_for: Duration | None = None,
-        resolve_abandoned: Callable[[str, Abandoned], Resolution[T]] | None = None,
+        resolve_abandoned: Callable[[str, AbandonedOperation], Resolution[T]] | None = None,
+    ) -> T: ...
+
+    def step(
+        self,
+        name: str,
+        work: Callable[[], T],
+        *,
+        result_type: object = None,
+        fingerprint: str | bytes | None = None,
+        repeatable: bool = False,
+        repeat_for: Duration | None = None,
+        resolve_abandoned: Callable[[str, AbandonedOperation], Resolution[T]] | None = None,
     ) -> T:
         """Returns the value of `work`, from this attempt or from an earlier one.
 
@@ -237,20 +262,24 @@ class Operation(BaseOperation):
         Args:
             name: Has 1 to 64 characters of `A-Za-z0-9_.:-`. An attempt uses it once.
             work: A function without arguments.
+            result_type: The type of a value that is not JSON, as for `Executor.run_once`.
             fingerprint: Identifies the step's input with 1 to 128 bytes. Another input raises `ConflictError`.
             repeatable: An abandoned step runs again, as long as the operation is younger than `repeat_for`.
             repeat_for: How long the provider deduplicates: 23 hours by default, at most 90 days, or `math.inf`.
             resolve_abandoned: Gets the operation's key, and decides about an abandoned step that does not repeat.
         """
         return cast(
-            T, Blocking.run(self._step(Step(name, work, fingerprint, repeatable, repeat_for, resolve_abandoned)))
+            T,
+            Blocking.run(
+                self._step(Step(name, work, fingerprint, repeatable, repeat_for, resolve_abandoned, result_type))
+            ),
         )
 
-    def resolve_steps(self, resolver: Callable[[str, str, Abandoned], Resolution[Any]]) -> None:
+    def resolve_steps(self, resolver: Callable[[str, str, AbandonedOperation], Resolution[Any]]) -> None:
         """Sets the resolver for all later steps that have no `resolve_abandoned`.
 
-        `resolver` gets the step's name, the operation's key and the `Abandoned`. After the server may have forgotten
-        steps, the resolver is also asked about steps that never began.
+        `resolver` gets the step's name, the operation's key and the `AbandonedOperation`. After the server may have
+        forgotten steps, the resolver is also asked about steps that never began.
         """
         self._resolve_steps(resolver)
 
@@ -258,25 +287,45 @@ class Operation(BaseOperation):
 class AsyncOperation(BaseOperation):
     """What the work of `AsyncExecutor.run_operation` receives. Tasks of one loop can share it until the work ends."""
 
+    @overload
+    def step(
+        self,
+        name: str,
+        work: Callable[[], Awaitable[J]],
+        *,
+        fingerprint: str | bytes | None = None,
+        repeatable: bool = False,
+        repeat_for: Duration | None = None,
+        resolve_abandoned: Callable[[str, AbandonedOperation], Resolution[J] | Awaitable[Resolution[J]]] | None = None,
+    ) -> Coroutine[Any, Any, J]: ...
+
+    @overload
     def step(
         self,
         name: str,
         work: Callable[[], Awaitable[T]],
         *,
+        result_type: object,
         fingerprint: str | bytes | None = None,
         repeatable: bool = False,
         repeat_for: Duration | None = None,
-        resolve_abandoned: Callable[[str, Abandoned], Resolution[T] | Awaitable[Resolution[T]]] | None = None,
+        resolve_abandoned: Callable[[str, AbandonedOperation], Resolution[T] | Awaitable[Resolution[T]]] | None = None,
+    ) -> Coroutine[Any, Any, T]: ...
+
+    def step(
+        self,
+        name: str,
+        work: Callable[[], Awaitable[T]],
+        *,
+        result_type: object = None,
+        fingerprint: str | bytes | None = None,
+        repeatable: bool = False,
+        repeat_for: Duration | None = None,
+        resolve_abandoned: Callable[[str, AbandonedOperation], Resolution[T] | Awaitable[Resolution[T]]] | None = None,
     ) -> Coroutine[Any, Any, T]:
         """Like `Operation.step`. The executor cancels `work` when the hold is lost. A cancelled step has failed."""
-        return self._step(Step(name, work, fingerprint, repeatable, repeat_for, resolve_abandoned))
+        return self._step(Step(name, work, fingerprint, repeatable, repeat_for, resolve_abandoned, result_type))
 
     def resolve_steps(self, resolver: ResolveSteps) -> None:
         """Like `Operation.resolve_steps`. The resolver may be async."""
         self._resolve_steps(resolver)
-
-
-def _name(name: str) -> bytes:
-    if not (isinstance(name, str) and re.fullmatch(r"[A-Za-z0-9_.:-]{1,64}", name)):
-        raise ValueError(f"name is {name!r}, expected 1 to 64 characters of A-Za-z0-9_.:-")
-    return name.encode()

@@ -1,67 +1,59 @@
-"""Lets the object permissions and output filters of Django REST framework see a replay."""
+"""The parts of the Django adapter that only Django REST framework needs. That package is optional."""
 
-import inspect
 import json
-from contextlib import AbstractContextManager
 from typing import Any
 
-from django.core.exceptions import ImproperlyConfigured
 from django.http import Http404
 
+from ._http._response import Response
 
-def check_object_permissions(view: Any, request: Any, transactions: AbstractContextManager[None]) -> None:
-    """Runs before BEGIN, because a replay skips the `get_object` in the handler."""
-    if not any(_checks_objects(each) for each in view.get_permissions()):
+
+def view_of(request: Any) -> Any:
+    """Returns `None` outside REST framework."""
+    return getattr(request, "parser_context", {}).get("view")
+
+
+def check_object_permissions(request: Any) -> None:
+    """Runs before BEGIN. A generic view checks these permissions in its handler, which a replay skips."""
+    if (view := view_of(request)) is None or not _needs_object(view, request.method):
         return
-    if request.method == "POST" and not view.kwargs:
-        return  # The request creates its object.
+    check, found = view.check_object_permissions, False
+
+    def note_and_check(*args: Any, **kwargs: Any) -> Any:
+        nonlocal found
+        found = True
+        return check(*args, **kwargs)
+
+    view.check_object_permissions = note_and_check
     try:
-        inspect.signature(view.get_object).bind()
-    except (AttributeError, TypeError):
-        raise ImproperlyConfigured(
-            f"a replay would skip the object permissions of {type(view).__name__}; "
-            "define get_object(self), which calls check_object_permissions"
-        ) from None
-    lookup = getattr(view, "lookup_url_kwarg", None) or getattr(view, "lookup_field", None)
-    if request.method != "POST" or lookup is None or lookup in view.kwargs:
-        check, found = view.check_object_permissions, False
-
-        def note_and_check(*args: Any, **kwargs: Any) -> Any:
-            nonlocal found
-            found = True
-            return check(*args, **kwargs)
-
-        view.check_object_permissions = note_and_check
-        try:
-            with transactions:
-                view.get_object()
-        except Http404:
-            # The first request may have deleted the object. If the object exists, a permission is hiding it.
-            if found:
-                raise
+        view.get_object()
+    except Http404:
+        # The first request may have deleted the object. If the object exists, a permission is hiding it.
+        if found:
+            raise
 
 
-def with_data(view: Any, replay: Any) -> Any:
-    """Returns a rendered `Response`. A middleware that filters `response.data` would pass a plain one unfiltered."""
-    from rest_framework.response import Response
+def _needs_object(view: Any, method: str) -> bool:
+    from rest_framework.generics import GenericAPIView
+    from rest_framework.permissions import BasePermission
 
-    if not replay.get("Content-Type", "").partition(";")[0].endswith(("/json", "+json")):
-        return replay
+    default = BasePermission.has_object_permission
+    checks = (getattr(type(each), "has_object_permission", default) for each in view.get_permissions())
+    if not isinstance(view, GenericAPIView) or all(each is default for each in checks):
+        return False
+    # A view set knows whether its route has an object. Elsewhere, POST creates the object.
+    if (detail := getattr(view, "detail", None)) is not None:
+        return bool(detail)
+    has_own_lookup = type(view).get_object is not GenericAPIView.get_object
+    return method != "POST" and (has_own_lookup or (view.lookup_url_kwarg or view.lookup_field) in view.kwargs)
+
+
+def response_with_data(answer: Response) -> Any:
+    """Returns a response with `data`, which middleware and tests read. Returns `None` if the body is not JSON."""
+    from rest_framework.response import Response as RestResponse
+
+    content_type = dict(answer.headers).get(b"content-type", b"").partition(b";")[0]
     try:
-        response: Any = Response(json.loads(replay.content), replay.status_code)
+        return RestResponse(json.loads(answer.body)) if content_type.endswith((b"/json", b"+json")) else None
     except ValueError:
-        return replay
-    response.content, response.headers = replay.content, replay.headers
-    # The renderer may produce a body of another length.
-    del response["Content-Length"]
-    response.accepted_renderer = view.request.accepted_renderer
-    response.accepted_media_type = view.request.accepted_media_type
-    response.renderer_context = view.get_renderer_context()
-    return response
-
-
-def _checks_objects(permission: Any) -> bool:
-    if operands := [getattr(permission, name) for name in ("op1", "op2") if hasattr(permission, name)]:
-        return any(map(_checks_objects, operands))
-    check = getattr(permission, "has_object_permission", None)
-    return check is not None and check.__qualname__ != "BasePermission.has_object_permission"
+        return None

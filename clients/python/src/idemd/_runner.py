@@ -1,14 +1,17 @@
 """The rules that a call and a step share: from the replies of the server to values and errors."""
 
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeAlias, TypeVar, cast
 
 from ._attempts import Attempt, Attempts
-from ._codec import Codec
+from ._codec import Codec, JsonCodec
+from ._derive import AbandonedOperation
 from ._errors import (
     AbandonedError,
     ConflictError,
+    InvalidError,
     NoEffect,
     NoEffectError,
     PendingError,
@@ -32,16 +35,28 @@ from ._outcomes import (
     RunAgain,
 )
 from ._renewal import Renewal
+from ._result_type import codec_for
 from ._validate import RESULT_BYTES_MAX
 
 T = TypeVar("T")
-ResolveAbandoned: TypeAlias = Callable[[str, Abandoned], Resolution[Any] | Awaitable[Resolution[Any]]]
+ResolveAbandoned: TypeAlias = Callable[[str, AbandonedOperation], Resolution[Any] | Awaitable[Resolution[Any]]]
 
 
+@dataclass(frozen=True)
 class Runner:
-    def __init__(self, attempts: Attempts, codec: Codec) -> None:
-        self.attempts = attempts
-        self._codec = codec
+    attempts: Attempts
+    prefix: bytes
+    own_codec: Codec | None
+    """The executor's option."""
+    typed_codec: Codec = field(default_factory=JsonCodec)
+
+    def with_type(self, result_type: object) -> "Runner":
+        """Returns the runner for one call or step. The executor's own codec converts every type by itself."""
+        return self if self.own_codec else replace(self, typed_codec=codec_for(result_type))
+
+    @property
+    def _codec(self) -> Codec:
+        return self.own_codec or self.typed_codec
 
     async def begin(self, attempt: Attempt, key: str, resolver: ResolveAbandoned | None) -> Outcome[Any] | None:
         """Returns `None` if the work may run. The resolver gets `key`."""
@@ -57,7 +72,11 @@ class Runner:
                 return await work()
         except NoEffect as error:
             await self._abort(attempt)
-            aborted = NoEffectError(f"the work had no effect, and a retry runs it again: {error!r}")
+            if attempt.is_repeat:
+                result = "this run had no effect, but an earlier one may have had, so the record stays pending"
+            else:
+                result = "the work had no effect, and a retry runs it again"
+            aborted = NoEffectError(f"{result}: {error!r}")
             if attempt.step is not None:
                 name_step(aborted, attempt.step)
             raise aborted from error
@@ -84,11 +103,12 @@ class Runner:
     ) -> Resolution[bytes]:
         if resolver is None:
             return None
+        operation = AbandonedOperation(abandoned.owner, abandoned.since, key, self.prefix + key.encode())
         try:
-            resolution = await self.attempts.runtime.call(partial(resolver, key, abandoned))
+            resolution = await self.attempts.runtime.call(partial(resolver, key, operation))
         except NoEffect as error:
             # It would abort the operation around this step.
-            raise TypeError("resolve_abandoned raised NoEffect; return None if the outcome is unknown") from error
+            raise InvalidError("resolve_abandoned raised NoEffect; return None if the outcome is unknown") from error
         if isinstance(resolution, Completed):
             return Completed(self._round_trip(attempt, resolution.value)[0])
         return cast(Resolution[bytes], resolution)
@@ -133,5 +153,6 @@ def value_of(outcome: Outcome[T]) -> T:
             raise AbandonedError("an earlier call left no result; check its effect in resolve_abandoned", outcome)
         case Conflict():
             raise ConflictError(
-                "the key was used with another fingerprint or key ring; only a new request may use a new key"
+                "the key was used with another fingerprint or key ring, and that operation may have run; "
+                "a retry must repeat it exactly"
             )

@@ -11,6 +11,7 @@ from contextlib import suppress
 from time import sleep
 from typing import Any, Protocol, TypeAlias, TypeVar, cast
 
+from ._errors import InvalidError
 from ._hold import Hold
 
 T = TypeVar("T")
@@ -66,7 +67,9 @@ class Blocking:
         if inspect.isawaitable(value):
             if inspect.iscoroutine(value):
                 value.close()
-            raise TypeError("a function returned an awaitable to blocking code; return a value, or use AsyncExecutor")
+            raise InvalidError(
+                "a function returned an awaitable to blocking code; return a value, or use AsyncExecutor"
+            )
         return value
 
     def spawn(self, job: Job) -> Callable[[], object]:

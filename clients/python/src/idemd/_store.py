@@ -28,7 +28,7 @@ from redis.exceptions import (
 )
 
 from . import _validate as validate
-from ._errors import StoreError
+from ._errors import InvalidError, StoreError
 from ._identity import ForeignDeploymentError, Identity, address_of
 from ._lookups import LOOKUP_TIMEOUT, Lookup, Lookups
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending
@@ -72,11 +72,11 @@ class Store:
         elif isinstance(url, Sequence) and url:
             settings = [_parse(each) for each in ([url] if isinstance(url, str) else url)]
         else:
-            raise TypeError("expected a URL, a list of URLs or a RedisCluster; idemd opens its own connections")
+            raise InvalidError("expected a URL, a list of URLs or a RedisCluster; idemd opens its own connections")
         for name in ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile"):
             # redis-py would report a connection error, which callers retry forever.
             if (path := options.get(name)) and not os.access(path, os.R_OK):
-                raise ValueError(f"{name}: cannot read the file {path}")
+                raise InvalidError(f"{name}: cannot read the file {path}")
         self._cluster_name = cluster_name
         self.is_cluster = shards or not isinstance(url, str)
         default_timeout = CLUSTER_TIMEOUT if self.is_cluster else SERVER_TIMEOUT
@@ -349,10 +349,12 @@ class _Node:
 def _parse(url: str) -> dict[str, Any]:
     """No error quotes the URL, or has the parser's error as its context: any part can belong to a password."""
     if re.search(r"://[^/?#]*[/?#].*@", url, re.DOTALL):
-        raise ValueError("a store URL has an @ after its host; percent-encode the password")
+        raise InvalidError("a store URL has an @ after its host; percent-encode the password")
     with suppress(ValueError):
         return dict(redis.connection.parse_url(url))  # type: ignore[no-untyped-call]
-    raise ValueError("a store URL is invalid; expected redis[s]://user:password@host:port; percent-encode the password")
+    raise InvalidError(
+        "a store URL is invalid; expected redis[s]://user:password@host:port; percent-encode the password"
+    )
 
 
 def _is_redirect(error: BaseException | None) -> bool:

@@ -8,6 +8,8 @@ from string import Formatter
 from typing import Any
 from uuid import UUID
 
+from ._errors import InvalidError
+
 
 class KeyFormatter(Formatter):
     """Accepts only ids. `None` would merge operations, and the text of an object can contain its memory address."""
@@ -15,12 +17,12 @@ class KeyFormatter(Formatter):
     def check(self, key: str, signature: Signature) -> None:
         for _, field, _, _ in self.parse(key):
             if field is not None and re.split(r"[.\[]", field)[0] not in signature.parameters:
-                raise ValueError(f"the key {key!r} names {field!r}, but the task's parameters are {signature}")
+                raise InvalidError(f"the key {key!r} names {field!r}, but the task's parameters are {signature}")
 
     def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         value, name = super().get_field(field_name, args, kwargs)
         if not isinstance(value, str | int | UUID | date) or value == "":
-            raise TypeError(f"{field_name} in the key must be a non-empty str, an int, a UUID or a date")
+            raise InvalidError(f"{field_name} in the key must be a non-empty str, an int, a UUID or a date")
         return value, name
 
 
@@ -34,4 +36,4 @@ class TaskKeys:
         shape = "".join(text + ("" if field is None else "{}") for text, field, _, _ in Formatter().parse(key))
         name = f"{function.__module__}.{getattr(function, '__qualname__', type(function).__name__)}"
         if (other := self._tasks.setdefault(shape, name)) != name:
-            raise ValueError(f"{other} and {name} would share keys; start the key {key!r} with the name of its task")
+            raise InvalidError(f"{other} and {name} would share keys; start the key {key!r} with the name of its task")

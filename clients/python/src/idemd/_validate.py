@@ -2,8 +2,12 @@
 
 import inspect
 import math
+import re
+import sys
 from datetime import timedelta
-from typing import TypeAlias
+from typing import Any, TypeAlias
+
+from ._errors import InvalidError
 
 Duration: TypeAlias = float | timedelta
 """A number means seconds."""
@@ -22,13 +26,19 @@ RESULT_BYTES_MAX = 4 * 1024 * 1024
 RAISE_MAX_RETENTION = "; raise max_retention, which the server's idem-max-ttl-ms must allow too"
 
 
+def _to_seconds(name: str, duration: Duration) -> float:
+    if not isinstance(duration, timedelta | int | float):
+        raise InvalidError(f"{name} has the type {type(duration).__name__}, expected seconds or a timedelta")
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
 def milliseconds(name: str, duration: Duration, max_ms: int = DURATION_MS_MAX, advice_above_max: str = "") -> int:
-    ms = 1000.0 * (duration.total_seconds() if isinstance(duration, timedelta) else duration)
+    ms = 1000.0 * _to_seconds(name, duration)
     # The conversion from seconds can put the bound itself slightly above `max_ms`.
     is_above_max = ms > max_ms + 1e-4
     if is_above_max or duration is True or not (ms >= 1 and math.isclose(ms, round(ms), rel_tol=0, abs_tol=1e-4)):
         expected = f"0.001 seconds to {max_ms / DAY_MS:g} days in whole milliseconds"
-        raise ValueError(f"{name} is {duration!r}, expected {expected}{advice_above_max if is_above_max else ''}")
+        raise InvalidError(f"{name} is {duration!r}, expected {expected}{advice_above_max if is_above_max else ''}")
     return round(ms)
 
 
@@ -45,7 +55,7 @@ def resume_for_ms(resume_for: Duration | None, retention_ms: int, max_ms: int) -
         return min(max(RESUME_FOR_MS_DEFAULT, retention_ms), max_ms)
     ms = milliseconds("resume_for", resume_for, max_ms, RAISE_MAX_RETENTION)
     if ms < retention_ms:
-        raise ValueError(f"resume_for is {ms} ms, expected the retention of {retention_ms} ms to {max_ms} ms")
+        raise InvalidError(f"resume_for is {ms} ms, expected the retention of {retention_ms} ms to {max_ms} ms")
     return ms
 
 
@@ -53,7 +63,7 @@ def repeat_for_ms(repeat_for: Duration | None, repeatable: bool) -> int | None:
     """Returns the operation's age from which a step no longer repeats without a resolver."""
     if not flag("repeatable", repeatable):
         if repeat_for is not None:
-            raise ValueError("repeat_for needs repeatable=True")
+            raise InvalidError("repeat_for needs repeatable=True")
         return None
     if repeat_for is None:
         return REPEAT_FOR_MS_DEFAULT
@@ -64,7 +74,7 @@ def repeat_for_ms(repeat_for: Duration | None, repeatable: bool) -> int | None:
 
 def needs_keep(name: str, keep_unresolved: bool) -> None:
     if not keep_unresolved:
-        raise ValueError(f"{name} needs keep_unresolved=True")
+        raise InvalidError(f"{name} needs keep_unresolved=True")
 
 
 def seconds(name: str, duration: Duration) -> float:
@@ -72,9 +82,9 @@ def seconds(name: str, duration: Duration) -> float:
 
 
 def seconds_or_zero(name: str, duration: Duration) -> float:
-    value = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    value = _to_seconds(name, duration)
     if not 0 <= value < math.inf:
-        raise ValueError(f"{name} is {duration!r}, expected a finite duration of 0 seconds or more")
+        raise InvalidError(f"{name} is {duration!r}, expected a finite duration of 0 seconds or more")
     return value
 
 
@@ -84,7 +94,7 @@ def hold_ms(hold: Duration | None, default_ms: int, retention_ms: int) -> int:
         return min(default_ms, retention_ms)
     ms = milliseconds("hold", hold, max(DURATION_MS_MAX, retention_ms))
     if ms > retention_ms:
-        raise ValueError(f"hold is {ms} ms, expected at most the retention of {retention_ms} ms")
+        raise InvalidError(f"hold is {ms} ms, expected at most the retention of {retention_ms} ms")
     return ms
 
 
@@ -94,7 +104,7 @@ def renew_for_ms(renew_for: Duration | None, default_ms: int, hold_ms: int, rete
         is_zero = not seconds_or_zero("renew_for", renew_for)
         ms = 0 if is_zero else milliseconds("renew_for", renew_for, RETENTION_MS_CEILING)
     if ms + hold_ms > retention_ms:
-        raise ValueError(
+        raise InvalidError(
             f"renew_for is {ms} ms, expected at most the retention of {retention_ms} ms minus the hold of {hold_ms} ms"
         )
     return ms
@@ -103,43 +113,60 @@ def renew_for_ms(renew_for: Duration | None, default_ms: int, hold_ms: int, rete
 def text(name: str, value: str) -> bytes:
     # Converting other types would turn every missing id into the same key, "None".
     if not isinstance(value, str):
-        raise TypeError(f"{name} has the type {type(value).__name__}, expected str; convert it with str()")
+        raise InvalidError(f"{name} has the type {type(value).__name__}, expected str; convert it with str()")
     if not value:
-        raise ValueError(f"{name} is empty")
+        raise InvalidError(f"{name} is empty")
+    return value.encode()
+
+
+def name(value: str) -> bytes:
+    """Checks the name of a step or of a derived key."""
+    if not (isinstance(value, str) and re.fullmatch(r"[A-Za-z0-9_.:-]{1,64}", value)):
+        raise InvalidError(f"name is {value!r}, expected 1 to 64 characters of A-Za-z0-9_.:-")
     return value.encode()
 
 
 def flag(name: str, value: bool) -> bool:
     # An unset or textual environment variable must not switch the protection off.
     if not isinstance(value, bool):
-        raise TypeError(f"{name} is {value!r}, expected True or False")
+        raise InvalidError(f"{name} is {value!r}, expected True or False")
     return value
 
 
 def callback(name: str, function: object, *, may_be_async: bool = False) -> None:
     if function is not None and not callable(function):
-        raise TypeError(f"{name} has the type {type(function).__name__}, expected a function")
+        raise InvalidError(f"{name} has the type {type(function).__name__}, expected a function")
     if inspect.iscoroutinefunction(function) and not may_be_async:
-        raise TypeError(f"{name} would never be awaited; define it with def")
+        raise InvalidError(f"{name} would never be awaited; define it with def")
 
 
 def work(function: object, *, may_be_async: bool) -> None:
     if not callable(function):
-        raise TypeError("work is not callable; pass a function, such as `lambda: charge(order)`")
+        raise InvalidError("work is not callable; pass a function, such as `lambda: charge(order)`")
     if inspect.iscoroutinefunction(function) and not may_be_async:
-        raise TypeError("Executor cannot run an async function; use AsyncExecutor")
+        raise InvalidError("Executor cannot run an async function; use AsyncExecutor")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError("a generator would do its work after the call has ended; return a list")
+        raise InvalidError("a generator would do its work after the call has ended; return a list")
+
+
+def signature(function: Any, *, follow_wrapped: bool = True) -> inspect.Signature:
+    """Accepts annotations with names that exist only for the type checker."""
+    options: dict[str, Any] = {"follow_wrapped": follow_wrapped}
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        options["annotation_format"] = Format.FORWARDREF
+    return inspect.signature(function, **options)
 
 
 def arguments(function: object, *, takes_operation: bool) -> None:
     """After BEGIN, the same `TypeError` would leave the record pending."""
     if inspect.isfunction(function):
         try:
-            inspect.signature(function, follow_wrapped=False).bind(*[None] * takes_operation)
+            signature(function, follow_wrapped=False).bind(*[None] * takes_operation)
         except TypeError:
             expected = "one argument, the operation" if takes_operation else "no argument"
-            raise TypeError(f"work must take {expected}") from None
+            raise InvalidError(f"work must take {expected}") from None
 
 
 def fingerprint(value: str | bytes | None) -> bytes:
@@ -147,5 +174,5 @@ def fingerprint(value: str | bytes | None) -> bytes:
         return b"-"
     token = value.encode() if isinstance(value, str) else value
     if not isinstance(token, bytes) or not 1 <= len(token) <= TOKEN_BYTES_MAX:
-        raise ValueError(f"fingerprint must have 1 to {TOKEN_BYTES_MAX} bytes; pass a digest: idemd.digest(request)")
+        raise InvalidError(f"fingerprint must have 1 to {TOKEN_BYTES_MAX} bytes; pass a digest: idemd.digest(request)")
     return token

@@ -13,7 +13,11 @@ settings.configure(
     ALLOWED_HOSTS=["*"],
     ROOT_URLCONF=__name__,
     INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes"],
-    MIDDLEWARE=["django.middleware.csrf.CsrfViewMiddleware", f"{__name__}.Middleware"],
+    MIDDLEWARE=[
+        "django.middleware.csrf.CsrfViewMiddleware",
+        f"{__name__}.Middleware",
+        "idemd.django.IdempotencyMiddleware",
+    ],
     TEMPLATES=[{"BACKEND": "django.template.backends.django.DjangoTemplates"}],
     DATABASES={
         alias: {"ENGINE": "django.db.backends.sqlite3", "NAME": f"{alias}.db", "ATOMIC_REQUESTS": True}
@@ -34,17 +38,15 @@ from django.template.response import TemplateResponse
 from django.urls import path
 from django.utils.deprecation import MiddlewareMixin
 from django.views import View
-from rest_framework import decorators, exceptions, permissions, response, viewsets
+from rest_framework import decorators, permissions, response, viewsets
 from shop import charge, find_user
 
-from idemd import Completed
 from idemd.django import Principal, idempotent
 
 policy = replace(
     views.policy,
     principal=lambda request: Principal("Bearer", "https://login.example", request.user.pk or ""),
     replay_headers=["Link"],
-    resolve_abandoned=lambda *_: Completed(http.HttpResponse("resolved", status=202)),
 )
 
 
@@ -57,11 +59,6 @@ class Middleware(MiddlewareMixin):
         response.context_data = {"secret": "filtered"}
         return response
 
-    def process_exception(self, request, error):
-        return {"handled": http.HttpResponse("handled", status=402), "failed": http.HttpResponse(status=502)}.get(
-            str(error)
-        )
-
 
 async def chunks():
     yield b"a"
@@ -71,12 +68,6 @@ async def chunks():
 def act(request, kind):
     charge(kind)
     match kind.split("-"):
-        case ["missing" | "handled"]:
-            raise http.Http404(kind)
-        case ["failed" | "raises"]:
-            raise ValueError(kind)
-        case ["invalid"]:
-            raise exceptions.ValidationError("invalid")
         case ["stream"]:
             return http.StreamingHttpResponse(chunks())
         case ["file"]:

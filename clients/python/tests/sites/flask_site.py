@@ -9,12 +9,9 @@ from app import app, policy
 from flask.views import MethodView
 from shop import charge
 
-from idemd import Completed
 from idemd.flask import idempotent
 
-policy = replace(policy, replay_headers=["Link"], resolve_abandoned=lambda *_: Completed(("resolved", 202)))
-app.register_error_handler(KeyError, lambda _: ("handled", 402))
-app.register_error_handler(OSError, lambda _: ("failed", 502))
+policy = replace(policy, replay_headers=["Link"])
 
 
 @app.before_request
@@ -26,10 +23,6 @@ def act(kind):
     charge(kind)
     request = flask.request
     match kind:
-        case "missing":
-            flask.abort(404)
-        case "handled" | "failed" | "raises":
-            raise {"handled": KeyError, "failed": OSError, "raises": ValueError}[kind]
         case "stream":
             return flask.stream_with_context(iter([b"a", "b"]))
         case "file":

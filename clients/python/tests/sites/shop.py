@@ -7,13 +7,18 @@ from pathlib import Path
 
 import idemd
 
-RICH = [decimal.Decimal("0.10"), uuid.UUID(int=1), datetime.datetime(2030, 1, 2, tzinfo=datetime.UTC), b"\xff"]
+Receipt = dict[str, int] | tuple[decimal.Decimal, uuid.UUID, datetime.datetime, bytes]
+RICH = (decimal.Decimal("0.10"), uuid.UUID(int=1), datetime.datetime(2030, 1, 2, tzinfo=datetime.UTC), b"\xff")
 
 
 def charge(order, cents=5):
     with open("charges", "a") as file:
         print(order, file=file)
     return {"rich": RICH, "unstorable": object()}.get(order, {"cents": cents})
+
+
+def count_charges():
+    return len(Path("charges").read_text().split())
 
 
 def ask_provider(key, abandoned):

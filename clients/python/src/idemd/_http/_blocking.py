@@ -1,8 +1,11 @@
-"""What the Django and Flask decorators share."""
+"""What the Django and Flask adapters share.
 
+A decorator sends BEGIN. The framework then commits, serializes or renders an error, so a later hook sends COMPLETE.
+"""
+
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, MutableMapping
-from contextlib import contextmanager
-from dataclasses import replace
+from contextlib import contextmanager, suppress
 from time import monotonic
 from typing import Any
 
@@ -11,7 +14,7 @@ from ._exchange import Exchange
 from ._policy import BasePolicy
 from ._problems import Problem, ProblemError
 from ._request import Head, encode_path
-from ._response import FILTERED, NO_BODY, Response
+from ._response import NO_BODY, Response
 
 
 class Policy(BasePolicy):
@@ -43,40 +46,25 @@ def read_head(policy: Policy, environ: MutableMapping[str, Any], path: str, raw_
 
 
 @contextmanager
-def plain_bytes(environ: MutableMapping[str, Any], request: object, encoding: str = "identity") -> Iterator[None]:
-    """Asks for an uncompressed response, because a retry may accept other encodings."""
+def plain_bytes(environ: MutableMapping[str, Any], forget_headers: Callable[[], object]) -> Iterator[None]:
+    """Asks for an uncompressed response, because a retry may accept other encodings.
+
+    `forget_headers` clears the request's cached properties that depend on the header.
+    """
 
     def accept(value: str | None) -> None:
         environ["HTTP_ACCEPT_ENCODING"] = value
         if value is None:
             del environ["HTTP_ACCEPT_ENCODING"]
-        vars(request).pop("accept_encodings", None)
-        # Django caches a copy of the headers. Flask has a view of the environment.
-        if not hasattr(vars(request).get("headers"), "environ"):
-            vars(request).pop("headers", None)
+        with suppress(AttributeError, KeyError):  # Nothing is cached yet.
+            forget_headers()
 
     original = environ.get("HTTP_ACCEPT_ENCODING")
-    accept(encoding)
+    accept("identity")
     try:
         yield
     finally:
         accept(original)
-
-
-def merge_answer(answer: Any, filtered: Any) -> Any:
-    """`filtered` is the output of the outer decorators for a replay or a problem document.
-
-    A stored body has passed these decorators already. Only their failure counts, and their headers, as for CORS.
-    """
-    if filtered.status_code >= 400 and filtered.status_code != answer.status_code:
-        return filtered
-    own = {"content-type", "content-length", "content-encoding", *(name.lower() for name, _ in answer.headers.items())}
-    # Only Flask repeats a header, such as Set-Cookie.
-    add = getattr(answer.headers, "add", answer.headers.__setitem__)
-    for name, value in filtered.headers.items():
-        if name.lower() not in own:
-            add(name, value)
-    return answer
 
 
 def describe_form(fields: object, files: Iterable[tuple[str, list[Any]]], limit: int) -> bytes:
@@ -121,61 +109,121 @@ class ResponseReader:
         return self._response
 
 
-class BlockingExchange:
-    """`Exchange` for a view that runs in the calling thread. `read` converts a response of the framework."""
+class BlockingCall(ABC):
+    """One covered request, whose view runs in the calling thread. A subclass converts the framework's objects."""
 
-    def __init__(self, policy: Policy, head: Head, read: Callable[[Policy, Any], Response]) -> None:
-        self._policy, self._head, self._read = policy, head, read
+    def __init__(self, policy: Policy, head: Head) -> None:
+        self._policy, self._head = policy, head
         self._exchange = Exchange(policy, head)
-        self.fail = self._exchange.fail
+        self._answer: Response | None = None
+        """A replay or a problem document, which replaces the view."""
+        self._acquired = False
+        self._view_status: int | None = None
+        self.has_crashed = False
 
-    def begin(self, request: Any, read_body: Callable[[Any, Head, int], bytes]) -> Response | None:
-        """Returns `None` if the view may run."""
+    @abstractmethod
+    def read_body(self, request: Any, head: Head, limit: int) -> bytes: ...
+
+    @abstractmethod
+    def read_response(self, policy: Policy, response: Any) -> Response:
+        """Buffers a response, which can still be sent afterwards. Raises `ProblemError`."""
+
+    @abstractmethod
+    def status_of(self, value: Any) -> int | None:
+        """Returns the status that the view's return value names, if any."""
+
+    @abstractmethod
+    def native(self, answer: Response) -> Any: ...
+
+    @abstractmethod
+    def overwrite(self, response: Any, answer: Response) -> Any:
+        """Returns `response` with the status, the headers and the body of `answer`. Other headers stay."""
+
+    def run(self, request: Any, view: Callable[[], Any]) -> Any:
+        """Returns the value of the view, or the response to send instead."""
 
         async def body() -> bytes:
             if (self._head.content_length() or 0) > self._policy.max_request_bytes:
                 raise ProblemError(Problem.REQUEST_TOO_LARGE)
-            return read_body(request, self._head, self._policy.max_request_bytes)
+            return self.read_body(request, self._head, self._policy.max_request_bytes)
 
         async def buffer(response: Any) -> Response:
-            return self._read(self._policy, response)
+            return self.read_response(self._policy, response)
 
         exchange = self._exchange
-        return Blocking.run(exchange.accept(request, body)) or Blocking.run(exchange.begin(request, buffer))
+        self._answer = Blocking.run(exchange.accept(request, body)) or Blocking.run(exchange.begin(request, buffer))
+        if self._answer:
+            return self.native(self._answer)
+        self._acquired = True
+        try:
+            value = view()
+        except Exception as error:
+            if (cause := exchange.handler_raised(error)) is error:
+                raise
+            raise cause from cause.__cause__
+        self._view_status = self.status_of(value)
+        return value
 
-    def complete(self, response: Any, notes: dict[bytes, bytes]) -> Response | bytes:
-        """Returns the body if the view's response may be sent, and otherwise the response to send instead."""
-        store = self._exchange.complete
-        return self._buffered(response, lambda each: Blocking.run(store(replace(each, notes=notes))) or each.body)
+    def note_error(self) -> None:
+        """The application is about to render an error."""
+        self._exchange.failed = True
 
-    def buffer(self, response: Any) -> Response | bytes:
-        """Like `complete`, but stores nothing."""
-        return self._buffered(response, lambda each: each.body)
+    def note_crash(self) -> None:
+        """The framework reports an unhandled error. Some extensions also report errors that they render as 4xx."""
+        self.has_crashed = True
 
-    def complete_filtered(self, original: Response, response: Any) -> Response | bytes:
-        """Like `complete`. The filters of the application have turned `original` into `response`."""
+    def close(self) -> None:
+        """Ends a call that has not passed `finish`, because an exception has left the framework."""
+        if self._acquired:
+            self._acquired = False
+            Blocking.run(self._exchange.leave_unstored(None))
 
-        def store(final: Response) -> Response | bytes:
-            limit, stored = self._policy.max_response_bytes, original
-            changed = final.decompressed(limit).body != original.decompressed(limit).body
-            if changed and original.status not in self._policy._released:
-                stored = replace(final, notes={FILTERED: b"true"})
-            return Blocking.run(self._exchange.complete(stored)) or final.body
-
-        return self._buffered(response, store)
-
-    def snapshot(self, response: Any) -> Response:
-        """Copies a response that `buffer` has accepted."""
-        return self._read(self._policy, response)
-
-    def _buffered(self, response: Any, then: Callable[[Response], Response | bytes]) -> Response | bytes:
+    def finish(self, response: Any) -> Any:
+        """Takes the framework's finished response, and returns the response to send."""
+        status, exchange = response.status_code, self._exchange
+        if self._answer:
+            # The stored body has passed the outer decorators, so they can only reject a replay or add headers.
+            is_rejected = exchange.failed or (status >= 300 and status != self._answer.status)
+            return response if is_rejected else self.overwrite(response, self._answer)
+        # `store_status` speaks about the application's responses, and not about the framework's last resort.
+        if self.has_crashed and status >= 500:
+            self.close()
+        if not self._acquired:
+            return response
+        # An error handler can render the failure of an outer decorator without telling the adapter.
+        if status >= 400 and status != self._view_status:
+            self.note_error()
         # A view must not be able to mark a first response as a replay.
         if self._policy.replay_header and self._policy.replay_header in response.headers:
             del response.headers[self._policy.replay_header]
+        problem = None
         try:
-            return then(self._read(self._policy, response))
+            if exchange.stores(status):
+                problem = Blocking.run(exchange.complete(self.read_response(self._policy, response)))
+            else:
+                Blocking.run(exchange.leave_unstored(status))
         except ProblemError as error:
-            return self._exchange.problem(error.problem)
-        except Exception:
-            self.fail()
-            raise
+            problem = exchange.problem(error.problem)
+        self._acquired = False
+        return self.discard(response, problem) if problem else response
+
+    def discard(self, response: Any, problem: Response) -> Any:
+        """No header of a response that was not stored may reach the client."""
+        for name in {name for name, _ in response.headers.items()}:
+            del response.headers[name]
+        return self.overwrite(response, problem)
+
+
+def replace_headers(headers: Any, answer: Response) -> None:
+    """Takes the headers of Django or Flask. Django cannot repeat a header, so its values are joined."""
+    values: dict[str, list[str]] = {"content-type": [], "content-length": [], "content-encoding": []}
+    for name, value in answer.headers:
+        values.setdefault(name.decode(), []).append(value.decode("latin-1"))
+    if answer.status not in NO_BODY:
+        values["content-length"] = [str(len(answer.body))]
+    for header, texts in values.items():
+        headers.pop(header, None)
+        if hasattr(headers, "setlist"):
+            headers.setlist(header, texts)
+        elif texts:
+            headers[header] = ", ".join(texts)

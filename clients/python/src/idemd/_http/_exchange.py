@@ -1,6 +1,7 @@
 """The decisions about one request. An adapter calls `accept`, `begin`, the handler and `complete`, in this order.
 
 A step that returns a response ends the request with that response. A response is stored before it is sent.
+The table "What becomes a result" in docs/reference/libraries.md is in `stores` and `leave_unstored`.
 """
 
 import logging
@@ -11,16 +12,19 @@ from typing import Any
 
 from .._age import Age, age_since
 from .._attempts import Attempt
-from .._errors import KeyDestroyedError, NotCompleted, StoreError, UndecodableError
+from .._errors import InvalidError, KeyDestroyedError, NoEffect, NotCompleted, StoreError, UndecodableError
 from .._hold import Hold
 from .._outcomes import Abandoned, Acquired, Completed, Conflict, Pending, Resolution
-from ._keys import FIELD_BYTES_MAX, OPERATION, OperationKey, Principal, hash_fields, storage_key
+from ._keys import FIELD_BYTES_MAX, OPERATION, AbandonedRequest, OperationKey, Principal, hash_fields, storage_key
 from ._policy import BasePolicy
 from ._problems import METHODS, Problem, ProblemError
 from ._request import Head
 from ._response import RESERVED, Response
 
 log = logging.getLogger("idemd")
+
+# These errors depend on the moment or on the credentials, so a retry must not get them from the record.
+TEMPORARY_STATUSES = (401, 403, 408, 429)
 
 Buffer = Callable[[Any], Awaitable[Response]]
 """Reads a response of the framework. Raises `ProblemError`."""
@@ -32,11 +36,15 @@ def passes_through(policy: BasePolicy, head: Head) -> bool:
 
 class Exchange:
     _attempt: Attempt
+    _caller: tuple[Principal, str]
 
     def __init__(self, policy: BasePolicy, head: Head) -> None:
         self._policy = policy
         self._attempts = policy._attempts
         self._head = head
+        self.failed = False
+        """The response renders an error of the handler, or of a later commit or serializer."""
+        self._had_no_effect = False
 
     async def accept(self, request: Any, read_body: Callable[[], Awaitable[bytes]]) -> Response | None:
         """Checks the method, the login, the key and the body, in this order."""
@@ -44,8 +52,8 @@ class Exchange:
         try:
             if head.method not in METHODS:
                 raise ProblemError(Problem.METHOD)
-            principal, tenant = await self._caller(request)
-            key = storage_key(policy.namespace, principal, tenant, head.key(policy.key_header))
+            principal, tenant = self._caller = await self._find_caller(request)
+            key = storage_key(policy.namespace, principal, tenant, head.key(policy.key_header), policy.key_prefix)
             fields = head.method, *head.hashed_fields(), await read_body()
             fingerprint = hash_fields(*fields, policy.namespace, *principal, tenant, *head.method_overrides())
             # An inner BEGIN would get `pending`, and the outer adapter would store that 409.
@@ -53,9 +61,8 @@ class Exchange:
                 raise ProblemError(Problem.NESTED)
         except ProblemError as error:
             return self.problem(error.problem, "refused")
-        head.state[OPERATION] = OperationKey(key, fingerprint)
         self._attempt = Attempt(key.encode(), fingerprint.encode(), policy._retention_ms, policy._hold_ms)
-        self._attempt.keep = policy.keep_unresolved
+        self._attempt.keep, self._attempt.mark = policy.keep_unresolved, b"http-"
         return None
 
     async def begin(self, request: Any, buffer: Buffer) -> Response | None:
@@ -67,6 +74,7 @@ class Exchange:
         try:
             match await self._attempts.begin(self._attempt, partial(self._resolve, request, buffer)):
                 case Acquired():
+                    self._publish_operation()
                     return None
                 case Completed(envelope):
                     return self._replay(Response.decode(envelope))
@@ -80,7 +88,7 @@ class Exchange:
                     return self.problem(Problem.REUSED)
         except ProblemError as error:
             return self.problem(error.problem)
-        except (KeyDestroyedError, UndecodableError) as error:
+        except (KeyDestroyedError, NoEffect, UndecodableError) as error:
             log.warning("Replying 500: %s", error)
             return self.problem(Problem.ENVELOPE_MALFORMED)
         except NotCompleted as error:
@@ -96,12 +104,28 @@ class Exchange:
             return left, Problem.HOLD_ENDED
         return self._policy._timeout, Problem.TIMEOUT
 
-    async def complete(self, response: Response) -> Response | None:
-        """Returns `None` if the adapter may send the handler's response."""
-        if response.status in self._policy._released:
+    def handler_raised(self, error: Exception) -> BaseException:
+        """Returns the error for the application's error handling: `error`, or the cause of a `NoEffect`."""
+        self.failed = True
+        self._had_no_effect |= isinstance(error, (NoEffect, *self._policy.no_effect_for))
+        return error.__cause__ if isinstance(error, NoEffect) and error.__cause__ else error
+
+    def stores(self, status: int) -> bool:
+        """Returns whether the application's response is a result."""
+        if self._had_no_effect or status in self._policy._released:
+            return False
+        return not self.failed or (400 <= status < 500 and status not in TEMPORARY_STATUSES)
+
+    async def leave_unstored(self, status: int | None) -> None:
+        """Frees the key, or leaves the record pending. `status` is `None` if no error handler rendered the error."""
+        if self._had_no_effect or status in self._policy._released:
             await self._attempts.abort(self._attempt)
             self._attempts.count("not_stored")
-            return None
+        else:
+            self._attempts.count("failed")
+
+    async def complete(self, response: Response) -> Response | None:
+        """Stores a result. Returns `None` if the adapter may send it."""
         try:
             stored = await self._attempts.complete(self._attempt, self._envelope(response))
         except ProblemError as error:
@@ -114,29 +138,31 @@ class Exchange:
         self._attempts.count("executed")
         return None
 
-    def fail(self) -> None:
-        """The handler raised. Its record stays pending, and the application's error handling answers."""
-        self._attempts.count("failed")
-
     def problem(self, problem: Problem, outcome: str | None = None) -> Response:
         self._attempts.count(outcome or problem.outcome)
         return self._policy._problem_response(problem)
 
-    async def _caller(self, request: Any) -> tuple[Principal, str]:
+    async def _find_caller(self, request: Any) -> tuple[Principal, str]:
         policy, call = self._policy, self._attempts.runtime.call
         principal = await call(lambda: policy.principal(request))
         if not isinstance(principal, Principal | None):
-            raise TypeError("the principal function must return a Principal or None")
+            raise InvalidError("the principal function must return a Principal or None")
         if principal is None or not principal.subject:
             raise ProblemError(Problem.UNAUTHENTICATED)
         if not all(isinstance(field, str) for field in principal):
-            raise TypeError("each field of a Principal must be a str; convert an id with str()")
+            raise InvalidError("each field of a Principal must be a str; convert an id with str()")
         if any(len(field.encode()) > FIELD_BYTES_MAX for field in principal):
             raise ProblemError(Problem.PRINCIPAL)
         tenant = await call(lambda: policy.scope(request))
         if not isinstance(tenant, str) or not tenant or len(tenant.encode()) > FIELD_BYTES_MAX:
             raise ProblemError(Problem.SCOPE)
         return principal, tenant
+
+    def _publish_operation(self) -> OperationKey:
+        """Only BEGIN tells which form of the fingerprint the record has."""
+        operation = OperationKey(self._attempt.key.decode(), self._attempt.fingerprint.decode())
+        self._head.state[OPERATION] = operation
+        return operation
 
     async def _age(self, request: Any) -> Age | None:
         policy = self._policy
@@ -146,25 +172,26 @@ class Exchange:
         created_at = await self._attempts.runtime.call(partial(policy.created_at, request, key))
         try:
             return age_since(created_at)
-        except (TypeError, ValueError):
+        except InvalidError:
             raise ProblemError(Problem.CREATED_AT) from None
 
     def _envelope(self, response: Response) -> bytes:
         return response.decompressed(self._policy.max_response_bytes).encode(self._policy._extra_names)
 
     def _replay(self, stored: Response) -> Response:
-        notes = {name: value for name, value in stored.headers if name.startswith(RESERVED)}
-        headers = [each for each in stored.headers if each[0] not in notes]
+        headers = [each for each in stored.headers if not each[0].startswith(RESERVED)]
         if marker := self._policy._marker:
             headers = [*(each for each in headers if each[0] != marker), (marker, b"true")]
         self._attempts.count("replayed")
-        return Response(stored.status, headers, stored.body, notes, is_replay=True)
+        return Response(stored.status, headers, stored.body)
 
     async def _resolve(self, request: Any, buffer: Buffer, abandoned: Abandoned) -> Resolution[bytes]:
         policy = self._policy
         if policy.resolve_abandoned is None:
             return None
-        resolve = partial(policy.resolve_abandoned, request, abandoned)
+        key, operation = self._head.key(policy.key_header), self._publish_operation()
+        argument = AbandonedRequest(abandoned.owner, abandoned.since, key, *self._caller, operation)
+        resolve = partial(policy.resolve_abandoned, request, argument)
         try:
             resolution: Resolution[Any] = await self._attempts.runtime.call(
                 resolve, Hold(monotonic() + policy._timeout)

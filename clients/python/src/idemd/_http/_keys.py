@@ -5,6 +5,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, cast
 
+from .._derive import derive
+from .._outcomes import Abandoned
+
+KEY_PREFIX = "idem:http:v1:"
 FIELD_BYTES_MAX = 8192
 OPERATION = "idemd.operation"
 
@@ -23,10 +27,27 @@ class OperationKey:
 
     storage_key: str
     fingerprint: str = field(repr=False)
+    """The form in the record, so that idemctl derives the same keys from the record alone."""
 
-    def derive(self, purpose: str) -> str:
-        """Returns an idempotency key for one downstream call, as 64 hexadecimal digits."""
-        return hash_fields(self.storage_key, self.fingerprint, purpose)
+    def derive(self, name: str) -> str:
+        """Returns an idempotency key for a provider, as a UUID. `name` has 1 to 64 characters of `A-Za-z0-9_.:-`."""
+        # A client can reuse a key for another request after the retention, so the fingerprint counts too.
+        return derive(name, self.storage_key.encode(), self.fingerprint.encode())
+
+
+@dataclass(frozen=True)
+class AbandonedRequest(Abandoned):
+    """The last argument of a policy's resolver."""
+
+    key: str
+    """The client's Idempotency-Key, without quotes."""
+    principal: Principal
+    scope: str
+    _operation: OperationKey = field(repr=False)
+
+    def derive(self, name: str) -> str:
+        """Returns the idempotency key that the handler got from `OperationKey.derive`."""
+        return self._operation.derive(name)
 
 
 def operation_in(state: Mapping[str, Any]) -> OperationKey:
@@ -35,9 +56,9 @@ def operation_in(state: Mapping[str, Any]) -> OperationKey:
     return cast(OperationKey, state[OPERATION])
 
 
-def storage_key(namespace: str, principal: Principal, scope: str, key: str) -> str:
+def storage_key(namespace: str, principal: Principal, scope: str, key: str, key_prefix: str = KEY_PREFIX) -> str:
     """Returns the key of a request's record, for `IDEM key INSPECT`. `key` is the unquoted Idempotency-Key."""
-    return f"idem:http:v1:{{{hash_fields(namespace, *principal, scope, key)}}}"
+    return f"{key_prefix}{{{hash_fields(namespace, *principal, scope, key)}}}"
 
 
 def hash_fields(*fields: str | bytes | None) -> str:

@@ -10,10 +10,11 @@ from .. import _validate as validate
 from .._age import Instant
 from .._attempts import Attempts, StoreLike, open_store
 from .._encryption import Encryption
+from .._errors import InvalidError
 from .._key_ring import KeyRing
-from .._outcomes import Abandoned, Resolution
+from .._outcomes import Resolution
 from .._runtime import Blocking, Runtime
-from ._keys import FIELD_BYTES_MAX, Principal
+from ._keys import FIELD_BYTES_MAX, KEY_PREFIX, AbandonedRequest, Principal
 from ._problems import KEY_HEADER, METHODS, Problem
 from ._response import BODY_BYTES_MAX, RESERVED, TOKEN, Response, is_replayable
 
@@ -41,6 +42,7 @@ class BasePolicy:
     _: KW_ONLY
     deployment: str | None = None
     namespace: str
+    key_prefix: str = KEY_PREFIX
     principal: Callable[[Any], MaybeAwaitable[Principal | None]]
     scope: Callable[[Any], MaybeAwaitable[str]]
     retention: validate.Duration = validate.DAY
@@ -51,19 +53,19 @@ class BasePolicy:
     response_timeout: validate.Duration = 30
     retry_for: validate.Duration | None = None
     wait: validate.Duration = 0
-    resolve_abandoned: Callable[[Any, Abandoned], MaybeAwaitable[Resolution[Any]]] | None = None
+    resolve_abandoned: Callable[[Any, AbandonedRequest], MaybeAwaitable[Resolution[Any]]] | None = None
     key_ring: KeyRing | None = field(default=None, repr=False)
     key_file: str | os.PathLike[str] | None = None
     allow_plaintext: bool = False
     max_request_bytes: int = 64 * 1024
     max_response_bytes: int = 64 * 1024
     store_status: Callable[[int], bool] | None = None
+    no_effect_for: Sequence[type[Exception]] = ()
     profile: Literal["standard", "ietf"] = "standard"
     key_header: str = KEY_HEADER
     key_required: bool = True
     replay_header: str | None = REPLAY_HEADER
     replay_headers: Sequence[str] = ()
-    logged_only: Sequence[str] = ()
     retry_after_seconds: int = 1
     challenge: str | None = None
     problem_base: str = "urn:idem:http:problem:"
@@ -100,9 +102,17 @@ class BasePolicy:
             ("retry_after_seconds", self.retry_after_seconds, 0, 2**32 - 1),
         ):
             if not least <= value <= most:
-                raise ValueError(f"{name} is {value}, expected {least} to {most}")
+                raise InvalidError(f"{name} is {value}, expected {least} to {most}")
         if not callable(self.principal) or not callable(self.scope):
-            raise TypeError("principal and scope must be functions of the request")
+            raise InvalidError("principal and scope must be functions of the request")
+        if not re.fullmatch(rb"(?:(?![{}#])[!-~]){1,128}", validate.text("key_prefix", self.key_prefix)):
+            expected = "1 to 128 printable ASCII characters without spaces, {, } or #"
+            raise InvalidError(f"key_prefix is {self.key_prefix!r}, expected {expected}")
+        errors = self.no_effect_for
+        if not isinstance(errors, Sequence) or not all(
+            isinstance(e, type) and issubclass(e, Exception) for e in errors
+        ):
+            raise InvalidError(f"no_effect_for is {errors!r}, expected a list of exception classes")
         validate.flag("key_required", self.key_required)
         validate.flag("keep_unresolved", self.keep_unresolved)
         if self.created_at is not None:
@@ -110,20 +120,20 @@ class BasePolicy:
         for name in ("principal", "scope", "created_at", "resolve_abandoned"):
             validate.callback(name, getattr(self, name), may_be_async=self._runtime_class is not Blocking)
         if self.profile not in ("standard", "ietf"):
-            raise ValueError(f"profile is {self.profile!r}, expected 'standard' or 'ietf'")
+            raise InvalidError(f"profile is {self.profile!r}, expected 'standard' or 'ietf'")
         if self.replay_header is not None:
             header = self.replay_header.lower()
             if not re.fullmatch(r"[a-z0-9_-]+", header) or _RESERVED_HEADERS.fullmatch(header):
-                raise ValueError(f"replay_header {header!r} is invalid or reserved; choose another name")
+                raise InvalidError(f"replay_header {header!r} is invalid or reserved; choose another name")
         if not self.key_header.isascii() or not TOKEN.fullmatch(self.key_header.lower()):
-            raise ValueError(f"key_header {self.key_header!r} is not a valid header name")
-        if isinstance(self.replay_headers, str) or isinstance(self.logged_only, str):
-            raise TypeError("replay_headers and logged_only must be lists of names")
+            raise InvalidError(f"key_header {self.key_header!r} is not a valid header name")
+        if isinstance(self.replay_headers, str):
+            raise InvalidError("replay_headers must be a list of names")
         markers = (REPLAY_HEADER.lower(), (self.replay_header or "").lower())
         for name in self.replay_headers:
             is_reserved = name.lower() in markers or name.lower().startswith(RESERVED.decode())
             if not name.isascii() or not is_replayable(name.lower()) or is_reserved:
-                raise ValueError(f"replay_headers contains {name!r}, which cannot be replayed; remove it")
+                raise InvalidError(f"replay_headers contains {name!r}, which cannot be replayed; remove it")
 
     def _problem_response(self, problem: Problem) -> Response:
         status = 422 if problem is Problem.REUSED and self.profile == "ietf" else problem.status

@@ -32,7 +32,7 @@ class Problem(Enum):
     KEY_EMPTY = 400, "The Idempotency-Key is empty.", "missing-or-invalid"
     KEY_INVALID = (
         400,
-        "The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted.",
+        "The Idempotency-Key must be 1 to 255 printable ASCII characters without spaces, optionally quoted.",
         "missing-or-invalid",
     )
     CREATED_AT = (
@@ -57,7 +57,8 @@ class Problem(Enum):
     )
     ABANDONED = (
         409,
-        "The first request did not finish and may have taken effect. Check its effect before you use a new key.",
+        "The first request did not finish and may have taken effect. "
+        "Retry with the same key after the service has resolved it.",
         "abandoned",
     )
     FORGOTTEN = (
@@ -68,8 +69,8 @@ class Problem(Enum):
     )
     REUSED = (
         409,
-        "The method, URI, content type or body differs from the first request with this key. "
-        "Use a new key for a new request.",
+        "The method, URI, content type or body differs from the first request with this key, "
+        "which may have taken effect. A retry must repeat that request exactly.",
         "reused",
     )
     ENVELOPE_VERSION = 500, "The stored response was written by another version. The handler did not run."

@@ -31,7 +31,7 @@ class Head:
             if not re.fullmatch(rb'"(?:[^"\\]|\\["\\])*"', key):
                 raise ProblemError(Problem.KEY_INVALID)
             key = re.sub(rb"\\(.)", rb"\1", key[1:-1])
-        if not re.fullmatch(rb"[!-~]{1,128}", key):
+        if not re.fullmatch(rb"[!-~]{1,255}", key):
             raise ProblemError(Problem.KEY_INVALID if key else Problem.KEY_EMPTY)
         return key.decode()
 

@@ -14,7 +14,7 @@ import sys
 import zlib
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from ._keys import FIELD_BYTES_MAX
 from ._problems import Problem, ProblemError
@@ -22,10 +22,8 @@ from ._problems import Problem, ProblemError
 EXTRA = 5
 BODY_BYTES_MAX = 1024 * 1024
 STORED_HEADERS = (b"content-type", b"content-language", b"etag", b"last-modified")
-# A stored header with this prefix is a note of an adapter, in any language. No client gets it.
+# Earlier versions stored notes in headers with this prefix. No client gets them.
 RESERVED = b"idemd-"
-# This note marks a body that has passed Flask's `after_request` functions.
-FILTERED = RESERVED + b"filtered"
 NO_BODY = (204, 205, 304)
 TOKEN = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,255}")
 
@@ -69,8 +67,6 @@ class Response:
     status: int
     headers: list[tuple[bytes, bytes]]
     body: bytes = b""
-    notes: dict[bytes, bytes] = field(default_factory=dict)
-    is_replay: bool = False
 
     def check(self) -> None:
         """Raises `ProblemError` if the status or a header rules out a replay."""
@@ -103,10 +99,9 @@ class Response:
 
     def encode(self, extra_names: Iterable[bytes]) -> bytes:
         labels = {name: bytes([number]) for number, name in enumerate(STORED_HEADERS, 1)}
-        for name in (*extra_names, *self.notes):
+        for name in extra_names:
             labels.setdefault(name, bytes([EXTRA, len(name)]) + name)
-        pairs = [*(each for each in self.headers if each[0] not in self.notes), *self.notes.items()]
-        headers = [(label, value) for stored, label in labels.items() for name, value in pairs if name == stored]
+        headers = [(label, value) for stored, label in labels.items() for name, value in self.headers if name == stored]
         if len(headers) > 255:
             raise ProblemError(Problem.HEADER_VALUES)
         if sum(len(label[2:]) + len(value) for label, value in headers) > FIELD_BYTES_MAX:

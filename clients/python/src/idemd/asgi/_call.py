@@ -1,22 +1,23 @@
 """Runs one request through a route's application."""
 
 import asyncio
+import inspect
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from starlette import responses
+from starlette.concurrency import run_in_threadpool
 from starlette.requests import HTTPConnection, Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from .._http._exchange import Exchange
 from .._http._problems import Problem, ProblemError
 from .._http._response import NO_BODY, Response
-from .._http._unstored import UNSTORED, Snapshot, describe_changes
 from ._capture import Capture, detach
 from ._policy import Policy
 from ._request import read_body, read_head
-from ._unstored import GuardedReplay, values
 
 FRAMING_HEADERS = (b"content-length", b"transfer-encoding", b"trailer")
 
@@ -30,13 +31,13 @@ class Call:
         self.acquired = False
         self.background: Callable[[], Awaitable[None]] | None = None
         """Runs after the handler's response was stored and sent."""
+        self.expected_status: int | None = None
+        """The status of the handler's response, if the adapter sees it. Any other status renders a later error."""
         self._policy, self._scope, self._client_receive, self._client_send = policy, scope, receive, send
         self._capture = Capture(policy.max_response_bytes)
         self._body: bytes | None = None
         self._body_delivered = self._cancelled = False
         self._hidden: dict[str, Any] = {}
-        self._before: Snapshot = {}
-        self._notes: dict[bytes, bytes] = {}
 
     async def serve(self, app: ASGIApp) -> None:
         task = detach(app(self._scope, self._receive, self._send))
@@ -64,13 +65,18 @@ class Call:
         policy._in_flight.add(self)
         if answer := await exchange.begin(Request(self._scope, self._body_message), self._buffer):
             policy._in_flight.discard(self)
-            plain = native(answer)
-            return GuardedReplay(plain, answer, policy.logged_only) if UNSTORED in answer.notes else plain
+            return native(answer)
         self.acquired = True
         self._capture.limit_time(*exchange.time_limit())
         self._ask_for_plain_bytes()
-        self._before = values(self._scope)
         return None
+
+    def handler_raised(self, error: Exception) -> BaseException:
+        """Like `Exchange.handler_raised`. An error of a stream or a background task follows the handler's effect."""
+        if self._capture.has_started:
+            self.exchange.failed = True
+            return error
+        return self.exchange.handler_raised(error)
 
     def _ask_for_plain_bytes(self) -> None:
         """A retry may accept other encodings, and `pathsend` sends no body.
@@ -90,12 +96,17 @@ class Call:
             if not self.acquired:
                 return
             response = self._capture.response()
-            problem = await self.exchange.complete(replace(response, notes=self._notes))
+            self.exchange.failed |= self.expected_status not in (None, response.status)
+            problem = None
+            if self.exchange.stores(response.status):
+                problem = await self.exchange.complete(response)
+            else:
+                await self.exchange.leave_unstored(response.status)
         except ProblemError as error:
             problem = self.exchange.problem(error.problem)
         except Exception:
             if self.acquired:
-                self.exchange.fail()
+                await self.exchange.leave_unstored(None)
             raise
         finally:
             self._policy._in_flight.discard(self)
@@ -126,12 +137,17 @@ class Call:
 
     async def _send(self, message: Message) -> None:
         if self.acquired:
-            if not message.get("more_body"):
-                # Later changes come from the exit code of dependencies, which also runs for a replay.
-                self._notes = describe_changes(self._before, values(self._scope))
             await self._capture.send(message)
         elif not self._cancelled:
             await self._client_send(message)
+
+
+async def call_handler(handler: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """Calls a function of the application as Starlette does: a blocking one runs in a thread."""
+    if inspect.iscoroutinefunction(handler):
+        return await handler(*args, **kwargs)
+    value = await run_in_threadpool(partial(handler, *args, **kwargs))
+    return await value if inspect.isawaitable(value) else value
 
 
 def native(response: Response) -> responses.Response:

@@ -29,6 +29,10 @@ class Capture:
         self._problem: asyncio.Future[Problem] = asyncio.get_running_loop().create_future()
         self._timer: asyncio.TimerHandle | None = None
 
+    @property
+    def has_started(self) -> bool:
+        return self._response is not None
+
     def limit_time(self, timeout: float, too_slow: Problem = Problem.TIMEOUT) -> None:
         self._timer = asyncio.get_running_loop().call_later(timeout, self._fail, too_slow)
 

@@ -1,16 +1,19 @@
 """The wrapper for the application of one route."""
 
-from functools import cache, wraps
-from importlib.util import find_spec
+from collections.abc import Callable
 from typing import Any
 
-from starlette.routing import Match, Route, Router
+from starlette.applications import Starlette
+from starlette.exceptions import HTTPException
+from starlette.middleware.exceptions import ExceptionMiddleware
+from starlette.requests import Request
+from starlette.routing import Match, Router
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from .._errors import InvalidError
 from .._http._exchange import passes_through
-from ._call import Call
+from ._call import Call, call_handler
 from ._policy import Policy
-from ._setup import CALLS_APPLICATION, check_application
 
 
 class IdempotencyMiddleware:
@@ -21,66 +24,63 @@ class IdempotencyMiddleware:
 
     def __init__(self, app: ASGIApp, policy: Policy) -> None:
         if not isinstance(policy, Policy):
-            raise TypeError("IdempotencyMiddleware needs an idemd.asgi.Policy")
-        check_application(app)
-        _guard_include_router()
+            raise InvalidError("IdempotencyMiddleware needs an idemd.asgi.Policy")
+        # `add_middleware` passes the application's ExceptionMiddleware.
+        if isinstance(app, Starlette | ExceptionMiddleware):
+            raise InvalidError(
+                "IdempotencyMiddleware cannot wrap a whole application, because it would store every rendered error; "
+                "use Route(..., middleware=[...]) or idemd.fastapi.idempotent_route"
+            )
         self.app = app
         self._policy = policy
-        self._checked = False
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         call = Call(self._policy, scope, receive, send) if scope["type"] == "http" else None
-        if call is None or passes_through(self._policy, call.head):
-            return await self.app(scope, receive, send)
-        if not self._checked:
-            # Only a request tells the endpoint.
-            check_application(self.app, scope.get("endpoint"), isinstance(scope.get("route"), Route))
-            self._checked = True
-        if not _reaches_a_route(self.app, scope):
-            # No handler runs. A stored redirect to the path with a slash would block the request that follows it.
+        if call is None or passes_through(self._policy, call.head) or not _reaches_a_route(self.app, scope):
             return await self.app(scope, receive, send)
 
+        async def handler(scope: Scope, receive: Receive, send: Send) -> None:
+            try:
+                await self.app(scope, receive, send)
+            except Exception as error:
+                if (cause := call.handler_raised(error)) is error:
+                    raise
+                raise cause from cause.__cause__
+
         async def route(scope: Scope, receive: Receive, send: Send) -> None:
-            application = scope.get("app")
-            await (await call.enter() or self.app)(scope, receive, send)
-            # `check_application` cannot see an application that the handler imports or builds.
-            if call.acquired and scope.get("app") is not application:
-                raise TypeError(CALLS_APPLICATION)
+            app = await call.enter() or _with_error_handlers(handler, scope.get("app"), call)
+            await app(scope, receive, send)
 
         await call.serve(route)
 
 
+def _with_error_handlers(handler: ASGIApp, application: object, call: Call) -> ASGIApp:
+    """Starlette renders an error inside the route, so only an error handler can tell it from a returned response."""
+    if not isinstance(application, Starlette):
+        return handler
+
+    def observed(render: Callable[..., Any]) -> Callable[..., Any]:
+        async def observe(request: Request, error: Exception) -> Any:
+            call.handler_raised(error)
+            return await call_handler(render, request, error)
+
+        return observe
+
+    middleware = ExceptionMiddleware(handler)
+    for kind, render in {HTTPException: middleware.http_exception, **application.exception_handlers}.items():
+        # Starlette calls these two handlers outside all middleware.
+        if kind not in (500, Exception):
+            middleware.add_exception_handler(kind, observed(render))
+    return middleware
+
+
 def _reaches_a_route(app: object, scope: Scope) -> bool:
-    while not isinstance(app, Router):
-        if (app := getattr(app, "app", None)) is None:
-            return True
+    """A stored redirect of a mounted router to the path with a slash would block the request that follows it."""
+    # A middleware before the router may change the path.
+    if not isinstance(app, Router) or app.middleware_stack != app.app:
+        return True
     for route in app.routes:
         match, child_scope = route.matches(scope)
         if match is Match.FULL:
-            return _reaches_a_route(route, {**scope, **child_scope})
+            return _reaches_a_route(getattr(route, "app", None), {**scope, **child_scope})
     return app.default != app.not_found
-
-
-@cache
-def _guard_include_router() -> None:
-    """FastAPI builds a plain route of an included router again, without its middleware. It has no hook for that."""
-    if not find_spec("fastapi"):
-        return
-    from fastapi import APIRouter
-
-    include = APIRouter.include_router
-
-    @wraps(include)
-    def include_router(self: Any, router: Any, *args: Any, **kwargs: Any) -> None:
-        for route in router.routes:
-            app = route if isinstance(route, Route) else None
-            while app is not None and not isinstance(app, IdempotencyMiddleware):
-                app = getattr(app, "app", None)
-            if app is not None and app is not route.endpoint:
-                raise TypeError(
-                    f"include_router would drop the IdempotencyMiddleware of {route.path!r}; "
-                    "use idemd.fastapi.idempotent_route, or mount the router"
-                )
-        include(self, router, *args, **kwargs)
-
-    APIRouter.include_router = include_router  # type: ignore[method-assign]

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from .._errors import InvalidError
 from .._http._policy import BasePolicy
 from .._runtime import Asyncio
 
@@ -17,7 +18,7 @@ class Policy(BasePolicy):
     def __post_init__(self) -> None:
         super().__post_init__()
         if self.max_detached < 1:
-            raise ValueError(f"max_detached is {self.max_detached}, expected at least 1")
+            raise InvalidError(f"max_detached is {self.max_detached}, expected at least 1")
         self._in_flight: set[object] = set()
 
     async def idle(self, timeout: float | None = None) -> bool:

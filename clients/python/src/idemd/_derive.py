@@ -1,0 +1,28 @@
+"""Derives idempotency keys for providers. clients/testdata/vectors.json pins their bytes."""
+
+import hashlib
+from dataclasses import dataclass, field
+from uuid import UUID
+
+from . import _validate as validate
+from ._outcomes import Abandoned
+
+
+def derive(name: str, *fields: bytes) -> str:
+    """Returns a UUID of version 8, because many providers accept no longer key."""
+    data = bytearray(hashlib.sha256(b"\0".join([b"derive", validate.name(name), *fields])).digest()[:16])
+    data[6], data[8] = data[6] & 0x0F | 0x80, data[8] & 0x3F | 0x80
+    return str(UUID(bytes=bytes(data)))
+
+
+@dataclass(frozen=True)
+class AbandonedOperation(Abandoned):
+    """The last argument of an executor's resolver. For a step, `key` and `derive` are those of its operation."""
+
+    key: str
+    """The key of the call, without the prefix."""
+    _full_key: bytes = field(repr=False)
+
+    def derive(self, name: str) -> str:
+        """Returns the idempotency key that the work got from `Operation.derive`."""
+        return derive(name, self._full_key)

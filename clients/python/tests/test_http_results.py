@@ -1,0 +1,232 @@
+"""The table of results and the test helper in every adapter, through each framework's test client.
+
+The conformance suite has the same table, but lacks Starlette, Ninja, Flask-RESTful and `NoEffect`.
+"""
+
+import asyncio
+import itertools
+from contextlib import nullcontext
+
+import django_client
+import fastapi
+import flask
+import flask_restful
+import ninja
+import pytest
+from django.http import JsonResponse
+from django.test import Client, override_settings
+from django.utils.deprecation import MiddlewareMixin
+from rest_framework import decorators, response
+from starlette.applications import Starlette
+from starlette.middleware import Middleware
+from starlette.responses import JSONResponse
+from starlette.routing import Route
+from starlette.testclient import TestClient
+from support import fail
+
+import idemd.asgi
+import idemd.django
+import idemd.fastapi
+import idemd.flask
+from idemd import MemoryStore, NoEffect
+from idemd.testing import assert_idempotent, assert_idempotent_async
+
+ADA = idemd.asgi.Principal("", "", "ada")
+
+
+class ShopError(Exception):
+    """The application renders this error with the status in its argument."""
+
+
+class RefusedError(ShopError):
+    pass
+
+
+def policy(module, **options):
+    return module.Policy(MemoryStore(), namespace="shop", principal=lambda _: ADA, scope=lambda _: "acme", **options)
+
+
+# Each shop returns a function that posts. `pay()` returns a status, and `render(error)` returns an error's status.
+
+
+def starlette_shop(pay, render, **options):
+    covered = [Middleware(idemd.asgi.IdempotencyMiddleware, policy(idemd.asgi, **options))]
+    route = Route("/pay", lambda _: JSONResponse({}, pay()), methods=["POST"], middleware=covered)
+    app = Starlette(routes=[route], exception_handlers={ShopError: lambda _, error: JSONResponse({}, render(error))})
+    return TestClient(app, raise_server_exceptions=False).post
+
+
+def fastapi_shop(pay, render, **options):
+    app = fastapi.FastAPI(exception_handlers={ShopError: lambda _, error: JSONResponse({}, render(error))})
+    app.router.route_class = idemd.fastapi.idempotent_route(policy(idemd.asgi, **options))
+    app.post("/pay")(lambda: JSONResponse({}, pay()))
+    return TestClient(app, raise_server_exceptions=False).post
+
+
+class RenderErrors(MiddlewareMixin):
+    def process_exception(self, request, error):
+        return JsonResponse({}, status=request.render(error)) if isinstance(error, ShopError) else None
+
+
+def django_shop(pay, render, **options):
+    def view(request):
+        request.render = render
+        return JsonResponse({}, status=pay())
+
+    django_client.route(idemd.django.idempotent(policy(idemd.django, **options))(view))
+    middleware = override_settings(MIDDLEWARE=[f"{__name__}.RenderErrors", *django_client.MIDDLEWARE])
+    return middleware(Client(raise_request_exception=False).post)
+
+
+def rest_shop(pay, render, **options):
+    def handle(error, context):
+        return response.Response({}, render(error)) if isinstance(error, ShopError) else None
+
+    cover = idemd.django.idempotent(policy(idemd.django, **options))
+    view = decorators.api_view(["POST"])(cover(lambda _: response.Response({}, pay())))
+    view.cls.get_exception_handler = lambda _: handle
+    django_client.route(view)
+    return Client(raise_request_exception=False).post
+
+
+def ninja_shop(pay, render, **options):
+    api, cover = django_client.ninja_api(), idemd.django.idempotent(policy(idemd.django, **options))
+    api.add_exception_handler(ShopError, lambda _, error: JsonResponse({}, status=render(error)))
+    # Older versions have only the pair.
+    reply = getattr(ninja, "Status", lambda *pair: pair)
+    api.post("/pay", response={frozenset(range(200, 600)): dict})(cover(lambda request: reply(pay(), {})))
+    django_client.route(api.urls)
+    return Client(raise_request_exception=False).post
+
+
+def flask_shop(pay, render, **options):
+    app = flask.Flask("shop")
+    app.register_error_handler(ShopError, lambda error: ({}, render(error)))
+    app.post("/pay")(idemd.flask.idempotent(policy(idemd.flask, **options))(lambda: ({}, pay())))
+    return app.test_client().post
+
+
+@pytest.fixture(params=[starlette_shop, fastapi_shop, django_shop, rest_shop, ninja_shop, flask_shop])
+def shop(request):
+    return request.param
+
+
+def marked(error):
+    try:
+        raise error
+    except Exception as cause:
+        raise NoEffect from cause
+
+
+@pytest.mark.parametrize(
+    ("handler", "status", "record"),
+    [
+        pytest.param(lambda: 503, 503, "completed", id="returned 503"),
+        pytest.param(lambda: 401, 401, "completed", id="returned 401"),
+        pytest.param(lambda: fail(ShopError(402)), 402, "completed", id="raised 402"),
+        *[
+            pytest.param(lambda status=status: fail(ShopError(status)), status, "pending", id=f"raised {status}")
+            for status in (200, 401, 403, 408, 429, 503)
+        ],
+        pytest.param(lambda: 1 / 0, 500, "pending", id="a crash, although 500 is released"),
+        pytest.param(lambda: 423, 423, "aborted", id="returned a released status"),
+        pytest.param(lambda: fail(ShopError(500)), 500, "aborted", id="raised a released status"),
+        pytest.param(lambda: fail(RefusedError(402)), 402, "aborted", id="listed"),
+        pytest.param(lambda: fail(ConnectionRefusedError()), 500, "aborted", id="listed and unhandled"),
+        pytest.param(lambda: marked(ShopError(503)), 503, "aborted", id="marked"),
+        pytest.param(lambda: fail(NoEffect()), 500, "aborted", id="marked without a cause"),
+    ],
+)
+def test_the_table_of_results(shop, handler, status, record):
+    outcomes, rendered = [], []
+    post = shop(
+        handler,
+        lambda error: rendered.append(error) or error.args[0],
+        no_effect_for=[RefusedError, ConnectionRefusedError],
+        store_status=lambda status: status not in (423, 500),
+        on_outcome=outcomes.append,
+    )
+    assert post("/pay", headers={"Idempotency-Key": "k"}).status_code == status
+    assert len(rendered) <= 1
+    assert post("/pay", headers={"Idempotency-Key": "k"}).status_code == (409 if record == "pending" else status)
+    expected = {"completed": ["executed", "replayed"], "pending": ["failed", "pending"], "aborted": ["not_stored"] * 2}
+    assert outcomes == expected[record]
+
+
+def test_flask_frees_the_key_when_it_propagates_a_listed_error():
+    app, cover = flask.Flask("shop"), idemd.flask.idempotent(policy(idemd.flask, no_effect_for=[OSError]))
+    app.testing = True
+    app.post("/pay")(cover(lambda: fail(OSError())))
+    for _ in range(2):
+        with pytest.raises(OSError):
+            app.test_client().post("/pay", headers={"Idempotency-Key": "k"})
+
+
+def test_flask_restful_stores_an_error_that_it_also_reports_as_unhandled():
+    class Pay(flask_restful.Resource):
+        @idemd.flask.idempotent(policy(idemd.flask))
+        def post(self):
+            raise ShopError
+
+    app = flask.Flask("shop")
+    flask_restful.Api(app, errors={"ShopError": {"status": 402}}).add_resource(Pay, "/pay")
+    assert [app.test_client().post("/pay", headers={"Idempotency-Key": "k"}).status_code for _ in "12"] == [402, 402]
+
+
+def test_the_helper_accepts_a_covered_route(shop):
+    charges = []
+    post = shop(lambda: charges.append(1) or 201, None)
+    for _ in range(2):
+        assert_idempotent(lambda key: post("/pay", headers=key), lambda: len(charges))
+    asyncio.run(
+        assert_idempotent_async(
+            lambda key: asyncio.to_thread(post, "/pay", headers=key), lambda: asyncio.sleep(0, len(charges))
+        )
+    )
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause"),
+    [
+        (None, None),
+        ("uncovered", "not covered"),
+        ("outer filter", "outside the adapter may need a value"),
+        ("outer logger raises", "raised AttributeError.*outside the adapter"),
+        ("authorization inside", "authorization may be inside"),
+        ("another header", "the adapter refused the first request"),
+        ("no effect", "0 effects"),
+    ],
+)
+def test_the_helper_names_the_cause(fault, cause):
+    app, charges, numbers = flask.Flask("shop"), [], itertools.count()
+    app.testing = True
+
+    def authorize():
+        if "Viewer" in flask.request.headers:
+            flask.abort(403)
+
+    def pay():
+        authorize()
+        flask.g.hide = True
+        charges.extend([] if fault == "no effect" else [1])
+        return {"secret": 1}
+
+    @app.after_request
+    def outside(response):
+        hides = flask.g.hide if fault == "outer logger raises" else fault == "outer filter" and "hide" in flask.g
+        if response.status_code == 200:
+            response.set_data(flask.json.dumps({"data": {} if hides else response.json, "meta": {"n": next(numbers)}}))
+        return response
+
+    if fault != "authorization inside":
+        app.before_request(authorize)
+    cover = idemd.flask.idempotent(policy(idemd.flask))
+    app.post("/pay")(pay if fault == "uncovered" else cover(pay))
+    post = app.test_client().post
+    with pytest.raises(AssertionError, match=cause) if fault else nullcontext():
+        assert_idempotent(
+            lambda key: post("/pay", headers={} if fault == "another header" else key),
+            lambda: len(charges),
+            ignore=["n"],
+            refused=lambda key: post("/pay", headers={**key, "Viewer": "1"}),
+        )
