@@ -1,0 +1,66 @@
+"""The settings and the middleware that the shops in Django and in Django REST framework share."""
+
+import django
+import shop
+from django.conf import settings
+
+
+def log_request(get_response):
+    def middleware(request):
+        response = get_response(request)
+        shop.log.info("%d bytes, order %s", len(response.content), getattr(request, "order_id", None))
+        return response
+
+    return middleware
+
+
+def renew_session(get_response):
+    def middleware(request):
+        response = get_response(request)
+        if user := getattr(request, "user", None):
+            response.set_cookie("session", user.username)
+        return response
+
+    return middleware
+
+
+def configure(*own_middleware, **options):
+    middleware = [
+        f"{__name__}.log_request",
+        "django.middleware.security.SecurityMiddleware",
+        "django.middleware.common.CommonMiddleware",
+        f"{__name__}.renew_session",
+        *own_middleware,
+    ]
+    if shop.IDEMD_URL:
+        middleware.append("idemd.django.IdempotencyMiddleware")
+    settings.configure(
+        SECRET_KEY="test",
+        ALLOWED_HOSTS=["*"],
+        ROOT_URLCONF="__main__",
+        INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes"],
+        DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:", "ATOMIC_REQUESTS": True}},
+        MIDDLEWARE=middleware,
+        **options,
+    )
+    if shop.TELEMETRY:
+        from opentelemetry.instrumentation.django import DjangoInstrumentor
+
+        shop.start_telemetry()
+        DjangoInstrumentor().instrument()
+    django.setup()
+
+
+def once(respond):
+    """Returns the decorator of a covered view. `respond(body, status)` builds the resolver's response."""
+    from idemd.django import Policy, Principal, idempotent
+
+    if not shop.IDEMD_URL:
+        return lambda view: view
+    policy = Policy(
+        shop.IDEMD_URL,
+        principal=lambda request: Principal("Bearer", "shop", request.user.username),
+        resolve_abandoned=shop.resolver(respond),
+        **shop.OPTIONS,
+    )
+    return idempotent(policy)
