@@ -46,7 +46,7 @@ func ExampleRun() {
 	// charging 1250
 	// acknowledge: receipt-1
 	// acknowledge: receipt-1
-	// reject: idemd: the key was used with another fingerprint
+	// reject: idemd: the key was used with another fingerprint or key ring, and that operation may have run; a retry must repeat it exactly
 }
 
 func ExampleExecute() {
