@@ -324,7 +324,7 @@ def test_the_router_decides_and_outer_middleware_works(server):
     routes = [Mount("/v1", routes=[marked]), Mount("/v2", routes=[marked]), Mount("/open", Response())]
     inner = layer(server, never)
     routes.append(Mount("/twice", lambda *asgi: inner(*asgi), middleware=covered))
-    app = Starlette(routes=routes, middleware=[Middleware(BaseHTTPMiddleware, outer)])
+    app = Starlette(routes=routes, middleware=[Middleware(BaseHTTPMiddleware, dispatch=outer)])
     for note in ("seen", "none"):
         response = call(app, "/v1/a/b/", chunks=[b"a", b"b"])
         assert (response.body, response.headers["note"]) == (b"ab", note)
@@ -352,7 +352,10 @@ def test_a_middleware_inside_runs_once_and_its_error_is_a_result(server):
         runs.append(await inner(request))
         raise HTTPException(402)
 
-    middleware = [Middleware(IdempotencyMiddleware, policy(server)), Middleware(BaseHTTPMiddleware, decline)]
+    middleware = [
+        Middleware(IdempotencyMiddleware, policy=policy(server)),
+        Middleware(BaseHTTPMiddleware, dispatch=decline),
+    ]
     app = Starlette(routes=[Route("/payments", lambda _: Response(), methods=["POST"], middleware=middleware)])
     assert ([call(app).status for _ in range(2)], len(runs)) == ([402, 402], 1)
 
@@ -447,7 +450,9 @@ def test_created_at_can_read_the_key_and_the_body(server):
 
 def test_the_redirect_of_a_mounted_router_does_not_use_the_key(server):
     routes = [Mount("/b", routes=[Route("/payments/", Response(status_code=201), methods=["POST"])])]
-    app = Starlette(routes=[Mount("/a", routes=routes, middleware=[Middleware(IdempotencyMiddleware, policy(server))])])
+    app = Starlette(
+        routes=[Mount("/a", routes=routes, middleware=[Middleware(IdempotencyMiddleware, policy=policy(server))])]
+    )
     assert call(app, "/a/b/payments", headers=[("host", "shop")]).status == 307
     assert ["idempotent-replayed" in call(app, "/a/b/payments/").headers for _ in range(2)] == [False, True]
 

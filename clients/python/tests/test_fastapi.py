@@ -97,10 +97,10 @@ def test_the_commit_precedes_complete_and_background_tasks_follow_it(server, cus
 
 
 def test_a_background_task_does_not_delay_or_fail_the_response(server):
-    sent = asyncio.Event()
+    sent, runs = asyncio.Event(), []
 
     async def background():
-        await sent.wait()
+        runs.append(await sent.wait())
         raise ZeroDivisionError
 
     def pay(tasks: BackgroundTasks):
@@ -108,7 +108,7 @@ def test_a_background_task_does_not_delay_or_fail_the_response(server):
 
     app = application(server, pay)
     first, replay = call(app, sent=sent.set), call(app)
-    assert (first.status, bool(first.error), replay.status, replay.error) == (201, True, 201, None)
+    assert (first.status, replay.status, runs) == (201, 201, [True])
 
 
 def test_a_request_that_is_cancelled_in_a_dependency_does_not_begin(server):

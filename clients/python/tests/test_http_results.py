@@ -50,7 +50,7 @@ def policy(module, **options):
 
 
 def starlette_shop(pay, render, **options):
-    covered = [Middleware(idemd.asgi.IdempotencyMiddleware, policy(idemd.asgi, **options))]
+    covered = [Middleware(idemd.asgi.IdempotencyMiddleware, policy=policy(idemd.asgi, **options))]
     route = Route("/pay", lambda _: JSONResponse({}, pay()), methods=["POST"], middleware=covered)
     app = Starlette(routes=[route], exception_handlers={ShopError: lambda _, error: JSONResponse({}, render(error))})
     return TestClient(app, raise_server_exceptions=False).post

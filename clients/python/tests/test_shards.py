@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -33,7 +34,9 @@ def connect(node, kind=redis.RedisCluster, **options):
 
 
 def redirects(nodes):
-    return sum(node.redis.info("errorstats").get("errorstat_MOVED", {"count": 0})["count"] for node in nodes)
+    # redis-py 5.0 does not parse these values.
+    counts = (str(node.redis.info("errorstats").get("errorstat_MOVED", 0)) for node in nodes)
+    return sum(int(re.search(r"\d+", each)[0]) for each in counts)
 
 
 @pytest.fixture
@@ -127,13 +130,18 @@ def test_the_store_copies_the_login_and_the_tls_options(start_shard, tmp_path):
     [node] = start_shard(1, *options, username="tester", password="tester")
     password.write_text("tester")
     shards("create", f"127.0.0.1:{port}", "--user", "tester", "--password-file", password, "--tls", "--cacert", ca)
-    node.redis.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~t:*", "+idem", "+cluster|slots", "+command")
+    info = ["+info"] if redis.__version__.startswith("5.") else []
+    node.redis.execute_command(
+        "ACL", "SETUSER", "app", "on", ">secret", "~t:*", "+idem", "+cluster|slots", "+command", *info
+    )
     clients = [
         redis.RedisCluster("127.0.0.1", port, username="app", password="secret", ssl=True, ssl_ca_certs=ca),
         redis.asyncio.RedisCluster.from_url(f"rediss://app:secret@127.0.0.1:{port}", ssl_ca_certs=ca),
     ]
+    info = ["+info"] if redis.__version__.startswith("5.") else []
     node.redis.execute_command("ACL", "SETUSER", "app", "-command")
     assert [Executor(client, prefix="t:", **PATIENT).run_once("k", lambda: 1) for client in clients] == [1, 1]
+    info = ["+info"] if redis.__version__.startswith("5.") else []
     node.redis.execute_command("ACL", "SETUSER", "app", "-cluster|slots")
     with pytest.raises(StoreError, match=r"no permissions.*cluster\|slots") as raised:
         Executor(clients[0], prefix="t:").run_once("k", never)

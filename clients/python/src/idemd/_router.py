@@ -101,8 +101,8 @@ class Router:
             cause = error.__cause__ or error
             cause = cause.__context__ if isinstance(cause.__context__, redis.ResponseError) else cause
             denied = isinstance(cause, redis.AuthenticationError | NoPermissionError)
-            # Redis gives this refusal no code, and its text is fixed.
-            unsharded = "cluster support disabled" in str(cause)
+            # Redis gives this refusal no code, and its text is fixed. redis-py 5 asks INFO instead.
+            unsharded = any(text in str(cause) for text in ("cluster support disabled", "Cluster mode is not enabled"))
             advice = "; without shards, remove shards=True" if unsharded else ""
             message = str(cause) if isinstance(cause, ForeignDeploymentError) else f"{host}:{port}: {cause}{advice}"
             raise StoreError(message, unavailable=not (denied or unsharded)) from None
