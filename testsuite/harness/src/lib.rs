@@ -21,6 +21,7 @@ pub mod contract;
 pub mod docs;
 pub mod env;
 pub mod files;
+pub mod http;
 pub mod ledger;
 pub mod nodes;
 pub mod process;
