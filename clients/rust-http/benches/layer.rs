@@ -202,7 +202,7 @@ fn server(criterion: &mut Criterion) {
 
     // Remove the benchmark's keys from the server.
     let caller = Principal::new("Bearer", "bench", "ada");
-    let stored = |key: &str| storage_key(&namespace, &caller, "acme", key);
+    let stored = |key: &str| storage_key(idem_http::STORAGE_PREFIX, &namespace, &caller, "acme", key);
     let mut delete = redis::cmd("DEL");
     delete.arg(stored("replayed"));
     for number in 0..number.load(Ordering::Relaxed) {

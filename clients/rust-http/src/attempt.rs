@@ -6,7 +6,8 @@
 //!        ├─ abandoned ─▶ 409, or the resolver decides: replay, BEGIN again, or 409
 //!        ├─ completed ─▶ replay
 //!        ├─ error ─────▶ 503, or 500 if the stored response cannot be decrypted
-//!        └─ acquired ──▶ handler ─┬─ panic, timeout, unstorable response ─▶ 500; the record stays pending
+//!        └─ acquired ──▶ handler ─┬─ timeout, unstorable response ────────▶ 500; the record stays pending
+//!                                 ├─ error or panic ──────────────────────▶ passed on; the record stays pending
 //!                                 ├─ response with an `Effect` ───────────▶ the response; ABORT for `Effect::None`
 //!                                 └─ response ─▶ COMPLETE ─┬─ 1 ──────────▶ the response
 //!                                                          ├─ 0 ──────────▶ 500
@@ -39,14 +40,23 @@ use crate::layer_body::LayerBody;
 use crate::observe::Outcome;
 use crate::operation::OperationKey;
 use crate::policy::{Policy, Settings};
+use crate::principal::Principal;
 use crate::problem::Problem;
 use crate::resolver::{AbandonedRequest, Resolver};
 
 /// A valid request with its buffered body.
 pub(crate) struct Accepted {
     pub(crate) operation: OperationKey,
+    pub(crate) caller: Caller,
     pub(crate) age: Option<Age>,
     pub(crate) request: Request<Bytes>,
+}
+
+/// The parts of the storage key that a resolver gets.
+pub(crate) struct Caller {
+    pub(crate) key: String,
+    pub(crate) principal: Principal,
+    pub(crate) scope: String,
 }
 
 /// The result of an attempt.
@@ -92,10 +102,11 @@ where
     let problem = |outcome, problem| Ok(Finished::problem(outcome, problem, settings));
     let Accepted {
         operation,
+        caller,
         age,
         mut request,
     } = accepted;
-    match admit(&policy, &operation, age, &mut request).await {
+    match admit(&policy, &operation, &caller, age, &mut request).await {
         Ok(Admission::Acquired(attempt)) => run_handler(settings, attempt, inner, request).await,
         Ok(Admission::Pending) => problem(Outcome::Pending, Problem::Pending),
         Ok(Admission::Abandoned(abandoned)) if abandoned.is_forgotten() => {
@@ -122,6 +133,7 @@ where
 async fn admit<S: Store>(
     policy: &Policy<S>,
     key: &OperationKey,
+    caller: &Caller,
     age: Option<Age>,
     request: &mut Request<Bytes>,
 ) -> Result<Admission<S>, (Outcome, Problem)> {
@@ -144,6 +156,7 @@ async fn admit<S: Store>(
         Some(settings.effective_hold()),
     );
     let mut claim = claim.await.map_err(|error| refused("BEGIN", error))?;
+    claim.owner_kind = settings.owner_kind;
     if settings.keep_unresolved {
         claim.keep(age);
     }
@@ -156,6 +169,9 @@ async fn admit<S: Store>(
         };
         let found = AbandonedRequest {
             operation: operation(&claim),
+            key: caller.key.clone(),
+            principal: caller.principal.clone(),
+            scope: caller.scope.clone(),
             request: request.clone(),
             since: abandoned.since,
             forgotten: abandoned.is_forgotten(),

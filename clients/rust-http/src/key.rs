@@ -4,14 +4,14 @@
 //! an attacker can still test guesses.
 
 use http::{HeaderMap, HeaderName};
-use idem_http_format::hash::{FieldHash, STORAGE_PREFIX};
+use idem_http_format::hash::FieldHash;
 
 use crate::principal::Principal;
 
 /// The default name of the request header.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-const KEY_BYTES_MAX: usize = 128;
+const KEY_BYTES_MAX: usize = 255;
 
 /// The reason for rejecting an `Idempotency-Key`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) enum KeyError {
     CreationTime,
 }
 
-/// Reads the request's only key: 1 to 128 printable ASCII characters without spaces. A quoted structured-field string
+/// Reads the request's only key: 1 to 255 printable ASCII characters without spaces. A quoted structured-field string
 /// (RFC 9651) gives the same key as the bare form.
 pub(crate) fn parse(headers: &HeaderMap, name: &HeaderName) -> Result<String, KeyError> {
     let mut values = headers.get_all(name).iter();
@@ -64,13 +64,14 @@ fn unquote(rest: &[u8]) -> Result<Vec<u8>, KeyError> {
     Err(KeyError::Invalid)
 }
 
-/// Computes a request's storage key: `idem:http:v1:{<64 hexadecimal digits>}`. The braces are a Redis Cluster hash tag.
+/// Computes a request's storage key: the prefix and `{<64 hexadecimal digits>}`. The braces are a Redis Cluster hash tag.
 ///
-/// Use it to look up a request with `IDEM key INSPECT`. `key` is the unquoted `Idempotency-Key`.
-pub fn storage_key(namespace: &str, principal: &Principal, scope: &str, key: &str) -> String {
+/// Use it to look up a request with `IDEM key INSPECT`. `prefix` is [`STORAGE_PREFIX`](crate::STORAGE_PREFIX) by default, and
+/// `key` is the unquoted `Idempotency-Key`.
+pub fn storage_key(prefix: &str, namespace: &str, principal: &Principal, scope: &str, key: &str) -> String {
     let hash = principal.append_to(FieldHash::default().field(namespace.as_bytes()));
     let digest = hash.field(scope.as_bytes()).field(key.as_bytes()).hex();
-    format!("{STORAGE_PREFIX}{{{digest}}}")
+    format!("{prefix}{{{digest}}}")
 }
 
 #[cfg(test)]
@@ -78,6 +79,7 @@ mod tests {
     use http::HeaderValue;
 
     use super::*;
+    use crate::STORAGE_PREFIX;
 
     fn check(values: &[&[u8]], expected: Result<&str, KeyError>) {
         let mut headers = HeaderMap::new();
@@ -90,7 +92,7 @@ mod tests {
 
     #[test]
     fn valid_keys() {
-        let longest = "k".repeat(128);
+        let longest = "k".repeat(255);
         let quoted_longest = format!("\"{longest}\"");
         for (value, expected) in [
             ("a", "a"),
@@ -114,7 +116,7 @@ mod tests {
 
     #[test]
     fn invalid_keys() {
-        let long = "k".repeat(129);
+        let long = "k".repeat(256);
         let very_long = "k".repeat(10_000);
         check(&[], Err(KeyError::Missing));
         check(&[b"a", b"a"], Err(KeyError::Repeated));
@@ -152,11 +154,11 @@ mod tests {
         let minimal = Principal::new("", "", "x");
         for (key, expected) in [
             (
-                storage_key("shop", &ada, "acme", "8e03978e"),
+                storage_key(STORAGE_PREFIX, "shop", &ada, "acme", "8e03978e"),
                 include_str!("../testdata/storage-key-full.txt"),
             ),
             (
-                storage_key("n", &minimal, "\u{e9}", "\"\\"),
+                storage_key(STORAGE_PREFIX, "n", &minimal, "\u{e9}", "\"\\"),
                 include_str!("../testdata/storage-key-bytes.txt"),
             ),
         ] {
@@ -168,13 +170,19 @@ mod tests {
     fn moving_bytes_between_fields_changes_the_key() {
         let principal = |subject: &str| Principal::new("Bearer", "i", subject);
         let keys = [
-            storage_key("a:b", &principal("s"), "c", "k"),
-            storage_key("a", &principal("s"), "b:c", "k"),
-            storage_key("a", &principal("b:s"), "c", "k"),
-            storage_key("c", &principal("s"), "a:b", "k"),
-            storage_key("a:b", &principal("c"), "s", "k"),
-            storage_key("a:b", &principal("s"), "ck", ""),
-            storage_key("a:b", &Principal::new("i", "Bearer", "s"), "c", "k"),
+            storage_key(STORAGE_PREFIX, "a:b", &principal("s"), "c", "k"),
+            storage_key(STORAGE_PREFIX, "a", &principal("s"), "b:c", "k"),
+            storage_key(STORAGE_PREFIX, "a", &principal("b:s"), "c", "k"),
+            storage_key(STORAGE_PREFIX, "c", &principal("s"), "a:b", "k"),
+            storage_key(STORAGE_PREFIX, "a:b", &principal("c"), "s", "k"),
+            storage_key(STORAGE_PREFIX, "a:b", &principal("s"), "ck", ""),
+            storage_key(
+                STORAGE_PREFIX,
+                "a:b",
+                &Principal::new("i", "Bearer", "s"),
+                "c",
+                "k",
+            ),
         ];
         let distinct: std::collections::HashSet<_> = keys.iter().collect();
         assert_eq!(distinct.len(), keys.len());

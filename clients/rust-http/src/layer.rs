@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Response, StatusCode};
 use http_body::Body;
+use idem_client::internal::OwnerKind;
 use idem_client::{Encryption, Resolution, Settler, SettlerOptions, Store};
 use idem_http_format::headers::STORED_HEADERS;
 use idem_http_format::limits::FIELD_BYTES_MAX;
@@ -129,6 +130,20 @@ impl<S> fmt::Debug for Builder<S> {
 }
 
 impl<S: Store> Builder<S> {
+    /// Sets the start of each storage key, so that each team can have its own ACL pattern: 1 to 128 printable ASCII characters
+    /// without spaces, braces or `#`. Default: `idem:http:v1:`. After a change, every request can run again.
+    pub fn key_prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.settings.key_prefix = prefix.into();
+        self
+    }
+
+    /// Marks the records as those of idem-gateway, so that idemctl knows their derived key.
+    #[doc(hidden)]
+    pub fn for_gateway(mut self) -> Self {
+        self.settings.owner_kind = OwnerKind::Gateway;
+        self
+    }
+
     /// Sets how long a response is kept after the first request: 1 ms to `max_retention` in whole milliseconds.
     /// Default: 24 hours. A failed attempt blocks its key for the same time, unless it is resolved; see
     /// [`keep_unresolved`](Self::keep_unresolved).
@@ -184,8 +199,8 @@ impl<S: Store> Builder<S> {
     /// * [`Resolution::Unknown`], or no decision within the response timeout: 409.
     ///
     /// Concurrent retries each call `resolve`, and one decision takes effect. After `RunAgain`, a request calls it a second time
-    /// if the store may have forgotten a later attempt. A panic or an unstorable response gives
-    /// 500, and the operation stays abandoned.
+    /// if the store may have forgotten a later attempt. An unstorable response gives
+    /// 500, and a panic propagates. The operation then stays abandoned.
     pub fn resolve_abandoned<F, Fut, B>(mut self, resolve: F) -> Self
     where
         F: Fn(AbandonedRequest) -> Fut + Send + Sync + 'static,

@@ -30,6 +30,9 @@
 //!
 //! # Layer order
 //!
+//! What is inside the layer runs once, and its output is stored. What is outside runs for every request, and sees only
+//! the request and the stored response. [`testing::Retry`] checks that order in your application.
+//!
 //! ```text
 //!   tracing, panic handling
 //!     response compression, request decompression
@@ -53,7 +56,7 @@
 //! # Features
 //! With `axum` (on by default), the fingerprint includes the path prefix that a nested axum router strips.
 //!
-//! The layer needs a tokio runtime with timers enabled. It cannot catch panics under `panic = "abort"`.
+//! The layer needs a tokio runtime with timers enabled.
 #![forbid(unsafe_code)]
 
 mod attempt;
@@ -71,11 +74,14 @@ mod principal;
 mod problem;
 mod resolver;
 mod service;
+pub mod testing;
 mod uuid;
 
 pub use extensions::{Effect, Reused, Unfinished};
 pub use idem_client::{Encryption, KeyFile, RETENTION_CEILING, RETENTION_MAX, Resolution};
 pub use idem_http_format::envelope::{decode_response, encode_response};
+#[doc(hidden)]
+pub use idem_http_format::hash::GATEWAY_NAME;
 pub use idem_http_format::hash::STORAGE_PREFIX;
 pub use idem_http_format::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 pub use key::{IDEMPOTENCY_KEY, storage_key};

@@ -6,7 +6,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use idem_http_format::hash::{GATEWAY_PURPOSE, derive};
+use idem_client::Error;
+use idem_client::internal::derive_for_request;
 
 /// Identifies the operation to downstream systems. The layer adds it to the extensions of the handler's request.
 ///
@@ -16,14 +17,14 @@ use idem_http_format::hash::{GATEWAY_PURPOSE, derive};
 /// # async fn charge(_: String) {}
 /// # #[cfg(feature = "axum")]
 /// async fn create(axum::Extension(operation): axum::Extension<idem_http::OperationKey>) {
-///     charge(operation.derive("bank: charge")).await;
+///     charge(operation.derive("bank").expect("the name is valid")).await;
 /// }
 /// ```
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct OperationKey {
     parts: Arc<Parts>,
-    /// The fingerprint in the record, if encryption has changed it.
-    stored_fingerprint: Option<Arc<[u8]>>,
+    /// The fingerprint in the record. Encryption makes it differ from the request's.
+    stored_fingerprint: Arc<[u8]>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -35,11 +36,11 @@ struct Parts {
 impl OperationKey {
     pub(crate) fn new(storage_key: String, fingerprint: String) -> OperationKey {
         OperationKey {
+            stored_fingerprint: fingerprint.as_bytes().into(),
             parts: Arc::new(Parts {
                 storage_key,
                 fingerprint,
             }),
-            stored_fingerprint: None,
         }
     }
 
@@ -47,7 +48,7 @@ impl OperationKey {
     pub(crate) fn stored_with(&self, fingerprint: &[u8]) -> OperationKey {
         OperationKey {
             parts: Arc::clone(&self.parts),
-            stored_fingerprint: (fingerprint != self.fingerprint().as_bytes()).then(|| fingerprint.into()),
+            stored_fingerprint: fingerprint.into(),
         }
     }
 
@@ -56,31 +57,20 @@ impl OperationKey {
         &self.parts.storage_key
     }
 
-    pub(crate) fn fingerprint(&self) -> &str {
+    /// The SHA-256 of the request, as 64 hexadecimal digits. Do not log it, because it confirms a guess of the request.
+    pub fn fingerprint(&self) -> &str {
         &self.parts.fingerprint
     }
 
-    /// Derives an idempotency key for one downstream call: SHA-256 over storage key, fingerprint and `purpose`, as 64
-    /// lower-case hexadecimal digits. Encryption does not change it.
+    /// An idempotency key for one downstream call: a UUID that is the same in every attempt and in every language.
+    /// `idemctl resolve --derive NAME` computes it from the record.
     ///
-    /// Use a different `purpose` for each call in a handler. Do not change it while clients may still retry.
-    pub fn derive(&self, purpose: &str) -> String {
-        derive(
-            self.storage_key().as_bytes(),
-            self.fingerprint().as_bytes(),
-            purpose,
-        )
-    }
-
-    /// The value of idem-gateway's header `Idempotency-Operation`. Backends store it, so it must never change.
+    /// Use a different `name` for each call in a handler. Do not change it while clients may still retry.
     ///
-    /// It depends on the fingerprint in the record, because idemctl must compute the same value from that record.
-    pub fn gateway_id(&self) -> String {
-        let fingerprint = self
-            .stored_fingerprint
-            .as_deref()
-            .unwrap_or(self.fingerprint().as_bytes());
-        derive(self.storage_key().as_bytes(), fingerprint, GATEWAY_PURPOSE)
+    /// # Errors
+    /// `name` does not have 1 to 64 characters of `A-Za-z0-9_.:-`.
+    pub fn derive(&self, name: &str) -> Result<String, Error> {
+        derive_for_request(name, self.storage_key().as_bytes(), &self.stored_fingerprint)
     }
 }
 
@@ -101,32 +91,16 @@ mod tests {
         OperationKey::new(storage_key.to_owned(), fingerprint.to_owned())
     }
 
-    /// Downstream systems store these keys, so they must never change. `testdata/vectors.py` computes the value.
+    /// Downstream systems store these keys, so they must never change.
     #[test]
-    fn golden_derived_key() {
-        let derived = key("idem:http:v1:{00}", "ff").derive("bank: charge");
-        assert_eq!(derived, include_str!("../testdata/derived-key.txt").trim_end());
-    }
-
-    #[test]
-    fn each_field_changes_the_derived_key() {
-        let keys = [
-            key("a", "b").derive("c"),
-            key("ab", "").derive("c"),
-            key("a", "").derive("bc"),
-            key("a", "b").derive(""),
-            key("a", "bc").derive(""),
-            key("", "ab").derive("c"),
-        ];
-        let distinct: std::collections::HashSet<_> = keys.iter().collect();
-        assert_eq!(distinct.len(), keys.len());
-    }
-
-    /// A provider must still recognize a retry after the application has turned encryption on.
-    #[test]
-    fn encryption_does_not_change_the_derived_key() {
-        let plain = key("a", "b");
-        assert_eq!(plain.stored_with(b"hmac").derive("c"), plain.derive("c"));
+    fn derived_keys_are_those_of_the_shared_vectors() {
+        let vectors: serde_json::Value =
+            serde_json::from_str(include_str!("../../testdata/vectors.json")).unwrap();
+        for vector in vectors["http_derived"].as_array().unwrap() {
+            let text = |name: &str| vector[name].as_str().unwrap();
+            let operation = key(text("key"), "plain").stored_with(text("fingerprint").as_bytes());
+            assert_eq!(operation.derive(text("name")).unwrap(), text("derived"));
+        }
     }
 
     #[test]

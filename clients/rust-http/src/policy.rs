@@ -8,7 +8,9 @@ use std::time::{Duration, SystemTime};
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
+use idem_client::internal::OwnerKind;
 use idem_client::{Encryption, RETENTION_CEILING, RETENTION_MAX, Settler};
+use idem_http_format::hash::STORAGE_PREFIX;
 use idem_http_format::headers::{can_mark_replay, can_store, is_private};
 use idem_http_format::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 use tokio::sync::Semaphore;
@@ -44,6 +46,9 @@ pub enum ConfigError {
         /// The length of the namespace.
         bytes: usize,
     },
+    /// The key prefix is empty or too long, or has a character that marks a hash tag or a step.
+    #[error("key_prefix must have 1 to 128 printable ASCII characters, without spaces, braces or #")]
+    KeyPrefix,
     /// The retention is out of range or has a fraction of a millisecond.
     #[error(
         "retention is {0:?}, expected 1 ms to max_retention (default: 7 days) in whole milliseconds; \
@@ -89,6 +94,8 @@ pub(crate) type StatusFilter = Box<dyn Fn(StatusCode) -> bool + Send + Sync>;
 
 /// The optional settings. [`Builder`](crate::Builder) documents each one.
 pub(crate) struct Settings {
+    pub(crate) key_prefix: String,
+    pub(crate) owner_kind: OwnerKind,
     pub(crate) retention: Duration,
     pub(crate) max_retention: Duration,
     pub(crate) hold: Option<Duration>,
@@ -117,6 +124,8 @@ pub(crate) struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         Settings {
+            key_prefix: STORAGE_PREFIX.to_owned(),
+            owner_kind: OwnerKind::Http,
             retention: Duration::from_secs(24 * 60 * 60),
             max_retention: RETENTION_MAX,
             hold: None,
@@ -154,6 +163,10 @@ impl Settings {
     }
 
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
+        let is_prefix_char = |byte: u8| byte.is_ascii_graphic() && !b"{}#".contains(&byte);
+        if !(1..=128).contains(&self.key_prefix.len()) || !self.key_prefix.bytes().all(is_prefix_char) {
+            return Err(ConfigError::KeyPrefix);
+        }
         let is_valid = |time: Duration, max| {
             !time.is_zero() && time <= max && time.subsec_nanos().is_multiple_of(1_000_000)
         };

@@ -51,7 +51,6 @@ pub(crate) enum Problem {
     Unstorable(ResponseError),
     Timeout,
     HoldEnded,
-    Panicked,
     /// The runtime is shutting down.
     Interrupted,
     /// COMPLETE was rejected, or got no reply within the response timeout.
@@ -151,7 +150,6 @@ impl Problem {
             | Problem::Unstorable(_)
             | Problem::Timeout
             | Problem::HoldEnded
-            | Problem::Panicked
             | Problem::CompletionRefused => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
@@ -191,7 +189,7 @@ impl Problem {
             Problem::Key(KeyError::Repeated) => "There is more than one Idempotency-Key header.",
             Problem::Key(KeyError::Empty) => "The Idempotency-Key is empty.",
             Problem::Key(KeyError::Invalid) => {
-                "The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted."
+                "The Idempotency-Key must be 1 to 255 printable ASCII characters without spaces, optionally quoted."
             }
             Problem::Key(KeyError::CreationTime) => {
                 "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 1970 to 60 seconds in the future."
@@ -218,13 +216,13 @@ impl Problem {
                 "The first request is still running or has failed. Retry later with the same key and request."
             }
             Problem::Abandoned => {
-                "The first request did not finish and may have taken effect. Check its effect before you use a new key."
+                "The first request did not finish and may have taken effect. Retry with the same key after the service has resolved it."
             }
             Problem::Forgotten => {
                 "An earlier request with this key may have been forgotten, and may have taken effect. The service must check its effect before it can run the request."
             }
             Problem::Reused => {
-                "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."
+                "The method, URI, content type or body differs from the first request with this key, which may have taken effect. A retry must repeat that request exactly."
             }
             Problem::Envelope(EnvelopeError::Version(_)) => {
                 "The stored response was written by another version. The handler did not run."
@@ -241,7 +239,6 @@ impl Problem {
             Problem::Unstorable(error) => unstorable_detail(error),
             Problem::Timeout => "The handler did not finish within the response timeout.",
             Problem::HoldEnded => "The handler did not finish before the hold ended.",
-            Problem::Panicked => "The handler panicked.",
             Problem::Interrupted => "The service is shutting down.",
             Problem::CompletionUnknown => {
                 "The handler ran, but it is unclear whether its response was stored. Retry with the same key."

@@ -11,6 +11,7 @@ use idem_client::Resolution;
 
 use crate::body::{ResponseError, capture};
 use crate::operation::OperationKey;
+use crate::principal::Principal;
 
 /// The argument of the [`resolve_abandoned`](crate::Builder::resolve_abandoned) callback.
 #[derive(Debug)]
@@ -18,6 +19,12 @@ use crate::operation::OperationKey;
 pub struct AbandonedRequest {
     /// Derives the same downstream keys as in the abandoned attempt.
     pub operation: OperationKey,
+    /// The client's `Idempotency-Key`, without quotes.
+    pub key: String,
+    /// The authenticated caller.
+    pub principal: Principal,
+    /// The caller's tenant.
+    pub scope: String,
     /// The retry that found the operation. Caller, method, path, query, content type and body equal those of the first
     /// request.
     pub request: Request<Bytes>,

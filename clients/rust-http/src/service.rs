@@ -7,7 +7,7 @@
 
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -21,7 +21,7 @@ use idem_http_format::limits::FIELD_BYTES_MAX;
 use tower_service::Service;
 use tracing::Instrument;
 
-use crate::attempt::{self, Accepted, Finished};
+use crate::attempt::{self, Accepted, Caller, Finished};
 use crate::body::read_request;
 use crate::fingerprint::{Fingerprint, original_uri, too_long};
 use crate::key::{self, KeyError};
@@ -145,7 +145,8 @@ where
     match tokio::spawn(attempt.instrument(span)).await {
         Ok(finished) => finished.map(|finished| finished.response),
         // Unwinding released the permit. The record stays pending, because the handler may have taken effect.
-        Err(error) if error.is_panic() => reply(Problem::Panicked),
+        // The application handles the panic as it would without the layer.
+        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
         Err(_) => reply(Problem::Interrupted),
     }
 }
@@ -187,7 +188,13 @@ where
         scope: &scope,
     };
     let operation = OperationKey::new(
-        key::storage_key(&policy.namespace, &principal, &scope, &key),
+        key::storage_key(
+            &policy.settings.key_prefix,
+            &policy.namespace,
+            &principal,
+            &scope,
+            &key,
+        ),
         fingerprint.hex(&parts.headers),
     );
     // An outer layer with the same settings has this operation pending. With other settings, its replays would bypass
@@ -199,7 +206,7 @@ where
     {
         return Err(Problem::NestedLayer);
     }
-    parts.extensions.insert(CoveredKey(key));
+    parts.extensions.insert(CoveredKey(key.clone()));
     // A retry may accept other encodings, and a missing header would allow all. An outer compression layer has already
     // seen the client's value.
     parts
@@ -207,6 +214,11 @@ where
         .insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     Ok(Accepted {
         operation,
+        caller: Caller {
+            key,
+            principal,
+            scope,
+        },
         age,
         request: Request::from_parts(parts, body),
     })

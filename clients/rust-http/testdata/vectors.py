@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the golden vectors of storage keys, fingerprints, derived keys and envelopes, from the documented layouts alone.
+"""Writes the golden vectors of storage keys, fingerprints and envelopes, from the documented layouts alone.
 
     python3 clients/rust-http/testdata/vectors.py        # in the repository's directory
 """
@@ -54,8 +54,6 @@ write(
         *(b"x-http-method", b"put", b"x-method-override", b""),
     ),
 )
-
-write("derived-key.txt", fields(b"idem:http:v1:{00}", b"ff", b"bank: charge"))
 
 write(
     "envelope-full.hex",

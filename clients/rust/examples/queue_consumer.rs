@@ -94,16 +94,11 @@ async fn handle(once: &IdempotentExecutor<RedisStore>, id: &str, order: &str) ->
         Err(NotCompleted::Abandoned { .. }) => ("abandoned", Disposition::DeadLetter),
         Err(NotCompleted::Conflict) => ("conflict", Disposition::DeadLetter),
         Err(NotCompleted::Failed(error)) => match error {
-            ExecuteError::Work(_)
-            | ExecuteError::NoEffect(_)
-            | ExecuteError::Step { .. }
-            | ExecuteError::HoldLost { .. } => ("failed", Disposition::Retry),
             ExecuteError::Unsettled { .. } => ("completion unknown", Disposition::Retry),
             ExecuteError::Store(error) if error.is_transient() => ("store unavailable", Disposition::Retry),
             ExecuteError::Store(_) => ("store error", Disposition::DeadLetter),
-            ExecuteError::Invalid(_) | ExecuteError::Unstorable { .. } | ExecuteError::Undecodable { .. } => {
-                ("permanent error", Disposition::DeadLetter)
-            }
+            error if error.retryable() => ("failed", Disposition::Retry),
+            _ => ("permanent error", Disposition::DeadLetter),
         },
     };
     println!("{id} {label} {disposition:?}");

@@ -67,6 +67,7 @@ mod classify;
 mod codec;
 mod commands;
 mod connect;
+mod derive;
 mod diagnosis;
 mod discovery;
 mod encryption;
@@ -110,13 +111,14 @@ pub use settler::{Admission, Age, Attempt, Claim, RESOLUTIONS_MAX, Resolution, S
 pub use store::Store;
 pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_CEILING, RETENTION_MAX, TOKEN_BYTES};
 
-/// The parts that idemctl and the gateway share. They can change in any release.
+/// The parts that idem-http, idemctl and the gateway share. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
     #[cfg(feature = "tls")]
     pub use crate::connect::read_certificates;
+    pub use crate::derive::{derive, derive_for_request};
     pub use crate::diagnosis::{diagnose, is_at_maxclients, tls_problem};
-    pub use crate::owner::OwnerMarks;
+    pub use crate::owner::{OwnerKind, OwnerMarks};
     pub use crate::routing::redirect;
     pub use crate::search::{Search, is_working};
     pub use crate::settler::split_step_key;

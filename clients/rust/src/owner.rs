@@ -58,8 +58,32 @@ impl std::fmt::Debug for OwnerToken {
 pub struct OwnerMarks<'a> {
     /// [`Encryption::mark`](crate::Encryption::mark), if the attempt encrypts its result.
     pub ring: Option<&'a [u8]>,
-    /// The next call takes the operation over.
-    pub is_resumable: bool,
+    /// What has begun the attempt.
+    pub kind: OwnerKind,
+}
+
+/// What has begun an attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnerKind {
+    /// An ordinary call, a step, or a client without one of our libraries.
+    Plain,
+    /// A resumable operation, which the next call takes over.
+    Resumable,
+    /// An HTTP adapter. The key contains a hash, and the result is an envelope.
+    Http,
+    /// The gateway, which is an HTTP adapter with one known derived key.
+    Gateway,
+}
+
+impl OwnerKind {
+    fn mark(self) -> &'static [u8] {
+        match self {
+            OwnerKind::Plain => b"",
+            OwnerKind::Resumable => b"resumable-",
+            OwnerKind::Http => b"http-",
+            OwnerKind::Gateway => b"http-gateway-",
+        }
+    }
 }
 
 impl<'a> OwnerMarks<'a> {
@@ -70,17 +94,19 @@ impl<'a> OwnerMarks<'a> {
             Some((Some(ring), rest.strip_prefix(b"-")?))
         });
         let (ring, rest) = ring.unwrap_or((None, owner));
-        let is_resumable = rest.starts_with(b"resumable-");
-        OwnerMarks { ring, is_resumable }
+        // The gateway's mark begins with that of `Http`, so it comes first.
+        let kind = [OwnerKind::Resumable, OwnerKind::Gateway, OwnerKind::Http]
+            .into_iter()
+            .find(|kind| rest.starts_with(kind.mark()))
+            .unwrap_or(OwnerKind::Plain);
+        OwnerMarks { ring, kind }
     }
 
     pub(crate) fn before(self, token: OwnerToken) -> Vec<u8> {
         let mut owner = self
             .ring
             .map_or(Vec::new(), |ring| [b"enc-", ring, b"-"].concat());
-        if self.is_resumable {
-            owner.extend(b"resumable-");
-        }
+        owner.extend(self.kind.mark());
         owner.extend(token.as_bytes());
         owner
     }

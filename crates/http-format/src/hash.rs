@@ -4,10 +4,10 @@ use std::fmt::Write;
 
 use sha2::{Digest, Sha256};
 
-/// The prefix of all storage keys. Reserve it for the HTTP layer.
+/// The default prefix of storage keys. Reserve it for the HTTP layer.
 pub const STORAGE_PREFIX: &str = "idem:http:v1:";
-/// The purpose for idem-gateway's header `Idempotency-Operation`. Backends store that header, so it must never change.
-pub const GATEWAY_PURPOSE: &str = "gateway";
+/// The name of the derived key in idem-gateway's header `Idempotency-Operation`. Backends store that header, so it must never change.
+pub const GATEWAY_NAME: &str = "gateway";
 
 /// SHA-256 over fields with an 8-byte big-endian length prefix. An absent field is eight `ff` bytes, so it differs from
 /// an empty field.
@@ -46,8 +46,8 @@ impl FieldHash {
     }
 }
 
-/// The idempotency key of one downstream call of an operation.
-pub fn derive(storage_key: &[u8], fingerprint: &[u8], purpose: &str) -> String {
+/// The derived key that a handler got from version 0.2.0. idemctl needs it for the records that this version has left.
+pub fn derive_as_before_marks(storage_key: &[u8], fingerprint: &[u8], purpose: &str) -> String {
     let hash = FieldHash::default().field(storage_key).field(fingerprint);
     hash.field(purpose.as_bytes()).hex()
 }

@@ -66,7 +66,7 @@ const UNSTORABLE_HEADERS: [&str; 19] = [
     "www-authenticate",
 ];
 
-/// The packages for Python and Node store their own data under these names. It must not reach a client.
+/// The Node package marks a stored error with such a name, and earlier packages stored notes under them. They must not reach a client.
 pub fn is_private(name: &HeaderName) -> bool {
     name.as_str().starts_with("idemd-")
 }

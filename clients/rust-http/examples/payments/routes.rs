@@ -17,11 +17,12 @@ use idem_client::RedisStore;
 use idem_http::{AbandonedRequest, IdempotencyLayer, OperationKey, Principal, Resolution};
 use serde_json::{Value, json};
 use tokio::time::sleep;
+use tower_http::catch_panic::CatchPanicLayer;
 
 use crate::provider::Provider;
 
 /// The handler and the resolver must derive the same key for the provider.
-const CHARGE: &str = "provider: charge";
+const CHARGE: &str = "charge";
 
 /// The largest response of `POST /big`. It exceeds every possible limit of the layer.
 const BIG_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -66,6 +67,9 @@ pub(crate) fn router(once: IdempotencyLayer<RedisStore>, provider: Option<Provid
         .method_not_allowed_fallback(not_allowed)
         .layer(from_fn(log_in))
         .layer(Extension(provider))
+        .layer(CatchPanicLayer::custom(|_| {
+            problem(StatusCode::INTERNAL_SERVER_ERROR, "the handler panicked")
+        }))
         .with_state(Runs::default())
 }
 
@@ -121,7 +125,7 @@ async fn create(
         return receipt(&fresh_id(), amount);
     };
     match provider
-        .charge(&operation.derive(CHARGE), &fresh_id(), amount)
+        .charge(&charge_key(&operation), &fresh_id(), amount)
         .await
     {
         Ok(id) => receipt(&id, amount),
@@ -136,7 +140,7 @@ pub(crate) async fn resolve(provider: Provider, abandoned: AbandonedRequest) -> 
     let ("/payments", Some(amount)) = (request.uri().path(), amount(request.body())) else {
         return Resolution::Unknown;
     };
-    match provider.find(&abandoned.operation.derive(CHARGE)) {
+    match provider.find(&charge_key(&abandoned.operation)) {
         Ok(Some(id)) => Resolution::Completed(receipt(&id, amount)),
         // The old worker may only be paused. Running again is safe because the provider deduplicates by key.
         Ok(None) => Resolution::RunAgain,
@@ -255,4 +259,9 @@ fn problem(status: StatusCode, detail: &str) -> Response {
         document.to_string(),
     )
         .into_response()
+}
+
+/// The idempotency key for the provider.
+fn charge_key(operation: &OperationKey) -> String {
+    operation.derive(CHARGE).expect("the name is valid")
 }

@@ -10,7 +10,7 @@ use idem_http::{ConfigError, Profile, Resolution};
 use tokio::time::{Instant, sleep};
 
 use crate::outcomes::stored_under;
-use crate::support::{FullResponse, Runs, builder, marked, numbered, numbered_service, post, send};
+use crate::support::{FullResponse, Runs, builder, marked, numbered, numbered_service, panic_of, post, send};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -151,10 +151,10 @@ async fn a_resolver_without_a_result_changes_nothing() {
     };
     let before = record();
     for (behavior, status) in [
-        ("unknown", 409),
-        ("hang", 409),
-        ("oversized", 500),
-        ("panic", 500),
+        ("unknown", Some(409)),
+        ("hang", Some(409)),
+        ("oversized", Some(500)),
+        ("panic", None),
     ] {
         let layer = builder(store.clone())
             .response_timeout(SECOND)
@@ -167,9 +167,10 @@ async fn a_resolver_without_a_result_changes_nothing() {
                 _ => panic!("deliberate panic"),
             }
         }));
-        let response = send(&service, post("/", "k", "body")).await;
+        let mut response = None;
+        panic_of(async { response = Some(send(&service, post("/", "k", "body")).await) }).await;
         assert_eq!(
-            (response.status, runs.count(), &record()),
+            (response.map(|response| response.status), runs.count(), &record()),
             (status, 0, &before),
             "{behavior}"
         );

@@ -16,7 +16,7 @@ use tracing::{Event, Subscriber};
 
 use crate::abandoned::abandoned;
 use crate::support::{
-    Fault, Gate, TestStore, builder, channel_body, marked, numbered_service, poll_once, post, send,
+    Fault, Gate, TestStore, builder, channel_body, marked, numbered_service, panic_of, poll_once, post, send,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -122,7 +122,9 @@ fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
             assert_eq!(request.method(), "GET", "deliberate panic");
             Response::new(Full::<Bytes>::default())
         });
-        send(&service, post("/secret", "panic", "")).await;
+        panic_of(send(&service, post("/secret", "panic", "")))
+            .await
+            .unwrap();
     };
     metrics::with_local_recorder(&counters, || {
         tracing::subscriber::with_default(logs.clone(), || runtime.block_on(requests));

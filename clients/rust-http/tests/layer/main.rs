@@ -29,3 +29,4 @@ mod settling;
 mod shutdown;
 mod sockets;
 mod support;
+mod testing;

@@ -41,7 +41,13 @@ fn router<S: Store>(builder: Builder<S>, route: axum::routing::MethodRouter) -> 
 
 /// The key, the fingerprint and the result of the only record.
 async fn record(store: &MemoryStore) -> (Vec<u8>, Vec<u8>, idem_client::Begin) {
-    let key = storage_key("tests", &Principal::new("test", "", "ada"), "acme", "k");
+    let key = storage_key(
+        idem_http::STORAGE_PREFIX,
+        "tests",
+        &Principal::new("test", "", "ada"),
+        "acme",
+        "k",
+    );
     let fingerprint = store.inspect(key.as_bytes()).unwrap().fingerprint;
     let found = store.begin(
         key.as_bytes(),
@@ -231,5 +237,20 @@ async fn fifty_duplicates_that_wait_get_the_first_response() {
             counts[1] += usize::from(response.status == 409);
         }
         assert_eq!((counts, runs.count()), ([replays, 50 - replays], 1));
+    }
+}
+
+/// A brace would move the hash tag, and `#` would make the key look like a step's.
+#[test]
+fn a_key_prefix_is_plain_ascii() {
+    let error = |prefix: &str| {
+        builder(idem_client::MemoryStore::new())
+            .key_prefix(prefix)
+            .build()
+            .err()
+    };
+    assert_eq!(error(&"p".repeat(128)), None);
+    for prefix in ["", &"p".repeat(129), "a b:", "{a}:", "a}", "a#", "é:"] {
+        assert_eq!(error(prefix), Some(idem_http::ConfigError::KeyPrefix), "{prefix}");
     }
 }

@@ -13,7 +13,14 @@ use crate::support::{
 
 /// The storage key of a request built by `post`.
 pub(crate) fn stored_under(key: &str) -> Vec<u8> {
-    storage_key("tests", &Principal::new("test", "", "ada"), "acme", key).into_bytes()
+    storage_key(
+        idem_http::STORAGE_PREFIX,
+        "tests",
+        &Principal::new("test", "", "ada"),
+        "acme",
+        key,
+    )
+    .into_bytes()
 }
 
 fn state(store: &TestStore, key: &str) -> Option<State> {
@@ -43,7 +50,10 @@ async fn a_retry_replays_the_first_response() {
     }
     assert_eq!(runs.count(), 1);
     let record = store.memory.inspect(&stored_under("k")).unwrap();
-    assert_eq!((record.fingerprint.len(), record.owner.len()), (64, 32));
+    assert_eq!(
+        (record.fingerprint.len(), record.owner.len()),
+        (64, "http-".len() + 32)
+    );
     assert!(record.ttl <= Duration::from_secs(86_400) && record.ttl > Duration::from_secs(86_000));
 }
 

@@ -136,7 +136,13 @@ impl Payments {
     fn track_keys(&self, server: &TestServer, keys: &[&str]) {
         let principal = Principal::new("Bearer", "demonstration", "ada");
         for key in keys {
-            let key = storage_key(&self.namespace, &principal, "acme", key);
+            let key = storage_key(
+                idem_http::STORAGE_PREFIX,
+                &self.namespace,
+                &principal,
+                "acme",
+                key,
+            );
             server.other_keys.lock().unwrap().insert(key.into());
         }
     }

@@ -16,8 +16,8 @@ use tower::util::BoxCloneSyncService;
 use tower_layer::Layer;
 
 use crate::support::{
-    FullResponse, Gate, RequestBody, Runs, Service, TestStore, builder, channel_body, numbered, post,
-    request, send, with_timeout,
+    FullResponse, Gate, RequestBody, Runs, Service, TestStore, builder, channel_body, numbered, panic_of,
+    post, request, send, with_timeout,
 };
 
 /// A service with an inner concurrency limit. Its handler waits at a gate.
@@ -162,7 +162,7 @@ impl tower_service::Service<Request<LayerBody<RequestBody>>> for NeverReady {
 }
 
 #[tokio::test]
-async fn a_readiness_error_propagates_and_a_panic_gives_500() {
+async fn a_readiness_error_or_panic_propagates() {
     let store = TestStore::new();
     let layer = builder(store.clone()).build().unwrap();
     let call = |inner: NeverReady, key| with_timeout(layer.layer(inner).oneshot(post("/", key, "")));
@@ -171,7 +171,7 @@ async fn a_readiness_error_propagates_and_a_panic_gives_500() {
         "it will never be ready"
     );
     assert_eq!(store.commands(), ["BEGIN", "ABORT"], "the handler never ran");
-    assert_eq!(call(NeverReady::Panic, "p").await.unwrap().status(), 500);
+    panic_of(call(NeverReady::Panic, "p")).await.unwrap();
     assert_eq!(call(NeverReady::Panic, "p").await.unwrap().status(), 409);
     assert_eq!(store.commands(), ["BEGIN"; 2]);
 }

@@ -223,7 +223,7 @@ async fn derived_keys_are_equal_only_for_the_same_request() {
         builder(TestStore::new()).store_status(|_| false),
         move |request| {
             let operation = request.extensions().get::<OperationKey>().unwrap();
-            let derived = operation.derive("bank: charge");
+            let derived = operation.derive("bank:charge").unwrap();
             sink.lock()
                 .unwrap()
                 .push((operation.storage_key().to_owned(), derived));
@@ -242,7 +242,13 @@ async fn derived_keys_are_equal_only_for_the_same_request() {
         assert_eq!(send(&service, request).await.status, 200);
     }
     let recorded = recorded.lock().unwrap();
-    let expected = storage_key("tests", &Principal::new("test", "", "ada"), "acme", "k");
+    let expected = storage_key(
+        idem_http::STORAGE_PREFIX,
+        "tests",
+        &Principal::new("test", "", "ada"),
+        "acme",
+        "k",
+    );
     assert_eq!((&recorded[0].0, &recorded[0]), (&expected, &recorded[1]));
     let distinct: HashSet<_> = recorded.iter().map(|(_, derived)| derived).collect();
     assert_eq!(distinct.len(), 4);

@@ -89,7 +89,7 @@ async fn an_empty_or_overlong_scope_gets_500() {
 
 #[tokio::test]
 async fn exactly_one_printable_key_is_required() {
-    for key in ["k", "\"k\"", &"k".repeat(128), "~!\"#$%&'()*+,-./:;<=>?@[]^_`{|}"] {
+    for key in ["k", "\"k\"", &"k".repeat(255), "~!\"#$%&'()*+,-./:;<=>?@[]^_`{|}"] {
         check(set("idempotency-key", key), 201).await;
     }
     for key in [
@@ -99,7 +99,7 @@ async fn exactly_one_printable_key_is_required() {
         "\"a b\"",
         "\u{e9}",
         "\"open",
-        &"k".repeat(129),
+        &"k".repeat(256),
         &"k".repeat(10_000),
     ] {
         let response = check(set("idempotency-key", key), 400).await;

@@ -11,7 +11,7 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 
 use crate::support::{
-    Gate, Runs, TestResponse, TestStore, builder, marked, on_one_thread, post, send, with_timeout,
+    Gate, Runs, TestResponse, TestStore, builder, marked, on_one_thread, panic_of, post, send, with_timeout,
 };
 
 /// A response body that follows a list of steps.
@@ -285,13 +285,12 @@ fn an_endless_body_times_out() {
 }
 
 #[tokio::test]
-async fn a_panic_gives_500_and_is_not_stored() {
-    check(
-        Response::new(chunks([data(1), Step::Panic])),
-        100,
-        Err("panicked"),
-    )
-    .await;
+async fn a_panic_propagates_and_leaves_the_key_pending() {
+    let in_body = marked(builder(TestStore::new()), |_| async {
+        Response::new(chunks([data(1), Step::Panic]))
+    });
+    panic_of(send(&in_body, post("/", "k", ""))).await.unwrap();
+    assert_eq!(send(&in_body, post("/", "k", "")).await.status, 409);
 
     let (store, runs) = (TestStore::new(), Runs::default());
     let counter = runs.clone();
@@ -306,16 +305,15 @@ async fn a_panic_gives_500_and_is_not_stored() {
             Response::new(Full::<Bytes>::default())
         }
     });
-    let response = send(&service, post("/", "k", "")).await;
     assert_eq!(
-        (response.status, response.detail()),
-        (500, "The handler panicked.".to_owned())
+        panic_of(send(&service, post("/", "k", ""))).await.unwrap(),
+        "deliberate panic"
     );
     assert_eq!(send(&service, post("/", "k", "")).await.status, 409);
     assert_eq!(runs.count(), 1);
     assert_eq!(store.commands(), ["BEGIN", "BEGIN"]);
     // The panic released the permit.
-    assert_eq!(send(&service, post("/", "other", "")).await.status, 500);
+    panic_of(send(&service, post("/", "other", ""))).await.unwrap();
 }
 
 #[tokio::test]

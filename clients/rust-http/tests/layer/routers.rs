@@ -223,12 +223,7 @@ async fn panic_handling_belongs_outside() {
     let outside = Router::new()
         .route("/", panicking().route_layer(once()))
         .layer(CatchPanicLayer::new());
-    assert!(
-        send(&outside, post("/", "k", ""))
-            .await
-            .detail()
-            .contains("panicked")
-    );
+    assert_eq!(send(&outside, post("/", "k", "")).await.body, "Service panicked");
     assert_eq!(send(&outside, post("/", "k", "")).await.status, 409);
 
     let inside = Router::new().route("/", panicking().layer(CatchPanicLayer::new()).route_layer(once()));

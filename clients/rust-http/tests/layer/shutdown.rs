@@ -7,8 +7,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
 
 use crate::support::{
-    Fault, Gate, RequestBody, Runs, TestStore, builder, numbered, numbered_service, poll_once, post, send,
-    with_timeout,
+    Fault, Gate, RequestBody, Runs, TestStore, builder, numbered, numbered_service, panic_of, poll_once,
+    post, send, with_timeout,
 };
 
 #[tokio::test]
@@ -122,7 +122,8 @@ async fn idle_returns_after_failed_attempts() {
         }),
     );
     for (path, key) in [("/panic", "a"), ("/slow", "b"), ("/error", "c"), ("/error", "c")] {
-        let _ = with_timeout(service.clone().oneshot(post(path, key, ""))).await;
+        let panic = panic_of(with_timeout(service.clone().oneshot(post(path, key, "")))).await;
+        assert_eq!(panic.is_some(), path == "/panic");
         with_timeout(layer.idle()).await;
     }
     store.fail_begin(Fault::Unreachable);

@@ -400,6 +400,15 @@ pub(crate) async fn send(service: &Service, request: Request<RequestBody>) -> Te
     collect(with_timeout(service.clone().oneshot(request)).await.unwrap()).await
 }
 
+/// The message of the panic that ends `future`, if any.
+pub(crate) async fn panic_of(future: impl Future) -> Option<String> {
+    let panic = futures_util::FutureExt::catch_unwind(std::panic::AssertUnwindSafe(future))
+        .await
+        .err()?;
+    let literal = panic.downcast_ref::<&str>().map(ToString::to_string);
+    Some(literal.unwrap_or_else(|| panic.downcast_ref::<String>().unwrap().clone()))
+}
+
 /// A body of unknown length whose frames come from a channel.
 struct ChannelBody(mpsc::UnboundedReceiver<Frame<Bytes>>);
 

@@ -19,10 +19,16 @@ pub enum ExecuteError<T, E> {
     /// An argument is invalid. Nothing was sent, and the work did not run.
     #[error("nothing was sent: {0}")]
     Invalid(#[source] Error),
-    /// The store or the key ring has failed. The work did not run. If BEGIN
+    /// The store has failed. The work did not run. If BEGIN
     /// [may have run](Error::may_have_run), the executor removes its record in the background.
     #[error("the work did not run: {0}")]
     Store(#[source] Error),
+    /// The key ring says that the encryption key no longer exists. The work did not run.
+    #[error("the work did not run: {0}")]
+    KeyDestroyed(#[source] Error),
+    /// The key ring has failed, or does not know the encryption key yet. The work did not run.
+    #[error("the work did not run: {0}")]
+    KeyUnavailable(#[source] Error),
     /// The work returned this error. The record stays pending, unless `abort_on_error` removed it.
     #[error("the work failed: {0}")]
     Work(#[source] E),
@@ -86,11 +92,9 @@ impl<T, E> ExecuteError<T, E> {
     pub fn kind(&self) -> &'static str {
         match self {
             ExecuteError::Invalid(_) => "invalid",
-            ExecuteError::Store(error) => match error.kind() {
-                ErrorKind::KeyDestroyed => "key_destroyed",
-                ErrorKind::KeyUnavailable => "key_unavailable",
-                _ => "store",
-            },
+            ExecuteError::Store(_) => "store",
+            ExecuteError::KeyDestroyed(_) => "key_destroyed",
+            ExecuteError::KeyUnavailable(_) => "key_unavailable",
             ExecuteError::Work(_) => "work",
             ExecuteError::NoEffect(_) => "no_effect",
             ExecuteError::HoldLost { .. } => "hold_lost",
@@ -101,9 +105,28 @@ impl<T, E> ExecuteError<T, E> {
         }
     }
 
+    /// Whether a later call with the same arguments can succeed. A consumer should then deliver its message again.
+    pub fn retryable(&self) -> bool {
+        match self {
+            ExecuteError::Invalid(_)
+            | ExecuteError::KeyDestroyed(_)
+            | ExecuteError::Unstorable { .. }
+            | ExecuteError::Undecodable { .. } => false,
+            ExecuteError::Store(_)
+            | ExecuteError::KeyUnavailable(_)
+            | ExecuteError::Work(_)
+            | ExecuteError::NoEffect(_)
+            | ExecuteError::HoldLost { .. }
+            | ExecuteError::Unsettled { .. } => true,
+            ExecuteError::Step { reason, .. } => reason.retryable(),
+        }
+    }
+
     pub(super) fn from_begin(error: Error) -> Self {
         match error.kind() {
             ErrorKind::Undecryptable => ExecuteError::Undecodable { error: error.into() },
+            ErrorKind::KeyDestroyed => ExecuteError::KeyDestroyed(error),
+            ErrorKind::KeyUnavailable => ExecuteError::KeyUnavailable(error),
             _ => ExecuteError::Store(error),
         }
     }
@@ -112,6 +135,8 @@ impl<T, E> ExecuteError<T, E> {
         match self {
             ExecuteError::Invalid(error) => ExecuteError::Invalid(error),
             ExecuteError::Store(error) => ExecuteError::Store(error),
+            ExecuteError::KeyDestroyed(error) => ExecuteError::KeyDestroyed(error),
+            ExecuteError::KeyUnavailable(error) => ExecuteError::KeyUnavailable(error),
             ExecuteError::Work(error) => ExecuteError::Work(error),
             ExecuteError::NoEffect(error) => ExecuteError::NoEffect(error),
             ExecuteError::HoldLost { cause } => ExecuteError::HoldLost { cause },
@@ -129,6 +154,8 @@ impl<T, E: fmt::Debug> fmt::Debug for ExecuteError<T, E> {
         match self {
             ExecuteError::Invalid(error) => f.debug_tuple("Invalid").field(error).finish(),
             ExecuteError::Store(error) => f.debug_tuple("Store").field(error).finish(),
+            ExecuteError::KeyDestroyed(error) => f.debug_tuple("KeyDestroyed").field(error).finish(),
+            ExecuteError::KeyUnavailable(error) => f.debug_tuple("KeyUnavailable").field(error).finish(),
             ExecuteError::Work(error) => f.debug_tuple("Work").field(error).finish(),
             ExecuteError::NoEffect(error) => f.debug_tuple("NoEffect").field(error).finish(),
             ExecuteError::HoldLost { cause } => f.debug_tuple("HoldLost").field(cause).finish(),
@@ -169,7 +196,9 @@ pub enum NotCompleted<T, E> {
         forgotten: bool,
     },
     /// The key was used with another fingerprint. A retry does not help.
-    #[error("the key was used with another fingerprint or key ring; only a new request may use a new key")]
+    #[error(
+        "the key was used with another fingerprint or key ring, and that operation may have run; a retry must repeat it exactly"
+    )]
     Conflict,
     /// The work or the store failed.
     #[error(transparent)]
@@ -192,6 +221,15 @@ impl<T, E> NotCompleted<T, E> {
             NotCompleted::Abandoned { .. } => "abandoned",
             NotCompleted::Conflict => "conflict",
             NotCompleted::Failed(error) => error.kind(),
+        }
+    }
+
+    /// Whether a later call with the same arguments can succeed. An abandoned operation must be resolved first.
+    pub fn retryable(&self) -> bool {
+        match self {
+            NotCompleted::Pending | NotCompleted::Abandoned { .. } => true,
+            NotCompleted::Conflict => false,
+            NotCompleted::Failed(error) => error.retryable(),
         }
     }
 

@@ -48,6 +48,7 @@ pub use work_error::{StepError, WorkError};
 use crate::codec::{Codec, Json};
 use crate::error::Error;
 use crate::fingerprint::Fingerprint;
+use crate::owner::OwnerKind;
 use crate::settler::{Age, Resolution, count_outcome};
 use crate::store::Store;
 use crate::validate;
@@ -179,7 +180,10 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
             return Err(ExecuteError::Invalid(Error::invalid(text)));
         }
         let mut plan = self.plan(key, fingerprint.into(), call).await?;
-        (plan.claim.fence, plan.claim.is_resumable) = (true, options.resumable);
+        plan.claim.fence = true;
+        if options.resumable {
+            plan.claim.owner_kind = OwnerKind::Resumable;
+        }
         let work = |grant: Grant| async move {
             let operation = Operation::new(self.runner.clone(), grant, options.resume_for());
             let operation = operation.map_err(ExecuteError::Store)?;

@@ -19,11 +19,10 @@ use super::settings::AbandonedOperation;
 use super::step::Step;
 use super::work_error::{StepError, WorkError};
 use crate::codec::{Codec, Json};
+use crate::derive::derive;
 use crate::error::{Error, ErrorKind};
-use crate::fingerprint::{hex, sha256};
 use crate::settler::{Age, Claim, Resolution, StepClaim};
 use crate::store::Store;
-use crate::validate;
 
 type StepResolver = dyn Fn(String, AbandonedOperation) -> BoxFuture<'static, Decision> + Send + Sync;
 type NoResolver<T> = fn(AbandonedOperation) -> Ready<Resolution<T>>;
@@ -88,12 +87,7 @@ impl<S: Store, C: Codec> Operation<S, C> {
     /// # Errors
     /// `name` does not have 1 to 64 characters of `A-Za-z0-9_.:-`.
     pub fn derive(&self, name: &str) -> Result<String, Error> {
-        validate::name(name)?;
-        let mut bytes = sha256(&[b"derive\0", name.as_bytes(), b"\0", &self.claim.key]);
-        (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x80, bytes[8] & 0x3f | 0x80);
-        Ok([0..4, 4..6, 6..8, 8..10, 10..16]
-            .map(|part| hex(&bytes[part]))
-            .join("-"))
+        derive(name, &self.claim.key)
     }
 
     /// Sets the resolver for each step that has no resolver of its own. It gets the step's name. Call this before the first
@@ -211,7 +205,7 @@ impl<S: Store, C: Codec> Operation<S, C> {
             Err(error) => return Err(self.end_attempt(name, NotCompleted::Failed(error)).await),
         };
         let resolver = |mut abandoned: AbandonedOperation| {
-            abandoned.key = self.key().to_vec();
+            (abandoned.key, abandoned.full_key) = (self.key().to_vec(), Arc::clone(&self.claim.key));
             let own_resolution = own_resolver.as_mut().map(|resolver| resolver(abandoned.clone()));
             async move {
                 match (own_resolution, &self.step_resolver) {

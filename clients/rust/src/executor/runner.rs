@@ -141,6 +141,7 @@ impl<S: Store, C: Codec> Runner<S, C> {
             };
             let decision = resolver(AbandonedOperation {
                 key: claim.key[self.prefix_bytes..].to_vec(),
+                full_key: Arc::clone(&claim.key),
                 fingerprint: claim.fingerprint.clone(),
                 owner: abandoned.owner.clone(),
                 since: abandoned.since,

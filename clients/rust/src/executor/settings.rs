@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use serde::Serialize;
 
 use crate::codec::{Codec, CodecError};
+use crate::derive::derive;
 use crate::error::Error;
 use crate::settler::{Resolution, SettlerOptions};
 use crate::validate;
@@ -30,6 +31,17 @@ pub struct AbandonedOperation {
     /// The server has no record of an attempt, but cannot rule one out. The work may have completed long ago, or may never
     /// have begun; see [`CallOptions::created_at`](crate::CallOptions::created_at).
     pub forgotten: bool,
+    pub(super) full_key: Arc<[u8]>,
+}
+
+impl AbandonedOperation {
+    /// The key that the abandoned attempt got from [`Operation::derive`](crate::Operation::derive).
+    ///
+    /// # Errors
+    /// `name` does not have 1 to 64 characters of `A-Za-z0-9_.:-`.
+    pub fn derive(&self, name: &str) -> Result<String, Error> {
+        derive(name, &self.full_key)
+    }
 }
 
 /// Omits the key and the tokens.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::age::Age;
 use crate::encryption::{Encryption, Key};
 use crate::fingerprint::{hex, sha256};
+use crate::owner::OwnerKind;
 use crate::validate;
 
 /// The arguments of BEGIN without the owner, and the key for the result. [`Settler::claim`](super::Settler::claim) creates it.
@@ -29,7 +30,9 @@ pub struct Claim {
     /// How long the call asks again after `pending`.
     pub(super) wait: Duration,
     pub(crate) fence: bool,
-    pub(crate) is_resumable: bool,
+    /// Only idem-http sets it from outside this crate.
+    #[doc(hidden)]
+    pub owner_kind: OwnerKind,
     pub(super) encryption_key: Option<Key>,
 }
 
@@ -87,7 +90,7 @@ impl Claim {
             age: Some(step.age),
             wait: self.hold.unwrap_or_default(),
             fence: false,
-            is_resumable: false,
+            owner_kind: OwnerKind::Plain,
             ..self.clone()
         }
     }

@@ -44,7 +44,7 @@ pub(crate) use veto::AbortVeto;
 use crate::encryption::{Encryption, is_encrypted};
 use crate::error::{Error, ErrorKind};
 use crate::outcome::{Abandoned, Begin, BeginOptions};
-use crate::owner::{OwnerMarks, OwnerToken};
+use crate::owner::{OwnerKind, OwnerMarks, OwnerToken};
 use crate::store::Store;
 use crate::validate;
 use backlog::Backlog;
@@ -204,7 +204,7 @@ impl<S: Store> Settler<S> {
             repeat: None,
             wait: self.wait,
             fence: false,
-            is_resumable: false,
+            owner_kind: OwnerKind::Plain,
             encryption_key: None,
         };
         if let Some(encryption) = &self.encryption {
@@ -326,7 +326,7 @@ impl<S: Store> Settler<S> {
         let ring = self.encryption.as_ref().map(Encryption::mark);
         let marks = OwnerMarks {
             ring: ring.as_deref(),
-            is_resumable: claim.is_resumable,
+            kind: claim.owner_kind,
         };
         let mut pauses = Pauses::within(self.retry_for);
         loop {

@@ -1,0 +1,169 @@
+//! A test for your own application.
+//!
+//! The layer cannot see a route that lacks it, authorization inside it, or an outer layer that needs the handler. A retry
+//! through the whole application shows all three.
+//!
+//! ```
+//! # #[cfg(feature = "axum")]
+//! # #[tokio::main] async fn main() {
+//! # use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+//! # static CHARGES: AtomicUsize = AtomicUsize::new(0);
+//! # let once = idem_http::IdempotencyLayer::new(idem_client::MemoryStore::new(), "shop",
+//! #     |request| request.headers.get("authorization").filter(|user| *user == "Bearer ada").map(|_| idem_http::Principal::new("", "", "ada")),
+//! #     |_| "shop".into()).unwrap();
+//! # let pay = async || { CHARGES.fetch_add(1, Relaxed); "paid" };
+//! # let app = axum::Router::new().route("/payments", axum::routing::post(pay).route_layer(once));
+//! use idem_http::testing::Retry;
+//!
+//! let request = http::Request::post("/payments").header("authorization", "Bearer ada").body("{}").unwrap();
+//! Retry::of(request)
+//!     .ignore("request_id")
+//!     .refused_with("authorization", "Bearer suspended")
+//!     .assert_idempotent(app, async || CHARGES.load(Relaxed))
+//!     .await;
+//! # }
+//! # #[cfg(not(feature = "axum"))] fn main() {}
+//! ```
+
+use std::fmt::Debug;
+use std::future::poll_fn;
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, Request, Response};
+use http_body::Body;
+use http_body_util::{BodyExt, Full};
+use idem_client::OwnerToken;
+use serde_json::Value;
+use tower_service::Service;
+
+use crate::key::IDEMPOTENCY_KEY;
+
+/// Sends one request twice with a new key.
+#[derive(Debug)]
+#[must_use = "call `assert_idempotent`"]
+pub struct Retry {
+    request: Request<Bytes>,
+    ignored: Vec<String>,
+    refused: Option<(HeaderName, HeaderValue)>,
+    key_header: HeaderName,
+    replay_header: HeaderName,
+}
+
+impl Retry {
+    /// `request` must have its credentials, and must cause one effect.
+    pub fn of(request: Request<impl Into<Bytes>>) -> Retry {
+        Retry {
+            request: request.map(Into::into),
+            ignored: Vec::new(),
+            refused: None,
+            key_header: HeaderName::from_static(IDEMPOTENCY_KEY),
+            replay_header: HeaderName::from_static("idempotent-replayed"),
+        }
+    }
+
+    /// Allows JSON members with this name to differ at any depth, such as a request id that an outer layer adds.
+    pub fn ignore(mut self, member: &str) -> Retry {
+        self.ignored.push(member.to_owned());
+        self
+    }
+
+    /// Sends the request a third time with this header, which must make the application refuse the caller.
+    ///
+    /// # Panics
+    /// The name or the value is not valid in a header.
+    pub fn refused_with(mut self, name: &str, value: &str) -> Retry {
+        let name = name.parse().expect("the name is a valid header name");
+        self.refused = Some((name, value.parse().expect("the value is a valid header value")));
+        self
+    }
+
+    /// Sets the headers of a layer that has changed [`key_header`](crate::Builder::key_header) or
+    /// [`replay_header`](crate::Builder::replay_header).
+    pub fn headers(mut self, key_header: HeaderName, replay_header: HeaderName) -> Retry {
+        (self.key_header, self.replay_header) = (key_header, replay_header);
+        self
+    }
+
+    /// Calls the whole application, such as an axum `Router`. `count_effects` counts its charges or rows.
+    ///
+    /// # Panics
+    /// The two requests do not cause exactly one effect, the second response is not an equal replay, or the caller of
+    /// [`refused_with`](Self::refused_with) gets a status other than 401, 403 or 404.
+    pub async fn assert_idempotent<S, B>(mut self, mut app: S, mut count_effects: impl AsyncFnMut() -> usize)
+    where
+        S: Service<Request<Full<Bytes>>, Response = Response<B>, Error: Debug>,
+        B: Body<Error: Debug>,
+    {
+        let key = OwnerToken::random().expect("the system has random bytes");
+        let key = HeaderValue::from_bytes(key.as_bytes()).expect("digits are a valid header value");
+        self.request.headers_mut().insert(&self.key_header, key);
+        let is_replay = |response: &Response<Bytes>| response.headers().contains_key(&self.replay_header);
+
+        let effects = count_effects().await + 1;
+        let first = send(&mut app, self.request.clone()).await;
+        assert!(
+            count_effects().await == effects && !is_replay(&first),
+            "the first request must cause exactly one effect; its response is {first:?}"
+        );
+
+        let second = send(&mut app, self.request.clone()).await;
+        assert!(
+            count_effects().await == effects,
+            "the retry ran again: the route lacks the layer, or the effect is outside it"
+        );
+        assert!(
+            is_replay(&second),
+            "the retry is not a replay: the first response {first:?} was not stored; the retry got {second:?}"
+        );
+        assert!(
+            first.status() == second.status() && self.compared(first.body()) == self.compared(second.body()),
+            "the replay differs: an outer layer depends on the handler, so move it inside; first {first:?}, then {second:?}"
+        );
+
+        if let Some((name, value)) = &self.refused {
+            let mut request = self.request.clone();
+            request.headers_mut().insert(name, value.clone());
+            let third = send(&mut app, request).await;
+            assert!(
+                matches!(third.status().as_u16(), 401 | 403 | 404) && !is_replay(&third),
+                "the caller was not refused: authorization must be outside the layer; the response is {third:?}"
+            );
+        }
+    }
+
+    /// The JSON without the ignored members, or else the exact bytes.
+    fn compared<'a>(&self, body: &'a [u8]) -> Result<Value, &'a [u8]> {
+        let mut document = serde_json::from_slice(body).map_err(|_| body)?;
+        self.remove_ignored(&mut document);
+        Ok(document)
+    }
+
+    fn remove_ignored(&self, value: &mut Value) {
+        match value {
+            Value::Object(members) => {
+                members.retain(|name, _| !self.ignored.contains(name));
+                members
+                    .values_mut()
+                    .for_each(|member| self.remove_ignored(member));
+            }
+            Value::Array(items) => items.iter_mut().for_each(|item| self.remove_ignored(item)),
+            _ => {}
+        }
+    }
+}
+
+async fn send<S, B>(app: &mut S, request: Request<Bytes>) -> Response<Bytes>
+where
+    S: Service<Request<Full<Bytes>>, Response = Response<B>, Error: Debug>,
+    B: Body<Error: Debug>,
+{
+    poll_fn(|context| app.poll_ready(context))
+        .await
+        .expect("the application is ready");
+    let response = app.call(request.map(Full::new)).await;
+    let (parts, body) = response.expect("the application responds").into_parts();
+    Response::from_parts(
+        parts,
+        body.collect().await.expect("the body is complete").to_bytes(),
+    )
+}
