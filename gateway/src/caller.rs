@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_LENGTH, EXPECT, HOST, RANGE};
+use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_LENGTH, EXPECT, HOST, RANGE, SET_COOKIE};
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
@@ -26,6 +26,20 @@ const ORIGINAL_URI: HeaderName = HeaderName::from_static("x-original-uri");
 pub(crate) struct Caller {
     pub(crate) principal: Option<Principal>,
     pub(crate) scope: String,
+}
+
+/// The cookies that the auth-url has set. It may have renewed the session, so a client that misses them is logged out.
+pub(crate) struct AuthCookies(Vec<HeaderValue>);
+
+impl AuthCookies {
+    /// A client keeps the last value of a cookie. The backend has answered later, so its cookies follow these.
+    pub(crate) fn add_to(self, response: &mut HeaderMap) {
+        let own = Vec::from_iter(response.get_all(SET_COOKIE).iter().cloned());
+        response.remove(SET_COOKIE);
+        for cookie in self.0.iter().filter(|cookie| !own.contains(cookie)).chain(&own) {
+            response.append(SET_COOKIE, cookie.clone());
+        }
+    }
 }
 
 enum Source {
@@ -63,7 +77,7 @@ impl Callers {
         request: &Parts,
         host: &Authority,
         peer: &Peer,
-    ) -> Result<Caller, Box<Reply>> {
+    ) -> Result<(Caller, AuthCookies), Box<Reply>> {
         let mut answer = HeaderMap::new();
         let named = |subject: String| Principal::new("gateway", "", subject);
         let principal = match &self.source {
@@ -83,7 +97,8 @@ impl Callers {
             Scope::Header(name) => answered(&answer, name).unwrap_or_default(),
             Scope::Fixed(text) => text.clone(),
         };
-        Ok(Caller { principal, scope })
+        let cookies = AuthCookies(answer.get_all(SET_COOKIE).iter().cloned().collect());
+        Ok((Caller { principal, scope }, cookies))
     }
 
     /// Returns the headers of the auth-url's 2xx answer.

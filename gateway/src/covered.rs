@@ -3,8 +3,9 @@
 //! | the backend | the client gets | the key |
 //! |---|---|---|
 //! | accepts no connection | 502 | is freed |
-//! | resets, times out, sends half a response, or replies 502 or 504 | 502 or 504 | stays pending |
+//! | resets, times out, or sends half a response | 502 or 504 | stays pending |
 //! | replies with a status of `--release-status` | that response | is freed |
+//! | replies 502, 503 or 504 | that response | stays pending |
 //! | replies with any other status | that response | is completed |
 
 use std::convert::Infallible;
@@ -13,11 +14,12 @@ use std::sync::{Arc, Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use http::header::{EXPECT, LOCATION, TRAILER};
+use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderValue, Method, Request, StatusCode};
 use idem_http::{
-    ConfigError, Effect, Encryption, IdempotencyLayer, KeyFile, LayerBody, OperationKey, RETENTION_CEILING,
-    Unfinished, uuidv7_time,
+    ConfigError, Effect, Encryption, GATEWAY_NAME, IdempotencyLayer, KeyFile, LayerBody, OperationKey,
+    RETENTION_CEILING, Unfinished, uuidv7_time,
 };
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -72,6 +74,8 @@ impl Covered {
                     .unwrap_or_default()
             },
         )
+        .for_gateway()
+        .key_prefix(&options.key_prefix)
         .key_header(options.key_header.clone())
         .replay_headers(options.replay_headers.iter().cloned().chain([LOCATION]))
         .profile(options.profile)
@@ -134,10 +138,19 @@ impl Covered {
             .or_else(|_| self.shared_permits.try_acquire());
         let _permit = permit.map_err(|_| Problem::Overloaded)?;
         let (mut parts, body) = request.into_parts();
-        match self.callers.identify(&parts, &host, peer).await {
-            Ok(caller) => parts.extensions.insert(caller),
+        let (caller, cookies) = match self.callers.identify(&parts, &host, peer).await {
+            Ok(identified) => identified,
             Err(refusal) => return Ok(*refusal),
         };
+        parts.extensions.insert(caller);
+        let reply = self.run(parts, body).await;
+        let mut reply = reply.unwrap_or_else(Problem::reply);
+        cookies.add_to(reply.headers_mut());
+        Ok(reply)
+    }
+
+    /// Runs the request of an identified caller through the layer.
+    async fn run(&self, parts: Parts, body: Upload) -> Result<Reply, Problem> {
         let (backend, progress) = (Arc::clone(&self.backend), Arc::clone(&body.progress));
         let forward = tower::service_fn(move |request| Arc::clone(&backend).forward(request));
         let mut call = pin!(
@@ -175,6 +188,11 @@ impl Covered {
     }
 }
 
+/// The value of the header `Idempotency-Operation`.
+pub(crate) fn operation_id(operation: &OperationKey) -> String {
+    operation.derive(GATEWAY_NAME).expect("the name is valid")
+}
+
 fn encryption(options: &Options) -> Result<Option<Encryption>, String> {
     let file = options
         .encryption_key_file
@@ -188,6 +206,7 @@ fn encryption(options: &Options) -> Result<Option<Encryption>, String> {
 /// Names the option that has the layer's invalid setting.
 fn explain(error: &ConfigError) -> String {
     let option = match error {
+        ConfigError::KeyPrefix => "key-prefix",
         ConfigError::Hold(_) => "hold-ms",
         ConfigError::MaxRequestBytes(_) => "max-request-bytes",
         ConfigError::MaxResponseBytes(_) => "max-response-bytes",
@@ -204,8 +223,7 @@ impl Backend {
             .extensions_mut()
             .remove()
             .expect("the layer adds the operation");
-        let id = HeaderValue::try_from(operation.gateway_id())
-            .expect("hexadecimal digits are a valid header value");
+        let id = HeaderValue::try_from(operation_id(&operation)).expect("a UUID is a valid header value");
         request.headers_mut().insert(OPERATION, id);
         let is_post = request.method() == Method::POST;
         // The layer has read the whole body, and has dropped its trailers.
@@ -221,12 +239,18 @@ impl Backend {
         };
         let (mut reply, effect) = match response {
             Ok(mut response) => match response.status() {
-                // A proxy behind the gateway does not know the outcome either.
-                StatusCode::BAD_GATEWAY => (Problem::UpstreamFailed.reply(), Effect::Unknown),
-                StatusCode::GATEWAY_TIMEOUT => (Problem::UpstreamTimeout.reply(), Effect::Unknown),
                 status if self.release_status.contains(&status) => {
                     response.extensions_mut().insert(Released(operation));
                     (relay(response), Effect::None)
+                }
+                // These usually come from a proxy behind the gateway, which does not know the outcome either.
+                StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE => {
+                    Problem::UpstreamFailed.count(1);
+                    (relay(response), Effect::Unknown)
+                }
+                StatusCode::GATEWAY_TIMEOUT => {
+                    Problem::UpstreamTimeout.count(1);
+                    (relay(response), Effect::Unknown)
                 }
                 // A 302 after a POST is the usual redirect after the work, which clients follow with GET.
                 status

@@ -93,7 +93,7 @@ impl Redirects {
 
     /// The key has the hash tag of the operation's own key, and so its shard.
     fn key(&self, operation: &OperationKey) -> Vec<u8> {
-        let mut request = operation.derive("redirect").into_bytes();
+        let mut request = operation.fingerprint().as_bytes().to_vec();
         // Keys stay readable, and a plain hash would confirm a guess of the request.
         if let Some(encryption) = &self.encryption {
             request = encryption.fingerprint(&request);

@@ -61,7 +61,7 @@ impl Problem {
         }
     }
 
-    fn count(self, events: u64) {
+    pub(crate) fn count(self, events: u64) {
         metrics::counter!("idem_gateway_errors_total", "reason" => self.describe().1).increment(events);
     }
 

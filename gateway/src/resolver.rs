@@ -9,8 +9,8 @@ use http_body_util::{BodyExt, Limited};
 use idem_http::{AbandonedRequest, Resolution};
 use serde::Deserialize;
 
-use crate::caller::Caller;
 use crate::config::Options;
+use crate::covered::operation_id;
 use crate::reply::{BoxError, Reply, full};
 use crate::tls::Certificates;
 use crate::upstream::Upstream;
@@ -57,20 +57,17 @@ impl Resolver {
 
     async fn ask(&self, abandoned: &AbandonedRequest) -> Result<Resolution<Reply>, BoxError> {
         let request = &abandoned.request;
-        let caller = request
-            .extensions()
-            .get::<Caller>()
-            .expect("a covered request has a caller");
         let question = serde_json::json!({
-            "operation": abandoned.operation.gateway_id(),
-            "principal": caller.principal.as_ref().map(idem_http::Principal::subject),
+            "operation": operation_id(&abandoned.operation),
+            "key": abandoned.key,
+            "principal": abandoned.principal.subject(),
             "method": request.method().as_str(),
             "uri": request.uri().path_and_query().map(|target| target.as_str()),
             "forgotten": abandoned.forgotten,
         });
         let question = Request::post(self.server.url())
             .header(CONTENT_TYPE, "application/json")
-            .header("x-scope", &caller.scope)
+            .header("x-scope", &abandoned.scope)
             .body(full(question.to_string()))?;
         let answer = self.server.send(question).await;
         let answer = answer.map_err(|_| "the request failed")?;

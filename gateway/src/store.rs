@@ -50,8 +50,8 @@ impl ReloadableStore {
         }
         let old = self.current();
         let new = open(options, new)?.with_identity(old.identity().clone());
-        if let Err(error) = probe(&new, options.retention).await {
-            if probe(&old, options.retention).await.is_ok() {
+        if let Err(error) = probe(&new, options).await {
+            if probe(&old, options).await.is_ok() {
                 return Err(error.to_string());
             }
             // The store is down or has already revoked the old login. A restart would use the files too.
@@ -183,7 +183,7 @@ pub(crate) async fn wait_until_usable(store: &ReloadableStore, options: &Options
     };
     // Each probe may report another node.
     let mut logged = HashSet::new();
-    while let Err(error) = probe(&store.current(), options.retention).await {
+    while let Err(error) = probe(&store.current(), options).await {
         let advice = match error.kind() {
             ErrorKind::Denied => &login,
             ErrorKind::NotWritable if options.cluster_name.is_none() && !options.store_shards => {
@@ -203,8 +203,8 @@ pub(crate) async fn wait_until_usable(store: &ReloadableStore, options: &Options
     !logged.is_empty()
 }
 
-async fn probe(store: &impl Store, retention: Duration) -> Result<(), Error> {
-    let key = format!("{}probe", idem_http::STORAGE_PREFIX);
+async fn probe(store: &impl Store, options: &Options) -> Result<(), Error> {
+    let (key, retention) = (format!("{}probe", options.key_prefix), options.retention);
     // Only BEGIN shows whether the server allows more than its default. ABORT then removes the record.
     if retention > RETENTION_MAX {
         drop(

@@ -46,6 +46,9 @@ pub(crate) struct Options {
     /// The name of this service. After a change, every request can run again
     #[arg(long, value_name = "NAME")]
     pub(crate) namespace: String,
+    /// The start of each key in the store. After a change, every request can run again
+    #[arg(long, value_name = "PREFIX", default_value = idem_http::STORAGE_PREFIX)]
+    pub(crate) key_prefix: String,
     /// The source of the caller's identity: auth-url=URL, header=NAME or credential=NAME
     #[arg(long, value_name = "SOURCE", value_parser = values::principal)]
     pub(crate) principal: PrincipalSource,
@@ -65,7 +68,7 @@ pub(crate) struct Options {
     /// Pass requests for these paths through, with or without a key. `*` matches any text. A path with dot segments or encoded separators is never skipped. May be repeated
     #[arg(long, value_name = "PATTERN", value_parser = values::pattern)]
     pub(crate) skip: Vec<String>,
-    /// Free the key after these statuses of the backend (300 to 499, 503), which must mean that the request had no effect; `none` for no status
+    /// Free the key after these statuses of the backend (300 to 499, 502 to 504), which must mean that the request had no effect; `none` for no status
     #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "307,308,401,403,429", value_parser = values::release_status)]
     pub(crate) release_status: Vec<Option<StatusCode>>,
     /// Ask this URL about the outcome of an abandoned operation

@@ -125,10 +125,10 @@ pub(super) fn pattern(text: &str) -> Result<String, String> {
 /// Any other 5xx can follow a request that has taken effect, and a success has taken effect.
 pub(super) fn release_status(text: &str) -> Result<Option<StatusCode>, String> {
     match text.parse::<StatusCode>() {
-        Ok(status) if matches!(status.as_u16(), 300..=499 | 503) => Ok(Some(status)),
+        Ok(status) if matches!(status.as_u16(), 300..=499 | 502..=504) => Ok(Some(status)),
         _ if text == "none" => Ok(None),
         _ => Err(
-            "expected 300 to 499, 503 or none; after another status, the request may have taken effect"
+            "expected 300 to 499, 502 to 504, or none; after another status, the request may have taken effect"
                 .to_owned(),
         ),
     }

@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use socket2::Socket;
 use tempfile::TempDir;
 
-use crate::wire::{Connection, Message};
+use idem_harness::http::{Connection, Message};
 
 pub(crate) struct Backend {
     program: PathBuf,

@@ -2,7 +2,7 @@
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 #[test]
 fn a_credential_must_be_there_exactly_once() {
@@ -142,6 +142,37 @@ fn the_auth_url_sees_the_request_and_decides_before_every_replay() {
 }
 
 /// Another virtual host of the auth server may have a user with the same name.
+/// A client keeps the last cookie of a name, and the backend has answered after the auth-url.
+#[test]
+fn each_response_has_the_cookies_of_the_auth_url_before_those_of_the_backend() {
+    let (backend, auth, store) = (Scripted::start(), Scripted::start(), store());
+    let gateway = Gateway::start(
+        &store,
+        backend.address,
+        &format!("--principal auth-url=http://{}/", auth.address),
+    );
+    let renewed = |session: u32| {
+        response(
+            200,
+            &format!("x-principal: ada\r\nset-cookie: s={session}\r\n"),
+            "",
+        )
+    };
+    let request = Message::post("/", "k", "body");
+    let mut client = gateway.connect();
+    client.write(request.encode()).unwrap();
+    auth.answer(&renewed(1));
+    backend.answer(&response(201, "set-cookie: s=2\r\n", ""));
+    assert_eq!(client.read().unwrap().header("set-cookie").unwrap(), "s=1|s=2");
+    for (request, status) in [(request, 201), (Message::post("/", "k", "other"), 409)] {
+        let (_, reply) = auth.exchange(&gateway, &request, &renewed(3));
+        assert_eq!(
+            (reply.status(), reply.header("set-cookie").unwrap()),
+            (status, "s=3".to_owned())
+        );
+    }
+}
+
 #[test]
 fn a_client_selects_the_host_of_the_auth_url_only_together_with_its_scope() {
     let (backend, auth, store) = (Scripted::start(), Scripted::start(), store());

@@ -12,7 +12,7 @@ use tower::{Layer, ServiceExt};
 
 use crate::backend::Backend;
 use crate::support::{Gateway, store};
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 struct Site {
     store: Node,
@@ -117,7 +117,7 @@ fn invalid_requests_do_not_run(site: &Site) {
         request(""),
         request("a b"),
         request("é"),
-        request(&"k".repeat(129)),
+        request(&"k".repeat(256)),
         request("k").append("idempotency-key", "k"),
     ] {
         site.gateway
@@ -149,9 +149,7 @@ fn the_status_decides_about_the_key(site: &Site) {
             site.backend.runs(query),
         )
     };
-    for status in [
-        200, 204, 303, 307, 308, 400, 401, 403, 404, 409, 422, 429, 500, 503,
-    ] {
+    for status in [200, 204, 303, 307, 308, 400, 401, 403, 404, 409, 422, 429, 500] {
         let (first, second, runs) = twice(&format!("status={status}"));
         let is_stored = ![307, 308, 401, 403, 429].contains(&status);
         assert_eq!(
@@ -162,15 +160,15 @@ fn the_status_decides_about_the_key(site: &Site) {
     }
     let (_, second, runs) = twice("status=429&bytes=100000");
     assert_eq!((second.status(), runs), (429, 2));
-    for (query, status, words) in [
-        ("status=502", 502, "outcome unknown"),
-        ("status=504", 504, "outcome unknown"),
-        ("bytes=65536", 500, "over the limit"),
+    for (query, status) in [
+        ("status=502", 502),
+        ("status=503", 503),
+        ("status=504", 504),
+        ("bytes=65536", 500),
     ] {
         let (first, second, runs) = twice(query);
-        first.assert_problem(status, words);
+        assert_eq!((first.status(), runs), (status, 1));
         second.assert_problem(409, "in-progress");
-        assert_eq!(runs, 1);
     }
 }
 

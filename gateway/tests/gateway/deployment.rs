@@ -10,7 +10,7 @@ use rustix::process::Signal;
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 #[test]
 fn a_foreign_deployment_at_the_stores_address_runs_nothing_twice() {

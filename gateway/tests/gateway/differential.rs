@@ -15,7 +15,7 @@ use crate::backend::Backend;
 use crate::proxies::{Kind, Proxy};
 use crate::support::{Gateway, store};
 use crate::tls::tls_flags;
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 /// The headers that may differ in any message, and those that may also differ in a covered one.
 const CHANGED: &str = "Connection Keep-Alive Content-Length Transfer-Encoding Expect Date X-Forwarded-For X-Forwarded-Host X-Forwarded-Proto";
@@ -130,7 +130,7 @@ impl Case {
                 0
             },
             is_covered,
-            is_stored: is_covered && redirect != 303 && ![401, 429].contains(&status),
+            is_stored: is_covered && redirect != 303 && ![401, 429, 503].contains(&status),
         }
     }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 /// Starts a gateway whose key file has these keys. The last one is current. Each secret is one digit, repeated.
 fn start(store: &Node, backend: &Scripted, keys: &[(&str, Option<&str>)], flags: &str) -> Gateway {

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 fn uuidv7(unix_ms: u128) -> String {
     format!(

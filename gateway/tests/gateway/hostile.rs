@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 #[test]
 fn an_ambiguous_request_gets_a_status_and_reaches_no_backend() {
@@ -128,7 +128,7 @@ fn the_backend_sees_only_end_to_end_headers_and_the_gateways_operation() {
         // Backends store the value, so it must never change.
         assert_eq!(
             seen.header("idempotency-operation").as_deref(),
-            is_covered.then_some("238be00db7359675f949f0ae5cfb4bdf0e5d38aeb0ddd1d7592b45e92dbde77b")
+            is_covered.then_some("dc7d3262-5fe4-8f61-b7a8-baeddd840811")
         );
         assert_eq!(
             seen.header("accept-encoding").unwrap(),

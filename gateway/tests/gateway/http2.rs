@@ -10,7 +10,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 /// The task ends when the connection closes. `window` is that of each response.
 pub(crate) async fn connect(

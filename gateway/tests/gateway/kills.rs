@@ -14,7 +14,7 @@ use idem_harness::wait::wait_until;
 
 use crate::backend::Backend;
 use crate::support::Gateway;
-use crate::wire::{Connection, Message};
+use idem_harness::http::{Connection, Message};
 
 #[derive(Default)]
 struct Load {

@@ -22,4 +22,3 @@ mod streams;
 mod support;
 mod tls;
 mod transparency;
-mod wire;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 #[test]
 fn a_refused_connection_frees_the_key() {
@@ -171,10 +171,10 @@ fn an_idle_connection_to_the_backend_closes() {
 fn release_status_replaces_the_default_list() {
     let (backend, store) = (Scripted::start(), store());
     let (gateway, request) = (
-        Gateway::start(&store, backend.address, "--release-status 503,400"),
+        Gateway::start(&store, backend.address, "--release-status 502,503,504,400"),
         Message::post("/", "k", ""),
     );
-    for status in [503, 400, 429] {
+    for status in [502, 503, 504, 400, 429] {
         assert_eq!(
             backend
                 .exchange(&gateway, &request, &response(status, "", ""))
@@ -228,7 +228,7 @@ fn the_resolve_url_decides_about_an_abandoned_operation() {
     assert_eq!(fields["principal"].take().as_str().unwrap().len(), 64);
     assert_eq!(
         fields,
-        json!({"operation": operations[0], "principal": null, "method": "PUT", "uri": "/pay?a=1", "forgotten": false})
+        json!({"operation": operations[0], "key": "done", "principal": null, "method": "PUT", "uri": "/pay?a=1", "forgotten": false})
     );
     assert_eq!(question.start, "POST /resolve?v=1 HTTP/1.1");
     assert_eq!(question.header("x-scope").unwrap(), "shop.example");

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, command, store};
-use crate::wire::{Connection, Message};
+use idem_harness::http::{Connection, Message};
 
 #[track_caller]
 fn assert_refused(flags: &str, words: &str) {
@@ -78,6 +78,7 @@ fn an_invalid_option_is_named() {
             "--encryption-key-file missing.json",
             "--encryption-key-file: the key file missing.json",
         ),
+        ("--key-prefix a#", "--key-prefix: key_prefix must"),
         ("--skip hooks", "a path such as"),
         ("--tls-cert-file a.pem", "--tls-key-file"),
         ("--tls-cert-file a.pem --tls-key-file missing.pem", "a.pem"),

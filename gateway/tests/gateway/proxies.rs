@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::backend::Scripted;
 use crate::support::{Gateway, store};
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Kind {
@@ -123,7 +123,7 @@ fn a_proxy_behind_the_gateway_does_not_repeat_a_request() {
         } else if (kind, method) == (Kind::DefaultNginx, "PUT") {
             backend.answer("");
         }
-        client.read().unwrap().assert_problem(502, "outcome unknown");
+        assert_eq!(client.read().unwrap().status(), 502);
         backend.assert_idle();
     }
 }

@@ -6,7 +6,7 @@ use idem_harness::site::Site;
 
 use crate::backend::{Scripted, response};
 use crate::support::Gateway;
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 #[test]
 fn responses_replay_after_their_slots_have_moved() {

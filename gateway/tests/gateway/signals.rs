@@ -14,7 +14,7 @@ use rustix::process::Signal;
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
 use crate::tls::tls_flags;
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 /// No client reads, so none acknowledges GOAWAY.
 #[test]

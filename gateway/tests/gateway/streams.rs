@@ -4,7 +4,7 @@ use std::io::{self, Read};
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
-use crate::wire::{Connection, Message};
+use idem_harness::http::{Connection, Message};
 
 const GIB: u64 = 1 << 30;
 

@@ -7,7 +7,7 @@ use idem_harness::nodes::{Node, options};
 use idem_harness::process::{Daemon, ready};
 use idem_harness::wait::wait_until;
 
-use crate::wire::{Connection, Message};
+use idem_harness::http::{Connection, Message};
 
 pub(crate) fn store() -> Node {
     Node::primary(options())

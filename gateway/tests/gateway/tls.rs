@@ -14,7 +14,7 @@ use rustls::pki_types::pem::PemObject;
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 /// Sends a covered request with two cookies over HTTP/2. Returns the body of the response.
 fn post_http2(url: String, site: &Site) -> std::thread::JoinHandle<Bytes> {

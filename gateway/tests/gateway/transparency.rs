@@ -5,7 +5,7 @@ use std::net::Shutdown;
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
-use crate::wire::Message;
+use idem_harness::http::Message;
 
 #[test]
 fn a_client_that_closes_its_sending_side_gets_its_response() {
