@@ -7,9 +7,10 @@ use idem_protocol::idem::{IdemRecord, IdemState};
 use serde::Serialize;
 
 use crate::exit::Result;
-use crate::operation::{Fields, Name, Operation, State, db_flag, is_http};
+use crate::operation::{Fields, Name, Operation, State, db_flag};
 use crate::output::{counted, duration, escaped, key_word, time, word};
 use crate::primary::{Primary, Session};
+use crate::steps::may_be_step;
 
 /// The bytes of a result that the text shows.
 const SHOWN_BYTES_MAX: usize = 2000;
@@ -28,6 +29,8 @@ pub(crate) struct Description {
     encryption_key_id: Option<String>,
     /// The reason why the key file does not decrypt the result.
     pub(crate) decryption_error: Option<idem_client::Error>,
+    /// The argument of `--derive`.
+    pub(crate) derive_name: Option<String>,
 }
 
 /// The remains of a kept operation after an abort.
@@ -61,6 +64,8 @@ enum Json {
         encryption_key_id: Option<String>,
         #[serde(skip_serializing_if = "Option::is_none")]
         gateway_id: Option<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        derived_id: Option<String>,
     },
 }
 
@@ -121,6 +126,7 @@ async fn read(session: &mut Session, db: u8, key: &[u8]) -> RedisResult<Descript
         release,
         encryption_key_id: result.as_deref().and_then(Encryption::key_id).map(str::to_owned),
         decryption_error: None,
+        derive_name: None,
         result,
     })
 }
@@ -128,6 +134,15 @@ async fn read(session: &mut Session, db: u8, key: &[u8]) -> RedisResult<Descript
 impl Description {
     pub(crate) fn state(&self) -> State {
         self.operation.as_ref().map_or(State::Missing, Operation::state)
+    }
+
+    /// A step's derived ids are those of its operation, which has another record.
+    fn derived_id(&self) -> Option<String> {
+        let operation = self
+            .operation
+            .as_ref()
+            .filter(|operation| !may_be_step(operation))?;
+        operation.derived_id(Some(self.derive_name.as_deref()?))
     }
 
     /// The state, and what it means for a retry.
@@ -183,7 +198,12 @@ impl Description {
             ("owner", escaped(&record.owner)),
             ("fingerprint", escaped(&record.fingerprint)),
         ]);
-        rows.extend(operation.gateway_id().map(|id| ("gateway id", id)));
+        if operation.is_http() {
+            let meaning = "an HTTP request: the key contains a hash, and the result is a response";
+            rows.push(("kind", meaning.to_owned()));
+        }
+        rows.extend(operation.derived_id(None).map(|id| ("gateway id", id)));
+        rows.extend(self.derived_id().map(|id| ("derived id", id)));
         if let Some((created_ms, age_ms)) = operation.record.created_ms.zip(operation.age_ms()) {
             rows.push((
                 "created",
@@ -215,7 +235,10 @@ impl Description {
             };
             return vec![("result", format!("{}; {reason}", counted(bytes, "byte")))];
         };
-        match is_http(&self.key)
+        match self
+            .operation
+            .as_ref()
+            .is_some_and(Operation::is_http)
             .then(|| decode_response(result.clone()))
             .flatten()
         {
@@ -249,7 +272,8 @@ impl Description {
                 result_bytes: operation.record.result_bytes,
                 result: self.result.as_ref().map(escaped),
                 encryption_key_id: self.encryption_key_id.as_ref().map(escaped),
-                gateway_id: operation.gateway_id(),
+                gateway_id: operation.derived_id(None),
+                derived_id: self.derived_id(),
             },
         }
     }
@@ -258,7 +282,7 @@ impl Description {
 fn meaning_of(operation: &Operation) -> &'static str {
     match operation.state() {
         State::Completed => "a retry gets the stored result",
-        State::Abandoned if operation.marks().is_resumable => {
+        State::Abandoned if operation.is_resumable() => {
             "its worker has died or hangs, and the next retry resumes it"
         }
         State::Abandoned => "its worker has died or hangs, and its work may have taken effect",
@@ -268,7 +292,7 @@ fn meaning_of(operation: &Operation) -> &'static str {
 
 fn meaning_of_forgotten(operation: &Operation) -> &'static str {
     match operation.state() {
-        State::Abandoned if operation.marks().is_resumable => {
+        State::Abandoned if operation.is_resumable() => {
             "the server may have lost its record, and the next retry resumes it"
         }
         State::Abandoned => {

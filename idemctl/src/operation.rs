@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use idem_client::Inspection;
-use idem_client::internal::OwnerMarks;
+use idem_client::internal::{OwnerKind, OwnerMarks, derive, derive_for_request, split_step_key};
 use idem_client::redis::{self, Cmd, FromRedisValue, RedisResult, Value};
-use idem_http_format::hash::{GATEWAY_PURPOSE, STORAGE_PREFIX, derive};
+use idem_http_format::hash::{GATEWAY_NAME, STORAGE_PREFIX, derive_as_before_marks};
 use idem_protocol::Deadline;
 use serde::Serialize;
 
@@ -75,9 +75,9 @@ pub(crate) fn idem(key: &[u8], action: &str) -> Cmd {
     command
 }
 
-/// Whether an HTTP layer or the gateway owns the key. Its result must then be an encoded response.
-pub(crate) fn is_http(key: &[u8]) -> bool {
-    key.starts_with(STORAGE_PREFIX.as_bytes())
+/// Parses the argument of `--derive`.
+pub(crate) fn derive_name(text: &str) -> Result<String, idem_client::Error> {
+    derive(text, b"").map(|_| text.to_owned())
 }
 
 /// The flag that selects `db` in a suggested command.
@@ -178,9 +178,35 @@ impl Operation {
         }
     }
 
-    /// The header `Idempotency-Operation` that idem-gateway has sent to its backend, if the key is one of HTTP.
-    pub(crate) fn gateway_id(&self) -> Option<String> {
-        is_http(&self.key).then(|| derive(&self.key, &self.record.fingerprint, GATEWAY_PURPOSE))
+    pub(crate) fn is_resumable(&self) -> bool {
+        self.marks().kind == OwnerKind::Resumable
+    }
+
+    /// Whether an HTTP adapter has begun the operation. Its key then contains a hash, and its result must be an envelope.
+    pub(crate) fn is_http(&self) -> bool {
+        matches!(self.marks().kind, OwnerKind::Http | OwnerKind::Gateway) || self.is_unmarked_http()
+    }
+
+    /// The adapters of version 0.2.0 had one prefix, and no mark. A handler's step has that prefix too.
+    fn is_unmarked_http(&self) -> bool {
+        self.marks().kind == OwnerKind::Plain
+            && self.key.starts_with(STORAGE_PREFIX.as_bytes())
+            && split_step_key(&self.key).is_none()
+    }
+
+    /// The key that the work got from `derive(name)`. The gateway has one such key, which needs no name.
+    pub(crate) fn derived_id(&self, name: Option<&str>) -> Option<String> {
+        let (key, fingerprint) = (&self.key, &self.record.fingerprint);
+        match self.marks().kind {
+            OwnerKind::Gateway => derive_for_request(GATEWAY_NAME, key, fingerprint).ok(),
+            OwnerKind::Http => derive_for_request(name?, key, fingerprint).ok(),
+            _ if self.is_unmarked_http() => Some(derive_as_before_marks(
+                key,
+                fingerprint,
+                name.unwrap_or(GATEWAY_NAME),
+            )),
+            OwnerKind::Plain | OwnerKind::Resumable => derive(name?, key).ok(),
+        }
     }
 
     /// COMPLETE, ABORT or EXTEND with this attempt's tokens. The server rejects it if another attempt has the key by then.

@@ -1,6 +1,6 @@
 //! Recognizes the steps of operations. A step is an ordinary record whose key is its operation's key, `#`, and a name.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use idem_client::internal::split_step_key;
 
@@ -31,34 +31,48 @@ pub(crate) fn beside_operations(list: &[Operation]) -> Vec<Row<'_>> {
 /// Whether a library can have written the record as a step, whose fingerprint is always a SHA-256.
 pub(crate) fn may_be_step(operation: &Operation) -> bool {
     let fingerprint = &operation.record.fingerprint;
-    split_step_key(&operation.key).is_some()
+    // A client of a Spring controller can choose a key with `#`.
+    !operation.is_http()
+        && split_step_key(&operation.key).is_some()
         && fingerprint.len() == 64
         && fingerprint.iter().all(u8::is_ascii_hexdigit)
 }
 
-/// The database and the key of each operation that has a step in a list.
-pub(crate) struct Parents<'a>(HashSet<(u8, &'a [u8])>);
+/// The operations that have a step in a list, by database and key. An operation's own record may be missing from that list.
+pub(crate) struct Parents<'a>(HashMap<(u8, &'a [u8]), Option<&'a Operation>>);
 
 impl<'a> Parents<'a> {
     pub(crate) fn of(list: &'a [Operation]) -> Parents<'a> {
         let steps = list.iter().filter(|record| may_be_step(record));
-        Parents(
-            steps
-                .filter_map(|step| Some((step.db, split_step_key(&step.key)?.0)))
-                .collect(),
-        )
+        let names = steps.filter_map(|step| Some((step.db, split_step_key(&step.key)?.0)));
+        let mut parents = HashMap::from_iter(names.map(|name| (name, None)));
+        for record in list {
+            if let Some(parent) = parents.get_mut(&(record.db, &record.key[..])) {
+                *parent = Some(record);
+            }
+        }
+        Parents(parents)
+    }
+
+    /// The operation of a step, or any other record itself.
+    pub(crate) fn operation_of(&self, record: &'a Operation) -> Option<&'a Operation> {
+        match split_step_key(&record.key).filter(|_| may_be_step(record)) {
+            Some((key, _)) => *self.0.get(&(record.db, key))?,
+            None => Some(record),
+        }
     }
 
     /// An operation whose steps are all completed or missing is recognized only if it is resumable.
     pub(crate) fn has_steps(&self, operation: &Operation) -> bool {
-        operation.marks().is_resumable || self.0.contains(&(operation.db, &operation.key[..]))
+        operation.is_resumable() || self.0.contains_key(&(operation.db, &operation.key[..]))
     }
 }
 
 /// The state for a list, such as `abandoned step`.
 pub(crate) fn state_in_words(row: &Row<'_>) -> String {
-    let kind = match row.record.marks().is_resumable {
+    let kind = match row.record.is_resumable() {
         true => ", resumable",
+        false if row.record.is_http() => " request",
         false if row.step.is_some() || may_be_step(row.record) => " step",
         false => "",
     };

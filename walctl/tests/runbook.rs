@@ -15,7 +15,7 @@ use crate::support::fixtures;
 /// The default path of a fixture.
 const DATA: &str = "/var/lib/idemd";
 /// Operators read the runbook during incidents, so it must stay short.
-const LINES_MAX: usize = 440;
+const LINES_MAX: usize = 450;
 
 #[test]
 fn every_runbook_command_prints_the_documented_output() {

@@ -6,6 +6,7 @@ use crate::deployment::{Deployment, Target};
 use crate::description::describe;
 use crate::exit::{Error, Exit, Result};
 use crate::key_file::KeyFileFlag;
+use crate::operation::derive_name;
 use crate::output::Output;
 use crate::primary::Primary;
 
@@ -27,12 +28,16 @@ pub(crate) struct Args {
     /// The key's database.
     #[arg(long, value_name = "N", default_value_t = 0, help_heading = None::<&str>)]
     db: u8,
+    /// Also show the id that the work got from `derive(NAME)`, by which a provider knows the operation.
+    #[arg(long, value_name = "NAME", value_parser = derive_name, help_heading = None::<&str>)]
+    derive: Option<String>,
 }
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let encryption = args.key_file.read()?;
     let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
-    let description = describe(&mut primary, args.db, &args.operation.0, encryption.as_ref()).await?;
+    let mut description = describe(&mut primary, args.db, &args.operation.0, encryption.as_ref()).await?;
+    description.derive_name = args.derive;
     let lines: Vec<_> = description
         .rows()
         .into_iter()

@@ -11,7 +11,7 @@ use crate::deployment::Deployment;
 use crate::description::describe;
 use crate::exit::{Error, Result};
 use crate::health::Status;
-use crate::operation::{Operation, State, db_flag, is_http};
+use crate::operation::{Operation, State, db_flag};
 use crate::output::{escaped, key_word};
 use crate::primary::Primary;
 use crate::scan::{Query, scan};
@@ -154,7 +154,7 @@ fn commands(operation: &Operation, arguments: &str) -> Vec<(&'static str, String
         key_word(&operation.key),
         db_flag(operation.db)
     );
-    let result = if is_http(&operation.key) {
+    let result = if operation.is_http() {
         "FILE --http-status STATUS --content-type TYPE"
     } else {
         "FILE"

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod console;
+mod derived;
 mod encryption;
 mod forgotten;
 mod horizon;

@@ -191,13 +191,15 @@ fn one_program_answers_for_all_keys() {
     let questions = read("questions");
     assert_eq!(
         serde_json::from_str::<Value>(questions.lines().next().unwrap()).unwrap(),
-        json!({ "key": "late", "db": 0, "operation": null, "created_ms": created_ms, "forgotten": true })
+        json!({ "key": "late", "db": 0, "hashed": false, "operation": null, "created_ms": created_ms, "forgotten": true })
     );
-    assert!(questions.contains(&idem_http_format::hash::derive(
-        b"idem:http:v1:a",
-        b"f",
-        "gateway"
-    )));
+    assert!(
+        questions.contains(&idem_http_format::hash::derive_as_before_marks(
+            b"idem:http:v1:a",
+            b"f",
+            "gateway"
+        ))
+    );
 }
 
 /// The program answers correctly for the first key, and misbehaves for the second one.

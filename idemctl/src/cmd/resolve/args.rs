@@ -10,6 +10,7 @@ use idem_client::RETENTION_CEILING;
 use crate::deployment::Target;
 use crate::exit::{Error, Result};
 use crate::key_file::KeyFileFlag;
+use crate::operation::derive_name;
 
 const USAGE: &str = "\
 idemctl resolve <ADDR> <KEY> <--completed <FILE>|--abort|--keep <DURATION>> [OPTIONS]
@@ -22,16 +23,17 @@ worker, so abort only if that worker can no longer act, or if the provider dedup
 With --prefix, idemctl shows a preview and asks before it changes anything. It prints one line per operation.
 
 PROGRAM runs once per abandoned operation, eight at a time. IDEM_KEY has the whole key, and IDEM_DB its \
-database. stdin has the key without --prefix. For a key of the gateway, IDEM_OPERATION has the header Idempotency-Operation. It exits with 0 \
+database. stdin has the key without --prefix. For an HTTP request, IDEM_HASHED is 1, because its key contains a hash and tells a \
+provider nothing. IDEM_OPERATION has the id of --derive, or the gateway's header Idempotency-Operation. PROGRAM exits with 0 \
 within 30 seconds, and its first line decides:
   done                       complete; the bytes after this line are the result
-  done STATUS [CONTENT-TYPE] the same for an HTTP key; the bytes are the body
+  done STATUS [CONTENT-TYPE] the same for an HTTP request; the bytes are the body
   not-done                   abort
   anything else              leave the operation pending
 
-With --stream, PROGRAM runs once. It reads one line of JSON per operation, with key, db, operation, created_ms and \
+With --stream, PROGRAM runs once. It reads one line of JSON per operation, with key, db, hashed, operation, created_ms and \
 forgotten. Within 30 seconds, it prints and flushes one line that repeats the key:
-  {\"key\": KEY, \"answer\": \"done\", \"result\": TEXT}    an HTTP key also has status, and may have content_type
+  {\"key\": KEY, \"answer\": \"done\", \"result\": TEXT}    an HTTP request also has status, and may have content_type
   {\"key\": KEY, \"answer\": \"not-done\"}
   {\"key\": KEY, \"answer\": \"unknown\"}
 
@@ -49,7 +51,7 @@ pub(crate) struct Args {
     /// Store the bytes of FILE as the result; `-` is stdin. The executors expect JSON.
     #[arg(long, value_name = "FILE")]
     pub(super) completed: Option<PathBuf>,
-    /// For an HTTP key: store a response with this status, and with FILE as its body.
+    /// For an HTTP request: store a response with this status, and with FILE as its body.
     #[arg(long, value_name = "STATUS", conflicts_with_all = ["abort", "keep", "ask"])]
     pub(super) http_status: Option<u16>,
     /// The Content-Type of that response.
@@ -77,6 +79,10 @@ pub(crate) struct Args {
     /// Ask this program about each operation.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "operation")]
     pub(super) ask: Option<PathBuf>,
+    /// Give PROGRAM the id that the work got from `derive(NAME)`. Without it, PROGRAM cannot abort an HTTP request,
+    /// except one of the gateway.
+    #[arg(long, value_name = "NAME", value_parser = derive_name, conflicts_with_all = ["completed", "abort", "keep"])]
+    pub(super) derive: Option<String>,
     /// Start PROGRAM once, and exchange one line of JSON per operation.
     #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
     pub(super) stream: bool,

@@ -36,7 +36,7 @@ pub(super) struct Program<'a> {
 
 impl Program<'_> {
     /// Fails only if the program cannot start.
-    pub(super) async fn ask(&self, operation: &Operation) -> Result<Decision> {
+    pub(super) async fn ask(&self, operation: &Operation, id: Option<&str>) -> Result<Decision> {
         let key = &operation.key[..];
         let input = &key[self.prefix_bytes..];
         let fits_variable = key.len() <= VARIABLE_BYTES_MAX && !key.contains(&0);
@@ -53,7 +53,8 @@ impl Program<'_> {
             .env_remove("IDEM_KEY")
             .envs(fits_variable.then(|| ("IDEM_KEY", OsStr::from_bytes(key))))
             .env("IDEM_DB", operation.db.to_string())
-            .env("IDEM_OPERATION", operation.gateway_id().unwrap_or_default())
+            .env("IDEM_HASHED", if operation.is_http() { "1" } else { "" })
+            .env("IDEM_OPERATION", id.unwrap_or_default())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -67,7 +68,7 @@ impl Program<'_> {
                 TIMEOUT.as_secs()
             )),
             Ok(Err(error)) => Err(format!("cannot read the program's output: {error}")),
-            Ok(Ok((status, stdout, _))) if status.success() => self.decide(&operation.key, &stdout),
+            Ok(Ok((status, stdout, _))) if status.success() => self.decide(operation, &stdout),
             // The program may repeat the key, so its messages are escaped too.
             Ok(Ok((status, _, stderr))) => Err(format!(
                 "the program has failed, {status}: {}",
@@ -76,7 +77,7 @@ impl Program<'_> {
         })
     }
 
-    fn decide(&self, key: &[u8], stdout: &[u8]) -> Decision {
+    fn decide(&self, operation: &Operation, stdout: &[u8]) -> Decision {
         let mut parts = stdout.splitn(2, |byte| *byte == b'\n');
         let (line, bytes) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
         let unknown = || {
@@ -95,7 +96,7 @@ impl Program<'_> {
             (Some("done"), Some(status)) => Some((status.parse().map_err(|_| unknown())?, words.next())),
             _ => return Err(unknown()),
         };
-        result::encode_checked(key, bytes.to_vec(), response, self.accepts_raw).map(Action::Complete)
+        result::encode_checked(operation, bytes.to_vec(), response, self.accepts_raw).map(Action::Complete)
     }
 }
 

@@ -55,18 +55,17 @@ impl<'a> Decider<'a> {
         }
     }
 
-    /// Fails if no further operation can get a decision.
-    pub(super) async fn decide(&self, operation: &Operation) -> Result<Decision> {
+    /// `id` is the operation's derived id, if it is known. Fails if no further operation can get a decision.
+    pub(super) async fn decide(&self, operation: &Operation, id: Option<&str>) -> Result<Decision> {
         match self {
             Decider::Abort => Ok(Ok(Action::Abort)),
             Decider::Keep { ms } => Ok(Ok(Action::Keep { ms: *ms })),
             Decider::Complete(args, bytes) => {
-                let result =
-                    result::encode_checked(&operation.key, bytes.to_vec(), args.response(), args.raw);
+                let result = result::encode_checked(operation, bytes.to_vec(), args.response(), args.raw);
                 Ok(result.map(Action::Complete))
             }
-            Decider::Program(program) => program.ask(operation).await,
-            Decider::Stream(program) => program.lock().await.ask(operation).await,
+            Decider::Program(program) => program.ask(operation, id).await,
+            Decider::Stream(program) => program.lock().await.ask(operation, id).await,
         }
     }
 

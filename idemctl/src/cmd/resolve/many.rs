@@ -66,7 +66,7 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
         }
     }
     if let (Some(bytes), Some(first)) = (&result, selected.first()) {
-        result::encode_checked(&first.key, bytes.clone(), args.response(), args.raw).map_err(Error::new)?;
+        result::encode_checked(first, bytes.clone(), args.response(), args.raw).map_err(Error::new)?;
     }
     // `--keep` cannot cause a second run.
     if args.keep.is_none() && !selected.is_empty() {
@@ -94,7 +94,7 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
     tally.print(skipped, out)?;
     let decider = Decider::new(args, prefix, result.as_deref())?;
     let applier = Applier::new(primary, encryption.as_ref(), args.dry_run);
-    let ran = decide_and_apply(&selected, &parents, &decider, applier, &mut tally, out).await;
+    let ran = decide_and_apply(args, &selected, &parents, &decider, applier, &mut tally, out).await;
     decider.finish().await;
     note(tally.summary(&found));
     ran.map_err(|error| error.and("The remaining operations stay pending, and a second run is safe"))?;
@@ -161,7 +161,36 @@ fn question(args: &Args, count: usize) -> String {
     }
 }
 
+/// Gets the decision, and rejects one that cannot be right.
+async fn decide(
+    args: &Args,
+    operation: &Operation,
+    parents: &Parents<'_>,
+    decider: &Decider<'_>,
+) -> Result<Decision> {
+    let id = parents
+        .operation_of(operation)
+        .and_then(|whole| whole.derived_id(args.derive.as_deref()));
+    if id.is_none() && args.derive.is_some() {
+        return Ok(Err(
+            "the derived id of a step needs its operation, which is not abandoned".into(),
+        ));
+    }
+    Ok(match decider.decide(operation, id.as_deref()).await? {
+        // The provider has seen the first step, so its answer is `done`.
+        Ok(Action::Complete(_)) if parents.has_steps(operation) => Err(
+            "a result would skip the operation's remaining steps; abort it, so that a retry runs them".into(),
+        ),
+        // No provider has seen the key, so the answer would be `not-done` for a charged card too.
+        Ok(Action::Abort) if args.ask.is_some() && operation.is_http() && id.is_none() => Err(
+            "the key of an HTTP request contains a hash, so `not-done` proves nothing; pass --derive with the name that the handler uses, and ask about IDEM_OPERATION".into(),
+        ),
+        decision => decision,
+    })
+}
+
 async fn decide_and_apply(
+    args: &Args,
     operations: &[&Operation],
     parents: &Parents<'_>,
     decider: &Decider<'_>,
@@ -169,15 +198,8 @@ async fn decide_and_apply(
     tally: &mut Tally,
     out: Output,
 ) -> Result<()> {
-    let decide = async |operation: &Operation| match decider.decide(operation).await? {
-        // The provider has seen the first step, so its answer is `done`.
-        Ok(Action::Complete(_)) if parents.has_steps(operation) => Ok(Err(
-            "a result would skip the operation's remaining steps; abort it, so that a retry runs them".into(),
-        )),
-        decision => Ok(decision),
-    };
     let mut decisions = futures_util::stream::iter(operations.iter().copied())
-        .map(async |operation| (operation, decide(operation).await))
+        .map(async |operation| (operation, decide(args, operation, parents, decider).await))
         .buffer_unordered(decider.concurrency());
     loop {
         let mut batch = Batch::default();

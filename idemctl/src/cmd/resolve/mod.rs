@@ -11,6 +11,7 @@ mod result;
 mod stream;
 
 use std::io::IsTerminal;
+use std::path::Path;
 
 use self::action::{Action, Outcome, apply, inspect};
 pub(crate) use self::args::Args;
@@ -37,60 +38,76 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
 
 async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
     let encryption = args.key_file.read()?;
-    let action = match (&args.completed, args.keep) {
-        (Some(path), _) => {
-            let bytes = result::read(path)?;
-            // An empty file without a status is not JSON, so the next check reports it.
-            let is_checked_below = args.http_status.is_none() && path.as_os_str() != "-" && path.is_file();
-            if !args.raw && !is_checked_below && result::is_missing(&bytes, args.http_status) {
-                return Err(Error::new(
-                    "the input is empty; pass --raw to store an empty result",
-                ));
-            }
-            let result = result::encode(key, bytes, args.response()).map_err(Error::new)?;
-            // A person gets a second chance. A script may store any bytes, and gets a warning.
-            if !args.raw && !result::is_readable(key, &result) {
-                let problem = "the result is not JSON, so an executor needs another codec to read it";
-                if std::io::stderr().is_terminal() {
-                    return Err(Error::new(format!("{problem}; quote a string, or pass --raw")));
-                }
-                note(problem);
-            }
-            Action::Complete(result)
-        }
-        (None, Some(ms)) => Action::Keep { ms },
-        (None, None) => Action::Abort,
-    };
+    let bytes = args
+        .completed
+        .as_deref()
+        .map(|path| read_input(args, path))
+        .transpose()?;
     let (db, mut primary) = (
         args.db.unwrap_or(0),
         Primary::find(Deployment::new(&args.target)?).await?,
     );
     let outcome = match inspect(&mut primary, db, key).await? {
         None => Outcome::unresolved("missing", "the key has no record; check its prefix and --db"),
-        // A repeated COMPLETE writes nothing, and its reply shows whether the result is the same.
-        Some(operation)
-            if operation.is_completed() && (args.dry_run || !matches!(action, Action::Complete(_))) =>
-        {
-            Outcome::unresolved("unchanged", "the operation is completed")
-        }
-        Some(operation)
-            if operation.state() == State::Pending && !args.force && action.changes(&operation) =>
-        {
-            Outcome::unresolved("unchanged", reason_to_wait(&operation))
-        }
         Some(operation) => {
-            apply(
-                &mut primary,
-                &operation,
-                &action,
-                encryption.as_ref(),
-                args.dry_run,
-            )
-            .await?
+            let action = match (bytes, args.keep) {
+                (Some(bytes), _) => Action::Complete(encode_input(args, &operation, bytes)?),
+                (None, Some(ms)) => Action::Keep { ms },
+                (None, None) => Action::Abort,
+            };
+            match reason_to_refuse(args, &operation, &action) {
+                Some(reason) => Outcome::unresolved("unchanged", reason),
+                None => {
+                    apply(
+                        &mut primary,
+                        &operation,
+                        &action,
+                        encryption.as_ref(),
+                        args.dry_run,
+                    )
+                    .await?
+                }
+            }
         }
     };
     out.text(outcome.line(db, key, out))?;
     Ok(Exit::fine_if(outcome.is_resolved))
+}
+
+fn read_input(args: &Args, path: &Path) -> Result<Vec<u8>> {
+    let bytes = result::read(path)?;
+    result::check_size(&bytes).map_err(Error::new)?;
+    // An empty file without a status is not JSON, so `encode_input` reports it.
+    let is_checked_later = args.http_status.is_none() && path.as_os_str() != "-" && path.is_file();
+    if !args.raw && !is_checked_later && result::is_missing(&bytes, args.http_status) {
+        return Err(Error::new(
+            "the input is empty; pass --raw to store an empty result",
+        ));
+    }
+    Ok(bytes)
+}
+
+/// Only the record shows whether the result must be a response.
+fn encode_input(args: &Args, operation: &Operation, bytes: Vec<u8>) -> Result<Vec<u8>> {
+    let result = result::encode(operation, bytes, args.response()).map_err(Error::new)?;
+    // A person gets a second chance. A script may store any bytes, and gets a warning.
+    if !args.raw && !result::is_readable(operation, &result) {
+        let problem = "the result is not JSON, so an executor needs another codec to read it";
+        if std::io::stderr().is_terminal() {
+            return Err(Error::new(format!("{problem}; quote a string, or pass --raw")));
+        }
+        note(problem);
+    }
+    Ok(result)
+}
+
+fn reason_to_refuse(args: &Args, operation: &Operation, action: &Action) -> Option<String> {
+    // A repeated COMPLETE writes nothing, and its reply shows whether the result is the same.
+    if operation.is_completed() && (args.dry_run || !matches!(action, Action::Complete(_))) {
+        return Some("the operation is completed".to_owned());
+    }
+    let may_still_run = operation.state() == State::Pending && !args.force && action.changes(operation);
+    may_still_run.then(|| reason_to_wait(operation))
 }
 
 fn reason_to_wait(operation: &Operation) -> String {

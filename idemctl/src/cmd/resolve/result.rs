@@ -12,7 +12,7 @@ use idem_protocol::idem::RESULT_BYTES_MAX;
 use serde::de::IgnoredAny;
 
 use crate::exit::{Error, Result};
-use crate::operation::{Operation, is_http};
+use crate::operation::Operation;
 
 /// Reads a file or stdin, up to one byte beyond the largest result.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
@@ -29,20 +29,25 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
     )))
 }
 
-/// The result for `key`. With a status and a content type, `bytes` is the body of a response.
-pub(super) fn encode(
-    key: &[u8],
-    bytes: Vec<u8>,
-    response: Option<(u16, Option<&str>)>,
-) -> std::result::Result<Vec<u8>, String> {
+pub(super) fn check_size(bytes: &[u8]) -> std::result::Result<(), String> {
     if bytes.len() > RESULT_BYTES_MAX {
         return Err(format!("the result has more than {RESULT_BYTES_MAX} bytes"));
     }
-    match (is_http(key), response) {
+    Ok(())
+}
+
+/// The result for `operation`. With a status and a content type, `bytes` is the body of a response.
+pub(super) fn encode(
+    operation: &Operation,
+    bytes: Vec<u8>,
+    response: Option<(u16, Option<&str>)>,
+) -> std::result::Result<Vec<u8>, String> {
+    check_size(&bytes)?;
+    match (operation.is_http(), response) {
         (false, None) => Ok(bytes),
-        (false, Some(_)) => Err("only a key of an HTTP layer or the gateway takes a status".into()),
-        (true, None) if is_readable(key, &bytes) => Ok(bytes),
-        (true, None) => Err("the key belongs to an HTTP layer or the gateway, so its result needs a status (--http-status, or `done STATUS`)".into()),
+        (false, Some(_)) => Err("only the operation of an HTTP adapter takes a status".into()),
+        (true, None) if is_readable(operation, &bytes) => Ok(bytes),
+        (true, None) => Err("the operation is an HTTP request, so its result needs a status (--http-status, or `done STATUS`)".into()),
         (true, Some((status, content_type))) => {
             let mut response = Response::builder().status(status);
             if let Some(content_type) = content_type {
@@ -56,7 +61,7 @@ pub(super) fn encode(
 
 /// Like [`encode`]. Without `accepts_raw`, it also rejects an empty result, and one that the packages cannot replay.
 pub(super) fn encode_checked(
-    key: &[u8],
+    operation: &Operation,
     bytes: Vec<u8>,
     response: Option<(u16, Option<&str>)>,
     accepts_raw: bool,
@@ -64,8 +69,8 @@ pub(super) fn encode_checked(
     if !accepts_raw && is_missing(&bytes, response.map(|(status, _)| status)) {
         return Err("the result is empty; pass --raw to store it".into());
     }
-    let result = encode(key, bytes, response)?;
-    if !accepts_raw && !is_readable(key, &result) {
+    let result = encode(operation, bytes, response)?;
+    if !accepts_raw && !is_readable(operation, &result) {
         return Err("the result is not JSON; quote a string, or pass --raw".into());
     }
     Ok(result)
@@ -105,8 +110,8 @@ pub(super) fn is_missing(bytes: &[u8], status: Option<u16>) -> bool {
 }
 
 /// Whether the default settings of the packages can replay `result`.
-pub(super) fn is_readable(key: &[u8], result: &[u8]) -> bool {
-    if is_http(key) {
+pub(super) fn is_readable(operation: &Operation, result: &[u8]) -> bool {
+    if operation.is_http() {
         decode_response(result.to_vec()).is_some()
     } else {
         str::from_utf8(result).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())

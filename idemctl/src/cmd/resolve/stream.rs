@@ -48,7 +48,8 @@ pub(super) struct StreamProgram {
 struct Question<'a> {
     key: &'a str,
     db: u8,
-    operation: Option<String>,
+    hashed: bool,
+    operation: Option<&'a str>,
     created_ms: Option<u64>,
     forgotten: bool,
 }
@@ -97,7 +98,7 @@ impl StreamProgram {
     }
 
     /// After an error, no later answer can be trusted, so the caller must stop.
-    pub(super) async fn ask(&mut self, operation: &Operation) -> Result<Decision> {
+    pub(super) async fn ask(&mut self, operation: &Operation, id: Option<&str>) -> Result<Decision> {
         let key = escaped(&operation.key);
         // A program that does not decode the escapes would answer for another key.
         if key.as_bytes() != operation.key && !self.settings.reads_binary_keys {
@@ -108,7 +109,8 @@ impl StreamProgram {
         let question = Question {
             key: &key,
             db: operation.db,
-            operation: operation.gateway_id(),
+            hashed: operation.is_http(),
+            operation: id,
             created_ms: operation.record.created_ms,
             forgotten: operation.is_forgotten(),
         };
@@ -124,7 +126,7 @@ impl StreamProgram {
                 let response = answer
                     .status
                     .map(|status| (status, answer.content_type.as_deref()));
-                result::encode_checked(&operation.key, bytes, response, self.settings.accepts_raw)
+                result::encode_checked(operation, bytes, response, self.settings.accepts_raw)
                     .map(Action::Complete)
             }
             Verdict::NotDone => Ok(Action::Abort),
@@ -206,6 +208,7 @@ mod tests {
         let question = Question {
             key: "k",
             db: 0,
+            hashed: false,
             operation: None,
             created_ms: None,
             forgotten: false,
