@@ -53,6 +53,13 @@ both("a principal or scope that never settles is an error before BEGIN", async (
   }
 });
 
+both("the status of a provider's error releases no key", async (start) => {
+  const handler = () => Promise.reject(Object.assign(new Error("the bank answered 429"), { status: 429 }));
+  const app = await start(handler, { storeStatus: (status) => status !== 429 });
+  await app.post();
+  assert.equal(await app.state(), "pending");
+});
+
 both("only false from storeStatus releases the key, and onOutcome changes nothing", async (start) => {
   let callback;
   const app = await start(echo, { storeStatus: () => callback(), onOutcome: () => callback() });

@@ -13,11 +13,11 @@ const TEMPORARY_STATUSES = [401, 403, 408, 429];
 /** These properties describe the server, and can hold the credentials of a provider. */
 const UNSTORED_DETAILS = ["stack", "cause"];
 
-function statusOf({ status }) {
-  return Number.isInteger(status) && status >= 400 && status <= 599 ? status : undefined;
+/** A boolean `expose` is the mark of http-errors. The error of an HTTP client has a `status` too, but it is the provider's. */
+function statusOf({ status, expose }) {
+  return typeof expose === "boolean" && Number.isInteger(status) && status >= 400 && status <= 599 ? status : undefined;
 }
 
-/** `expose` is the mark of http-errors. The error of an HTTP client has a `status` too, but it is the provider's. */
 function isResult(error) {
   return error.expose === true && statusOf(error) < 500 && !TEMPORARY_STATUSES.includes(error.status);
 }
