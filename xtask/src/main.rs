@@ -52,7 +52,7 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
-    /// Check that the client libraries behave alike. `cargo xtask conformance --help` lists the options.
+    /// Check that the client libraries and the HTTP adapters behave alike. `cargo xtask conformance --help` lists the options.
     #[command(disable_help_flag = true)]
     Conformance {
         /// Arguments for the runner.

@@ -46,7 +46,7 @@ pub(crate) fn main() {
                     executors.insert(id, executor);
                     print(json!({"event": "opened"}));
                 }
-                Err(error) => print(failure("invalid", &error)),
+                Err(error) => print(failure("invalid", false, &error)),
             }),
             "digest" => CALL.sync_scope(call, || {
                 print(json!({"event": "digest", "value": idem_client::digest(&request["value"]).unwrap()}));
@@ -241,6 +241,8 @@ async fn step(operation: &Operation<RedisStore>, name: &str, flags: &Value) -> R
 async fn resolve(step: Option<String>, abandoned: AbandonedOperation) -> Resolution<Value> {
     let owner = String::from_utf8_lossy(&abandoned.owner);
     let mut event = json!({"event": "resolving", "owner": owner, "forgotten": abandoned.forgotten});
+    event["key"] = String::from_utf8_lossy(&abandoned.key).into();
+    event["derived"] = abandoned.derive("bank").unwrap().into();
     if let Some(step) = step {
         event["step"] = step.into();
     }
@@ -273,7 +275,7 @@ fn value<E: Debug + Display>(result: Result<Value, NotCompleted<Value, E>>) -> V
         Ok(value) => return json!({"event": "value", "value": value}),
         Err(error) => error,
     };
-    let mut event = failure(error.kind(), &error);
+    let mut event = failure(error.kind(), error.retryable(), &error);
     match &error {
         NotCompleted::Abandoned { forgotten, .. } => event["forgotten"] = (*forgotten).into(),
         NotCompleted::Failed(ExecuteError::Step { name, reason }) => {
@@ -289,6 +291,6 @@ fn value<E: Debug + Display>(result: Result<Value, NotCompleted<Value, E>>) -> V
 }
 
 /// The debug form has the causes.
-fn failure(kind: &str, error: &(impl Debug + Display)) -> Value {
-    json!({"event": "error", "kind": kind, "message": format!("{error}: {error:?}")})
+fn failure(kind: &str, retryable: bool, error: &(impl Debug + Display)) -> Value {
+    json!({"event": "error", "kind": kind, "retryable": retryable, "message": format!("{error}: {error:?}")})
 }

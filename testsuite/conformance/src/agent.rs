@@ -246,7 +246,7 @@ impl Call {
     #[track_caller]
     fn next(&mut self) -> Value {
         match self.try_next(TIMEOUT) {
-            Some(event) => event,
+            Some(event) => checked(event),
             None => panic!(
                 "no event arrived; the agent's log:\n{}",
                 self.agent.process.stderr()
@@ -319,6 +319,29 @@ impl Drop for Call {
             routes.remove(&self.id);
         }
     }
+}
+
+/// Asserts what holds for each error of each case.
+#[track_caller]
+fn checked(event: Value) -> Value {
+    if event["event"] == "error" {
+        let permanent = [
+            "invalid",
+            "conflict",
+            "unstorable",
+            "undecodable",
+            "key_destroyed",
+        ];
+        let is_retryable = !permanent.iter().any(|kind| event["kind"] == *kind);
+        assert!(
+            event["retryable"] == is_retryable,
+            "`retryable` is wrong in {:.500}",
+            event.to_string()
+        );
+        // The operation may have run, so a new key could repeat it.
+        assert!(!event["message"].to_string().contains("new key"), "{event}");
+    }
+    event
 }
 
 /// The event's name, kind, step and value, such as `executed 7` or `error abandoned ledger`.

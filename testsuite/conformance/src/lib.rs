@@ -7,7 +7,9 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the case")]
 
 pub mod agent;
+mod case;
 mod cases;
+pub mod http;
 pub mod library;
 pub mod proxy;
 mod runner;

@@ -6,7 +6,7 @@ use std::process::Command;
 use idem_harness::clients;
 use idem_harness::process::binaries;
 
-/// A client library on one runtime or one Redis library.
+/// A client library on one runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, clap::ValueEnum)]
 pub enum Library {
     /// `idem-client`.
@@ -15,10 +15,8 @@ pub enum Library {
     Python,
     /// Python's `AsyncExecutor`.
     Asyncio,
-    /// The Node package on ioredis.
-    Ioredis,
-    /// The Node package on node-redis.
-    NodeRedis,
+    /// The Node package.
+    Node,
     /// The Go module.
     Go,
     /// The Java core.
@@ -34,7 +32,7 @@ impl Library {
         match self {
             Library::Rust | Library::Broken(_) => "Rust",
             Library::Python | Library::Asyncio => "Python",
-            Library::Ioredis | Library::NodeRedis => "JavaScript",
+            Library::Node => "JavaScript",
             Library::Go => "Go",
             Library::Java => "Java",
         }
@@ -45,24 +43,25 @@ impl Library {
         match self {
             Library::Rust | Library::Broken(_) => None,
             Library::Python | Library::Asyncio => clients::Library::RedisPy.missing(),
-            Library::Ioredis | Library::NodeRedis => clients::Library::Ioredis.missing(),
+            Library::Node => clients::Library::Ioredis.missing(),
             Library::Go => clients::built("go-agent").err(),
             Library::Java => clients::built("java-agent").err(),
         }
     }
 
     pub(crate) fn agent(self) -> Command {
-        let script = |library: clients::Library, file: &str, argument: &str| {
+        let script = |library: clients::Library, file: &str, arguments: &[&str]| {
             let mut command = library.interpreter();
-            command.arg(agents().join(file)).arg(argument);
+            command
+                .arg(checkout().join("testsuite/conformance/agents").join(file))
+                .args(arguments);
             command
         };
         match self {
             Library::Rust => Command::new(binaries::example("rust-agent")),
-            Library::Python => script(clients::Library::RedisPy, "agent.py", "blocking"),
-            Library::Asyncio => script(clients::Library::RedisPy, "agent.py", "asyncio"),
-            Library::Ioredis => script(clients::Library::Ioredis, "agent.mjs", "ioredis"),
-            Library::NodeRedis => script(clients::Library::NodeRedis, "agent.mjs", "node-redis"),
+            Library::Python => script(clients::Library::RedisPy, "agent.py", &["blocking"]),
+            Library::Asyncio => script(clients::Library::RedisPy, "agent.py", &["asyncio"]),
+            Library::Node => script(clients::Library::Ioredis, "agent.mjs", &[]),
             Library::Go => clients::built("go-agent").unwrap(),
             Library::Java => clients::built("java-agent").unwrap(),
             Library::Broken(bug) => {
@@ -74,13 +73,11 @@ impl Library {
     }
 }
 
-/// The agents of the checkout that contains the current directory. Two checkouts can share a target directory.
-fn agents() -> PathBuf {
+/// The checkout that contains the current directory. Two checkouts can share a target directory.
+pub(crate) fn checkout() -> PathBuf {
     let here = std::env::current_dir().unwrap();
-    let mut candidates = here
+    let root = here
         .ancestors()
-        .map(|root| root.join("testsuite/conformance/agents"));
-    candidates
-        .find(|path| path.is_dir())
-        .expect("the suite runs inside the repository")
+        .find(|root| root.join("testsuite/conformance").is_dir());
+    root.expect("the suite runs inside the repository").to_owned()
 }

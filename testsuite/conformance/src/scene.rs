@@ -15,7 +15,8 @@ use crate::agent::{Agent, Executor, merged};
 use crate::library::Library;
 use crate::proxy::{Command, Proxy};
 
-pub(crate) struct Scene {
+/// Only the cases use its members.
+pub struct Scene {
     pub(crate) library: Library,
     pub(crate) agent: Arc<Agent>,
     pub(crate) proxy: Proxy,

@@ -21,7 +21,7 @@ fn conforms(library: Library) {
     let failed = cases_with(false, |_| library);
     assert!(
         failed.is_empty(),
-        "{library:?} fails {failed:#?}; repeat one with cargo xtask conformance --case"
+        "{library:?} fails {failed:#?}; repeat one with cargo xtask conformance libraries --case"
     );
 }
 
@@ -41,13 +41,8 @@ fn asyncio() {
 }
 
 #[test]
-fn ioredis() {
-    conforms(Library::Ioredis);
-}
-
-#[test]
-fn node_redis() {
-    conforms(Library::NodeRedis);
+fn node() {
+    conforms(Library::Node);
 }
 
 #[test]

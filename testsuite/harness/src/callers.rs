@@ -45,7 +45,7 @@ impl Program {
                 } else {
                     "orders.cjs"
                 };
-                command.arg(sources.join(script)).arg(format!("{library:?}"));
+                command.arg(sources.join(script));
                 command
             }
             Program::Built(name) => crate::clients::built(name)?,

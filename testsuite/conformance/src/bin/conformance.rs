@@ -1,47 +1,168 @@
-//! Runs the conformance suite, and prints a table of cases by library.
+//! Runs the conformance suite, and prints a table of cases by library or framework.
 
 use std::process::ExitCode;
 
-use clap::{Parser, ValueEnum};
+use clap::{Parser, Subcommand, ValueEnum};
+use idem_conformance::http::{self, Framework, Variant, Verdict};
 use idem_conformance::library::Library;
-use idem_conformance::{cases, run};
 
-/// Checks that the client libraries behave alike
+const FAILED: &str = "FAILED";
+
+/// Checks that the client libraries and the HTTP adapters behave alike
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask conformance")]
 struct Arguments {
-    /// The libraries to check [default: all]
-    libraries: Vec<Library>,
+    #[command(subcommand)]
+    part: Part,
     /// Run only the cases whose name contains this text
-    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        global = true,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
     case: String,
 }
 
+#[derive(Subcommand)]
+enum Part {
+    /// The executors of the client libraries
+    Libraries {
+        /// The libraries to check [default: all]
+        libraries: Vec<Library>,
+    },
+    /// The HTTP adapters, each in a small application
+    Http {
+        /// The frameworks to check [default: all]
+        frameworks: Vec<Framework>,
+        /// Load Sentry and OpenTelemetry into the applications
+        #[arg(long)]
+        telemetry: bool,
+    },
+    /// The HTTP cases on Express with an injected bug, which each case must catch
+    Mutations,
+}
+
+struct Table {
+    cases: Vec<&'static str>,
+    columns: Vec<(String, Vec<&'static str>)>,
+}
+
 fn main() -> ExitCode {
-    let Arguments { mut libraries, case } = Arguments::parse();
-    if libraries.is_empty() {
-        libraries = Library::value_variants().to_vec();
-    }
-    let cases = Vec::from_iter(cases().filter(|each| each.name.contains(&case)));
-    let Some(width) = cases.iter().map(|case| case.name.len()).max() else {
-        eprintln!("conformance: no case has `{case}` in its name");
-        return ExitCode::FAILURE;
+    let Arguments { part, case } = Arguments::parse();
+    let table = match part {
+        Part::Libraries { libraries } => check_libraries(&or_all(libraries), &case),
+        Part::Http {
+            frameworks,
+            telemetry,
+        } => {
+            let variant = if telemetry {
+                Variant::Telemetry
+            } else {
+                Variant::Plain
+            };
+            check_frameworks(&or_all(frameworks), variant, &case)
+        }
+        Part::Mutations => check_mutations(&case),
     };
+    match table {
+        Ok(table) => {
+            print(&table);
+            ExitCode::from(u8::from(
+                table.columns.iter().any(|(_, cells)| cells.contains(&FAILED)),
+            ))
+        }
+        Err(reason) => {
+            eprintln!("conformance: {reason}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn or_all<T: ValueEnum>(named: Vec<T>) -> Vec<T> {
+    if named.is_empty() {
+        T::value_variants().to_vec()
+    } else {
+        named
+    }
+}
+
+fn select<C>(
+    cases: impl Iterator<Item = C>,
+    name: fn(&C) -> &'static str,
+    text: &str,
+) -> Result<(Vec<C>, Table), String> {
+    let cases = Vec::from_iter(cases.filter(|case| name(case).contains(text)));
+    if cases.is_empty() {
+        return Err(format!("no case has `{text}` in its name"));
+    }
+    let table = Table {
+        cases: cases.iter().map(name).collect(),
+        columns: Vec::new(),
+    };
+    Ok((cases, table))
+}
+
+fn check_libraries(libraries: &[Library], text: &str) -> Result<Table, String> {
+    let (cases, mut table) = select(idem_conformance::cases(), |case| case.name, text)?;
     if let Some(reason) = libraries.iter().find_map(|library| library.missing()) {
-        eprintln!("conformance: {reason}");
-        return ExitCode::FAILURE;
+        return Err(reason);
     }
-    let column = |library: &Library| run(&Vec::from_iter(cases.iter().map(|case| (*library, *case))));
-    let columns = Vec::from_iter(libraries.iter().map(column));
-    let names = libraries.iter().filter_map(ValueEnum::to_possible_value);
-    let header = String::from_iter(names.map(|name| format!("{:>12}", name.get_name())));
-    println!("{:width$}{header}", "");
-    for (row, case) in cases.iter().enumerate() {
-        let cells = columns
+    for library in libraries {
+        let passed = idem_conformance::run(&Vec::from_iter(cases.iter().map(|case| (*library, *case))));
+        let cells = passed
             .iter()
-            .map(|passed| if passed[row] { "ok" } else { "FAILED" });
-        let cells = String::from_iter(cells.map(|cell| format!("{cell:>12}")));
-        println!("{:width$}{cells}", case.name);
+            .map(|has_passed| if *has_passed { "ok" } else { FAILED });
+        table
+            .columns
+            .push((format!("{library:?}").to_lowercase(), cells.collect()));
     }
-    ExitCode::from(u8::from(columns.concat().contains(&false)))
+    Ok(table)
+}
+
+fn check_frameworks(frameworks: &[Framework], variant: Variant, text: &str) -> Result<Table, String> {
+    let (cases, mut table) = select(http::cases(), |case| case.name, text)?;
+    if let Some(reason) = frameworks.iter().find_map(|framework| framework.missing(variant)) {
+        return Err(reason);
+    }
+    for framework in frameworks {
+        let cells = http::run(*framework, variant, &cases)
+            .into_iter()
+            .map(|verdict| match verdict {
+                Verdict::Passed => "ok",
+                Verdict::Failed => FAILED,
+                Verdict::Impossible => "-",
+            });
+        table.columns.push((framework.name(), cells.collect()));
+    }
+    Ok(table)
+}
+
+fn check_mutations(text: &str) -> Result<Table, String> {
+    let (cases, mut table) = select(http::cases(), |case| case.name, text)?;
+    if let Some(reason) = Framework::Express.missing(Variant::Plain) {
+        return Err(reason);
+    }
+    let verdicts = http::run_mutations(&cases);
+    let cells = verdicts.iter().map(|verdict| {
+        if *verdict == Verdict::Failed {
+            "caught"
+        } else {
+            FAILED
+        }
+    });
+    table.columns.push(("bug".to_owned(), cells.collect()));
+    Ok(table)
+}
+
+fn print(table: &Table) {
+    let width = table.cases.iter().map(|name| name.len()).max().unwrap_or(0);
+    let pad = |column: &str, cell: &str| format!("  {cell:>0$}", column.len().max(FAILED.len()));
+    let header = String::from_iter(table.columns.iter().map(|(name, _)| pad(name, name)));
+    println!("{:width$}{header}", "");
+    for (row, case) in table.cases.iter().enumerate() {
+        let cells = String::from_iter(table.columns.iter().map(|(name, cells)| pad(name, cells[row])));
+        println!("{case:width$}{cells}");
+    }
 }

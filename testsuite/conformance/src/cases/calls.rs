@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use idem_harness::wait::TIMEOUT;
 use serde_json::{Value, json};
 
-use super::case::list;
 use crate::agent::{assert_invalid, now_ms, summary};
+use crate::case::list;
 use crate::library::Library;
 use crate::scene::{Scene, vector_list};
 

@@ -9,8 +9,8 @@ use idem_harness::site::Site;
 use idem_harness::wait::{assert_within, wait_until};
 use serde_json::json;
 
-use super::case::list;
 use crate::agent::summary;
+use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vector_list};
 

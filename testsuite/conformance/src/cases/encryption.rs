@@ -7,8 +7,8 @@ use idem_harness::testdir::TestDir;
 use idem_harness::walctl;
 use serde_json::{Value, json};
 
-use super::case::list;
 use crate::agent::{Executor, merged};
+use crate::case::list;
 use crate::library::Library;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vector_list, vectors};

@@ -6,8 +6,8 @@ use idem_harness::shards::key_in;
 use idem_harness::wait::wait_until;
 use serde_json::{Value, json};
 
-use super::case::list;
 use crate::agent::{merged, now_ms};
+use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vectors};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::case::list;
+use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::Scene;
 
@@ -13,6 +13,7 @@ list!(holds:
     the_work_does_not_start_after_the_hold,
     work_that_ends_anyway_is_stored,
     the_resolver_decides,
+    each_resolver_gets_the_key_and_the_derived_id,
     a_late_resolver_gets_the_first_result,
     the_resolver_does_not_overrule_an_unsent_result,
 );
@@ -63,6 +64,23 @@ fn the_resolver_decides(scene: &mut Scene) {
     call.tell("run_again").expect("began");
     call.returns(7).expect("executed 7");
     assert_eq!(scene.proxy.take(), "BEGIN ABORT BEGIN COMPLETE");
+}
+
+fn each_resolver_gets_the_key_and_the_derived_id(scene: &mut Scene) {
+    let once = scene.open(json!({"resolver": true}));
+    scene.abandon("k");
+    scene.abandon_step("k");
+    let mut call = once.operate("k");
+    let of_call = call.expect("resolving");
+    call.tell("run_again").expect("began");
+    call.send(json!({"do": "derive", "name": "bank"}));
+    let id = call.expect_any("derived")["value"].take();
+    let of_step = call.step("s", "resolver").expect("resolving");
+    for event in [of_call, of_step] {
+        assert_eq!((&event["key"], &event["derived"]), (&json!("k"), &id));
+    }
+    call.returns(7).expect("stepped s 7");
+    call.returns(8).expect("executed 8");
 }
 
 fn a_late_resolver_gets_the_first_result(scene: &mut Scene) {

@@ -1,7 +1,6 @@
 //! The cases. Each file lists its own.
 
 mod calls;
-mod case;
 mod connections;
 mod encryption;
 mod forgetting;
@@ -11,7 +10,8 @@ mod retries;
 mod settling;
 mod steps;
 
-pub use case::Case;
+/// A function that panics if the library misbehaves.
+pub type Case = crate::case::Case<crate::scene::Scene>;
 
 /// All cases. The slow ones come first, so that a run ends early.
 pub fn cases() -> impl Iterator<Item = Case> {

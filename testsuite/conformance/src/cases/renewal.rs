@@ -9,8 +9,8 @@ use idem_harness::wait::{assert_within, wait_up_to};
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::case::list;
 use crate::agent::Executor;
+use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::Scene;
 

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::case::list;
 use crate::agent::Executor;
+use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vector_list};
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::case::list;
+use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::Scene;
 

@@ -7,8 +7,8 @@ use idem_harness::wait::wait_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::case::list;
 use crate::agent::{Executor, assert_invalid};
+use crate::case::list;
 use crate::library::Library;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vector_list};

@@ -12,11 +12,10 @@ use crate::cluster::{Cluster, Failover};
 use crate::process::Policy;
 
 /// The label of each program. `testsuite/clients/build` does not build the last one.
-pub const PROGRAMS: [(&str, Program); 7] = [
+pub const PROGRAMS: [(&str, Program); 6] = [
     ("Rust package", Program::Rust),
     ("Python package", Program::Package(Library::RedisPy)),
-    ("Node package, ioredis", Program::Package(Library::Ioredis)),
-    ("Node package, node-redis", Program::Package(Library::NodeRedis)),
+    ("Node package", Program::Package(Library::Ioredis)),
     ("Go package", Program::Built("go-orders")),
     ("Java package", Program::Built("java-orders")),
     ("C#, StackExchange.Redis", Program::Built("dotnet")),

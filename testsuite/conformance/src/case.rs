@@ -1,0 +1,28 @@
+//! The type of a case.
+
+/// A function that panics if the code under test misbehaves. It works with an `S`.
+pub struct Case<S> {
+    /// The file and the function, such as `calls::values_round_trip`.
+    pub name: &'static str,
+    pub(crate) run: fn(&mut S),
+}
+
+impl<S> Clone for Case<S> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<S> Copy for Case<S> {}
+
+/// Defines `CASES`, with the type `Case` of the parent module. A function that is not listed causes a warning about dead code.
+macro_rules! list {
+    ($file:ident: $($function:ident),+ $(,)?) => {
+        pub(super) const CASES: &[super::Case] = &[$(super::Case {
+            name: concat!(stringify!($file), "::", stringify!($function)),
+            run: $function,
+        }),+];
+    };
+}
+
+pub(crate) use list;

@@ -1,0 +1,194 @@
+//! Abandoned requests: the resolver, and the operator with the runbook's own commands.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use idem_harness::process::binaries;
+use idem_harness::process::program::{Output, run};
+use serde_json::{Value, json};
+
+use super::provider::CHARGE;
+use super::shop::{KEY, Shop};
+use crate::case::list;
+
+list!(operator:
+    a_record_has_the_prefix_and_the_mark,
+    the_resolver_gets_the_key_the_id_and_the_caller,
+    the_resolver_completes_a_charged_request,
+    the_resolver_repeats_an_unseen_request,
+    the_runbooks_program_completes_a_charged_request,
+    the_runbooks_program_aborts_an_unseen_request,
+    the_runbook_completes_one_key,
+    the_runbook_aborts_one_key,
+    idemctl_shows_a_stored_response,
+);
+
+const RUNBOOK: &str = include_str!("../../../../docs/guides/runbook.md");
+
+fn a_record_has_the_prefix_and_the_mark(shop: &mut Shop) {
+    shop.first(&shop.payment(), 201);
+    let (key, owner) = (shop.key().unwrap(), shop.field("owner"));
+    assert!(
+        key.starts_with("payments:") && owner.starts_with("http-"),
+        "{key} of {owner}"
+    );
+}
+
+fn the_resolver_gets_the_key_the_id_and_the_caller(shop: &mut Shop) {
+    shop.abandon();
+    shop.refuses(
+        &shop.payment().set("idempotency-key", &format!("\"{KEY}\"")),
+        409,
+        "abandoned",
+    );
+    let expected = json!({"id": shop.charged_id(), "user": "ada", "key": KEY});
+    assert_eq!(shop.provider.books().lookups, [expected]);
+}
+
+fn the_resolver_completes_a_charged_request(shop: &mut Shop) {
+    shop.abandon();
+    shop.provider.books().finding = "charged";
+    assert_replays(shop, &json!({"charge": CHARGE}));
+    assert_replays(shop, &json!({"charge": CHARGE}));
+    assert_eq!(shop.provider.books().lookups.len(), 1);
+}
+
+fn the_resolver_repeats_an_unseen_request(shop: &mut Shop) {
+    shop.abandon();
+    shop.provider.books().finding = "never-seen";
+    assert_runs_again(shop);
+}
+
+fn the_runbooks_program_completes_a_charged_request(shop: &mut Shop) {
+    shop.abandon();
+    ask_provider(shop, &shop.charged_id());
+    assert_replays(shop, &json!({"receipt": 43}));
+}
+
+fn the_runbooks_program_aborts_an_unseen_request(shop: &mut Shop) {
+    shop.abandon();
+    ask_provider(shop, "another id");
+    assert_runs_again(shop);
+}
+
+fn the_runbook_completes_one_key(shop: &mut Shop) {
+    shop.abandon();
+    std::fs::write(shop.server.dir.path().join("receipt.json"), r#"{"receipt": 43}"#).unwrap();
+    // Every retry would fail to read a result without a status.
+    let bare = operate(shop, runbook_command("--completed receipt.json"));
+    assert!(
+        bare.code == Some(1) && bare.stderr.contains("--http-status"),
+        "{bare:?}"
+    );
+    succeeds(shop, runbook_command("--completed receipt.json --http-status"));
+    assert_replays(shop, &json!({"receipt": 43}));
+}
+
+fn the_runbook_aborts_one_key(shop: &mut Shop) {
+    shop.abandon();
+    assert!(succeeds(shop, runbook_command("idemctl pending")).contains(&shop.key().unwrap()));
+    let (shown, id) = (
+        succeeds(shop, runbook_command("idemctl inspect")),
+        shop.charged_id(),
+    );
+    assert!(
+        shown.contains(&id),
+        "the provider knows {id}, and idemctl shows:\n{shown}"
+    );
+    succeeds(shop, runbook_command("\"$KEY\" --abort"));
+    assert_runs_again(shop);
+}
+
+fn idemctl_shows_a_stored_response(shop: &mut Shop) {
+    for (answer, status) in [("approve", 201), ("decline", 402)] {
+        shop.reset_with(answer, status);
+        shop.first(&shop.payment(), status);
+        let shown = succeeds(shop, runbook_command("idemctl inspect"));
+        let has_status = |line: &str| line.split_whitespace().eq(["status", &status.to_string()]);
+        assert!(shown.lines().any(has_status), "{shown}");
+    }
+}
+
+#[track_caller]
+fn assert_replays(shop: &Shop, body: &Value) {
+    let response = shop.send(&shop.payment());
+    assert!(response.status() == 201 && response.is_replay(), "{response:?}");
+    assert!(
+        response
+            .header("content-type")
+            .unwrap()
+            .starts_with("application/json"),
+        "{response:?}"
+    );
+    assert_eq!(serde_json::from_str::<Value>(&response.body).unwrap(), *body);
+    assert_eq!(shop.charges(), 1);
+}
+
+/// The second charge has the id of the first one, so a provider could deduplicate it.
+#[track_caller]
+fn assert_runs_again(shop: &Shop) {
+    let first = shop.first(&shop.payment(), 201);
+    shop.replay(&shop.payment(), &first);
+    let charges = shop.provider.books().charges.clone();
+    assert_eq!(charges[1..], charges[..1]);
+}
+
+/// Runs the runbook's `ask-provider` with a provider that has charged only this id.
+#[track_caller]
+fn ask_provider(shop: &Shop, charged_id: &str) {
+    let start = RUNBOOK.find("#!/bin/sh").unwrap();
+    let (program, _) = RUNBOOK[start..].split_once("```").unwrap();
+    let lookup =
+        format!("#!/bin/sh\nif [ \"$1\" = '{charged_id}' ]; then echo charged; else echo never-seen; fi");
+    install(&shop.server.dir.path().join("ask-provider"), program);
+    install(&shop.server.dir.path().join("my-provider-lookup"), &lookup);
+    // A person would answer the question after the preview.
+    succeeds(
+        shop,
+        &format!("{} --yes", runbook_command("--ask ./ask-provider")),
+    );
+}
+
+/// A child of another thread could inherit a file that this process has open for writing, and make its start fail.
+fn install(path: &Path, program: &str) {
+    assert_eq!(
+        run(Command::new("tee").arg(path), program.as_bytes()).code,
+        Some(0)
+    );
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+/// The runbook's first command that contains `words`, without its comment.
+fn runbook_command(words: &str) -> &'static str {
+    let mut commands = RUNBOOK.lines().filter(|line| line.starts_with("idemctl "));
+    let line = commands.find(|line| line.contains(words)).expect(words);
+    line.split(" # ").next().unwrap()
+}
+
+fn operate(shop: &Shop, command: &str) -> Output {
+    let (directory, programs) = (shop.server.dir.path(), binaries::idemctl().parent().unwrap());
+    let path = format!(
+        "{}:{}:{}",
+        programs.display(),
+        directory.display(),
+        std::env::var("PATH").unwrap()
+    );
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", command])
+        .current_dir(directory)
+        .env("PATH", path);
+    shell
+        .env("ADDR", shop.server.address.to_string())
+        .env("KEY", shop.key().unwrap());
+    run(&mut shell, b"")
+}
+
+/// Returns the command's stdout.
+#[track_caller]
+fn succeeds(shop: &Shop, command: &str) -> String {
+    let output = operate(shop, command);
+    assert_eq!(output.code, Some(0), "{command}: {output:?}");
+    output.stdout
+}

@@ -1,0 +1,236 @@
+//! Everything that an HTTP case works with: an application with and without idemd, its server and its provider.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use idem_harness::http::{Connection, Message};
+use idem_harness::nodes::{Node, options, text};
+use idem_harness::process::Daemon;
+use idem_harness::wait::wait_until;
+use idem_protocol::resp::value::Value as Reply;
+
+use super::framework::{Application, Framework, Variant};
+use super::oracle::Oracle;
+use super::provider::{Books, Provider};
+
+/// The `Idempotency-Key` of [`Shop::payment`].
+pub(super) const KEY: &str = "order-17";
+
+/// An application under test. Only the cases use its members.
+pub struct Shop {
+    pub(super) framework: Framework,
+    pub(super) provider: Provider,
+    pub(super) server: Node,
+    pub(super) is_case_impossible: bool,
+    plain: Application,
+    covered: Application,
+}
+
+impl Shop {
+    pub(super) fn start(framework: Framework, variant: Variant) -> Shop {
+        let server = Node::primary(options());
+        // Both applications start at once.
+        let plain = Daemon::start(&mut framework.command(variant));
+        let covered = (framework != Framework::Gateway)
+            .then(|| Daemon::start(framework.command(variant).env("IDEMD_URL", url(&server))));
+        let plain = Application::when_ready(plain);
+        let provider = Provider::start(plain.address);
+        let covered = match covered {
+            Some(process) => Application::when_ready(process),
+            None => Application::gateway(server.address, plain.address, provider.address),
+        };
+        Shop {
+            framework,
+            provider,
+            server,
+            is_case_impossible: false,
+            plain,
+            covered,
+        }
+    }
+
+    /// Restarts the application with idemd on another copy of the Node package.
+    pub(super) fn use_package(&mut self, directory: &Path) {
+        let mut command = self.framework.command(Variant::Plain);
+        command
+            .env("IDEMD_URL", url(&self.server))
+            .env("IDEMD_PACKAGE", directory);
+        self.covered = Application::when_ready(Daemon::start(&mut command));
+    }
+
+    /// Forgets all requests. The provider then approves each charge, and knows nothing in a lookup.
+    pub(super) fn reset(&mut self) {
+        self.provider.catch_up();
+        *self.provider.books() = Books {
+            answer: ("approve", 0),
+            finding: "unknown",
+            ..Books::default()
+        };
+        assert_eq!(self.server.ask("FLUSHALL"), "OK");
+        self.is_case_impossible = false;
+    }
+
+    /// Starts afresh, with this answer of the provider.
+    pub(super) fn reset_with(&mut self, answer: &'static str, status: u16) {
+        self.reset();
+        self.provider.books().answer = (answer, status);
+    }
+
+    /// A valid request of the user `ada`.
+    pub(super) fn payment(&self) -> Message {
+        Message::post("/payments", KEY, r#"{"card":"visa","cents":4200}"#)
+            .set("content-type", "application/json")
+            .set("accept", "*/*")
+            .set("x-provider", &format!("http://{}", self.provider.address))
+    }
+
+    pub(super) fn connect(&self) -> Connection {
+        Connection::open(self.covered.address).unwrap()
+    }
+
+    /// Sends a request to the application with idemd.
+    #[track_caller]
+    pub(super) fn send(&self, request: &Message) -> Message {
+        call(self.covered.address, request)
+    }
+
+    /// Also sends the request to the application without idemd.
+    #[track_caller]
+    pub(super) fn send_to_both(&self, request: &Message) -> (Message, Oracle) {
+        let before = call(self.plain.address, request);
+        let response = self.send(request);
+        let after = call(self.plain.address, request);
+        (response, Oracle { before, after })
+    }
+
+    /// Asserts that the response has this status, and equals the one without idemd.
+    #[track_caller]
+    pub(super) fn first(&self, request: &Message, status: u16) -> Message {
+        let (response, oracle) = self.send_to_both(request);
+        assert_eq!(
+            oracle.before.status(),
+            status,
+            "the application without idemd answers {:?}",
+            oracle.before
+        );
+        oracle.assert_equal(&response);
+        response
+    }
+
+    /// Asserts that the response is a replay with the status and the body that the application has without idemd.
+    #[track_caller]
+    pub(super) fn replay(&self, request: &Message, first: &Message) -> Message {
+        let charges = self.charges();
+        let (response, oracle) = self.send_to_both(request);
+        assert!(response.is_replay(), "expected a replay, got {response:?}");
+        // The stored body is older than both new responses, so the first one takes the place of the earlier.
+        Oracle {
+            before: first.clone(),
+            after: oracle.after,
+        }
+        .assert_status_and_body(&response);
+        assert_eq!(self.charges(), charges, "the replay has charged");
+        response
+    }
+
+    /// Asserts a problem document of the adapter with this `type`.
+    #[track_caller]
+    pub(super) fn refuses(&self, request: &Message, status: u16, kind: &str) {
+        let charges = self.charges();
+        let response = self.send(request);
+        response.assert_problem(status, &format!("urn:idem:http:problem:{kind}"));
+        assert!(
+            !response.is_replay() && !response.body.contains("new key"),
+            "{response:?}"
+        );
+        assert_eq!(self.charges(), charges, "the refused request has charged");
+    }
+
+    /// The number of charges that the application with idemd has sent.
+    pub(super) fn charges(&self) -> usize {
+        self.provider.books().charges.len()
+    }
+
+    /// The derived id of the first charge.
+    pub(super) fn charged_id(&self) -> String {
+        self.provider.books().charges[0]["id"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    }
+
+    /// The key of the only record.
+    #[track_caller]
+    pub(super) fn key(&self) -> Option<String> {
+        let keys = self.call(&["KEYS", "*"]);
+        let keys = Vec::from_iter(keys.as_items().unwrap().iter().map(text));
+        assert!(keys.len() <= 1, "expected one record, found {keys:?}");
+        keys.into_iter().next()
+    }
+
+    /// A field of INSPECT for the only record, or `missing`.
+    #[track_caller]
+    pub(super) fn field(&self, name: &str) -> String {
+        let record = self.key().map(|key| self.call(&["IDEM", &key, "INSPECT"]));
+        record
+            .and_then(|record| record.entry(name.as_bytes()).map(text))
+            .unwrap_or("missing".to_owned())
+    }
+
+    /// `missing`, `pending` or `completed`.
+    #[track_caller]
+    pub(super) fn state(&self) -> String {
+        self.field("state")
+    }
+
+    /// Leaves an abandoned payment whose charge has reached the provider. The provider then approves again.
+    pub(super) fn abandon(&mut self) {
+        // The gateway cannot tell a crash from a 500 that the handler has chosen.
+        let (answer, status) = match self.framework {
+            Framework::Gateway => ("respond", 504),
+            _ => ("crash", 500),
+        };
+        self.reset_with(answer, status);
+        assert_eq!(self.send(&self.payment()).status(), status);
+        self.provider.books().answer = ("approve", 0);
+        // The default hold lasts for minutes. This is the same record with a hold that has ended.
+        let (key, fingerprint, owner) = (
+            self.key().unwrap(),
+            self.field("fingerprint"),
+            self.field("owner"),
+        );
+        assert_eq!(
+            self.call(&["IDEM", &key, "ABORT", &fingerprint, &owner]),
+            Reply::Int(1)
+        );
+        wait_until("the hold has ended", || {
+            let reply = self.call(&["IDEM", &key, "BEGIN", &fingerprint, &owner, "600000", "HOLD", "1"]);
+            text(&reply.as_items().unwrap()[0]) == "abandoned"
+        });
+    }
+
+    pub(super) fn end_of_log(&self) -> String {
+        let log = self.covered.process.stderr();
+        let lines = Vec::from_iter(log.lines());
+        lines[lines.len().saturating_sub(30)..].join("\n")
+    }
+
+    fn call(&self, words: &[&str]) -> Reply {
+        self.server
+            .client()
+            .call(&Vec::from_iter(words.iter().map(|word| word.as_bytes())))
+            .unwrap()
+    }
+}
+
+fn url(server: &Node) -> String {
+    format!("redis://{}", server.address)
+}
+
+#[track_caller]
+fn call(address: SocketAddr, request: &Message) -> Message {
+    Connection::open(address)
+        .unwrap()
+        .call(request)
+        .expect("the application responds")
+}
