@@ -13,7 +13,7 @@ runs:
     - uses: actions/setup-go@v6
       with:
         go-version-file: clients/go/go.mod
-        cache-dependency-path: clients/go/go.sum
+        cache-dependency-path: "**/go.sum"
     - uses: actions/setup-node@v6
       with:
         node-version: 20

@@ -41,6 +41,10 @@ impl Originals {
 
     /// The text that `file` must have.
     pub(super) fn apply(&self, file: &str, text: &str) -> String {
+        if file.ends_with("go.mod") {
+            let lines = text.split_inclusive('\n').map(|line| self.with_go_version(line));
+            return String::from_iter(lines).replace(&self.go_module_in_use, &self.go_module);
+        }
         if file.ends_with(".go") || file.starts_with("clients/go/") {
             return text.replace(&self.go_module_in_use, &self.go_module);
         }
@@ -70,6 +74,16 @@ impl Originals {
             .enumerate()
             .map(|(index, &line)| rewrite(index, line).unwrap_or_else(|| line.into()))
             .collect()
+    }
+
+    /// Sets the version in a line of go.mod that requires one of our modules.
+    fn with_go_version(&self, line: &str) -> String {
+        match line.rsplit_once(" v") {
+            Some((module, _)) if module.trim_start().starts_with(&self.go_module_in_use) => {
+                format!("{module} v{}\n", self.version)
+            }
+            _ => line.to_owned(),
+        }
     }
 }
 
@@ -114,6 +128,8 @@ mod tests {
             ("clients/java/", format!(">{}<", old.version)),
             ("clients/java/", format!(">{}<", old.maven_group)),
             ("clients/java/", old.url),
+            ("clients/go/idemgin/go.mod", format!(" v{}\n", old.version)),
+            ("testsuite/conformance/apps/go/", old.go_module.clone()),
             ("clients/go/", old.go_module),
         ] {
             assert!(
