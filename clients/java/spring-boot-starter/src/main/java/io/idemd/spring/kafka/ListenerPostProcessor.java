@@ -20,19 +20,19 @@ import org.springframework.kafka.listener.DefaultErrorHandler;
 import org.springframework.kafka.listener.KafkaMessageListenerContainer;
 
 /**
- * Checks each listener container before it starts, and installs {@link Redelivery}.
+ * Checks each listener container before it starts, and installs {@link IdemErrorHandler}.
  *
  * <p>Only the registry sees every endpoint together with its container. A {@code
  * ContainerCustomizer} would miss the application's own factories.
  */
 final class ListenerPostProcessor
         implements BeanPostProcessor, PriorityOrdered, ApplicationListener<ConsumerStartingEvent> {
-    private final ListenerRules rules;
-    private final Redelivery redelivery;
+    private final ListenerCheck rules;
+    private final IdemErrorHandler redelivery;
 
     ListenerPostProcessor(ConfigurableListableBeanFactory beans, Duration pause) {
-        rules = new ListenerRules(beans);
-        redelivery = new Redelivery(beans.getBeanProvider(ConsumerRecordRecoverer.class)::getIfAvailable, pause);
+        rules = new ListenerCheck(beans);
+        redelivery = new IdemErrorHandler(beans.getBeanProvider(ConsumerRecordRecoverer.class)::getIfAvailable, pause);
     }
 
     /** Precedes the ordinary post-processors, which may depend on the registry. */
@@ -62,11 +62,11 @@ final class ListenerPostProcessor
     @Override
     public void onApplicationEvent(ConsumerStartingEvent event) {
         if (event.getSource() instanceof KafkaMessageListenerContainer<?, ?> container
-                && !ListenerRules.isTransactional(container)) {
+                && !ListenerCheck.isTransactional(container)) {
             var fields = new DirectFieldAccessor(container);
             String path = "listenerConsumer.commonErrorHandler";
             var handler = (CommonErrorHandler) fields.getPropertyValue(path);
-            if (!(handler instanceof Redelivery.Installed)) {
+            if (!(handler instanceof IdemErrorHandler.Installed)) {
                 fields.setPropertyValue(path, redelivery.before(handler, false));
             }
         }
@@ -100,7 +100,7 @@ final class ListenerPostProcessor
     private void install(Object candidate, boolean annotated) {
         // Any listener can call an idempotent method. But a handler would prevent a container's rollback.
         if (candidate instanceof AbstractMessageListenerContainer<?, ?> container
-                && !ListenerRules.isTransactional(container)) {
+                && !ListenerCheck.isTransactional(container)) {
             var original = Objects.requireNonNullElseGet(container.getCommonErrorHandler(), DefaultErrorHandler::new);
             container.setCommonErrorHandler(redelivery.before(original, annotated));
         }

@@ -28,10 +28,10 @@ import org.springframework.scheduling.annotation.Async;
 import org.springframework.scheduling.annotation.EnableAsync;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
-class ListenerRulesTest extends KafkaFixture {
+class ListenerCheckTest extends KafkaFixture {
     // https://github.com/spring-projects/spring-kafka/issues/4070: a batch for a record method loses messages
     @ParameterizedTest
-    @ValueSource(classes = {Annotated.class, Caller.class, Executing.class, RedeliveryTest.ClassLevel.class})
+    @ValueSource(classes = {Annotated.class, Caller.class, Executing.class, IdemErrorHandlerTest.ClassLevel.class})
     void aBatchFactory(Class<?> listener) {
         factory.setBatchListener(true);
         assertRejected("Use a record listener", listener, Service.class);
@@ -44,7 +44,7 @@ class ListenerRulesTest extends KafkaFixture {
     }
 
     @ParameterizedTest
-    @ValueSource(classes = {Annotated.class, Caller.class, RedeliveryTest.ContainerBean.class})
+    @ValueSource(classes = {Annotated.class, Caller.class, IdemErrorHandlerTest.ContainerBean.class})
     void aTransactionalContainer(Class<?> listener) {
         useTransactions();
         assertRejected("transactional container", listener, Service.class);

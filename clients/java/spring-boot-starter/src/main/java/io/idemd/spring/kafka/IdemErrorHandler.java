@@ -30,8 +30,8 @@ import org.springframework.kafka.listener.SeekUtils;
 import org.springframework.validation.method.MethodValidationException;
 
 /** An error handler that passes a message only after the recoverer has accepted it. */
-final class Redelivery implements CommonErrorHandler {
-    private static final LogAccessor LOG = new LogAccessor(Redelivery.class);
+final class IdemErrorHandler implements CommonErrorHandler {
+    private static final LogAccessor LOG = new LogAccessor(IdemErrorHandler.class);
     private static final int MAX_PAUSE_FACTOR = 10;
     private static final Set<String> RECORD_METHODS = Set.of("handleOne", "handleRemaining");
     private static final Set<String> BATCH_METHODS = Set.of("handleBatch", "handleBatchAndReturnRemaining");
@@ -39,7 +39,7 @@ final class Redelivery implements CommonErrorHandler {
     private final Supplier<ConsumerRecordRecoverer> recoverer;
     private final Duration pause;
 
-    Redelivery(Supplier<ConsumerRecordRecoverer> recoverer, Duration pause) {
+    IdemErrorHandler(Supplier<ConsumerRecordRecoverer> recoverer, Duration pause) {
         this.recoverer = recoverer;
         this.pause = pause;
     }
@@ -178,20 +178,20 @@ final class Redelivery implements CommonErrorHandler {
                 .or(() -> causes.stream()
                         .filter(IdempotentMethods::isFailureOfWork)
                         .findFirst())
-                .or(() -> causes.stream().filter(Redelivery::isViolation).findFirst())
+                .or(() -> causes.stream().filter(IdemErrorHandler::isViolation).findFirst())
                 .orElse(null);
     }
 
     /** Recognizes the refusal of a {@code @Validated} idempotent bean. Jakarta Validation is optional. */
     private static boolean isViolation(Throwable error) {
         if (error instanceof MethodValidationException adapted) {
-            return ListenerRules.hasCoveredMethod(adapted.getTarget().getClass());
+            return ListenerCheck.hasCoveredMethod(adapted.getTarget().getClass());
         }
         var properties = new BeanWrapperImpl(error);
         String path = "constraintViolations[0].rootBeanClass";
         return error.getClass().getName().equals("jakarta.validation.ConstraintViolationException")
                 && properties.isReadableProperty(path)
-                && ListenerRules.hasCoveredMethod((Class<?>) properties.getPropertyValue(path));
+                && ListenerCheck.hasCoveredMethod((Class<?>) properties.getPropertyValue(path));
     }
 
     private static boolean isPermanent(IdemException error) {

@@ -31,11 +31,11 @@ import org.springframework.kafka.listener.adapter.KafkaBackoffAwareMessageListen
 import org.springframework.kafka.listener.adapter.MessagingMessageListenerAdapter;
 import org.springframework.util.ReflectionUtils;
 
-/** Rejects the listeners whose messages {@link Redelivery} cannot keep. */
-final class ListenerRules {
+/** Rejects the listeners whose messages {@link IdemErrorHandler} cannot keep. */
+final class ListenerCheck {
     private final ConfigurableListableBeanFactory beans;
 
-    ListenerRules(ConfigurableListableBeanFactory beans) {
+    ListenerCheck(ConfigurableListableBeanFactory beans) {
         this.beans = beans;
     }
 

@@ -35,7 +35,7 @@ import org.springframework.validation.annotation.Validated;
 import org.springframework.validation.beanvalidation.MethodValidationPostProcessor;
 
 @ExtendWith(OutputCaptureExtension.class)
-class RedeliveryTest extends KafkaFixture {
+class IdemErrorHandlerTest extends KafkaFixture {
     // https://github.com/spring-projects/spring-kafka/issues/885: a skip after ten attempts
     // https://github.com/spring-projects/spring-kafka/issues/1027: a commit of the failed message
     // https://github.com/spring-projects/spring-kafka/issues/1273: no commit of the recovered message
