@@ -1,11 +1,14 @@
 package io.idemd.example;
 
+import io.idemd.IdemException;
 import io.idemd.spring.IdempotentResolver;
+import io.idemd.spring.kafka.IdemErrorHandler;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
 import org.springframework.kafka.core.KafkaTemplate;
 import org.springframework.kafka.listener.DeadLetterPublishingRecoverer;
+import org.springframework.kafka.listener.DefaultErrorHandler;
 
 /** Charges and refunds each order once, however often Kafka delivers it. */
 @SpringBootApplication
@@ -24,9 +27,11 @@ public class PaymentsApplication {
         return (orderId, arguments) -> ledger.resolve("refund", orderId);
     }
 
-    /** Sends conflicts and unreadable messages to charges-dlt and refunds-dlt. */
+    /** Keeps a message until its order has a result. Conflicts and unreadable messages go to charges-dlt or refunds-dlt. */
     @Bean
-    DeadLetterPublishingRecoverer deadLetters(KafkaTemplate<?, ?> kafka) {
-        return new DeadLetterPublishingRecoverer(kafka);
+    IdemErrorHandler errorHandler(KafkaTemplate<?, ?> kafka) {
+        var deadLetters = new DefaultErrorHandler(new DeadLetterPublishingRecoverer(kafka));
+        deadLetters.addNotRetryableExceptions(IdemException.class);
+        return new IdemErrorHandler(deadLetters);
     }
 }

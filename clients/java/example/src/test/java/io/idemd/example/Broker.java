@@ -23,8 +23,8 @@ import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
 final class Broker implements AutoCloseable {
     static final int PARTITIONS = 4;
 
-    private final EmbeddedKafkaKraftBroker broker =
-            new EmbeddedKafkaKraftBroker(1, PARTITIONS, "charges", "refunds", "charges-dlt", "refunds-dlt");
+    private final EmbeddedKafkaKraftBroker broker = new EmbeddedKafkaKraftBroker(
+            1, PARTITIONS, "charges", "refunds", "charges-dlt", "refunds-dlt", "kept", "skipped");
     private final Map<TopicPartition, Long> ends = new HashMap<>();
     private final Map<String, Object> client;
     private final Admin admin;

@@ -24,7 +24,12 @@ final class Faults {
                 .onExit()
                 .thenRun(() -> Runtime.getRuntime().halt(1));
         System.out.println("Boot " + SpringBootVersion.getVersion());
-        SpringApplication.from(PaymentsApplication::main).with(Faults.class).run(arguments);
+        var application = SpringApplication.from(PaymentsApplication::main).with(Faults.class);
+        // These listeners assign their partitions, so only one service may have them.
+        if (System.getProperty("service").equals("0")) {
+            application = application.with(Callers.class);
+        }
+        application.run(arguments);
     }
 
     @Bean

@@ -83,7 +83,11 @@ class PaymentsTest {
             reached(first).open();
             commitsFailDuringARebalance(second);
             Gate third = launch(versions.get(2));
-            anOpenTransactionOutlivesItsHold();
+            // Both steps wait for more than ten redeliveries, so they overlap.
+            Gate inserted = shut("inserted.slow");
+            List<String> copies = sendToBothConsumers("slow");
+            onlyTheHandlerKeepsTheMessageOfACaller();
+            anOpenTransactionOutlivesItsHold(inserted, copies);
             aWorkerReachesTheDatabaseAfterItsHold();
             thePrimaryDiesBeforeComplete();
             refundsHaveTheIdsOfCharges();
@@ -128,15 +132,27 @@ class PaymentsTest {
         assertThat(logs()).contains("UnexpectedRollbackException");
     }
 
-    private void anOpenTransactionOutlivesItsHold() throws Exception {
-        Gate inserted = shut("inserted.slow");
-        List<String> copies = sendToBothConsumers("slow");
+    /** Each later comparison of the ledger shows that the order "skipped" is lost. */
+    private void onlyTheHandlerKeepsTheMessageOfACaller() throws Exception {
+        database.update("INSERT INTO refused VALUES ('kept'), ('skipped')");
+        String kept = broker.send("kept", 0, json("kept", 100));
+        broker.send("skipped", 0, json("skipped", 100));
+
+        await("Spring's handler skips the message", () -> broker.isCommitted(new TopicPartition("skipped", 0)));
+        assertThat(record("skipped")).contains("pending");
+        await("the message has more than ten deliveries", () -> failures(kept) > 10);
+        assertThat(broker.isCommitted(new TopicPartition("kept", 0))).isFalse();
+
+        database.update("DELETE FROM refused");
+        expected.add("charge kept");
+    }
+
+    private void anOpenTransactionOutlivesItsHold(Gate inserted, List<String> copies) throws Exception {
         reached(inserted);
         await(
                 "a copy has more than ten redeliveries",
                 () -> copies.stream()
-                        .anyMatch(copy -> StringUtils.countOccurrencesOf(logs(), copy + " failed") > 11
-                                && logs().contains(copy + " failed with ABANDONED")));
+                        .anyMatch(copy -> failures(copy) > 11 && logs().contains(copy + " failed with ABANDONED")));
         inserted.open();
         assertSettled();
     }
@@ -300,6 +316,10 @@ class PaymentsTest {
                     .allMatch(service -> service.isAlive() || service.exitValue() == 137);
             return condition.call();
         });
+    }
+
+    private int failures(String message) {
+        return StringUtils.countOccurrencesOf(logs(), message + " failed");
     }
 
     private String logs() {

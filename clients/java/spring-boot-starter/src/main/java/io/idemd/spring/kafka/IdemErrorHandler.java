@@ -4,101 +4,74 @@ import io.idemd.IdemException;
 import io.idemd.spring.IdempotentMethods;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.List;
-import java.util.Set;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
-import java.util.function.Supplier;
-import org.aopalliance.intercept.MethodInterceptor;
-import org.aopalliance.intercept.MethodInvocation;
+import java.util.function.Function;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.common.TopicPartition;
-import org.springframework.aop.framework.ProxyFactory;
-import org.springframework.aop.support.AopUtils;
-import org.springframework.beans.BeanWrapperImpl;
 import org.springframework.core.log.LogAccessor;
 import org.springframework.kafka.KafkaException;
 import org.springframework.kafka.listener.CommonErrorHandler;
-import org.springframework.kafka.listener.ConsumerAwareRecordRecoverer;
-import org.springframework.kafka.listener.ConsumerRecordRecoverer;
-import org.springframework.kafka.listener.ExceptionClassifier;
+import org.springframework.kafka.listener.DefaultErrorHandler;
 import org.springframework.kafka.listener.MessageListenerContainer;
 import org.springframework.kafka.listener.SeekUtils;
-import org.springframework.validation.method.MethodValidationException;
+import org.springframework.kafka.support.TopicPartitionOffset;
 
-/** An error handler that passes a message only after the recoverer has accepted it. */
-final class IdemErrorHandler implements CommonErrorHandler {
+/**
+ * Keeps a Kafka message until its idempotent call has a result. Spring's own handler skips a message after ten
+ * attempts.
+ *
+ * <p>After a retryable {@link IdemException}, or an exception of the idempotent method itself, this handler pauses the
+ * partition for 1 to 10 seconds. The container then redelivers the message, without a limit. All other errors, such as
+ * a conflict or an unreadable message, go to the delegate.
+ *
+ * <p>Declare it as the application's only {@link CommonErrorHandler} bean, which Boot gives to its container factory.
+ */
+public final class IdemErrorHandler implements CommonErrorHandler {
     private static final LogAccessor LOG = new LogAccessor(IdemErrorHandler.class);
+    private static final Duration PAUSE = Duration.ofSeconds(1);
     private static final int MAX_PAUSE_FACTOR = 10;
-    private static final Set<String> RECORD_METHODS = Set.of("handleOne", "handleRemaining");
-    private static final Set<String> BATCH_METHODS = Set.of("handleBatch", "handleBatchAndReturnRemaining");
 
-    private final Supplier<ConsumerRecordRecoverer> recoverer;
+    /** Without the application's handler, Spring's default supplies the settings, but gets no message. */
+    private final CommonErrorHandler delegate;
+
+    private final boolean keepsAll;
     private final Duration pause;
 
-    IdemErrorHandler(Supplier<ConsumerRecordRecoverer> recoverer, Duration pause) {
-        this.recoverer = recoverer;
+    /** Creates a handler that never skips a message. Each error, even a conflict, then blocks its partition. */
+    public IdemErrorHandler() {
+        this(null, PAUSE);
+    }
+
+    /**
+     * Creates a handler that leaves permanent and unrelated errors to the application.
+     *
+     * @param delegate the application's handler, which decides whether such a message is retried, published or dropped
+     */
+    public IdemErrorHandler(CommonErrorHandler delegate) {
+        this(Objects.requireNonNull(delegate, "delegate"), PAUSE);
+    }
+
+    IdemErrorHandler(CommonErrorHandler delegate, Duration pause) {
+        this.delegate = Objects.requireNonNullElseGet(delegate, DefaultErrorHandler::new);
+        this.keepsAll = delegate == null;
         this.pause = pause;
     }
 
-    /** Marks the handlers that {@link #before} returns. It is public for proxies of other class loaders. */
-    public interface Installed {}
-
-    /**
-     * Returns a handler that sends the failures of idempotent calls here, and all else to {@code original}.
-     * It is a proxy, because the interface gains methods between Spring's versions.
-     *
-     * @param allErrors whether the other failures of a record listener also come here
-     */
-    CommonErrorHandler before(CommonErrorHandler original, boolean allErrors) {
-        var proxy = new ProxyFactory(original);
-        proxy.addInterface(Installed.class);
-        proxy.addAdvice((MethodInterceptor) call -> {
-            if (BATCH_METHODS.contains(call.getMethod().getName())) {
-                return interceptBatch(call);
-            }
-            boolean ours = RECORD_METHODS.contains(call.getMethod().getName())
-                    && (allErrors || failureOfCall((Exception) call.getArguments()[0]) != null);
-            return ours
-                    ? AopUtils.invokeJoinpointUsingReflection(this, call.getMethod(), call.getArguments())
-                    : call.proceed();
-        });
-        return (CommonErrorHandler) proxy.getProxy();
-    }
-
-    /** The original handler reruns the listener itself, so an idempotent call can first fail in such a rerun. */
-    private Object interceptBatch(MethodInvocation call) throws Throwable {
-        Object[] arguments = call.getArguments();
-        var error = new AtomicReference<>((Exception) arguments[0]);
-        var listener = (Runnable) arguments[4];
-        arguments[4] = (Runnable) () -> {
-            try {
-                listener.run();
-            } catch (RuntimeException e) {
-                if (failureOfCall(e) == null) {
-                    throw e;
-                }
-                error.set(e);
-            }
-        };
-        Object remaining = failureOfCall(error.get()) == null ? call.proceed() : null;
-        if (failureOfCall(error.get()) == null) {
-            return remaining;
+    @Override
+    public boolean handleOne(
+            Exception error, ConsumerRecord<?, ?> record, Consumer<?, ?> consumer, MessageListenerContainer container) {
+        if (keeps(error)) {
+            return keep(error, record, consumer, container);
         }
-        var batch = (ConsumerRecords<?, ?>) arguments[1];
-        var consumer = (Consumer<?, ?>) arguments[2];
-        for (TopicPartition partition : batch.partitions()) {
-            if (consumer.assignment().contains(partition)) {
-                consumer.seek(partition, batch.records(partition).get(0).offset());
-                pause((MessageListenerContainer) arguments[3], partition, consumer);
-            }
-        }
-        // The container logs this exception, and does not commit the batch.
-        throw new KafkaException("A batch of " + batch.partitions() + " failed with " + reason(error.get())
-                + ". It blocks these partitions, because the failed message is unknown. Use a record listener.");
+        logPermanent(error, record);
+        return delegate.handleOne(error, record, consumer, container);
     }
 
     @Override
@@ -107,58 +80,127 @@ final class IdemErrorHandler implements CommonErrorHandler {
             List<ConsumerRecord<?, ?>> records,
             Consumer<?, ?> consumer,
             MessageListenerContainer container) {
-        SeekUtils.seekOrRecover(
-                error,
-                records,
-                consumer,
-                container,
-                true,
-                (record, cause) -> handleOne(cause, record, consumer, container),
-                LOG,
-                KafkaException.Level.DEBUG);
+        if (keeps(error)) {
+            // This call rewinds the partitions and throws, so that the container does not commit the message.
+            SeekUtils.seekOrRecover(
+                    error,
+                    records,
+                    consumer,
+                    container,
+                    false,
+                    (record, cause) -> keep(error, record, consumer, container),
+                    LOG,
+                    KafkaException.Level.DEBUG);
+            return;
+        }
+        if (!records.isEmpty()) {
+            logPermanent(error, records.get(0));
+        }
+        delegate.handleRemaining(error, records, consumer, container);
     }
 
     @Override
-    public boolean handleOne(
-            Exception error, ConsumerRecord<?, ?> record, Consumer<?, ?> consumer, MessageListenerContainer container) {
-        var partition = new TopicPartition(record.topic(), record.partition());
-        Throwable failure = failureOfCall(error);
-        String event = "Message " + partition + "@" + record.offset() + " failed with " + reason(error) + ". ";
-        boolean permanent = failure instanceof IdemException e
-                ? isPermanent(e)
-                : failure == null ? isUnreadable(error) : !IdempotentMethods.isFailureOfWork(failure);
-        if (!permanent) {
-            boolean routine = failure instanceof IdemException && failure.getCause() == null;
-            LOG.warn(routine ? null : failure, event + "The container will redeliver it.");
-        } else if (recover(error, record, consumer, event)) {
-            return true;
+    public void handleBatch(
+            Exception error,
+            ConsumerRecords<?, ?> batch,
+            Consumer<?, ?> consumer,
+            MessageListenerContainer container,
+            Runnable listener) {
+        keepOrDelegate(error, batch, consumer, container, listener, watched -> {
+            delegate.handleBatch(error, batch, consumer, container, watched);
+            return null;
+        });
+    }
+
+    @Override
+    public <K, V> ConsumerRecords<K, V> handleBatchAndReturnRemaining(
+            Exception error,
+            ConsumerRecords<?, ?> batch,
+            Consumer<?, ?> consumer,
+            MessageListenerContainer container,
+            Runnable listener) {
+        return keepOrDelegate(
+                error,
+                batch,
+                consumer,
+                container,
+                listener,
+                watched -> delegate.handleBatchAndReturnRemaining(error, batch, consumer, container, watched));
+    }
+
+    /** The delegate reruns a batch listener itself, so an idempotent call can first fail in such a rerun. */
+    private <T> T keepOrDelegate(
+            Exception error,
+            ConsumerRecords<?, ?> batch,
+            Consumer<?, ?> consumer,
+            MessageListenerContainer container,
+            Runnable listener,
+            Function<Runnable, T> delegation) {
+        var last = new AtomicReference<>(error);
+        if (!keeps(error)) {
+            T remaining = delegation.apply(() -> {
+                try {
+                    listener.run();
+                } catch (RuntimeException e) {
+                    if (!keeps(e)) {
+                        throw e;
+                    }
+                    last.set(e);
+                }
+            });
+            if (!keeps(last.get())) {
+                return remaining;
+            }
         }
-        pause(container, partition, consumer);
+        for (TopicPartition partition : batch.partitions()) {
+            if (consumer.assignment().contains(partition)) {
+                consumer.seek(partition, batch.records(partition).get(0).offset());
+                pause(partition, consumer, container);
+            }
+        }
+        // The container logs this exception, and does not commit the batch.
+        throw new KafkaException("A batch of " + batch.partitions() + " failed with " + reason(last.get())
+                + ". The container will redeliver the whole batch.");
+    }
+
+    /**
+     * The method's own exception leaves its record pending. A delegate without retries would skip that message before
+     * a redelivery could report PENDING.
+     */
+    private boolean keeps(Exception error) {
+        return keepsAll || causes(error).stream().anyMatch(IdemErrorHandler::isUnfinished);
+    }
+
+    private static boolean isUnfinished(Throwable error) {
+        return IdempotentMethods.isFailureOfWork(error) || error instanceof IdemException e && isRetryable(e);
+    }
+
+    private static boolean isRetryable(IdemException error) {
+        return switch (error.kind()) {
+            case INVALID, CONFLICT, UNSTORABLE, UNDECODABLE, KEY_DESTROYED -> false;
+            default -> true;
+        };
+    }
+
+    /** Returns false, which tells Spring that the message is not recovered. */
+    private boolean keep(
+            Exception error, ConsumerRecord<?, ?> record, Consumer<?, ?> consumer, MessageListenerContainer container) {
+        Throwable failure = causes(error).stream()
+                .filter(IdemErrorHandler::isUnfinished)
+                .findFirst()
+                .orElse(null);
+        if (failure == null) {
+            LOG.error(event(error, record) + "It blocks its partition, because the IdemErrorHandler has no delegate.");
+        } else {
+            boolean routine = failure instanceof IdemException && failure.getCause() == null;
+            LOG.warn(routine ? null : failure, event(error, record) + "The container will redeliver it.");
+        }
+        pause(new TopicPartition(record.topic(), record.partition()), consumer, container);
         return false;
     }
 
-    private boolean recover(Exception error, ConsumerRecord<?, ?> record, Consumer<?, ?> consumer, String event) {
-        try {
-            ConsumerRecordRecoverer target = recoverer.get();
-            if (target == null) {
-                LOG.error(event + "It blocks its partition. Define a ConsumerRecordRecoverer bean.");
-                return false;
-            }
-            if (target instanceof ConsumerAwareRecordRecoverer aware) {
-                aware.accept(record, consumer, error);
-            } else {
-                target.accept(record, error);
-            }
-            LOG.warn(event + "The recoverer has accepted it.");
-            return true;
-        } catch (RuntimeException e) {
-            LOG.error(event + "It blocks its partition, because the recoverer failed with " + types(e));
-            return false;
-        }
-    }
-
-    /** The consumer still polls, so it stays in its group and serves its other partitions. */
-    private void pause(MessageListenerContainer parent, TopicPartition partition, Consumer<?, ?> consumer) {
+    /** The consumer still polls, so it stays in its group. */
+    private void pause(TopicPartition partition, Consumer<?, ?> consumer, MessageListenerContainer parent) {
         MessageListenerContainer container = parent.getContainerFor(partition.topic(), partition.partition());
         if (!container.isPartitionPauseRequested(partition)) {
             // Each failure discards a fetch, so frequent failures of many partitions would starve the rest.
@@ -169,53 +211,28 @@ final class IdemErrorHandler implements CommonErrorHandler {
         }
     }
 
-    /** Returns the cause that came from an idempotent call, or null. */
-    private static Throwable failureOfCall(Exception error) {
-        List<Throwable> causes = causes(error);
-        return causes.stream()
-                .filter(IdemException.class::isInstance)
-                .findFirst()
-                .or(() -> causes.stream()
-                        .filter(IdempotentMethods::isFailureOfWork)
-                        .findFirst())
-                .or(() -> causes.stream().filter(IdemErrorHandler::isViolation).findFirst())
-                .orElse(null);
-    }
-
-    /** Recognizes the refusal of a {@code @Validated} idempotent bean. Jakarta Validation is optional. */
-    private static boolean isViolation(Throwable error) {
-        if (error instanceof MethodValidationException adapted) {
-            return ListenerCheck.hasCoveredMethod(adapted.getTarget().getClass());
+    /** A delegate can drop or publish a message without a line in the log. */
+    private static void logPermanent(Exception error, ConsumerRecord<?, ?> record) {
+        if (causes(error).stream().anyMatch(IdemException.class::isInstance)) {
+            LOG.warn(event(error, record) + "The application's error handler gets it.");
         }
-        var properties = new BeanWrapperImpl(error);
-        String path = "constraintViolations[0].rootBeanClass";
-        return error.getClass().getName().equals("jakarta.validation.ConstraintViolationException")
-                && properties.isReadableProperty(path)
-                && ListenerCheck.hasCoveredMethod((Class<?>) properties.getPropertyValue(path));
     }
 
-    private static boolean isPermanent(IdemException error) {
-        return switch (error.kind()) {
-            case INVALID, CONFLICT, UNSTORABLE, UNDECODABLE, KEY_DESTROYED -> true;
-            case PENDING, ABANDONED, STORE, NO_EFFECT, HOLD_LOST, UNSETTLED, KEY_UNAVAILABLE -> false;
-        };
+    private static String event(Exception error, ConsumerRecord<?, ?> record) {
+        return "Message %s-%s@%s failed with %s. "
+                .formatted(record.topic(), record.partition(), record.offset(), reason(error));
     }
 
-    private static boolean isUnreadable(Exception error) {
-        return ExceptionClassifier.defaultFatalExceptionsList().stream()
-                .anyMatch(type -> causes(error).stream().anyMatch(type::isInstance));
-    }
-
-    /** Exceptions from outside the call, such as those of a JSON converter, quote the payload. */
+    /** Names only the types of other exceptions, because some, such as those of a JSON converter, quote the payload. */
     private static String reason(Exception error) {
-        return failureOfCall(error) instanceof IdemException e ? e.kind() + ": " + e.getMessage() : types(error);
-    }
-
-    private static String types(Exception error) {
-        return causes(error).stream()
-                .map(e -> e.getClass().getSimpleName())
-                .toList()
-                .toString();
+        var types = new ArrayList<String>();
+        for (Throwable cause : causes(error)) {
+            if (cause instanceof IdemException e) {
+                return e.kind() + ": " + e.getMessage();
+            }
+            types.add(cause.getClass().getSimpleName());
+        }
+        return types.toString();
     }
 
     private static List<Throwable> causes(Exception error) {
@@ -224,5 +241,53 @@ final class IdemErrorHandler implements CommonErrorHandler {
             causes.add(e);
         }
         return causes;
+    }
+
+    @Override
+    public void handleOtherException(
+            Exception error, Consumer<?, ?> consumer, MessageListenerContainer container, boolean batchListener) {
+        delegate.handleOtherException(error, consumer, container, batchListener);
+    }
+
+    @Override
+    public boolean seeksAfterHandling() {
+        return delegate.seeksAfterHandling();
+    }
+
+    @Override
+    public boolean isAckAfterHandle() {
+        return delegate.isAckAfterHandle();
+    }
+
+    @Override
+    public void setAckAfterHandle(boolean ack) {
+        delegate.setAckAfterHandle(ack);
+    }
+
+    @Override
+    public boolean deliveryAttemptHeader() {
+        return delegate.deliveryAttemptHeader();
+    }
+
+    @Override
+    public int deliveryAttempt(TopicPartitionOffset offset) {
+        return delegate.deliveryAttempt(offset);
+    }
+
+    @Override
+    public void clearThreadState() {
+        delegate.clearThreadState();
+    }
+
+    /** Older versions of Spring Kafka lack this method, and never call it. */
+    @Override
+    public void clearThreadStateFor(Collection<TopicPartition> partitions) {
+        delegate.clearThreadStateFor(partitions);
+    }
+
+    @Override
+    public void onPartitionsAssigned(
+            Consumer<?, ?> consumer, Collection<TopicPartition> partitions, Runnable publishPause) {
+        delegate.onPartitionsAssigned(consumer, partitions, publishPause);
     }
 }

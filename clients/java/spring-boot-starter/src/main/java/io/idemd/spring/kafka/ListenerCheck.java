@@ -2,125 +2,93 @@ package io.idemd.spring.kafka;
 
 import static org.apache.kafka.clients.consumer.ConsumerConfig.ENABLE_AUTO_COMMIT_CONFIG;
 
-import io.idemd.IdemExecutor;
 import io.idemd.spring.IdempotentMethods;
-import java.lang.reflect.AnnotatedElement;
 import java.lang.reflect.Method;
-import java.util.ArrayDeque;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Properties;
-import java.util.function.Predicate;
-import java.util.stream.Stream;
-import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.aop.support.AopUtils;
-import org.springframework.beans.DirectFieldAccessor;
-import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
-import org.springframework.core.annotation.MergedAnnotations;
-import org.springframework.kafka.config.KafkaListenerEndpoint;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.core.PriorityOrdered;
+import org.springframework.kafka.config.AbstractKafkaListenerContainerFactory;
+import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
 import org.springframework.kafka.config.MethodKafkaListenerEndpoint;
 import org.springframework.kafka.config.MultiMethodKafkaListenerEndpoint;
-import org.springframework.kafka.core.ConsumerFactory;
 import org.springframework.kafka.listener.AbstractMessageListenerContainer;
 import org.springframework.kafka.listener.BatchMessageListener;
-import org.springframework.kafka.listener.ConsumerRecordRecoverer;
 import org.springframework.kafka.listener.ContainerProperties;
 import org.springframework.kafka.listener.DelegatingMessageListener;
 import org.springframework.kafka.listener.adapter.AsyncRepliesAware;
 import org.springframework.kafka.listener.adapter.KafkaBackoffAwareMessageListenerAdapter;
-import org.springframework.kafka.listener.adapter.MessagingMessageListenerAdapter;
-import org.springframework.util.ReflectionUtils;
 
-/** Rejects the listeners whose messages {@link IdemErrorHandler} cannot keep. */
-final class ListenerCheck {
-    private final ConfigurableListableBeanFactory beans;
-
-    ListenerCheck(ConfigurableListableBeanFactory beans) {
-        this.beans = beans;
+/**
+ * Rejects an {@code @Idempotent} listener whose container could skip a message without a result.
+ *
+ * <p>Only the registry sees every listener's method together with its container, so the check is advice on that bean.
+ * It changes no container.
+ */
+final class ListenerCheck implements BeanPostProcessor, PriorityOrdered {
+    /** Precedes the ordinary post-processors, which may depend on the registry. */
+    @Override
+    public int getOrder() {
+        return LOWEST_PRECEDENCE;
     }
 
-    /** Checks a {@code @KafkaListener}, and returns whether it is itself idempotent. */
-    boolean checkEndpoint(KafkaListenerEndpoint candidate, Object container) {
-        if (!(candidate instanceof MethodKafkaListenerEndpoint<?, ?> endpoint)) {
-            return false;
+    @Override
+    public Object postProcessAfterInitialization(Object bean, String name) {
+        if (!(bean instanceof KafkaListenerEndpointRegistry)) {
+            return bean;
         }
+        var registry = new ProxyFactory(bean);
+        registry.setProxyTargetClass(true);
+        registry.addAdvice((MethodInterceptor) ListenerCheck::register);
+        return registry.getProxy();
+    }
+
+    /** Wraps the factory, because a late registration starts its container before it returns. */
+    private static Object register(MethodInvocation call) throws Throwable {
+        Object[] arguments = call.getArguments();
+        if (call.getMethod().getName().equals("registerListenerContainer")) {
+            var factory = new ProxyFactory(arguments[1]);
+            factory.addAdvice((MethodInterceptor) ListenerCheck::create);
+            arguments[1] = factory.getProxy();
+        }
+        return call.proceed();
+    }
+
+    private static Object create(MethodInvocation call) throws Throwable {
+        Object container = call.proceed();
+        if (call.getMethod().getName().equals("createListenerContainer")
+                && call.getArguments()[0] instanceof MethodKafkaListenerEndpoint<?, ?> endpoint) {
+            check(endpoint, call.getThis(), container);
+        }
+        return container;
+    }
+
+    private static void check(MethodKafkaListenerEndpoint<?, ?> endpoint, Object factory, Object container) {
         Class<?> type = AopUtils.getTargetClass(endpoint.getBean());
         List<Method> methods = endpoint instanceof MultiMethodKafkaListenerEndpoint<?, ?> multi
                 ? multi.getMethods()
                 : List.of(endpoint.getMethod());
-        boolean annotated = methods.stream().anyMatch(m -> IdempotentMethods.isCovered(m, type));
-        String name =
-                type.getName() + (methods.size() == 1 ? "." + methods.get(0).getName() : "");
-        check(
-                name,
-                container,
-                annotated,
-                adviceProblem(type, methods),
-                beans.getBeanNamesForType(endpoint.getBean().getClass(), true, false));
-        return annotated;
-    }
-
-    /** Checks a container that is a bean, and returns whether its listener is itself idempotent. */
-    boolean checkBean(String name, AbstractMessageListenerContainer<?, ?> container) {
-        Object listener = container.getContainerProperties().getMessageListener();
-        boolean annotated = listener != null && hasCoveredMethod(AopUtils.getTargetClass(listener));
-        check(name, container, annotated, null, name);
-        return annotated;
-    }
-
-    private void check(String name, Object container, boolean annotated, String adviceProblem, String... beanNames) {
-        String service =
-                annotated ? null : dependency(type -> type == IdemExecutor.class || hasCoveredMethod(type), beanNames);
-        if (!annotated && service == null) {
-            return;
-        }
-        String problem = container instanceof AbstractMessageListenerContainer<?, ?> known
-                ? problem(known, annotated)
-                : "Its container cannot pause a partition. Use a ConcurrentKafkaListenerContainerFactory.";
-        String hiding = dependency(type -> adviceProblem(type, coveredMethods(type)) != null, beanNames);
-        if (adviceProblem != null) {
-            problem = adviceProblem;
-        } else if (hiding != null) {
-            problem = "The bean '" + hiding + "' can hide a pending operation. Remove its @Recover methods.";
-        }
-        if (problem == null) {
-            return;
-        }
-        String subject = "The Kafka listener " + name;
-        if (annotated) {
-            throw new IllegalStateException(subject + " is @Idempotent. " + problem);
-        }
-        throw new IllegalStateException(subject + " depends on the idempotent bean '" + service + "'. " + problem
-                + " If the listener never calls that bean, move it to a bean without this dependency.");
-    }
-
-    /** Describes advice that keeps the exceptions of these methods from the container, or returns null. */
-    private static String adviceProblem(Class<?> type, List<Method> methods) {
-        for (Method declared : methods) {
-            Method method = AopUtils.getMostSpecificMethod(declared, type);
-            if (anyHas("org.springframework.scheduling.annotation.Async", type, method)) {
-                return "Its container would commit a message before the work ends. Remove @Async.";
-            }
-            if (anyHas("org.springframework.retry.annotation.Retryable", type, method)
-                    && anyHas(
-                            "org.springframework.retry.annotation.Recover",
-                            ReflectionUtils.getAllDeclaredMethods(type))) {
-                return "Its bean can hide a pending operation. Remove its @Recover methods.";
+        for (Method method : methods) {
+            String problem = IdempotentMethods.isCovered(method, type) ? problem(factory, container) : null;
+            if (problem != null) {
+                throw new IllegalStateException("The Kafka listener %s.%s is @Idempotent. %s"
+                        .formatted(type.getName(), method.getName(), problem));
             }
         }
-        return null;
     }
 
-    private static boolean anyHas(String annotation, AnnotatedElement... elements) {
-        return Stream.of(elements)
-                .map(element -> MergedAnnotations.from(element, MergedAnnotations.SearchStrategy.TYPE_HIERARCHY))
-                .anyMatch(annotations -> annotations.isPresent(annotation));
-    }
-
-    private String problem(AbstractMessageListenerContainer<?, ?> container, boolean annotated) {
+    /** Returns the fault and its remedy, or null. */
+    private static String problem(Object factory, Object candidate) {
+        if (!(candidate instanceof AbstractMessageListenerContainer<?, ?> container)) {
+            return "Its container takes no IdemErrorHandler. Use a ConcurrentKafkaListenerContainerFactory.";
+        }
         ContainerProperties properties = container.getContainerProperties();
         Object listener = properties.getMessageListener();
-        if (annotated && listener instanceof KafkaBackoffAwareMessageListenerAdapter) {
+        if (listener instanceof KafkaBackoffAwareMessageListenerAdapter) {
             return "Retry topics give up on a pending operation. Remove @RetryableTopic.";
         }
         while (listener instanceof DelegatingMessageListener<?> wrapper) {
@@ -129,83 +97,35 @@ final class ListenerCheck {
         if (listener instanceof BatchMessageListener) {
             return "A batch can have other messages when it is redelivered. Use a record listener.";
         }
-        if (isTransactional(container)) {
+        if (isTransactional(properties)) {
             return "A transactional container can roll back after COMPLETE. Remove its transaction manager.";
-        }
-        if (listener instanceof MessagingMessageListenerAdapter && field(listener, "errorHandler") != null) {
-            return "Its errorHandler can drop the message of a pending operation. Remove that attribute.";
         }
         if (properties.isAsyncAcks() || listener instanceof AsyncRepliesAware replies && replies.isAsyncReplies()) {
             return "Asynchronous acknowledgments prevent redelivery. Turn async-acks off, and return no future.";
         }
-        if (isAutoCommit(container)) {
+        if (isAutoCommit(factory, properties)) {
             return "Its consumer can commit unprocessed messages. Set enable.auto.commit to false.";
         }
-        if (annotated && properties.getAckMode().name().startsWith("MANUAL")) {
-            return "A replay does not run the method, and would never acknowledge. Use an ack-mode that is not manual.";
-        }
-        var recoverers = beans.getBeanProvider(ConsumerRecordRecoverer.class);
-        if (recoverers.getIfUnique() == null) {
-            if (recoverers.stream().findAny().isPresent()) {
-                return "Several ConsumerRecordRecoverer beans could get its conflicts. Mark one as @Primary.";
-            }
-            // A handler does not reveal whether it keeps a message or only logs it.
-            if (annotated && container.getCommonErrorHandler() != null) {
-                return "Its CommonErrorHandler would get no conflicts. Define a ConsumerRecordRecoverer bean for them.";
-            }
+        if (!(container.getCommonErrorHandler() instanceof IdemErrorHandler)) {
+            return "Its container has no IdemErrorHandler, and would skip the message of a pending operation."
+                    + " Declare new IdemErrorHandler(yourHandler) as the only or the @Primary CommonErrorHandler bean."
+                    + " If you create the container factory, pass that bean to setCommonErrorHandler.";
         }
         return null;
     }
 
     @SuppressWarnings("removal")
-    static boolean isTransactional(AbstractMessageListenerContainer<?, ?> container) {
-        ContainerProperties properties = container.getContainerProperties();
+    private static boolean isTransactional(ContainerProperties properties) {
         return properties.getKafkaAwareTransactionManager() != null || properties.getTransactionManager() != null;
     }
 
-    private static boolean isAutoCommit(AbstractMessageListenerContainer<?, ?> container) {
-        Properties overrides = container.getContainerProperties().getKafkaConsumerProperties();
+    private static boolean isAutoCommit(Object factory, ContainerProperties properties) {
+        Properties overrides = properties.getKafkaConsumerProperties();
         Object value =
                 overrides.getOrDefault(ENABLE_AUTO_COMMIT_CONFIG, overrides.getProperty(ENABLE_AUTO_COMMIT_CONFIG));
-        if (value == null) {
-            var factory = (ConsumerFactory<?, ?>) field(container, "consumerFactory");
-            value = factory.getConfigurationProperties().get(ENABLE_AUTO_COMMIT_CONFIG);
+        if (value == null && factory instanceof AbstractKafkaListenerContainerFactory<?, ?, ?> known) {
+            value = known.getConsumerFactory().getConfigurationProperties().get(ENABLE_AUTO_COMMIT_CONFIG);
         }
         return Boolean.parseBoolean(String.valueOf(value).trim());
-    }
-
-    /** Reads a setting that has no getter. A version of Spring without that field fails the start. */
-    private static Object field(Object owner, String name) {
-        return new DirectFieldAccessor(owner).getPropertyValue(name);
-    }
-
-    /** Returns a direct or indirect dependency whose class matches, or null. */
-    private String dependency(Predicate<Class<?>> matches, String... beanNames) {
-        var queue = new ArrayDeque<>(List.of(beanNames));
-        var seen = new HashSet<String>();
-        while (!queue.isEmpty()) {
-            for (String name : beans.getDependenciesForBean(queue.remove())) {
-                if (seen.add(name) && beans.containsBean(name)) {
-                    Class<?> type = AutoProxyUtils.determineTargetClass(beans, name);
-                    if (matches.test(type)) {
-                        return name;
-                    }
-                    queue.add(name);
-                }
-            }
-        }
-        return null;
-    }
-
-    static boolean hasCoveredMethod(Class<?> type) {
-        return !coveredMethods(type).isEmpty();
-    }
-
-    private static List<Method> coveredMethods(Class<?> type) {
-        return type == null
-                ? List.of()
-                : Stream.of(ReflectionUtils.getAllDeclaredMethods(type))
-                        .filter(m -> IdempotentMethods.isCovered(m, type))
-                        .toList();
     }
 }

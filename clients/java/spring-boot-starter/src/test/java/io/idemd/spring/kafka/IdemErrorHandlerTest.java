@@ -3,15 +3,17 @@ package io.idemd.spring.kafka;
 import static io.idemd.testing.Idemd.await;
 import static org.assertj.core.api.Assertions.assertThat;
 
+import io.idemd.Call;
+import io.idemd.Codec;
+import io.idemd.IdemException;
 import io.idemd.IdemExecutor;
 import io.idemd.NoEffectException;
 import io.idemd.spring.Idempotent;
-import jakarta.validation.constraints.Size;
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
+import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.List;
-import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -24,15 +26,13 @@ import org.springframework.context.annotation.Lazy;
 import org.springframework.kafka.annotation.KafkaHandler;
 import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.annotation.TopicPartition;
-import org.springframework.kafka.listener.CommonLoggingErrorHandler;
+import org.springframework.kafka.listener.CommonErrorHandler;
 import org.springframework.kafka.listener.ContainerProperties.AckMode;
 import org.springframework.kafka.listener.DefaultErrorHandler;
 import org.springframework.kafka.listener.MessageListener;
 import org.springframework.kafka.listener.MessageListenerContainer;
 import org.springframework.kafka.support.Acknowledgment;
 import org.springframework.util.backoff.FixedBackOff;
-import org.springframework.validation.annotation.Validated;
-import org.springframework.validation.beanvalidation.MethodValidationPostProcessor;
 
 @ExtendWith(OutputCaptureExtension.class)
 class IdemErrorHandlerTest extends KafkaFixture {
@@ -50,7 +50,7 @@ class IdemErrorHandlerTest extends KafkaFixture {
                 Late.class,
                 ContainerBean.class
             })
-    void onlyAResultOrTheRecovererPassesAMessage(Class<?> listener) {
+    void onlyAResultOrAConflictPassesAMessage(Class<?> listener) {
         // Spring's handler skips a message with this exception at once.
         failure = new ClassCastException();
         consumer.send(0, "a1", "x1", "a1", "b1", "a2");
@@ -65,80 +65,93 @@ class IdemErrorHandlerTest extends KafkaFixture {
         assertThat(deadLetters).containsExactly("a2");
     }
 
+    @Test
+    void aDelegateThatDoesNotSeek() {
+        ((DefaultErrorHandler) delegate).setSeekAfterError(false);
+        onlyAResultOrAConflictPassesAMessage(Annotated.class);
+    }
+
+    @Test
+    void aDelegateWithRetries() {
+        delegate = new DefaultErrorHandler(recoverer, new FixedBackOff(0, 2));
+        onlyAResultOrAConflictPassesAMessage(Annotated.class);
+    }
+
     @ParameterizedTest
-    @ValueSource(classes = {Annotated.class, Caller.class})
-    void theApplicationsHandlerCannotSkipAnOperation(Class<?> listener) {
-        factory.setCommonErrorHandler(new CommonLoggingErrorHandler());
-        onlyAResultOrTheRecovererPassesAMessage(listener);
+    @ValueSource(booleans = {false, true})
+    void aDroppedConflictIsLogged(boolean seeks, CapturedOutput output) {
+        var dropping = new DefaultErrorHandler((record, error) -> {}, new FixedBackOff(0, 0));
+        dropping.setSeekAfterError(seeks);
+        delegate = dropping;
+        consumer.send(0, "a1", "a2");
+        start(Annotated.class);
+        awaitCommit(0, 2);
+        assertThat(output).contains("t-0@1 failed with CONFLICT");
+    }
+
+    @Test
+    void aPermanentErrorInsideTheMethodKeepsThePendingMessage() {
+        failure = IdemException.invalid("An inner call has no key.");
+        consumer.send(0, "x1");
+        start(Annotated.class);
+        assertBlockedAt(0);
+    }
+
+    @Test
+    void aDelegateThatRetriesNoIdemExceptionGetsAnUnstorableResult(CapturedOutput output) {
+        var handler = new DefaultErrorHandler(recoverer);
+        handler.addNotRetryableExceptions(IdemException.class);
+        delegate = handler;
+        consumer.send(0, "a1");
+        start(Unstorable.class);
+        awaitCommit(0, 1);
+        assertThat(deadLetters).containsExactly("a1");
+        assertThat(output).contains("t-0@0 failed with UNSTORABLE");
+    }
+
+    /** A method that a later version of Spring adds would otherwise bypass the delegate. */
+    @Test
+    void theHandlerOverridesEachCallback() throws Exception {
+        for (Method method : CommonErrorHandler.class.getMethods()) {
+            if (!method.getName().equals("logger")) {
+                IdemErrorHandler.class.getDeclaredMethod(method.getName(), method.getParameterTypes());
+            }
+        }
     }
 
     @ParameterizedTest
     @ValueSource(strings = {"MANUAL", "MANUAL_IMMEDIATE"})
     void aCallerCanAcknowledgeByHand(AckMode mode) {
         factory.getContainerProperties().setAckMode(mode);
-        onlyAResultOrTheRecovererPassesAMessage(Acknowledging.class);
-    }
-
-    @Test
-    void aContainerThatIsNoBeanKeepsTheMessage() {
-        consumer.send(0, "x1");
-        start(Service.class);
-        var container = factory.createContainer("t");
-        container.setupMessageListener((MessageListener<Object, String>)
-                record -> context.getBean(Service.class).charge(record.value()));
-        container.setCommonErrorHandler(new CommonLoggingErrorHandler());
-        container.start();
-        try {
-            assertBlockedAt(0);
-            repair();
-            awaitCommit(0, 1);
-        } finally {
-            container.stop();
-        }
+        ((DefaultErrorHandler) delegate).setCommitRecovered(true);
+        onlyAResultOrAConflictPassesAMessage(Acknowledging.class);
     }
 
     @ParameterizedTest
     @CsvSource({"true, x1", "false, x1", "true, x-rerun"})
-    void aBatchWithAHiddenCallIsRedelivered(boolean seeks, String message, CapturedOutput output) {
+    void aBatchWithAnUnfinishedCallIsRedelivered(boolean seeks, String message, CapturedOutput output) {
         var handler = new DefaultErrorHandler();
         handler.setSeekAfterError(seeks);
-        factory.setCommonErrorHandler(handler);
+        delegate = handler;
         consumer.send(0, "a1", message, "b1");
         consumer.send(1, "c1");
-        start(HiddenBatch.class, Service.class);
+        start(BatchCaller.class, Service.class);
         assertBlockedAt(0);
         repair();
         awaitCommit(0, 3);
         awaitCommit(1, 1);
         assertThat(done).containsExactlyInAnyOrder("a1", message, "b1", "c1");
-        assertThat(output).contains("failed with PENDING", "Use a record listener");
+        assertThat(output).contains("failed with PENDING", "redeliver the whole batch");
     }
 
     @Test
-    void anUnrelatedBatchKeepsItsHandler() {
-        factory.setCommonErrorHandler(new DefaultErrorHandler(recoverer, new FixedBackOff(0, 2)));
+    void theDelegateGetsAnotherErrorOfABatch() {
+        delegate = new DefaultErrorHandler(recoverer, new FixedBackOff(0, 2));
         consumer.send(0, "a1");
         // Without the service, each delivery fails outside an idempotent call.
-        start(HiddenBatch.class);
+        start(BatchCaller.class);
         awaitCommit(0, 1);
         assertThat(deadLetters).containsExactly("a1");
-    }
-
-    @ParameterizedTest
-    @CsvSource({"false, false", "true, false", "true, true"})
-    void aViolationIsRecoveredAndNotLogged(boolean isService, boolean adapts, CapturedOutput output) {
-        context.registerBean(
-                MethodValidationPostProcessor.class,
-                definition -> definition.getPropertyValues().add("adaptConstraintViolations", adapts));
-        consumer.send(0, "card-secret", "b1");
-        if (isService) {
-            start(StrictCaller.class, Strict.class);
-        } else {
-            start(StrictListener.class);
-        }
-        awaitCommit(0, 2);
-        assertThat(deadLetters).containsExactly("card-secret");
-        assertThat(output).doesNotContain("card-secret");
     }
 
     @Test
@@ -161,28 +174,12 @@ class IdemErrorHandlerTest extends KafkaFixture {
     }
 
     @Test
-    void aConflictWithoutARecovererBlocksItsPartition(CapturedOutput output) {
-        recoverer = null;
+    void aConflictWithoutADelegateBlocksItsPartition(CapturedOutput output) {
+        delegate = null;
         consumer.send(0, "a1", "a2", "b1");
         start(Annotated.class);
         assertBlockedAt(1);
-        assertThat(output).contains("t-0@1 failed with CONFLICT", "Define a ConsumerRecordRecoverer");
-    }
-
-    // https://github.com/spring-projects/spring-kafka/issues/4272: a failing recoverer causes an endless loop
-    @Test
-    void aFailedRecovererKeepsTheMessageWithoutABusyLoop() {
-        var isDown = new AtomicBoolean(true);
-        recoverer = (record, error) -> {
-            if (isDown.getAndSet(false)) {
-                throw new IllegalStateException("The broker is down.");
-            }
-            deadLetters.add(record.value());
-        };
-        startPaused("a1", "a2");
-        container().resumePartition(FakeConsumer.PARTITIONS.get(0));
-        awaitCommit(0, 2);
-        assertThat(deadLetters).containsExactly("a2");
+        assertThat(output).contains("t-0@1 failed with CONFLICT", "has no delegate");
     }
 
     // https://github.com/spring-projects/spring-kafka/issues/2542: a long back-off ends the group membership
@@ -240,7 +237,9 @@ class IdemErrorHandlerTest extends KafkaFixture {
     void aFailedOffsetCommitSkipsNothing() {
         factory.getContainerProperties().setAckMode(AckMode.RECORD);
         consumer.commitsToFail.set(2);
-        onlyAResultOrTheRecovererPassesAMessage(Annotated.class);
+        // The delegate gets the failed commit, and must retry it.
+        delegate = new DefaultErrorHandler(recoverer, new FixedBackOff(0, 2));
+        onlyAResultOrAConflictPassesAMessage(Annotated.class);
     }
 
     // https://github.com/spring-projects/spring-kafka/issues/1846: an interrupt causes a busy loop
@@ -254,25 +253,22 @@ class IdemErrorHandlerTest extends KafkaFixture {
 
     // https://github.com/spring-projects/spring-kafka/issues/1659: the log contains the payload
     @Test
-    void anUnreadableMessageIsRecoveredAndNotLogged(CapturedOutput output) {
+    void anUnreadableMessageWithoutADelegateIsKeptAndNotLogged(CapturedOutput output) {
+        delegate = null;
         consumer.send(0, "card-secret");
         start(Numbers.class);
-        awaitCommit(0, 1);
-        assertThat(deadLetters).containsExactly("card-secret");
+        assertBlockedAt(0);
         assertThat(output).contains("t-0@0").doesNotContain("card-secret");
     }
 
-    @ParameterizedTest
-    @ValueSource(booleans = {false, true})
-    void anUnrelatedListenerKeepsItsHandler(boolean hasOwn) {
-        if (hasOwn) {
-            factory.setCommonErrorHandler(new DefaultErrorHandler(new FixedBackOff(0, 2)));
-        }
+    @Test
+    void theDelegateRetriesAndRecoversAnotherError() {
+        delegate = new DefaultErrorHandler(recoverer, new FixedBackOff(0, 2));
         consumer.send(0, "x1");
-        start(Unrelated.class, Service.class);
+        start(Unrelated.class);
         awaitCommit(0, 1);
-        assertThat(deliveries).hasValue(hasOwn ? 3 : 10);
-        assertThat(deadLetters).isEmpty();
+        assertThat(deliveries).hasValue(3);
+        assertThat(deadLetters).containsExactly("x1");
     }
 
     private void startPaused(String good, String bad) {
@@ -331,7 +327,7 @@ class IdemErrorHandlerTest extends KafkaFixture {
         }
     }
 
-    static class HiddenBatch extends Base {
+    static class BatchCaller extends Base {
         @KafkaListener(topics = "t", batch = "true")
         public void listen(List<String> messages) {
             if (test.deliveries.incrementAndGet() == 1 && messages.contains("x-rerun")) {
@@ -341,22 +337,11 @@ class IdemErrorHandlerTest extends KafkaFixture {
         }
     }
 
-    @Validated
-    static class Strict {
-        @Idempotent(name = "strict", key = "#p0")
-        public void charge(@Size(max = 2) String message) {}
-    }
-
-    static class StrictListener extends Strict {
-        @Override
-        @KafkaListener(topics = "t")
-        public void charge(String message) {}
-    }
-
-    record StrictCaller(Strict service) {
+    record Unstorable(IdemExecutor executor) {
         @KafkaListener(topics = "t")
         public void listen(String message) {
-            service.charge(message);
+            // The codec cannot encode null.
+            executor.run(Call.of(message, Codec.utf8()), () -> null);
         }
     }
 

@@ -27,8 +27,11 @@ import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.config.ConcurrentKafkaListenerContainerFactory;
 import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
 import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
+import org.springframework.kafka.listener.CommonErrorHandler;
 import org.springframework.kafka.listener.ConsumerRecordRecoverer;
+import org.springframework.kafka.listener.DefaultErrorHandler;
 import org.springframework.kafka.listener.MessageListenerContainer;
+import org.springframework.util.backoff.FixedBackOff;
 
 /** An application with its own container factory. A message's first letter is its key, and the whole its fingerprint. */
 abstract class KafkaFixture {
@@ -44,7 +47,11 @@ abstract class KafkaFixture {
     volatile RuntimeException failure = new IllegalStateException("The provider is down.");
 
     volatile Resolution<Void> resolution = Resolution.unknown();
-    ConsumerRecordRecoverer recoverer = (record, error) -> deadLetters.add(record.value());
+    final ConsumerRecordRecoverer recoverer = (record, error) -> deadLetters.add(record.value());
+    /** It has no retries, so it would skip each message that it gets. */
+    CommonErrorHandler delegate = new DefaultErrorHandler(recoverer, new FixedBackOff(0, 0));
+
+    boolean hasHandler = true;
     Duration pause = Duration.ofMillis(1);
 
     KafkaFixture() {
@@ -69,10 +76,8 @@ abstract class KafkaFixture {
         context.registerBean(
                 "kafkaListenerContainerFactory", ConcurrentKafkaListenerContainerFactory.class, () -> factory);
         context.registerBean("resolver", IdempotentResolver.class, () -> (key, arguments) -> resolution);
-        context.registerBean(
-                ListenerPostProcessor.class, () -> new ListenerPostProcessor(context.getBeanFactory(), pause));
-        if (recoverer != null) {
-            context.registerBean(ConsumerRecordRecoverer.class, () -> recoverer);
+        if (hasHandler) {
+            factory.setCommonErrorHandler(new IdemErrorHandler(delegate, pause));
         }
         context.register(beans);
         context.register(Enabled.class, IdemdAutoConfiguration.class, IdemdKafkaAutoConfiguration.class);
