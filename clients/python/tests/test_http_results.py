@@ -94,7 +94,7 @@ def ninja_shop(pay, render, **options):
     api.add_exception_handler(ShopError, lambda _, error: JsonResponse({}, status=render(error)))
     # Older versions have only the pair.
     reply = getattr(ninja, "Status", lambda *pair: pair)
-    api.post("/pay", response={frozenset(range(200, 600)): dict})(cover(lambda request: reply(pay(), {})))
+    api.post("/pay", response={frozenset([201, 401, 423, 503]): dict})(cover(lambda request: reply(pay(), {})))
     django_client.route(api.urls)
     return Client(raise_request_exception=False).post
 
