@@ -3,9 +3,13 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use clap::ValueEnum;
 use idem_harness::process::{Daemon, binaries};
+
+/// Spring needs over ten seconds of CPU time to start.
+const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A web framework with its adapter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -111,7 +115,9 @@ pub(super) struct Application {
 impl Application {
     /// Waits until the application listens.
     pub(super) fn when_ready(process: Daemon) -> Application {
-        let line = process.ready_line();
+        let line = process.next_line(START_TIMEOUT);
+        let line =
+            line.unwrap_or_else(|_| panic!("the application is not ready; stderr:\n{}", process.stderr()));
         let port = line.strip_prefix("ready ").and_then(|port| port.parse().ok());
         let port: u16 = port.unwrap_or_else(|| panic!("expected `ready PORT`, got {line:?}"));
         let address = SocketAddr::from(([127, 0, 0, 1], port));

@@ -19,12 +19,12 @@ public class PaymentsApplication {
 
     @Bean
     IdempotentResolver<Void> chargeResolver(Ledger ledger) {
-        return (orderId, arguments) -> ledger.resolve("charge", orderId);
+        return call -> ledger.resolve("charge", call.key());
     }
 
     @Bean
     IdempotentResolver<Void> refundResolver(Ledger ledger) {
-        return (orderId, arguments) -> ledger.resolve("refund", orderId);
+        return call -> ledger.resolve("refund", call.key());
     }
 
     /** Keeps a message until its order has a result. Conflicts and unreadable messages go to charges-dlt or refunds-dlt. */

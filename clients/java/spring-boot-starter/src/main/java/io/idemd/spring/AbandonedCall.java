@@ -6,7 +6,7 @@ import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 
-/** The argument of a {@link CallResolver}: a call that left no result, or that the server may have forgotten. */
+/** The argument of a {@link IdempotentResolver}: a call that left no result, or that the server may have forgotten. */
 public final class AbandonedCall {
     private final AbandonedAttempt attempt;
     private final String key;

@@ -162,8 +162,8 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         String bean = annotation.resolver();
         if (!bean.isEmpty()) {
             Assert.isTrue(
-                    beans.containsBean(bean) && beans.isTypeMatch(bean, CallResolver.class),
-                    "The resolver '" + bean + "' must be a CallResolver bean.");
+                    beans.containsBean(bean) && beans.isTypeMatch(bean, IdempotentResolver.class),
+                    "The resolver '" + bean + "' must be a IdempotentResolver bean.");
         }
     }
 
@@ -273,7 +273,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         if (annotation.resolver().isEmpty()) {
             return call;
         }
-        return call.resolver(attempt -> beans.getBean(annotation.resolver(), CallResolver.class)
+        return call.resolver(attempt -> beans.getBean(annotation.resolver(), IdempotentResolver.class)
                 .resolve(new AbandonedCall(attempt, key, user, arguments)));
     }
 

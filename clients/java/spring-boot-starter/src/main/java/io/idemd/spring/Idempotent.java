@@ -81,7 +81,7 @@ public @interface Idempotent {
     /**
      * Names the bean that decides about an abandoned attempt. Without one, such a call fails.
      *
-     * @return the name of a {@link CallResolver} bean
+     * @return the name of a {@link IdempotentResolver} bean
      */
     String resolver() default "";
 

@@ -3,24 +3,19 @@ package io.idemd.spring;
 import io.idemd.Resolution;
 
 /**
- * A {@link CallResolver} that needs only the key and the arguments.
+ * Decides about an attempt whose hold has ended without a result, or that the server may have
+ * forgotten. {@link Idempotent#resolver} names the bean.
  *
  * @param <T> the return type of the covered method, or {@link Void}
  */
 @FunctionalInterface
-public interface IdempotentResolver<T> extends CallResolver<T> {
+public interface IdempotentResolver<T> {
     /**
-     * Acts like {@link CallResolver#resolve}.
+     * Finds out whether the abandoned attempt took effect. The resolver runs on the caller's thread.
      *
-     * @param key the value of {@link AbandonedCall#key}
-     * @param arguments the arguments of the current call
-     * @return the decision
-     * @throws Exception if the lookup fails
+     * @param call the abandoned call
+     * @return the decision. For a controller, Spring renders a completed value as if the method had returned it.
+     * @throws Exception if the lookup fails. The call then fails, and the record stays abandoned.
      */
-    Resolution<T> resolve(String key, Object[] arguments) throws Exception;
-
-    @Override
-    default Resolution<T> resolve(AbandonedCall call) throws Exception {
-        return resolve(call.key(), call.arguments().toArray());
-    }
+    Resolution<T> resolve(AbandonedCall call) throws Exception;
 }

@@ -88,12 +88,14 @@ class CallsTest {
     };
 
     private final ApplicationContextRunner runner = runner(Payments.class)
-            .withBean("lookup", CallResolver.class, () -> (CallResolver<String>) call -> switch (call.key()) {
-                case "lost" -> Resolution.runAgain();
-                case "derived" -> Resolution.completed(call.derive("bank"));
-                default ->
-                    Resolution.completed(call.key() + "/" + call.arguments().get(0));
-            });
+            .withBean(
+                    "lookup", IdempotentResolver.class, () -> (IdempotentResolver<String>) call -> switch (call.key()) {
+                        case "lost" -> Resolution.runAgain();
+                        case "derived" -> Resolution.completed(call.derive("bank"));
+                        default ->
+                            Resolution.completed(
+                                    call.key() + "/" + call.arguments().get(0));
+                    });
 
     @Test
     void aRepeatReplaysAndARefundDoesNot() {

@@ -258,7 +258,7 @@ class DeclarationsTest {
         public void run(String id, String other) {}
     }
 
-    @Fails("CallResolver bean")
+    @Fails("IdempotentResolver bean")
     static class NoResolver {
         @Idempotent(name = "a", key = "#id", resolver = "absent")
         public void run(String id, String other) {}

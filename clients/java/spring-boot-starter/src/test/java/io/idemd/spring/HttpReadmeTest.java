@@ -93,7 +93,7 @@ class HttpReadmeTest {
         }
 
         @Bean
-        CallResolver<Receipt> chargeResolver(Bank bank) {
+        IdempotentResolver<Receipt> chargeResolver(Bank bank) {
             return call -> bank.findCharge(call.derive("bank"))
                     .map(Resolution::completed)
                     .orElse(Resolution.unknown());
@@ -138,7 +138,7 @@ class HttpReadmeTest {
     void theReadmeHasTheseExamples() throws Exception {
         String source = Files.readString(Path.of("src/test/java/io/idemd/spring/HttpReadmeTest.java"));
         String readme = Files.readString(Path.of("README.md"));
-        for (String start : new String[] {"@PostMapping", "void aRetryChargesOnce", "CallResolver<Receipt>"}) {
+        for (String start : new String[] {"@PostMapping", "void aRetryChargesOnce", "IdempotentResolver<Receipt>"}) {
             String example = readme.substring(readme.indexOf("\n" + start)).split("```")[0];
             assertThat(source.replaceAll("\\s", "")).contains(example.replaceAll("\\s", ""));
         }

@@ -332,7 +332,7 @@ class ResponsesTest {
         }
 
         @Bean
-        CallResolver<Object> resolver() {
+        IdempotentResolver<Object> resolver() {
             return call -> Resolution.completed(
                     call.arguments().contains("unrenderable")
                             ? new Unrenderable()

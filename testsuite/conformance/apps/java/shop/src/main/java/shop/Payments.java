@@ -2,7 +2,7 @@ package shop;
 
 import io.idemd.Resolution;
 import io.idemd.spring.AbandonedCall;
-import io.idemd.spring.CallResolver;
+import io.idemd.spring.IdempotentResolver;
 import io.idemd.spring.Idempotency;
 import io.idemd.spring.Idempotent;
 import jakarta.servlet.http.HttpServletRequest;
@@ -66,7 +66,7 @@ class Payments {
     }
 
     @Component("chargeResolver")
-    record ChargeResolver(Provider provider, HttpServletRequest request) implements CallResolver<ResponseEntity<?>> {
+    record ChargeResolver(Provider provider, HttpServletRequest request) implements IdempotentResolver<ResponseEntity<?>> {
         @Override
         public Resolution<ResponseEntity<?>> resolve(AbandonedCall call) {
             Provider.Reply reply = provider.post(

@@ -172,14 +172,7 @@ public final class IdemErrorHandler implements CommonErrorHandler {
     }
 
     private static boolean isUnfinished(Throwable error) {
-        return IdempotentMethods.isFailureOfWork(error) || error instanceof IdemException e && isRetryable(e);
-    }
-
-    private static boolean isRetryable(IdemException error) {
-        return switch (error.kind()) {
-            case INVALID, CONFLICT, UNSTORABLE, UNDECODABLE, KEY_DESTROYED -> false;
-            default -> true;
-        };
+        return IdempotentMethods.isFailureOfWork(error) || error instanceof IdemException e && e.retryable();
     }
 
     /** Returns false, which tells Spring that the message is not recovered. */

@@ -75,7 +75,7 @@ abstract class KafkaFixture {
         context.registerBean(MemoryStore.class, () -> store);
         context.registerBean(
                 "kafkaListenerContainerFactory", ConcurrentKafkaListenerContainerFactory.class, () -> factory);
-        context.registerBean("resolver", IdempotentResolver.class, () -> (key, arguments) -> resolution);
+        context.registerBean("resolver", IdempotentResolver.class, () -> call -> resolution);
         if (hasHandler) {
             factory.setCommonErrorHandler(new IdemErrorHandler(delegate, pause));
         }
