@@ -41,6 +41,13 @@ both("the record of an error is an ordinary envelope, without its cause or detai
   assert.ok((await shared.send("GET", app.record())).toString("latin1").endsWith(head + String.fromCharCode(body.length) + body));
 });
 
+both("a replayed error has the status that the handler had set", async (start) => {
+  const onError = (error, _req, res, _next) => res.json({ message: error.message });
+  const app = await start((_req, res) => (res.status(402), Promise.reject(createError(400, "No."))), { onError });
+  for (const _ of ["first", "replay"]) assert.equal((await app.post()).status, 402);
+  assert.deepEqual(app.outcomes, ["executed", "replayed"]);
+});
+
 both("an error that only looks like a result stays pending", async (start) => {
   const errors = [{ status: 402 }, { status: 402, expose: 1 }, { status: 500, expose: true }, { statusCode: 402, expose: true }, { status: 302, expose: true }];
   for (const fields of errors) {

@@ -3,6 +3,7 @@
 
 const { setImmediate: nextTurn } = require("node:timers/promises");
 const { InvalidError } = require("../errors.js");
+const { surviveDisconnect } = require("./capture.js");
 const { Problem } = require("./problem.js");
 
 // Without draining, a client that is still writing an oversized body would see a reset instead of the 413.
@@ -84,21 +85,6 @@ function drain(req) {
     };
     if (req.readableEnded) stop();
     else req.on("readable", take).on("end", stop).on("close", stop);
-  });
-}
-
-/**
- * After a disconnect, Node destroys the request, and the parsers of Express 5 skip a request without a readable socket.
- * The handler would then run without its body, and its response would be stored.
- */
-function surviveDisconnect(req) {
-  const { destroy } = req;
-  let { socket } = req;
-  const isOrphan = () => socket?.readable === false && !req.readableEnded;
-  req.destroy = (...args) => (isOrphan() ? req : destroy.apply(req, args));
-  Object.defineProperty(req, "socket", {
-    get: () => (isOrphan() ? Object.create(socket, { readable: { value: true } }) : socket),
-    set: (value) => (socket = value),
   });
 }
 

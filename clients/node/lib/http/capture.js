@@ -5,6 +5,9 @@
 //
 // The buffer has the methods that earlier middleware has put above Node's, such as a filter in `res.json`. These methods
 // often refer to the real response. In the handler's asynchronous context, the real response therefore forwards to the buffer.
+//
+// This is the only module that relies on undocumented behaviour of Node's http and of Express. Neither has an API that lets a
+// handler finish after a disconnect, which would lose its result. `check oldest` and `check newest` test the supported versions.
 "use strict";
 
 const { AsyncLocalStorage } = require("node:async_hooks");
@@ -144,4 +147,19 @@ function unstorable({ status, headers }) {
   return undefined;
 }
 
-module.exports = { capture };
+/**
+ * After a disconnect, Node destroys the request, and the parsers of Express 5 skip a request without a readable socket.
+ * The handler would then run without its body, and its response would be stored.
+ */
+function surviveDisconnect(req) {
+  const { destroy } = req;
+  let { socket } = req;
+  const isOrphan = () => socket?.readable === false && !req.readableEnded;
+  req.destroy = (...args) => (isOrphan() ? req : destroy.apply(req, args));
+  Object.defineProperty(req, "socket", {
+    get: () => (isOrphan() ? Object.create(socket, { readable: { value: true } }) : socket),
+    set: (value) => (socket = value),
+  });
+}
+
+module.exports = { capture, surviveDisconnect };

@@ -31,24 +31,26 @@ function isEncodable(value) {
   }
 }
 
-function toResponse({ error, headers }, limit) {
+function toResponse({ error, status, headers }, limit) {
   const details = Object.entries(error).filter(([name, value]) => !UNSTORED_DETAILS.includes(name) && isEncodable(value));
   const data = { name: String(error.name ?? "Error"), message: String(error.message ?? ""), details: Object.fromEntries(details) };
+  // An error handler may prefer a status that the handler has set before it failed.
+  if (status !== 200) data.responseStatus = status;
   const body = Buffer.from(JSON.stringify(data));
   if (body.length > limit) throw new Problem("responseTooLarge");
   return { status: error.status, headers: { ...headers, "content-type": "application/json", [ERROR_HEADER]: "1" }, body };
 }
 
-/** Returns the `error`, and the `headers` that the handler had set before it failed. */
+/** Returns the `error`, and the `status` and `headers` that the handler had set before it failed. */
 function fromResponse({ status, headers: { "content-type": _, ...headers }, body }) {
   try {
-    const { name, message, details } = JSON.parse(body);
+    const { name, message, details, responseStatus } = JSON.parse(body);
     const error = new Error(message);
     // http-errors keeps these in the prototype, so they are enumerable only if they are among the details.
     for (const [key, value] of Object.entries({ name, status, statusCode: status, expose: true })) {
       Object.defineProperty(error, key, { value, writable: true, configurable: true });
     }
-    return { error: Object.defineProperties(error, Object.getOwnPropertyDescriptors(details)), headers };
+    return { error: Object.defineProperties(error, Object.getOwnPropertyDescriptors(details)), status: responseStatus, headers };
   } catch {
     throw new Problem("malformedEnvelope");
   }
