@@ -137,7 +137,7 @@ func (c *Config) setDefaults() {
 
 func (c *Config) check() error {
 	for _, name := range c.ReplayHeaders {
-		if !isStorable(name) || isNote(name) || strings.EqualFold(name, c.ReplayMarker) {
+		if !isStorable(name) || isReserved(name) || strings.EqualFold(name, c.ReplayMarker) {
 			return fmt.Errorf("the header %q cannot be replayed; remove it from ReplayHeaders", name)
 		}
 	}
@@ -160,7 +160,7 @@ func (c *Config) check() error {
 		return errors.New("KeyPrefix must be 1 to 128 printable ASCII characters without a space, {, } or #")
 	case !namePattern.MatchString(strings.ToLower(c.KeyHeader)):
 		return errors.New("KeyHeader must be a header name")
-	case !isStorable(marker) || isNote(marker) || marker == "location" || slices.Contains(numberedHeaders, marker):
+	case !isStorable(marker) || isReserved(marker) || marker == "location" || slices.Contains(numberedHeaders, marker):
 		return errors.New("ReplayMarker must be a header name without another meaning")
 	case cleanValue(c.Challenge) != c.Challenge:
 		return errors.New("the Challenge must have no control characters")

@@ -32,8 +32,8 @@ func isStorable(name string) bool {
 	return namePattern.MatchString(name) && !slices.Contains(refusedHeaders, name)
 }
 
-// isNote finds the headers in which the other libraries keep notes. No client gets them.
-func isNote(name string) bool { return strings.HasPrefix(strings.ToLower(name), "idemd-") }
+// isReserved finds the headers that other libraries store for themselves. No client gets them.
+func isReserved(name string) bool { return strings.HasPrefix(strings.ToLower(name), "idemd-") }
 
 // cleanValue replaces control characters, which would make the envelope unreadable.
 func cleanValue(value string) string {

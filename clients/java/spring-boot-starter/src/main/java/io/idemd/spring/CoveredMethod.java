@@ -163,7 +163,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         if (!bean.isEmpty()) {
             Assert.isTrue(
                     beans.containsBean(bean) && beans.isTypeMatch(bean, IdempotentResolver.class),
-                    "The resolver '" + bean + "' must be a IdempotentResolver bean.");
+                    "The resolver '" + bean + "' must be an IdempotentResolver bean.");
         }
     }
 
