@@ -70,7 +70,8 @@ def test_golden_envelopes(server, name, app):
 
 def test_problem_documents_match_the_rust_layer(server):
     source = (ROOT / "clients/rust-http/src/problem.rs").read_text()
-    for problem in Problem:
+    # The Rust layer knows no transactions.
+    for problem in set(Problem) - {Problem.ROLLED_BACK}:
         named = [problem.type_suffix, _TITLES[problem.type_suffix]] if problem.type_suffix else []
         assert all(f'"{text}"' in source for text in [problem.detail, *named]), problem
     assert call(layer(server, never), key=None).body == (
@@ -446,15 +447,6 @@ def test_created_at_can_read_the_key_and_the_body(server):
     check(post("old", 0), Problem.FORGOTTEN)
     assert post("old", 0, raw(201), resolve_abandoned=lambda _, old: old.forgotten and RunAgain()).status == 201
     assert outcomes == ["refused"] * 3 + ["executed", "abandoned", "executed"]
-
-
-def test_the_redirect_of_a_mounted_router_does_not_use_the_key(server):
-    routes = [Mount("/b", routes=[Route("/payments/", Response(status_code=201), methods=["POST"])])]
-    app = Starlette(
-        routes=[Mount("/a", routes=routes, middleware=[Middleware(IdempotencyMiddleware, policy=policy(server))])]
-    )
-    assert call(app, "/a/b/payments", headers=[("host", "shop")]).status == 307
-    assert ["idempotent-replayed" in call(app, "/a/b/payments/").headers for _ in range(2)] == [False, True]
 
 
 def test_method_overrides_are_in_the_fingerprint(server):

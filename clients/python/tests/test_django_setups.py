@@ -3,6 +3,7 @@
 import asyncio
 import gzip
 import threading
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import wraps
 from unittest.mock import patch
@@ -10,8 +11,8 @@ from unittest.mock import patch
 import ninja
 import pytest
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
-from django.db import connection, transaction
-from django.http import Http404, HttpResponse, JsonResponse
+from django.db import IntegrityError, connection, transaction
+from django.http import HttpResponse, JsonResponse
 from django.middleware.csrf import get_token
 from django.test import AsyncClient, Client, override_settings
 from django.utils.decorators import method_decorator
@@ -23,10 +24,11 @@ from django.views.decorators.gzip import gzip_page
 from django_client import MIDDLEWARE, ninja_api, route
 from ninja.decorators import decorate_view
 from ninja.pagination import paginate
-from rest_framework import decorators, generics, permissions, response, viewsets
+from rest_framework import decorators, permissions, response, viewsets
 from support import PATIENCE, fail, never
 
-from idemd import InvalidError
+from idemd import InvalidError, NoEffect
+from idemd._http._problems import Problem
 from idemd.django import Policy, Principal, idempotent
 
 
@@ -125,48 +127,20 @@ def test_a_middleware_filters_the_data_of_a_replay(cover):
     assert [post(view).json() for _ in range(2)] == [{"id": 1}] * 2
 
 
-@pytest.mark.parametrize(("base", "method"), [(generics.GenericAPIView, "PUT"), (viewsets.GenericViewSet, "POST")])
-def test_rest_framework_checks_object_permissions_before_a_replay(cover, base, method):
+def test_rest_framework_checks_has_permission_before_a_replay_and_looks_up_no_object(cover):
     class IsOwner(permissions.BasePermission):
-        def has_object_permission(self, request, view, payment):
+        def has_permission(self, request, view):
             return not request.headers.get("Revoked")
 
     @cover
-    class Payment(base):
+    class Charges(viewsets.GenericViewSet):
         permission_classes = (permissions.AllowAny & IsOwner,)
 
-        def get_object(self):
-            self.check_object_permissions(self.request, 1)
-            return 1
-
-        def put(self, request):
-            return response.Response(self.get_object())
-
-    view = Payment.as_view() if method == "PUT" else Payment.as_view({"post": "put"}, detail=True)
-    assert [post(view, method, Revoked=each).status_code for each in ("1", "", "", "1")] == [403, 200, 200, 403]
-
-
-def test_an_object_permission_can_hide_a_replay_but_a_deleted_object_cannot(cover):
-    class Hide(permissions.BasePermission):
-        def has_object_permission(self, request, view, payment):
-            if request.headers["State"] == "hidden":
-                raise Http404
-            return True
-
-    @cover
-    class Payment(generics.GenericAPIView):
-        permission_classes = (Hide,)
-
-        def get_object(self):
-            if self.request.headers["State"] == "deleted":
-                raise Http404
-            self.check_object_permissions(self.request, 1)
-
-        def put(self, request):
+        def refund(self, request):
             return response.Response(1)
 
-    states = ("", "hidden", "deleted")
-    assert [post(Payment.as_view(), "PUT", State=each).status_code for each in states] == [200, 404, 200]
+    view = Charges.as_view({"post": "refund"}, detail=True)
+    assert [post(view, Revoked=each).status_code for each in ("1", "", "", "1")] == [403, 200, 200, 403]
 
 
 @pytest.mark.parametrize("handled", [False, True])
@@ -328,6 +302,53 @@ def test_a_rendered_failure_of_a_commit_is_not_a_result(cover, server):
         override_settings(MIDDLEWARE=[f"{__name__}.Redirects", *MIDDLEWARE]),
     ):
         assert [post(pay).status_code for _ in range(2)] == [302, 409]
+
+
+@pytest.mark.parametrize(
+    ("status", "savepoint", "statuses"),
+    [(201, False, [500, 409]), (302, False, [500, 409]), (402, False, [402, 402]), (201, True, [201, 201])],
+)
+def test_a_success_after_a_silent_rollback_is_not_a_result(cover, status, savepoint, statuses):
+    @cover
+    def pay(request):
+        # The ORM also writes in a block without a savepoint.
+        with suppress(IntegrityError), transaction.atomic(savepoint=savepoint):
+            raise IntegrityError
+        return HttpResponse(status=status)
+
+    with patch.dict(connection.settings_dict, ATOMIC_REQUESTS=True):
+        first, retry = post(pay), post(pay)
+    assert [first.status_code, retry.status_code] == statuses
+    assert first.status_code != 500 or first.json()["detail"] == Problem.ROLLED_BACK.detail
+
+
+def test_the_redirect_of_handler500_is_not_a_result(cover):
+    def pay(request):
+        return None
+
+    with patch("django_client.handler500", lambda request: HttpResponse(status=302), create=True):
+        assert [post(cover(pay), raises=False).status_code for _ in range(2)] == [302, 409]
+
+
+def test_an_outer_retry_may_follow_only_an_error_without_an_effect(cover):
+    def retrying(*errors):
+        errors = list(errors)
+        pay = cover(lambda request: fail(errors.pop()) if errors else HttpResponse(status=201))
+
+        def view(request):
+            with suppress(NoEffect, OSError):
+                return pay(request)
+            return pay(request)
+
+        return view
+
+    view = retrying(NoEffect())
+    assert [(r.status_code, "Idempotent-Replayed" in r) for r in (post(view), post(view))] == [
+        (201, False),
+        (201, True),
+    ]
+    with pytest.raises(ImproperlyConfigured, match="move a retry"):
+        post(retrying(OSError()), **{"Idempotency-Key": "other"})
 
 
 class Redirects(MiddlewareMixin):

@@ -5,6 +5,7 @@ import sqlite3
 from typing import Annotated
 
 import pytest
+from anyio import to_thread
 from asgi_client import ADA, KEY, call, check, policy, request
 from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Header, HTTPException, Request, Response
 from fastapi.exceptions import ResponseValidationError
@@ -163,3 +164,36 @@ def test_a_rendered_error_of_the_response_model_is_not_a_result(server):
     app = application(server, pay, no_effect_for=[ResponseValidationError])
     app.add_exception_handler(ResponseValidationError, lambda *_: Response(status_code=502))
     assert (call(app).status, server.state(KEY)) == (502, "pending")
+
+
+def test_the_headers_of_a_dependency_are_on_replays_and_problem_documents(server):
+    def renew(response: Response):
+        response.set_cookie("session", "new")
+        response.headers["Content-Language"] = "en"
+
+    def limit(response: Response):
+        response.headers["Remaining"] = "9"
+
+    def pay(response: Response, _: Annotated[None, Depends(limit)], size: int = 1):
+        response.set_cookie("receipt", "1")
+        return "x" * size
+
+    app = application(server, pay, renew)
+    first = call(app)
+    others = [call(app), call(app, "/payments?size=2"), call(app, key=None), call(app, "/payments?size=99999", key="b")]
+    assert [each.status for each in (first, *others)] == [201, 201, 409, 400, 500]
+    for each in (first, *others):
+        cookies = [value.partition("=")[0] for name, value in each.pairs if name == "set-cookie"]
+        assert cookies == (["session", "receipt"] if each is first else ["session"])
+        assert (each.pairs.count(["content-language", "en"]), each.headers["remaining"]) == (1, "9")
+
+
+def test_a_callback_may_use_the_thread_pool_that_a_def_endpoint_needs(server):
+    async def principal(request):
+        return await to_thread.run_sync(lambda: ADA)
+
+    async def main():
+        to_thread.current_default_thread_limiter().total_tokens = 1
+        return await request(application(server, lambda: 1, principal=principal))
+
+    assert asyncio.run(main()).status == 201

@@ -2,6 +2,7 @@
 
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 
 import apiflask
@@ -201,3 +202,36 @@ def test_a_copy_of_the_request_context_does_not_end_the_call(policy):
     app = flask.Flask("shop")
     app.post("/pay")(idempotent(policy)(pay))
     assert [post(app).text for _ in range(2)] == ["paid"] * 2
+
+
+@pytest.mark.parametrize("status", [200, 302])
+def test_the_response_to_an_unhandled_error_after_the_view_is_not_a_result(policy, status):
+    app = flask.Flask("shop")
+    app.register_error_handler(500, lambda _: ("sorry", status))
+    app.post("/pay")(idempotent(policy)(lambda: {"charge": object()}))
+    assert [app.test_client().post("/pay", headers={"Idempotency-Key": "k"}).status_code for _ in "12"] == [status, 409]
+
+
+def test_an_outer_retry_may_follow_only_an_error_without_an_effect(policy):
+    app, errors = flask.Flask("shop"), [ConnectionRefusedError()]
+
+    @idempotent(replace(policy, no_effect_for=[ConnectionRefusedError]))
+    def pay():
+        card = flask.request.form["card"]
+        return fail(errors.pop()) if errors else card
+
+    @app.post("/pay")
+    def retry():
+        with suppress(OSError):
+            return pay()
+        return pay()
+
+    def send(key):
+        return app.test_client().post("/pay", headers={"Idempotency-Key": key}, data={"card": "visa"})
+
+    app.testing = True
+    responses = [send("k"), send("k")]
+    assert [(r.text, "Idempotent-Replayed" in r.headers) for r in responses] == [("visa", False), ("visa", True)]
+    errors.append(TimeoutError())
+    with pytest.raises(InvalidError, match="move a retry"):
+        send("other")

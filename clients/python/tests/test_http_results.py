@@ -1,6 +1,6 @@
 """The table of results and the test helper in every adapter, through each framework's test client.
 
-The conformance suite has the same table, but lacks Starlette, Ninja, Flask-RESTful and `NoEffect`.
+The conformance suite lacks Starlette and Ninja, so they run the whole table. The others run only its missing rows.
 """
 
 import asyncio
@@ -106,9 +106,7 @@ def flask_shop(pay, render, **options):
     return app.test_client().post
 
 
-@pytest.fixture(params=[starlette_shop, fastapi_shop, django_shop, rest_shop, ninja_shop, flask_shop])
-def shop(request):
-    return request.param
+SHOPS = [starlette_shop, fastapi_shop, django_shop, rest_shop, ninja_shop, flask_shop]
 
 
 def marked(error):
@@ -118,23 +116,34 @@ def marked(error):
         raise NoEffect from cause
 
 
+CONFORMANCE_ROWS = {
+    "returned 503": (lambda: 503, 503, "completed"),
+    "returned 401": (lambda: 401, 401, "completed"),
+    "raised 402": (lambda: fail(ShopError(402)), 402, "completed"),
+    **{
+        f"raised {status}": (lambda status=status: fail(ShopError(status)), status, "pending")
+        for status in (401, 403, 408, 429, 503)
+    },
+    "returned a released status": (lambda: 423, 423, "aborted"),
+    "raised a released status": (lambda: fail(ShopError(500)), 500, "aborted"),
+    "listed": (lambda: fail(RefusedError(402)), 402, "aborted"),
+}
+OTHER_ROWS = {
+    "raised 200": (lambda: fail(ShopError(200)), 200, "pending"),
+    "a crash, although 500 is released": (lambda: 1 / 0, 500, "pending"),
+    "listed and unhandled": (lambda: fail(ConnectionRefusedError()), 500, "aborted"),
+    "marked": (lambda: marked(ShopError(503)), 503, "aborted"),
+    "marked without a cause": (lambda: fail(NoEffect()), 500, "aborted"),
+}
+
+
 @pytest.mark.parametrize(
-    ("handler", "status", "record"),
+    ("shop", "handler", "status", "record"),
     [
-        pytest.param(lambda: 503, 503, "completed", id="returned 503"),
-        pytest.param(lambda: 401, 401, "completed", id="returned 401"),
-        pytest.param(lambda: fail(ShopError(402)), 402, "completed", id="raised 402"),
-        *[
-            pytest.param(lambda status=status: fail(ShopError(status)), status, "pending", id=f"raised {status}")
-            for status in (200, 401, 403, 408, 429, 503)
-        ],
-        pytest.param(lambda: 1 / 0, 500, "pending", id="a crash, although 500 is released"),
-        pytest.param(lambda: 423, 423, "aborted", id="returned a released status"),
-        pytest.param(lambda: fail(ShopError(500)), 500, "aborted", id="raised a released status"),
-        pytest.param(lambda: fail(RefusedError(402)), 402, "aborted", id="listed"),
-        pytest.param(lambda: fail(ConnectionRefusedError()), 500, "aborted", id="listed and unhandled"),
-        pytest.param(lambda: marked(ShopError(503)), 503, "aborted", id="marked"),
-        pytest.param(lambda: fail(NoEffect()), 500, "aborted", id="marked without a cause"),
+        pytest.param(shop, *row, id=f"{shop.__name__}: {name}")
+        for shop in SHOPS
+        for name, row in (CONFORMANCE_ROWS | OTHER_ROWS).items()
+        if name in OTHER_ROWS or shop in (starlette_shop, ninja_shop)
     ],
 )
 def test_the_table_of_results(shop, handler, status, record):
@@ -173,6 +182,7 @@ def test_flask_restful_stores_an_error_that_it_also_reports_as_unhandled():
     assert [app.test_client().post("/pay", headers={"Idempotency-Key": "k"}).status_code for _ in "12"] == [402, 402]
 
 
+@pytest.mark.parametrize("shop", SHOPS)
 def test_the_helper_accepts_a_covered_route(shop):
     charges = []
     post = shop(lambda: charges.append(1) or 201, None)

@@ -5,21 +5,22 @@ import os
 import pickle
 import subprocess
 import sys
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from decimal import Decimal
 from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, TypedDict
+from typing import TYPE_CHECKING, Annotated, Any, Generic, Literal, TypedDict, TypeVar
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import pydantic
 import pytest
 from support import ROOT, example, never
 
 import idemd
-from idemd import Completed, Executor, InvalidError, MemoryStore
+from idemd import Completed, Executor, InvalidError, MemoryStore, PendingError, UnstorableError
 
 if TYPE_CHECKING:
     from shop import Order
@@ -68,6 +69,105 @@ def test_the_first_value_and_the_replay_have_the_type(executor, result_type, val
     for work in (lambda: value, never):
         found = once.run_once("k", work, result_type=result_type)
         assert (found, type(found)) == (value, type(value))
+
+
+T = TypeVar("T")
+
+
+@dataclass
+class Approved:
+    id: str
+
+
+@dataclass
+class Declined:
+    id: str
+
+
+@dataclass
+class Reviewed(Approved):
+    reviewer: str
+
+
+@dataclass(eq=False)
+class Money:
+    cents: int
+
+    def __post_init__(self):
+        self.cents *= 100
+
+
+@dataclass
+class Captured:
+    state: str = field(init=False, default="new")
+
+
+class Login(pydantic.BaseModel):
+    note: str = pydantic.Field("", exclude=True)
+    secret: pydantic.SecretStr | None = None
+
+
+class Page(pydantic.BaseModel, Generic[T], extra="allow"):
+    items: list[T] = []
+    _request: object = pydantic.PrivateAttr(default_factory=object)
+
+
+CAPTURED = Captured()
+CAPTURED.state = "captured"
+
+
+@pytest.mark.parametrize(
+    ("result_type", "value"),
+    [
+        (datetime, datetime(2030, 10, 27, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin"))),
+        (tuple[float, Decimal], (1, 0)),
+        (Sequence[Receipt], (RECEIPT,)),
+        (dict[UUID, frozenset[Currency]], {UUID(int=1): frozenset(Currency)}),
+        (Money, Money(0)),
+        (Page[Charge], Page(items=[CHARGE], cursor="a")),
+        (Page[Receipt], Page[Receipt]()),
+    ],
+)
+def test_an_ordinary_value_counts_as_unchanged(result_type, value):
+    assert Executor(MemoryStore(), prefix="t:").execute_once("k", lambda: value, result_type=result_type).stored
+
+
+@pytest.mark.parametrize(
+    ("result_type", "value", "text"),
+    [
+        (Approved | Declined, Declined("1"), "from Declined to Approved.*Literal"),
+        (dict[str, list[Approved]], {"a": [Reviewed("1", "ada")]}, r"value\['a'\]\[0\] would change from Reviewed"),
+        (Money, Money(5), "value.cents .*__post_init__"),
+        (Annotated[Decimal, pydantic.AfterValidator(lambda cents: cents / 100)], Decimal(5), "validators"),
+        (Captured, CAPTURED, "value.state"),
+        (Login, Login(note="a"), "value.note"),
+        (Login, Login(secret="a"), "value.secret"),
+        (Page, Page(fee=Decimal(1)), "from Decimal to str"),
+        (set[int], {enum.IntEnum("Level", "LOW").LOW}, "from Level to int"),
+        (dict[Any, Decimal], {1: Decimal(1)}, "other contents"),
+    ],
+)
+def test_a_value_that_would_change_is_not_stored(result_type, value, text):
+    store = MemoryStore()
+    once = Executor(store, prefix="t:")
+    resolving = Executor(store, prefix="t:", resolve_abandoned=lambda *_: Completed(value))
+
+    def charge(order) -> result_type:
+        return value
+
+    def refused(call):
+        with pytest.raises(UnstorableError, match=text) as raised:
+            call()
+        # A caller would take the value of a step for that of the operation.
+        assert raised.value.value is (None if raised.value.step else value)
+
+    refused(lambda: once.run_once("k", lambda: value, result_type=result_type))
+    with pytest.raises(PendingError):
+        once.run_once("k", never)
+    refused(lambda: once.task("{order}")(charge)(1))
+    refused(lambda: once.run_operation("op", lambda op: op.step("s", lambda: value, result_type=result_type)))
+    store.advance(60)
+    refused(lambda: resolving.run_once("k", never, result_type=result_type))
 
 
 def test_a_step_has_its_own_type_also_for_its_resolver():

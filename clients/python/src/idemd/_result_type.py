@@ -38,7 +38,7 @@ def return_type(function: Any) -> Any:
 
 
 def _new_codec(result_type: Any) -> Codec:
-    return JsonCodec() if _is_json(result_type, ()) else _TypedCodec(result_type)
+    return JsonCodec() if _is_json(result_type, ()) else TypedCodec(result_type)
 
 
 _cached_codec = lru_cache(1024)(_new_codec)
@@ -64,7 +64,7 @@ def _is_json(kind: Any, enclosing: tuple[Any, ...]) -> bool:
     return all(_is_json(each, (*enclosing, kind)) for each in parts)
 
 
-class _TypedCodec:
+class TypedCodec:
     def __init__(self, result_type: Any) -> None:
         try:
             from pydantic import ConfigDict, TypeAdapter

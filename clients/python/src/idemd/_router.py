@@ -6,7 +6,7 @@ connections to each primary.
 
 import os
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from enum import IntEnum
 from functools import partial
 from random import random
@@ -15,18 +15,16 @@ from typing import Any, TypeAlias
 
 import redis
 import redis.asyncio
-from redis.cluster import ClusterNode, NodesManager
-from redis.crc import key_slot
 from redis.exceptions import NoPermissionError, RedisClusterException
 
 from ._errors import StoreError
 from ._identity import ForeignDeploymentError
+from ._internals import Address, Remap, SlotMap, seeds_of
 from ._lookups import Lookup, Lookups
 
 # While a shard is down, its calls cause at most one lookup in this time.
 LOOKUP_PAUSE = 0.1
 
-Address: TypeAlias = tuple[str, int]
 ClusterClient: TypeAlias = redis.RedisCluster | redis.asyncio.RedisCluster
 
 
@@ -46,11 +44,11 @@ class Router:
         self,
         seeds: Sequence[Address],
         options: dict[str, Any],
-        remap: Callable[[Address], Address] | None,
+        remap: Remap,
         lookups: Lookups,
     ) -> None:
         self._seeds, self._options, self._remap, self._lookups = seeds, options, remap, lookups
-        self._map: Any = None
+        self._map: SlotMap | None = None
         self._error = StoreError("no lookup has ended")
         self._suspects: dict[Address, _Rank] = {}
         self._pause_end = 0.0
@@ -66,22 +64,17 @@ class Router:
                     self._suspects, self._pause_end = {}, monotonic() + LOOKUP_PAUSE
         if not self._map:
             raise StoreError(f"no node has sent a slot map: {self._error}", unavailable=self._error.unavailable)
-        return self._route(key)
+        return self._map.primary(key)
 
     def suspect(self, address: Address, redirected: bool) -> None:
         self._suspects[address] = _Rank.REDIRECTED if redirected else _Rank.FAILED
 
-    def _route(self, key: bytes) -> Address:
-        # `get_node_from_slot` takes a lock, which a forked child may have inherited.
-        node = self._map.slots_cache[key_slot(key)][0]
-        return node.host, node.port
-
     def _needs_lookup(self, key: bytes) -> bool:
-        rank = self._suspects.get(self._route(key)) if self._map else _Rank.FAILED
+        rank = self._suspects.get(self._map.primary(key)) if self._map else _Rank.FAILED
         return rank is _Rank.REDIRECTED or (rank is _Rank.FAILED and monotonic() >= self._pause_end)
 
     def _look_up(self) -> None:
-        known = [(node.host, node.port) for node in self._map.nodes_cache.values()] if self._map else []
+        known = self._map.addresses() if self._map else []
         ranks = dict.fromkeys(self._seeds, _Rank.SEED) | dict.fromkeys(known, _Rank.KNOWN) | self._suspects
         # The order within a rank is random, because a node's map can stay stale.
         addresses = sorted(ranks, key=lambda address: ranks[address] + random())
@@ -90,12 +83,9 @@ class Router:
         except StoreError as error:
             self._error = error
 
-    def _read_map(self, host: str, port: int) -> NodesManager:
-        node = ClusterNode(host, port)  # type: ignore[no-untyped-call]
+    def _read_map(self, host: str, port: int) -> SlotMap:
         try:
-            return NodesManager(
-                [node], from_url=True, require_full_coverage=True, address_remap=self._remap, **self._options
-            )
+            return SlotMap((host, port), self._remap, self._options)
         except (RedisClusterException, redis.RedisError, OSError) as error:
             # redis-py reports every error reply, even NOPERM, as "Cluster mode is not enabled".
             cause = error.__cause__ or error
@@ -106,9 +96,6 @@ class Router:
             advice = "; without shards, remove shards=True" if unsharded else ""
             message = str(cause) if isinstance(cause, ForeignDeploymentError) else f"{host}:{port}: {cause}{advice}"
             raise StoreError(message, unavailable=not (denied or unsharded)) from None
-        finally:
-            if node.redis_connection:
-                node.redis_connection.connection_pool.disconnect()
 
 
 def client_settings(client: Any) -> list[dict[str, Any]]:
@@ -120,5 +107,4 @@ def client_settings(client: Any) -> list[dict[str, Any]]:
     if given.get("ssl") or issubclass(given.get("connection_class", object), tls_classes):
         options |= {name: value for name, value in given.items() if name.startswith("ssl_")}
         options["connection_class"] = redis.SSLConnection
-    nodes = [*getattr(client, "startup_nodes", ()), *client.nodes_manager.startup_nodes.values()]
-    return [options | {"host": node.host, "port": int(node.port)} for node in nodes]
+    return [options | {"host": host, "port": port} for host, port in seeds_of(client)]

@@ -35,7 +35,8 @@ from ._outcomes import (
     RunAgain,
 )
 from ._renewal import Renewal
-from ._result_type import codec_for
+from ._result_type import TypedCodec, codec_for
+from ._unchanged import check_unchanged
 from ._validate import RESULT_BYTES_MAX
 
 T = TypeVar("T")
@@ -121,7 +122,10 @@ class Runner:
             max_bytes = RESULT_BYTES_MAX - (attempt.encryption_key.overhead_bytes if attempt.encryption_key else 0)
             if len(result) > max_bytes:
                 raise ValueError(f"it has {len(result)} bytes, expected at most {max_bytes}")
-            return result, self._codec.loads(result)
+            decoded = self._codec.loads(result)
+            if isinstance(self._codec, TypedCodec):
+                check_unchanged(value, decoded)
+            return result, decoded
         except Exception as error:
             raise UnstorableError(f"the work ran, but its value cannot be stored: {error}", value) from error
 

@@ -30,9 +30,10 @@ from redis.exceptions import (
 from . import _validate as validate
 from ._errors import InvalidError, StoreError
 from ._identity import ForeignDeploymentError, Identity, address_of
+from ._internals import Address, TlsConnection, remap_of
 from ._lookups import LOOKUP_TIMEOUT, Lookup, Lookups
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending
-from ._router import Address, ClusterClient, Router, client_settings
+from ._router import ClusterClient, Router, client_settings
 
 CONNECT_TIMEOUT = 2.0
 SERVER_TIMEOUT = 6.0
@@ -68,7 +69,7 @@ class Store:
     ) -> None:
         remap = None
         if isinstance(url, ClusterClient):
-            shards, settings, remap = True, client_settings(url), url.nodes_manager.address_remap
+            shards, settings, remap = True, client_settings(url), remap_of(url)
         elif isinstance(url, Sequence) and url:
             settings = [_parse(each) for each in ([url] if isinstance(url, str) else url)]
         else:
@@ -225,7 +226,7 @@ class Store:
         if isinstance(error, ReadOnlyError) and not self.is_cluster:
             return "; use the primary's address, or for a cluster, a list of its nodes"
         if isinstance(error, NoPermissionError):
-            return "; give the user +idem and a key pattern that covers the prefix, which is idem:http: for HTTP"
+            return "; give the user +idem and a key pattern that covers the prefix (for HTTP, idem:http: by default)"
         return ""
 
     def _take_idle(self, address: Address | None) -> Iterator[Any]:
@@ -284,17 +285,6 @@ class Store:
             raise StoreError(message, unavailable=error.unavailable) from None
 
 
-class _TlsConnection(redis.SSLConnection):
-    def _wrap_socket_with_ssl(self, sock: Any) -> Any:
-        # DNS needs the trailing dot of an absolute name, but no certificate has that dot.
-        host = self.host
-        self.host = host.removesuffix(".")
-        try:
-            return super()._wrap_socket_with_ssl(sock)  # type: ignore[no-untyped-call]
-        finally:
-            self.host = host
-
-
 class _Node:
     """The connection settings from one URL."""
 
@@ -304,7 +294,7 @@ class _Node:
         self._options["socket_timeout"] = timeout = self._options.get("socket_timeout") or timeout
         self._class = self._options.pop("connection_class", redis.Connection)
         if self._class is redis.SSLConnection:
-            self._class = _TlsConnection
+            self._class = TlsConnection
         on_connect = partial(identity.on_connect, self._options.get("redis_connect_func"))
         self._options["redis_connect_func"] = partial(on_connect, pins=True)
         self._lookup: dict[str, Any] = {

@@ -7,6 +7,7 @@ The decorator sends BEGIN. Django commits and renders outside every decorator, s
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
 from contextvars import copy_context
 from dataclasses import dataclass
 from functools import partial, wraps
@@ -20,6 +21,7 @@ from django.http import HttpRequest, HttpResponse, QueryDict, RawPostDataExcepti
 
 from ._errors import InvalidError
 from ._http._blocking import (
+    SECOND_CALL,
     BlockingCall,
     Policy,
     ResponseReader,
@@ -33,7 +35,7 @@ from ._http._keys import AbandonedRequest, OperationKey, Principal, operation_in
 from ._http._problems import METHODS
 from ._http._request import Head
 from ._http._response import Response
-from ._rest_framework import check_object_permissions, response_with_data, view_of
+from ._rest_framework import response_with_data, view_of
 
 __all__ = [
     "AbandonedRequest",
@@ -151,15 +153,23 @@ def _on_unhandled_error(request: object = None, **_: object) -> None:
 got_request_exception.connect(_on_unhandled_error)
 
 
-def _open_transaction() -> str | None:
+def _transactions() -> dict[str, bool]:
+    """Returns the databases that are in an atomic block, and for each, whether Django will roll that block back."""
+    found = {}
     for connection in connections.all(initialized_only=True):
-        if connection.in_atomic_block:
-            try:
-                # A durable block accepts only the transaction of a TestCase around it.
-                with transaction.atomic(connection.alias, savepoint=False, durable=True):
-                    pass
-            except RuntimeError:
-                return str(connection.alias)
+        with suppress(transaction.TransactionManagementError):
+            found[connection.alias] = transaction.get_rollback(connection.alias)
+    return found
+
+
+def _open_transaction() -> str | None:
+    for alias in _transactions():
+        try:
+            # A durable block accepts only the transaction of a TestCase around it.
+            with transaction.atomic(alias, savepoint=False, durable=True):
+                pass
+        except RuntimeError:
+            return alias
     return None
 
 
@@ -203,7 +213,6 @@ def _cover_function(policy: Policy, view: Callable[..., Any]) -> Callable[..., A
         if passes_through(policy, head):
             return view(request, *args, **kwargs)
         link = _checked_link(request)
-        check_object_permissions(request)
         call = link.call = _Call(policy, head)
         call.rest_view = view_of(request)
         # The middleware sets this flag before it reads `link.call`, so either it waits or the view does not run.
@@ -217,6 +226,8 @@ def _cover_function(policy: Policy, view: Callable[..., Any]) -> Callable[..., A
                     return view(request, *args, **kwargs)
             finally:
                 call.is_in_view = False
+                # After a database error that the view has caught, Django rolls back without an exception.
+                call.is_rolled_back = any(_transactions().values())
 
         return call.run(request, run)
 
@@ -231,8 +242,8 @@ def _checked_link(request: object) -> _Link:
             f"a transaction on the database {link.open_transaction!r} would commit after the response is stored; "
             "use ATOMIC_REQUESTS, or list the middleware that opens it after IdempotencyMiddleware"
         )
-    if link.call:
-        raise ImproperlyConfigured("a request can call only one covered view; remove one idempotent")
+    if link.call and not link.call.release_for_retry():
+        raise ImproperlyConfigured(SECOND_CALL)
     return link
 
 

@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from functools import wraps
 from typing import Any
 
-from fastapi import Request, Response
+from fastapi import Depends, Request, Response
 from fastapi.routing import APIRoute
 from starlette.types import Receive, Scope, Send
 
@@ -43,7 +43,10 @@ def idempotent_route(policy: Policy) -> type[APIRoute]:
     class IdempotentRoute(APIRoute):
         def __init__(self, path: str, endpoint: Callable[..., Any], **options: Any) -> None:
             self._covered = any(method.upper() in METHODS for method in options.get("methods") or ())
-            super().__init__(path, _cover(endpoint) if self._covered else endpoint, **options)
+            if self._covered:
+                endpoint = _cover(endpoint)
+                options["dependencies"] = [*(options.get("dependencies") or ()), Depends(_share_headers)]
+            super().__init__(path, endpoint, **options)
 
         async def handle(self, scope: Scope, receive: Receive, send: Send) -> None:
             call = Call(policy, scope, receive, send)
@@ -85,12 +88,19 @@ def idempotent_route(policy: Policy) -> type[APIRoute]:
     return IdempotentRoute
 
 
+async def _share_headers(response: Response) -> None:
+    """All dependencies get this one response. FastAPI drops its headers if the endpoint returns another response."""
+    if call := _call.get():
+        call.outside_headers = response.raw_headers
+
+
 def _cover(endpoint: Callable[..., Any]) -> Callable[..., Any]:
     """Some versions of `include_router` build the route again. The inner wrapper then finds the record acquired."""
     functions = (endpoint, inspect.unwrap(endpoint))
     if any(inspect.isgeneratorfunction(each) or inspect.isasyncgenfunction(each) for each in functions):
         raise InvalidError("a covered endpoint cannot be a generator; return a StreamingResponse")
 
+    # A `def` wrapper would hold a thread of the pool during BEGIN. Callbacks that need that pool would then deadlock.
     @wraps(endpoint)
     async def covered_endpoint(**arguments: Any) -> Any:
         call = _call.get()

@@ -12,6 +12,7 @@ from flask import Flask, Request, after_this_request, current_app, got_request_e
 
 from ._errors import InvalidError
 from ._http._blocking import (
+    SECOND_CALL,
     BlockingCall,
     Policy,
     ResponseReader,
@@ -50,8 +51,8 @@ def idempotent(policy: Policy) -> Callable[[Callable[..., Any]], Callable[..., A
             head = read_head(policy, request.environ, request.root_path + request.path)
             if passes_through(policy, head):
                 return run()
-            if _CALL in request.environ:
-                raise InvalidError("a request can call only one covered view; remove one idempotent")
+            if (earlier := request.environ.get(_CALL)) and not earlier.release_for_retry():
+                raise InvalidError(SECOND_CALL)
             call = request.environ[_CALL] = _Call(policy, head)
 
             def run_plain() -> Any:

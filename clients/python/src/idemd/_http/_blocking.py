@@ -11,10 +11,13 @@ from typing import Any
 
 from .._runtime import Blocking
 from ._exchange import Exchange
+from ._keys import OPERATION
 from ._policy import BasePolicy
 from ._problems import Problem, ProblemError
 from ._request import Head, encode_path
 from ._response import NO_BODY, Response
+
+SECOND_CALL = "a request can call only one covered view, once; remove one idempotent, or move a retry below idempotent"
 
 
 class Policy(BasePolicy):
@@ -120,6 +123,8 @@ class BlockingCall(ABC):
         self._acquired = False
         self._view_status: int | None = None
         self.has_crashed = False
+        self.is_rolled_back = False
+        """The transaction around the view does not commit, so a response below 400 would be a false success."""
 
     @abstractmethod
     def read_body(self, request: Any, head: Head, limit: int) -> bytes: ...
@@ -171,12 +176,20 @@ class BlockingCall(ABC):
     def note_crash(self) -> None:
         """The framework reports an unhandled error. Some extensions also report errors that they render as 4xx."""
         self.has_crashed = True
+        self.note_error()
 
     def close(self) -> None:
         """Ends a call that has not passed `finish`, because an exception has left the framework."""
         if self._acquired:
             self._acquired = False
             Blocking.run(self._exchange.leave_unstored(None))
+
+    def release_for_retry(self) -> bool:
+        """Frees the key if the view has failed without an effect. Returns whether the request may begin again."""
+        if self._exchange.had_no_effect:
+            self.close()
+            self._head.state.pop(OPERATION, None)
+        return self._exchange.had_no_effect
 
     def finish(self, response: Any) -> Any:
         """Takes the framework's finished response, and returns the response to send."""
@@ -186,7 +199,7 @@ class BlockingCall(ABC):
             is_rejected = exchange.failed or (status >= 300 and status != self._answer.status)
             return response if is_rejected else self.overwrite(response, self._answer)
         # `store_status` speaks about the application's responses, and not about the framework's last resort.
-        if self.has_crashed and status >= 500:
+        if self.has_crashed and not 400 <= status < 500:
             self.close()
         if not self._acquired:
             return response
@@ -198,10 +211,12 @@ class BlockingCall(ABC):
             del response.headers[self._policy.replay_header]
         problem = None
         try:
-            if exchange.stores(status):
-                problem = Blocking.run(exchange.complete(self.read_response(self._policy, response)))
-            else:
+            if not exchange.stores(status):
                 Blocking.run(exchange.leave_unstored(status))
+            elif self.is_rolled_back and status < 400:
+                problem = exchange.problem(Problem.ROLLED_BACK)
+            else:
+                problem = Blocking.run(exchange.complete(self.read_response(self._policy, response)))
         except ProblemError as error:
             problem = exchange.problem(error.problem)
         self._acquired = False

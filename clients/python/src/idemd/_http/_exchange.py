@@ -44,7 +44,7 @@ class Exchange:
         self._head = head
         self.failed = False
         """The response renders an error of the handler, or of a later commit or serializer."""
-        self._had_no_effect = False
+        self.had_no_effect = False
 
     async def accept(self, request: Any, read_body: Callable[[], Awaitable[bytes]]) -> Response | None:
         """Checks the method, the login, the key and the body, in this order."""
@@ -107,18 +107,18 @@ class Exchange:
     def handler_raised(self, error: Exception) -> BaseException:
         """Returns the error for the application's error handling: `error`, or the cause of a `NoEffect`."""
         self.failed = True
-        self._had_no_effect |= isinstance(error, (NoEffect, *self._policy.no_effect_for))
+        self.had_no_effect |= isinstance(error, (NoEffect, *self._policy.no_effect_for))
         return error.__cause__ if isinstance(error, NoEffect) and error.__cause__ else error
 
     def stores(self, status: int) -> bool:
         """Returns whether the application's response is a result."""
-        if self._had_no_effect or status in self._policy._released:
+        if self.had_no_effect or status in self._policy._released:
             return False
         return not self.failed or (400 <= status < 500 and status not in TEMPORARY_STATUSES)
 
     async def leave_unstored(self, status: int | None) -> None:
         """Frees the key, or leaves the record pending. `status` is `None` if no error handler rendered the error."""
-        if self._had_no_effect or status in self._policy._released:
+        if self.had_no_effect or status in self._policy._released:
             await self._attempts.abort(self._attempt)
             self._attempts.count("not_stored")
         else:

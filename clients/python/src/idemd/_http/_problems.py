@@ -84,6 +84,7 @@ class Problem(Enum):
     HEADER_BYTES = 500, "The handler ran, but the headers to store exceed 8192 bytes."
     HEADER_VALUES = 500, "The handler ran, but the headers to store have more than 255 values."
     RESPONSE_BROKEN = 500, "The handler ran, but its response body ended in an error."
+    ROLLED_BACK = 500, "The handler ran, but its transaction was rolled back. Do not retry with a new key."
     TIMEOUT = 500, "The handler did not finish within the response timeout."
     HOLD_ENDED = 500, "The handler did not finish before the hold ended."
     COMPLETION_UNKNOWN = (

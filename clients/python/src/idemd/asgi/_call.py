@@ -33,6 +33,8 @@ class Call:
         """Runs after the handler's response was stored and sent."""
         self.expected_status: int | None = None
         """The status of the handler's response, if the adapter sees it. Any other status renders a later error."""
+        self.outside_headers: list[tuple[bytes, bytes]] = []
+        """Outer code has set these headers before `enter`. A replay and a problem document get them too."""
         self._policy, self._scope, self._client_receive, self._client_send = policy, scope, receive, send
         self._capture = Capture(policy.max_response_bytes)
         self._body: bytes | None = None
@@ -58,14 +60,16 @@ class Call:
     async def enter(self) -> responses.Response | None:
         """Returns `None` if the handler may run, and otherwise the response to send instead."""
         policy, exchange = self._policy, self.exchange
+        # The handler adds its own headers to the same list.
+        self.outside_headers = list(self.outside_headers)
         if refusal := await exchange.accept(HTTPConnection(self._scope), self.body):
-            return native(refusal)
+            return self._answer(refusal)
         if len(policy._in_flight) >= policy.max_detached:
-            return native(exchange.problem(Problem.TOO_MANY_IN_FLIGHT))
+            return self._answer(exchange.problem(Problem.TOO_MANY_IN_FLIGHT))
         policy._in_flight.add(self)
         if answer := await exchange.begin(Request(self._scope, self._body_message), self._buffer):
             policy._in_flight.discard(self)
-            return native(answer)
+            return self._answer(answer)
         self.acquired = True
         self._capture.limit_time(*exchange.time_limit())
         self._ask_for_plain_bytes()
@@ -112,9 +116,16 @@ class Call:
             self._policy._in_flight.discard(self)
             self._scope.update(self._hidden)
         if not self._cancelled:
-            await native(problem or self._unmarked(response))(self._scope, self._client_receive, self._client_send)
+            reply = self._answer(problem) if problem else native(self._unmarked(response))
+            await reply(self._scope, self._client_receive, self._client_send)
         if self.background and not problem:
             await self.background()
+
+    def _answer(self, answer: Response) -> responses.Response:
+        """Builds a replay or a problem document. Its own headers replace outer ones with the same name."""
+        names = {name for name, _ in answer.headers}
+        outside = [each for each in self.outside_headers if each[0] not in names]
+        return native(replace(answer, headers=[*answer.headers, *outside]))
 
     def _unmarked(self, response: Response) -> Response:
         """A handler must not be able to mark a first response as a replay."""

@@ -7,7 +7,6 @@ from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.middleware.exceptions import ExceptionMiddleware
 from starlette.requests import Request
-from starlette.routing import Match, Router
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from .._errors import InvalidError
@@ -19,7 +18,7 @@ from ._policy import Policy
 class IdempotencyMiddleware:
     """Runs the handler once per Idempotency-Key, and replays its response.
 
-    Pass it in the `middleware` of a Starlette `Route` or `Mount`. It covers every HTTP request that reaches it.
+    Pass it in the `middleware` of a Starlette `Route`. It covers every HTTP request that reaches it.
     """
 
     def __init__(self, app: ASGIApp, policy: Policy) -> None:
@@ -36,7 +35,7 @@ class IdempotencyMiddleware:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         call = Call(self._policy, scope, receive, send) if scope["type"] == "http" else None
-        if call is None or passes_through(self._policy, call.head) or not _reaches_a_route(self.app, scope):
+        if call is None or passes_through(self._policy, call.head):
             return await self.app(scope, receive, send)
 
         async def handler(scope: Scope, receive: Receive, send: Send) -> None:
@@ -72,15 +71,3 @@ def _with_error_handlers(handler: ASGIApp, application: object, call: Call) -> A
         if kind not in (500, Exception):
             middleware.add_exception_handler(kind, observed(render))
     return middleware
-
-
-def _reaches_a_route(app: object, scope: Scope) -> bool:
-    """A stored redirect of a mounted router to the path with a slash would block the request that follows it."""
-    # A middleware before the router may change the path.
-    if not isinstance(app, Router) or app.middleware_stack != app.app:
-        return True
-    for route in app.routes:
-        match, child_scope = route.matches(scope)
-        if match is Match.FULL:
-            return _reaches_a_route(getattr(route, "app", None), {**scope, **child_scope})
-    return app.default != app.not_found

@@ -1,0 +1,59 @@
+"""Every use of redis-py beyond its documented API. `check oldest` and `check newest` test redis-py 5.0.1 to 8.
+
+* redis-py has no option for the name that a certificate must match. Without the override, a client cannot use TLS
+  with a node that announces an absolute name.
+* Only `NodesManager` reads a slot map without also sending commands, and only it has all settings of a `RedisCluster`.
+"""
+
+from collections.abc import Callable
+from typing import Any, TypeAlias
+
+import redis
+from redis.cluster import ClusterNode, NodesManager
+from redis.crc import key_slot
+
+Address: TypeAlias = tuple[str, int]
+Remap: TypeAlias = Callable[[Address], Address] | None
+
+
+class TlsConnection(redis.SSLConnection):
+    def _wrap_socket_with_ssl(self, sock: Any) -> Any:
+        # DNS needs the trailing dot of an absolute name, but no certificate has that dot.
+        host = self.host
+        self.host = host.removesuffix(".")
+        try:
+            return super()._wrap_socket_with_ssl(sock)  # type: ignore[no-untyped-call]
+        finally:
+            self.host = host
+
+
+class SlotMap:
+    """The map that one node has sent. Construction raises redis-py's errors."""
+
+    def __init__(self, address: Address, remap: Remap, options: dict[str, Any]) -> None:
+        node = ClusterNode(*address)  # type: ignore[no-untyped-call]
+        try:
+            self._nodes = NodesManager(
+                [node], from_url=True, require_full_coverage=True, address_remap=remap, **options
+            )
+        finally:
+            if node.redis_connection:
+                node.redis_connection.connection_pool.disconnect()
+
+    def primary(self, key: bytes) -> Address:
+        # `get_node_from_slot` takes a lock, which a forked child may have inherited.
+        node = self._nodes.slots_cache[key_slot(key)][0]
+        return node.host, node.port
+
+    def addresses(self) -> list[Address]:
+        return [(node.host, node.port) for node in self._nodes.nodes_cache.values()]
+
+
+def seeds_of(client: Any) -> list[Address]:
+    nodes = [*getattr(client, "startup_nodes", ()), *client.nodes_manager.startup_nodes.values()]
+    return [(node.host, int(node.port)) for node in nodes]
+
+
+def remap_of(client: Any) -> Remap:
+    remap: Remap = client.nodes_manager.address_remap
+    return remap
