@@ -83,6 +83,39 @@ both("the error handler sees the status and the headers that the handler has set
   assert.deepEqual([headers["content-language"], headers["set-cookie"]], ["de", undefined]);
 });
 
+both("an error handler inside renders any error, and its status decides", async (start) => {
+  const refused = Object.assign(new Error("refused"), { answer: 503 });
+  const errorWith = (answer) => Object.assign(new RangeError("No."), { answer });
+  const logError = (error, _req, _res, next) => next(error);
+  const render = (error, _req, res, _next) => res.status(error.answer).set("x-kind", error.name).json(error instanceof RangeError);
+  const errors = [
+    [errorWith(402), 402, "completed"],
+    ...[200, 429, 502].map((status) => [errorWith(status), status, "pending"]),
+    [new NoEffect("no", { cause: refused }), 503, "missing"],
+    [Object.assign(new Declined("listed"), { answer: 503 }), 503, "missing"],
+  ];
+  for (const [error, status, state] of errors) {
+    const app = await start(echo, { inside: [() => Promise.reject(error), logError, render], noEffectFor: [Declined] });
+    assert.ok(check(await app.post(), status, String(error instanceof RangeError))["x-kind"]);
+    assert.equal(await app.state(), state);
+    if (state === "completed") assert.equal(check(await app.post(), status, "true")["idempotent-replayed"], "true");
+  }
+});
+
+both("a response after an error handler has recovered is stored", async (start, express) => {
+  const app = await start(echo, { inside: [express.json(), () => Promise.reject(new Error("cache")), (_error, _req, _res, next) => next()] });
+  check(await app.post(), 201);
+  assert.equal(await app.state(), "completed");
+});
+
+both("the record of a provider's error has none of the client's settings", async (start) => {
+  const config = { headers: { Authorization: "Bearer secret" }, validateStatus() {} };
+  const app = await startThrowing(start, createError(402, Object.assign(new Error("No."), { config, code: "funds" })));
+  await app.post();
+  const record = (await shared.send("GET", app.record())).toString();
+  assert.ok(record.includes("funds") && !record.includes("secret"), record);
+});
+
 both("a parser's error follows the same table", async (start, express) => {
   const upload = { headers: { "content-type": "multipart/form-data; boundary=b" }, body: '--b\r\nContent-Disposition: form-data; name="f"; filename="f"\r\n\r\nx\r\n--b--\r\n' };
   const failures = [

@@ -27,6 +27,7 @@ const PRELUDE = `
   }
   const authenticate = (req, res, next) => ((req.user = { id: "ada", tenant: "acme" }), next());
   const authorize = (req, res, next) => (req.get("Authorization") === "Bearer viewer" ? res.sendStatus(403) : next());
+  const renderError = (error, req, res, next) => res.sendStatus(error.status ?? 500);
   class BankUnreachable extends Error {}
 `;
 const run = (code) => node("--input-type=module", "-e", PRELUDE + code.replace("127.0.0.1:7379", server.address));

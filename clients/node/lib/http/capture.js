@@ -33,7 +33,7 @@ const headOf = (res) => ({ status: res.statusCode, message: res.statusMessage, h
 
 /**
  * Resolves to the `{ status, message, headers, body }` that `handler` sends, or rejects with a Problem.
- * If the handler fails, the result has its `error` instead of a body.
+ * If the handler fails, the result has its `error` instead of a body. If an inner error handler responds, it has `renderedError`.
  */
 function capture(handler, req, res, limit) {
   const restore = { res: req.res, next: req.next, headers: req.headers };
@@ -41,7 +41,8 @@ function capture(handler, req, res, limit) {
   const initial = headOf(buffered);
   forward(res, buffered);
   return new Promise((resolve, reject) => {
-    bufferOutput(buffered, limit, resolve, reject);
+    let renderedError;
+    bufferOutput(buffered, limit, (sent) => resolve({ ...sent, renderedError }), reject);
     const fail = (error) => {
       if (buffered.writableEnded) return error && warnFailure("a handler failed after its response", error);
       // The headers of a half-written response would not fit the error handler's body.
@@ -51,7 +52,7 @@ function capture(handler, req, res, limit) {
     const headers = { ...req.headers, "accept-encoding": "identity" };
     // `sendFile` and `render` report their errors to `req.next`.
     Object.assign(req, { res: buffered, next: fail, headers });
-    activeBuffer.run(buffered, async () => handler(req, buffered, fail)).catch(fail);
+    activeBuffer.run(buffered, async () => handler(req, buffered, fail, (error) => (renderedError = error))).catch(fail);
   }).then((sent) => (sent.error ? sent : decompress(sent, limit))).finally(() => {
     Object.assign(req, restore);
     // A logger may read data that the handler or a filter has left on the response.

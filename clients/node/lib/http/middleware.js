@@ -14,7 +14,7 @@ const validate = require("../validate.js");
 const { discardUnread } = require("./body.js");
 const { capture } = require("./capture.js");
 const envelope = require("./envelope.js");
-const { USAGE, compose, isError } = require("./handlers.js");
+const { USAGE, compose, isError, withoutMark } = require("./handlers.js");
 const { Problem } = require("./problem.js");
 const { accept, headerValues } = require("./request.js");
 const { checkSettings } = require("./settings.js");
@@ -35,7 +35,7 @@ function idempotency(store, options) {
       if (!(res instanceof ServerResponse) || typeof req.originalUrl !== "string" || typeof next !== "function") {
         throw new InvalidError("idemd: idempotent(…) needs the req, res and next of Express; with another framework, use the Executor or idem-gateway");
       }
-      if (!settings.keyRequired && headerValues(req, settings.keyHeader).length === 0) handler(req, res, next);
+      if (!settings.keyRequired && headerValues(req, settings.keyHeader).length === 0) handler(req, res, (error) => next(withoutMark(error)));
       else settler.track(layer.serve(handler, req, res)).catch((error) => next(asError(error)));
     };
   };
@@ -81,7 +81,7 @@ class Layer {
       if (this.#inFlight >= settings.maxDetached) throw new Problem("tooManyInFlight");
       req.idempotency = { storageKey: request.storageKey, body: request.body };
       response = await this.#counted(this.#attempt(request, handler, req, res));
-      settings.onOutcome(response.outcome, response.error);
+      settings.onOutcome(response.outcome, response.error ?? response.renderedError);
     } catch (error) {
       if (!(error instanceof Problem)) {
         settings.onOutcome(req.idempotency ? "failed" : "refused", asError(error));
@@ -172,13 +172,15 @@ class Layer {
 
   /** Applies the table of results to the handler's response or error. */
   async #settle(attempt, response) {
-    const { error } = response;
+    const { error, renderedError } = response;
     const status = error ? thrown.statusOf(error) : response.status;
-    if (status !== undefined && (await this.#releases(status))) return this.#release(attempt, response);
+    const failure = error || renderedError;
+    const hasNoEffect = [NoEffect, ...this.#settings.noEffectFor].some((listed) => failure instanceof listed);
+    if (hasNoEffect || (status !== undefined && (await this.#releases(status)))) {
+      return this.#release(attempt, { ...response, error: withoutMark(error) });
+    }
+    if (failure && !(error ? thrown.isResult(error) : thrown.isRefusal(status))) return { outcome: "failed", ...response };
     if (!error) return this.#complete(attempt, response, this.#encode(attempt, response));
-    if (error instanceof NoEffect) return this.#release(attempt, { ...response, error: isError(error.cause) ? error.cause : error });
-    if (this.#settings.noEffectFor.some((listed) => error instanceof listed)) return this.#release(attempt, response);
-    if (!thrown.isResult(error)) return { outcome: "failed", ...response };
     const stored = thrown.toResponse(response, this.#settings.maxResponseBytes);
     return this.#complete(attempt, response, this.#encode(attempt, stored, [thrown.ERROR_HEADER]));
   }
@@ -203,9 +205,9 @@ function send(res, response, { replayHeader }) {
   if (!res.headersSent) res.end(response.body);
 }
 
-function setHead(res, { outcome, status, message, headers, body, error }, replayHeader) {
+function setHead(res, { outcome, status, message, headers, body, error, renderedError }, replayHeader) {
   // The handler started with a copy of all headers, and may have removed some.
-  const isFromHandler = outcome === "executed" || outcome === "not_stored" || (outcome === "failed" && error);
+  const isFromHandler = outcome === "executed" || outcome === "not_stored" || (outcome === "failed" && (error || renderedError));
   const replaced = isFromHandler ? res.getHeaderNames() : error ? [] : envelope.STORED_HEADERS;
   for (const name of replaced) if (!(name in headers)) res.removeHeader(name);
   const omitted = ["content-length", "transfer-encoding", "trailer", replayHeader && replayHeader.toLowerCase()];

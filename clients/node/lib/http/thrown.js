@@ -1,9 +1,10 @@
 // Errors that are results, such as a declined card.
 //
-// The application's error handler runs outside the middleware, which therefore cannot store the rendered response.
+// An error handler of the whole application runs outside the middleware, which therefore cannot store the rendered response.
 // It stores the error's data instead, and a replay passes a plain Error with that data to the same error handler.
 "use strict";
 
+const { toPlain } = require("../json.js");
 const { Problem } = require("./problem.js");
 
 /** Marks an envelope whose body is the JSON `{ name, message, details }` of an error. */
@@ -18,21 +19,24 @@ function statusOf({ status, expose }) {
   return typeof expose === "boolean" && Number.isInteger(status) && status >= 400 && status <= 599 ? status : undefined;
 }
 
+/** Whether an error that is rendered with this status is the final answer to its request. */
+const isRefusal = (status) => status >= 400 && status < 500 && !TEMPORARY_STATUSES.includes(status);
+
 function isResult(error) {
-  return error.expose === true && statusOf(error) < 500 && !TEMPORARY_STATUSES.includes(error.status);
+  return error.expose === true && isRefusal(statusOf(error));
 }
 
-/** An error handler renders details with `res.json`, so a detail counts if that can encode it. */
-function isEncodable(value) {
+/** Only plain data is a detail. The settings or the request of an HTTP client would contain the provider's credentials. */
+function isData(value) {
   try {
-    return JSON.stringify(value) !== undefined;
+    return toPlain(value) !== undefined;
   } catch {
     return false;
   }
 }
 
 function toResponse({ error, status, headers }, limit) {
-  const details = Object.entries(error).filter(([name, value]) => !UNSTORED_DETAILS.includes(name) && isEncodable(value));
+  const details = Object.entries(error).filter(([name, value]) => !UNSTORED_DETAILS.includes(name) && isData(value));
   const data = { name: String(error.name ?? "Error"), message: String(error.message ?? ""), details: Object.fromEntries(details) };
   // An error handler may prefer a status that the handler has set before it failed.
   if (status !== 200) data.responseStatus = status;
@@ -56,4 +60,4 @@ function fromResponse({ status, headers: { "content-type": _, ...headers }, body
   }
 }
 
-module.exports = { ERROR_HEADER, fromResponse, isResult, statusOf, toResponse };
+module.exports = { ERROR_HEADER, fromResponse, isRefusal, isResult, statusOf, toResponse };
