@@ -40,12 +40,12 @@ func forRequest[T any](f func(*gin.Context) T) func(*http.Request) T {
 // Handler covers the later handlers of a route like [idemhttp.Middleware.Wrap]. List it after authentication and authorization.
 // [idemhttp.Derive] and [idemhttp.SetEffect] also take the gin.Context.
 //
-// A handler fails if it adds to c.Errors and writes no body, as c.Error and c.AbortWithError do.
+// A handler fails if it adds to c.Errors, as c.Error and c.AbortWithError do, unless it also writes a body with a status below 400.
 // The status of the rendered error decides whether it is stored, so pass the application's middleware that renders c.Errors
 // as errorHandler. That middleware may also stay in use for the whole router. Handler calls it after the last handler,
 // and then empties c.Errors, so that no error is rendered twice.
 //
-// If errorHandler is nil, c.Errors is left to outer middleware, and a failure is never stored. Its status is 500 by default.
+// If errorHandler is nil, c.Errors is left to outer middleware, and a failure without a body is never stored. Its status is 500 by default.
 func (m *Middleware) Handler(errorHandler gin.HandlerFunc) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		if m.core.Covers(c.Request) {
@@ -79,7 +79,7 @@ func (x *exchange) serve(core *idemhttp.Middleware) {
 		render = func(http.ResponseWriter, *http.Request, error) { x.render() }
 	}
 	unrendered := core.Serve(outer, request.WithContext(context.WithValue(request.Context(), contextKey{}, c)), x.handle, render)
-	if unrendered == nil && x.failure != nil {
+	if unrendered == nil && x.failure != nil && (x.errorHandler != nil || x.inner.Size() <= 0) {
 		c.Errors = nil // The response is complete, so outer middleware must not add to it.
 	}
 	// Outer middleware can still choose the status of an unrendered error, unless a handler has sent one.
@@ -97,7 +97,7 @@ func (x *exchange) handle(w http.ResponseWriter, r *http.Request) error {
 	c.Next()
 
 	added := c.Errors[min(earlier, len(c.Errors)):]
-	if x.inner.Size() <= 0 {
+	if x.inner.Size() <= 0 || x.inner.Status() >= 400 {
 		for _, err := range added {
 			x.failure = errors.Join(x.failure, err.Err)
 		}

@@ -105,6 +105,9 @@ func TestResponsesEqualThoseOfGin(t *testing.T) {
 		"marked error":        {func(c *gin.Context) { c.Error(idemd.NoEffect(errDeclined)) }, "freed", "freed"},
 		"one listed error":    {func(c *gin.Context) { c.Error(io.EOF); c.Error(errRefused) }, "pending", "pending"},
 		"error for the log":   {func(c *gin.Context) { c.Error(errRefused); c.JSON(201, "ok") }, "stored", "stored"},
+		"written decline":     {func(c *gin.Context) { c.Error(errDeclined); c.JSON(402, "no") }, "stored", "stored"},
+		"written timeout":     {func(c *gin.Context) { c.Error(io.EOF); c.JSON(502, "no") }, "pending", "pending"},
+		"written refusal":     {func(c *gin.Context) { c.Error(errRefused); c.JSON(503, "no") }, "freed", "freed"},
 		"SetEffect":           {func(c *gin.Context) { idemhttp.SetEffect(c, idemhttp.EffectUnknown); c.JSON(502, "no") }, "pending", "pending"},
 		"panic":               {func(*gin.Context) { panic("bug") }, "pending", "pending"},
 	} {

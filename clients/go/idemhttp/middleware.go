@@ -86,7 +86,7 @@ func (m *Middleware) Covers(r *http.Request) bool {
 // render is the application's error handler, and writes the response for that error. The response is stored if its status is 4xx,
 // other than 401, 403, 408 and 429. Otherwise the record stays pending, unless [Config.NoEffectFor] or [idemd.NoEffect] frees it.
 //
-// Without render, no error is stored. Serve then returns the handler's error if the caller still has to render it.
+// Without render, an error is stored only if the handler has written its body. Serve then returns the handler's error if the caller still has to render it.
 func (m *Middleware) Serve(w http.ResponseWriter, r *http.Request, handler func(http.ResponseWriter, *http.Request) error, render func(http.ResponseWriter, *http.Request, error)) error {
 	x := &exchange{Middleware: m, w: w, r: r, handler: handler, render: render}
 	if !m.Covers(r) {
@@ -138,7 +138,7 @@ func (x *exchange) run(w http.ResponseWriter, r *http.Request) {
 }
 
 func (x *exchange) unrenderedError() error {
-	if x.render != nil {
+	if x.render != nil || x.first != nil && len(x.first.body) > 0 {
 		return nil
 	}
 	return bridge.Unmark(x.handlerError)
