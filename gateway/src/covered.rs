@@ -18,8 +18,8 @@ use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderValue, Method, Request, StatusCode};
 use idem_http::{
-    ConfigError, Effect, Encryption, GATEWAY_NAME, IdempotencyLayer, KeyFile, LayerBody, OperationKey,
-    RETENTION_CEILING, Unfinished, uuidv7_time,
+    ConfigError, Effect, Encryption, IdempotencyLayer, KeyFile, LayerBody, OperationKey, RETENTION_CEILING,
+    Unfinished, uuidv7_time,
 };
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -27,7 +27,7 @@ use tower::{Layer, ServiceExt};
 
 use crate::caller::{Caller, Callers};
 use crate::config::{CreatedAt, Options};
-use crate::headers::{self, OPERATION, Peer};
+use crate::headers::{self, OPERATION, Peer, operation_id};
 use crate::redirects::{Redirects, Released};
 use crate::reply::{Problem, Reply, boxed};
 use crate::resolver::Resolver;
@@ -186,11 +186,6 @@ impl Covered {
         self.layer.idle().await;
         self.redirects.settler.idle().await;
     }
-}
-
-/// The value of the header `Idempotency-Operation`.
-pub(crate) fn operation_id(operation: &OperationKey) -> String {
-    operation.derive(GATEWAY_NAME).expect("the name is valid")
 }
 
 fn encryption(options: &Options) -> Result<Option<Encryption>, String> {

@@ -8,6 +8,7 @@ use http::header::{
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Version};
+use idem_http::{GATEWAY_NAME, OperationKey};
 use tokio::sync::Semaphore;
 
 use crate::reply::Problem;
@@ -18,6 +19,11 @@ pub(crate) const OPERATION: HeaderName = HeaderName::from_static("idempotency-op
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(crate) const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+
+/// The value of [`OPERATION`].
+pub(crate) fn operation_id(operation: &OperationKey) -> String {
+    operation.derive(GATEWAY_NAME).expect("the name is valid")
+}
 
 /// The other end of a client connection.
 pub(crate) struct Peer {

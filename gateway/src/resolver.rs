@@ -10,7 +10,7 @@ use idem_http::{AbandonedRequest, Resolution};
 use serde::Deserialize;
 
 use crate::config::Options;
-use crate::covered::operation_id;
+use crate::headers::operation_id;
 use crate::reply::{BoxError, Reply, full};
 use crate::tls::Certificates;
 use crate::upstream::Upstream;

@@ -15,10 +15,10 @@ impl<S> Clone for Case<S> {
 
 impl<S> Copy for Case<S> {}
 
-/// Defines `CASES`, with the type `Case` of the parent module. A function that is not listed causes a warning about dead code.
+/// Defines `CASES` from functions that take `$subject`. A function that is not listed causes a warning about dead code.
 macro_rules! list {
-    ($file:ident: $($function:ident),+ $(,)?) => {
-        pub(super) const CASES: &[super::Case] = &[$(super::Case {
+    ($file:ident, $subject:ty: $($function:ident),+ $(,)?) => {
+        pub(super) const CASES: &[$crate::case::Case<$subject>] = &[$($crate::case::Case {
             name: concat!(stringify!($file), "::", stringify!($function)),
             run: $function,
         }),+];

@@ -10,7 +10,7 @@ use crate::case::list;
 use crate::library::Library;
 use crate::scene::{Scene, vector_list};
 
-list!(calls:
+list!(calls, Scene:
     a_run_takes_two_commands_and_a_repeat_one,
     duplicates_do_not_run,
     options_reach_the_server,

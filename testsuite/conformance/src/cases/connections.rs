@@ -14,7 +14,7 @@ use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vector_list};
 
-list!(connections:
+list!(connections, Scene:
     a_paused_primary_of_a_cluster_costs_3500_ms,
     a_paused_primary_of_a_shard_costs_3500_ms,
     lost_replies_are_settled_on_the_next_primary,

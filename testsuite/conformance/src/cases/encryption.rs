@@ -13,7 +13,7 @@ use crate::library::Library;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vector_list, vectors};
 
-list!(encryption:
+list!(encryption, Scene:
     the_format_equals_the_vectors,
     step_inputs_equal_the_vectors,
     no_file_contains_a_result,

@@ -11,7 +11,7 @@ use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vectors};
 
-list!(forgetting:
+list!(forgetting, Scene:
     a_failover_and_a_slot_move_cause_no_doubt,
     an_unresolved_operation_outlives_its_retention,
     an_expired_step_is_not_repeated,

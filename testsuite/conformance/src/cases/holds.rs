@@ -8,7 +8,7 @@ use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::Scene;
 
-list!(holds:
+list!(holds, Scene:
     the_work_is_signalled_and_never_aborted,
     the_work_does_not_start_after_the_hold,
     work_that_ends_anyway_is_stored,

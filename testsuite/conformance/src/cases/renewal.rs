@@ -14,7 +14,7 @@ use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::Scene;
 
-list!(renewal:
+list!(renewal, Scene:
     a_long_job_keeps_its_hold_across_a_failover,
     a_new_hold_counts_from_the_sending,
     the_signal_precedes_abandoned,

@@ -7,7 +7,7 @@ use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vector_list};
 
-list!(retries:
+list!(retries, Scene:
     a_late_copy_of_begin_is_removed,
     a_token_whose_hold_has_ended_is_replaced,
     a_refused_begin_does_not_start_the_hold,

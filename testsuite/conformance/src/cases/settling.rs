@@ -8,7 +8,7 @@ use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::Scene;
 
-list!(settling:
+list!(settling, Scene:
     a_lost_begin_is_given_back_and_never_resent,
     a_begin_that_arrives_after_its_abort_is_removed,
     a_retry_does_not_wait_for_the_next_abort,

@@ -12,7 +12,7 @@ use super::provider::CHARGE;
 use super::shop::{KEY, Shop};
 use crate::case::list;
 
-list!(operator:
+list!(operator, Shop:
     a_record_has_the_prefix_and_the_mark,
     the_resolver_gets_the_key_the_id_and_the_caller,
     the_resolver_completes_a_charged_request,

@@ -6,7 +6,7 @@ use idem_harness::wait::wait_until;
 use super::shop::{KEY, Shop};
 use crate::case::list;
 
-list!(requests:
+list!(requests, Shop:
     a_replay_is_authorized,
     each_user_has_separate_keys,
     a_key_has_up_to_255_characters,

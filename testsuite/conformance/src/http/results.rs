@@ -6,7 +6,7 @@ use super::framework::Framework;
 use super::shop::Shop;
 use crate::case::list;
 
-list!(results:
+list!(results, Shop:
     a_payment_is_replayed,
     a_replay_has_the_stored_headers_and_a_fresh_session,
     a_decline_is_a_result,
