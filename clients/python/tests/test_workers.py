@@ -173,7 +173,9 @@ def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
     permanent = [module["enqueue"](queue, "unstorable", 5, NOW), module["enqueue"](queue, "a", 6, NOW)]
     proxy.once("BEGIN", lose_reply)
     proxy.once("ABORT", slowly_lose_command)
-    assert spawn(sys.executable, "-m", "rq.cli", "worker", "--burst", "--url", redis_url).wait(PATIENCE) == 0
+    spawn(sys.executable, "-m", "rq.cli", "worker", "--url", redis_url)
+    # The test does not wait for an exit. With redis-py 8.2, RQ can hang when it stops its own subscription.
+    until(lambda: permanent[-1].get_status() == "failed")
     assert [job.return_value() for job in jobs] == [None, {"cents": 5}, {"cents": 5}]
     assert [job.get_status() for job in [jobs[0], *permanent]] == ["scheduled", "failed", "failed"]
     assert charges() == ["a", "unstorable"]
