@@ -5,7 +5,7 @@ use std::rc::Rc;
 use idem_client::Inspection;
 use idem_client::internal::{OwnerKind, OwnerMarks, derive, derive_for_request, split_step_key};
 use idem_client::redis::{self, Cmd, FromRedisValue, RedisResult, Value};
-use idem_http_format::hash::{GATEWAY_NAME, STORAGE_PREFIX, derive_as_before_marks};
+use idem_http_format::hash::{GATEWAY_NAME, STORAGE_PREFIX, derive_in_version_0_2};
 use idem_protocol::Deadline;
 use serde::Serialize;
 
@@ -200,7 +200,7 @@ impl Operation {
         match self.marks().kind {
             OwnerKind::Gateway => derive_for_request(GATEWAY_NAME, key, fingerprint).ok(),
             OwnerKind::Http => derive_for_request(name?, key, fingerprint).ok(),
-            _ if self.is_unmarked_http() => Some(derive_as_before_marks(
+            _ if self.is_unmarked_http() => Some(derive_in_version_0_2(
                 key,
                 fingerprint,
                 name.unwrap_or(GATEWAY_NAME),

@@ -193,13 +193,11 @@ fn one_program_answers_for_all_keys() {
         serde_json::from_str::<Value>(questions.lines().next().unwrap()).unwrap(),
         json!({ "key": "late", "db": 0, "hashed": false, "operation": null, "created_ms": created_ms, "forgotten": true })
     );
-    assert!(
-        questions.contains(&idem_http_format::hash::derive_as_before_marks(
-            b"idem:http:v1:a",
-            b"f",
-            "gateway"
-        ))
-    );
+    assert!(questions.contains(&idem_http_format::hash::derive_in_version_0_2(
+        b"idem:http:v1:a",
+        b"f",
+        "gateway"
+    )));
 }
 
 /// The program answers correctly for the first key, and misbehaves for the second one.

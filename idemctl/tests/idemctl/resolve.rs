@@ -411,7 +411,7 @@ fn an_http_key_gets_only_a_response_that_the_layer_can_replay() {
         reply.as_items().unwrap()[1].as_bytes().unwrap().to_vec(),
     )
     .unwrap();
-    let id = idem_http_format::hash::derive_as_before_marks(b"idem:http:v1:b", b"f", "gateway");
+    let id = idem_http_format::hash::derive_in_version_0_2(b"idem:http:v1:b", b"f", "gateway");
     assert_eq!(
         (response.status().as_u16(), &response.body()[..]),
         (402, id.as_bytes())
