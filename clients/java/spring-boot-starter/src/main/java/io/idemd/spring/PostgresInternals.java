@@ -8,7 +8,7 @@ import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
- * The starter's only use of a private API. It supports the driver 42.7, in the releases of the oldest and the newest
+ * Uses a private API of PostgreSQL's driver. It supports the driver 42.7, in the releases of the oldest and the newest
  * supported Spring Boot.
  *
  * <p>After a failed statement, PostgreSQL turns COMMIT into ROLLBACK, and its driver reports success. JDBC does not
