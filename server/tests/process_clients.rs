@@ -421,9 +421,8 @@ fn shutdown_in_the_middle_of_a_pipeline_answers_every_executed_command() {
     }
 }
 
-#[test]
-fn a_late_command_during_shutdown_does_not_drop_the_replies_in_the_kernel() {
-    let (_dir, server) = server(&[]);
+/// Begins a shutdown, and returns a client that has not read the replies of its five increments.
+fn stop_with_unread_replies(server: &Server) -> Client {
     let (mut client, mut idle) = (server.connect(), server.connect());
     idle.check("PING", "+PONG\r\n");
     client.send(&[increments(5), "CLIENT SETNAME done\r\n".into()].concat());
@@ -441,7 +440,30 @@ fn a_late_command_during_shutdown_does_not_drop_the_replies_in_the_kernel() {
     }
     server.signal(Signal::TERM);
     assert_eq!(answered_increments(idle), 0);
+    client
+}
+
+#[test]
+fn a_late_command_during_shutdown_does_not_drop_the_replies_in_the_kernel() {
+    let (_dir, server) = server(&[]);
+    let mut client = stop_with_unread_replies(&server);
     client.send(b"PING\r\n");
     assert_eq!(answered_increments(client), 5);
+    server.wait().check(0, &["the log is clean"]);
+}
+
+/// After its stall, the server finds all replies transmitted, and closes the socket before it has seen the command.
+#[test]
+fn a_late_command_that_the_server_never_reads_does_not_reset_the_connection() {
+    const STALL: Duration = Duration::from_millis(100);
+    let (_dir, server) = server(&[]);
+    let mut client = stop_with_unread_replies(&server);
+    server.signal(Signal::STOP);
+    std::thread::sleep(STALL);
+    client.send(b"PING\r\n");
+    let reader = std::thread::spawn(|| answered_increments(client));
+    std::thread::sleep(STALL);
+    server.signal(Signal::CONT);
+    assert_eq!(reader.join().unwrap(), 5);
     server.wait().check(0, &["the log is clean"]);
 }

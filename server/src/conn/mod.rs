@@ -170,6 +170,9 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
     // Free the buffers before lingering, because they no longer count toward the limit.
     drop((input, decoder, output));
     let socket = socket.end_tls();
+    if shared.is_stopping() {
+        socket::end_replies(&socket.stream);
+    }
     if lingers && let Some(socket) = shared.permits.linger(socket) {
         // A lingering socket does not count toward `maxclients`. Without a permit, it closes immediately.
         socket::linger(socket).await;

@@ -5,6 +5,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::net::Shutdown;
 use std::time::Duration;
 
 use idem_protocol::command::errors::MAX_CLIENTS;
@@ -65,6 +66,14 @@ pub(super) fn has_untransmitted(stream: &AsyncStream) -> bool {
     stream.tcp().is_some()
         && SockRef::from(stream).set_tcp_notsent_lowat(1).is_ok()
         && !has_event(stream, PollFlags::OUT)
+}
+
+/// Closes the sending side, so that the client reads an orderly end after its last reply.
+///
+/// A command can arrive between the last read and the close. The close alone would then send only a TCP reset.
+pub(super) fn end_replies(stream: &AsyncStream) {
+    // The socket closes next, so errors do not matter.
+    let _ = SockRef::from(stream).shutdown(Shutdown::Write);
 }
 
 /// Whether the client has closed its sending side or reset the connection, even behind unread input.
