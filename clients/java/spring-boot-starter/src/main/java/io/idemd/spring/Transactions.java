@@ -69,7 +69,7 @@ final class Transactions implements TransactionExecutionListener {
         return watch(work, () -> {
             throw new UnexpectedRollbackException(
                     "A transaction of idempotent work was rolled back, so the library stores no result."
-                            + " If that rollback is intended, set checkRollbacks = false.");
+                            + " If that rollback is intended, set checkRollbacks = false, or use Rollbacks.ignoreIn.");
         });
     }
 
@@ -93,7 +93,7 @@ final class Transactions implements TransactionExecutionListener {
     }
 
     /** Hides the work's rollbacks from the calls that watch it. */
-    static <T> T ignoreRollbacks(Work<T, ?> work) throws Throwable {
+    static <T, E extends Throwable> T ignoreRollbacks(Work<T, E> work) throws E {
         Long outer = ROLLBACKS.get();
         ROLLBACKS.remove();
         try {

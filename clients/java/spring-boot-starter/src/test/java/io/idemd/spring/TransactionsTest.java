@@ -229,6 +229,9 @@ class TransactionsTest {
             assertThatThrownBy(() -> executor.run(Call.of("1", text), lost))
                     .isInstanceOf(UnexpectedRollbackException.class);
             assertFails(Kind.PENDING, () -> executor.run(Call.of("1", text), lost));
+            executor.run(Call.of("intended", text), () -> Rollbacks.ignoreIn(lost));
+            // A second run of this work would fail.
+            executor.run(Call.of("intended", text), lost);
             // The work catches each refusal, which still ends the attempt.
             OperationWork<String, RuntimeException> insideTransaction = operation ->
                     "" + catchThrowable(() -> template.execute(open -> operation.step("a", text, () -> "")));
