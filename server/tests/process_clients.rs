@@ -452,7 +452,7 @@ fn a_late_command_during_shutdown_does_not_drop_the_replies_in_the_kernel() {
     server.wait().check(0, &["the log is clean"]);
 }
 
-/// After its stall, the server finds all replies transmitted, and closes the socket before it has seen the command.
+/// After its stall, the server can find all replies transmitted, and close the socket before it has seen the command.
 #[test]
 fn a_late_command_that_the_server_never_reads_does_not_reset_the_connection() {
     const STALL: Duration = Duration::from_millis(100);

@@ -91,6 +91,12 @@ fn a_compaction_starts_again_after_a_repair() {
     run_seeds([419_588_411_121], false);
 }
 
+/// In this seed, a primary below its minimum adds a slow node. The missing member's ack follows in the same step.
+#[test]
+fn an_addition_that_was_needed_for_a_moment_is_not_a_loop() {
+    run_seeds([93_460_314_452_675], false);
+}
+
 #[test]
 fn no_seed_breaks_an_invariant_of_two_shards() {
     let seeds = quick_or_long(16, 2000);

@@ -58,6 +58,7 @@ mod machine;
 mod mix;
 mod network;
 mod node;
+mod proposal;
 mod register;
 mod rule;
 mod single;

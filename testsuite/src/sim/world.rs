@@ -274,7 +274,7 @@ impl<'a> World<'a> {
                 "no_member_loop",
                 self.checker.rejoins.check(env, process.overview(), &proposal),
             )?;
-            self.raft.propose(env, &self.machines, index, proposal);
+            self.raft.propose(env, &self.machines, index, proposal.register);
         }
         let machine = &mut self.machines[index];
         self.checker.check_records(index, machine.process.as_ref())?;

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use idem_cluster::failover::Removal;
-use idem_cluster::register::Register;
-use idem_cluster::role::{ClusterState, NodeRow, Overview};
+use idem_cluster::role::Overview;
 use idem_protocol::NodeId;
 
 use crate::sim::env::Env;
 use crate::sim::mix::name;
+use crate::sim::proposal::Proposal;
 
 /// By epoch and node.
 #[derive(Default)]
@@ -29,17 +29,13 @@ impl Rejoins {
         &mut self,
         env: &mut Env<'_>,
         sender: Overview<'_>,
-        new: &Register,
+        proposal: &Proposal,
     ) -> Result<(), String> {
+        let new = &proposal.register;
         let (old, rows, now) = (&sender.topology().register, sender.rows(), env.boot_time());
         if (new.epoch, new.version) != (old.epoch, old.version + 1) {
             return Ok(());
         }
-        let is_fit = |row: &&NodeRow| {
-            old.members.contains(&row.id) && row.status.is_none_or(|status| status.problem.is_none())
-        };
-        let is_needed = sender.state() != ClusterState::Ok
-            || rows.iter().filter(is_fit).count() < old.members.len().max(2);
         let changed = &old.members ^ &new.members;
         for row in rows.iter().filter(|row| changed.contains(&row.id)) {
             let history = self.0.entry((old.epoch, row.id)).or_default();
@@ -49,7 +45,7 @@ impl Rejoins {
             } else if let Some(at) = history.removed_at.take() {
                 let has_delayed = matches!(row.verdict, Some(Removal::Slow | Removal::Late));
                 history.early_additions +=
-                    u32::from(has_delayed && !is_needed && now - at < env.timeouts.rejoin);
+                    u32::from(has_delayed && !proposal.lacked_members && now - at < env.timeouts.rejoin);
                 if history.early_additions > 1 {
                     return Err(format!(
                         "{} returns again, {:?} after its removal",

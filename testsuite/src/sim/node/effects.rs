@@ -10,6 +10,7 @@ use super::log::DiskResult;
 use super::receiver::Receiver;
 use super::{Process, Restart};
 use crate::sim::env::Env;
+use crate::sim::proposal::Proposal;
 use crate::sim::rule::Rule;
 
 impl Process {
@@ -120,7 +121,7 @@ impl Process {
                 })
             }),
 
-            Effect::Propose(proposal) => self.proposal = Some(proposal),
+            Effect::Propose(register) => self.proposal = Some(Proposal::new(register, self.overview())),
             Effect::Publish(status) => self.status = status,
             Effect::Log(_, text) | Effect::LogLink(_, text) => self.note(env, format_args!("logs: {text}")),
             // The simulated clients poll their replies, use no library, and ignore the outcome of FAILOVER.

@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use idem_cluster::failover::TICK_EVERY;
-use idem_cluster::register::{NodeStatus, Register};
+use idem_cluster::register::NodeStatus;
 use idem_cluster::role::{Change, ClusterSettings, Event, LinkId, Overview, RoleMachine};
 use idem_engine::Node;
 use idem_protocol::repl::{Hello, LinkKind};
@@ -42,6 +42,7 @@ use super::clients::{Reply, Request};
 use super::env::{Actor, Env};
 use super::mix::{MACHINES, address, name};
 use super::network::Packet;
+use super::proposal::Proposal;
 use super::rule::Rule;
 
 pub(super) const TICK_MS: u64 = TICK_EVERY.subsec_millis() as u64;
@@ -80,7 +81,7 @@ pub(super) struct Process {
     pub(super) shutdown: Option<Shutdown>,
     /// The outputs of a step.
     pub(super) released: VecDeque<Reply>,
-    pub(super) proposal: Option<Register>,
+    pub(super) proposal: Option<Proposal>,
     pub(super) restart: Option<Restart>,
     pub(super) sharding: Option<Sharding>,
     role: RoleMachine,
