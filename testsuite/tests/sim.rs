@@ -181,7 +181,7 @@ fn the_same_seed_gives_the_same_trace() {
 fn known_failure(rule: Rule) -> (u64, &'static str) {
     const LOSS: &str = "acked_is_durable";
     let (seed, invariant) = match rule {
-        Rule::WaitBeforeRejoin => return (0x22_0000_0006, "no_member_loop"),
+        Rule::WaitBeforeRejoin => return (0x4e_0000_0006, "no_member_loop"),
         Rule::AckAfterSync => (0, LOSS),
         Rule::Fence => (0xe2_0000_05cd, LOSS),
         Rule::StoreEpoch => (0x1b_0000_17ad, "epochs_never_fork_silently"),
