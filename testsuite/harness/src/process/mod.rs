@@ -16,6 +16,7 @@ pub mod strace;
 
 pub use client::{Client, ClientError};
 pub use daemon::Daemon;
+pub use io_bytes::IoBytes;
 pub use probe::{Probe, raise_open_files_limit};
 pub use ready::Ready;
 pub use redis::Redis;
