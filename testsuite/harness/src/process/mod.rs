@@ -3,6 +3,7 @@
 pub mod binaries;
 pub mod client;
 mod daemon;
+mod io_bytes;
 pub mod kill;
 pub mod loopfs;
 pub mod namespace;
