@@ -4,6 +4,7 @@
 //! replay, and become items only at its end.
 
 mod old;
+pub(super) mod results;
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -19,7 +20,7 @@ use idem_wal::reader::snapshot;
 use idem_wal::recovery::LogReport;
 
 use self::old::Old;
-use super::restore::results::NewFiles;
+use self::results::NewFiles;
 use super::restore::staging::{self, Staging};
 use super::restore::{origin, skip_epoch, write};
 use crate::exit::{Context, Error, Exit, Result};

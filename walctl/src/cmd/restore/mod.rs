@@ -3,7 +3,6 @@
 //! The command builds the state and reports any loss. It then writes the state as result files and one snapshot,
 //! followed by a new epoch.
 
-pub(super) mod results;
 pub(super) mod staging;
 pub(super) mod write;
 
@@ -16,7 +15,7 @@ use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId};
 use idem_wal::recovery::epoch_start_bytes;
 use idem_wal::recovery::restore::Origin;
 
-use self::results::NewFiles;
+use super::convert::results::NewFiles;
 use self::staging::Staging;
 use self::write::random;
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};

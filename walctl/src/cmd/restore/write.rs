@@ -12,7 +12,7 @@ use idem_wal::storage::DiskStorage;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use super::results::NewFiles;
+use crate::cmd::convert::results::NewFiles;
 use crate::exit::{Context, Result};
 use crate::state::State;
 

@@ -90,7 +90,7 @@ impl NewFiles {
     }
 
     /// Returns the synced files.
-    pub(super) fn finish(mut self) -> Result<Vec<ListedFile>> {
+    pub(crate) fn finish(mut self) -> Result<Vec<ListedFile>> {
         self.seal().map(|()| self.sealed)
     }
 }
