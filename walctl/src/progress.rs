@@ -8,14 +8,24 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 const DELAY: Duration = Duration::from_secs(1);
 
 static BAR: LazyLock<ProgressBar> = LazyLock::new(|| {
-    let style = ProgressStyle::with_template("{bar:40} {binary_bytes} of {binary_total_bytes}");
-    ProgressBar::hidden().with_style(style.expect("the template is valid"))
+    let style =
+        ProgressStyle::with_template("{msg} {wide_bar} {binary_bytes} of {binary_total_bytes}, {eta} left");
+    ProgressBar::hidden()
+        .with_style(style.expect("the template is valid"))
+        .with_message("reading the log")
 });
 static SHOWN: Once = Once::new();
 
 /// Adds the size of a source to the bar's length.
 pub(crate) fn add_total(bytes: u64) {
     BAR.set_length(BAR.length().unwrap_or(0).saturating_add(bytes));
+}
+
+/// Restarts the bar for a task that reads `bytes`.
+pub(crate) fn begin(task: &'static str, bytes: u64) {
+    BAR.reset();
+    BAR.set_length(bytes);
+    BAR.set_message(task);
 }
 
 /// Counts bytes that were read. The bar restarts when a command makes another pass over its source.
@@ -34,7 +44,7 @@ pub(crate) fn suspend<R>(print: impl FnOnce() -> R) -> R {
     BAR.suspend(print)
 }
 
-/// Removes the bar permanently.
+/// Removes the bar until the next [`begin`].
 pub(crate) fn finish() {
     BAR.finish_and_clear();
 }

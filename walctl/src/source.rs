@@ -170,9 +170,38 @@ impl Source {
         self.lsns(Dir::Snap)
     }
 
-    /// Whether a running server has removed this snapshot. Its result files may then be gone too.
+    /// Whether a running server has removed this snapshot.
     pub(crate) fn has_removed_snapshot(&self, start: Lsn) -> bool {
         self.is_live() && self.snapshots().is_ok_and(|starts| !starts.contains(&start))
+    }
+
+    /// Whether a running server has removed the log at `lsn`. It removes its oldest segments first, so a gap
+    /// after an older segment is damage.
+    pub(crate) fn has_removed_log(&self, lsn: Lsn) -> bool {
+        self.is_live() && self.first_lsn().is_ok_and(|first| first > lsn)
+    }
+
+    /// Whether a running server has removed this result file after its death. A file that is present, or that the
+    /// newest snapshot still lists, has no such excuse for a failed read.
+    pub(crate) fn has_removed_file(&self, file: &ListedFile) -> bool {
+        let opened = self.open(Dir::Results, &file.id.name());
+        let is_gone = opened.is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        is_gone
+            && self.is_live()
+            && self
+                .newest_file_list()
+                .is_some_and(|listed| !listed.contains(file))
+    }
+
+    /// The result files of the newest snapshot, unless its list is unreadable.
+    pub(crate) fn newest_file_list(&self) -> Option<Vec<ListedFile>> {
+        loop {
+            let start = self.snapshots().ok()?.pop()?;
+            match results::listed_by(self, start) {
+                Err(_) if self.has_removed_snapshot(start) => {}
+                listed => return listed.ok(),
+            }
+        }
     }
 
     /// Compares a result file with its listed length and checksum.

@@ -121,7 +121,7 @@ impl Log {
                 self.push_frame(header, false);
             }
             Ok(LogStep::Removed { from, to }) => {
-                let cause = if self.source.is_live() {
+                let cause = if self.source.has_removed_log(from) {
                     Cause::Retention
                 } else {
                     Cause::Missing

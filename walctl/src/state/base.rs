@@ -29,7 +29,7 @@ pub(super) fn choose(source: &Source, target: Target, report: &LogReport) -> Res
         match load_snapshot(source, start, target)? {
             Ok(state) => return Ok(state),
             Err(Unusable::AfterTarget(lsn, time)) => earliest = Some((lsn, Time::from(time))),
-            Err(Unusable::Invalid(_)) if source.snapshots()? != snapshots => return Err(Error::Overtaken),
+            Err(Unusable::Invalid(_)) if source.has_removed_snapshot(start) => return Err(Error::Overtaken),
             Err(Unusable::Invalid(reason)) => {
                 any_invalid = true;
                 note!("cannot use snap/{}: {reason}", snapshot_name(start));

@@ -167,7 +167,7 @@ impl Builder<'_> {
         let Some(from) = self.read_to.filter(|read_to| *read_to < lsn) else {
             return Ok(());
         };
-        let cause = if self.source.is_live() && !self.refused {
+        let cause = if self.source.has_removed_log(from) && !self.refused {
             Cause::Retention
         } else {
             Cause::Missing

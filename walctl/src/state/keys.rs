@@ -169,7 +169,7 @@ impl State {
     ) -> Result<()> {
         let (mut faults, mut readable_blocks) = (Vec::new(), 0);
         match ResultFile::open(&self.source, listed) {
-            Err(_) if self.source.has_removed_snapshot(self.base) => return Err(Error::Overtaken),
+            Err(_) if self.source.has_removed_file(listed) => return Err(Error::Overtaken),
             Err(fault) => faults.push(fault),
             Ok(mut file) => {
                 let mut has_key = false;

@@ -21,7 +21,9 @@ impl IoBytes {
     /// Takes the totals from a text that contains the lines of `/proc/PID/io`.
     pub fn parse(text: &str) -> IoBytes {
         let field = |name: &str| {
-            let value = text.lines().find_map(|line| line.strip_prefix(name)?.parse().ok());
+            let value = text
+                .lines()
+                .find_map(|line| line.strip_prefix(name)?.parse().ok());
             value.expect("the kernel counts I/O per task")
         };
         IoBytes {

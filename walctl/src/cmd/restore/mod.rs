@@ -15,9 +15,9 @@ use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId};
 use idem_wal::recovery::epoch_start_bytes;
 use idem_wal::recovery::restore::Origin;
 
-use super::convert::results::NewFiles;
 use self::staging::Staging;
 use self::write::random;
+use super::convert::results::NewFiles;
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::output::{Output, note, object};
 use crate::progress;

@@ -18,16 +18,16 @@ use crate::{marker, progress};
 
 /// Refuses the directory as a start does, if a live file has neither readable keys nor an index.
 pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
-    let Some(base) = report.snapshot.as_ref().filter(|_| !report.row.refuses()) else {
+    if report.row.refuses() {
         return;
-    };
-    let (start, mut files) = (base.header.start_lsn, report.live_files());
+    }
+    let mut files = report.live_files();
     // The filters of all files would need too much memory.
     files.retain(|file| !has_keys(source, file));
     let unknown = inspect(source, &files, Params::new([0; 16])).unknown;
     let is_transient = unknown.iter().any(|(_, fault)| fault.is_transient());
     let row = if is_transient { Row::I } else { Row::F };
-    for (file, reason) in unknown.iter().filter(|_| !source.has_removed_snapshot(start)) {
+    for (file, reason) in unknown.iter().filter(|(file, _)| !source.has_removed_file(file)) {
         let finding = Finding::reason(
             row,
             format!("neither this file nor an index has its keys ({reason})"),
@@ -37,6 +37,23 @@ pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
             .insert(0, finding.at(Dir::Results, &file.id.name(), 0));
         (report.row, report.verdict) = (row, row.into());
     }
+}
+
+/// The live files. A backup also needs its dead files, because a restore to an earlier point reads them.
+fn needed_files(source: &Source, log: &LogReport) -> BTreeSet<ListedFile> {
+    let mut files = BTreeSet::from_iter(log.live_files());
+    // The verdict falls back to an older snapshot if a file of the newest one is missing.
+    let base = log.snapshot.as_ref().map(|base| base.header.start_lsn);
+    let newest = source.newest_file_list().into_iter().flatten();
+    files.extend(
+        newest.filter(|file| Some(file.id.seal) >= base && !file.last_deadline.has_expired(log.log_time)),
+    );
+    if marker::exists(source.path()) {
+        let starts = source.snapshots().into_iter().flatten();
+        let listed = starts.flat_map(|start| results::listed_by(source, start).unwrap_or_default());
+        files.extend(listed.filter(|file| results::file_bytes(source, file.id).is_ok()));
+    }
+    files
 }
 
 /// The totals of the check. The findings are printed as they are found, because one file can hold millions of keys.
@@ -52,42 +69,20 @@ impl ResultsReport {
         self.damaged_files > 0
     }
 
-    /// Checks the live files. A backup's dead files are checked too, because a restore to an earlier point reads them.
     pub(super) fn check(source: &Source, log: &LogReport, out: &mut Output) -> Result<ResultsReport> {
-        let (mut report, mut seen) = (ResultsReport::default(), BTreeSet::new());
-        let (live, is_backup) = (
-            BTreeSet::from_iter(log.live_files()),
-            marker::exists(source.path()),
-        );
-        let base = log.snapshot.as_ref().map(|base| base.header.start_lsn);
-        for (age, start) in source
-            .snapshots()
-            .unwrap_or_default()
-            .into_iter()
-            .rev()
-            .enumerate()
-        {
-            let mut files = results::listed_by(source, start).unwrap_or_default();
-            files.retain(|file| {
-                let is_after_base =
-                    age == 0 && Some(file.id.seal) >= base && !file.last_deadline.has_expired(log.log_time);
-                let is_kept = || is_backup && results::file_bytes(source, file.id).is_ok();
-                seen.insert(file.id) && (live.contains(file) || is_after_base || is_kept())
-            });
-            progress::add_total(files.iter().map(|file| file.bytes).sum());
-            for listed in files {
-                report.files += 1;
-                if let Err(error) = source.check_result_file(&listed)
-                    && !source.has_removed_snapshot(start)
-                {
-                    report.damaged_files += 1;
-                    let (file, offset) = (
-                        Dir::Results.join(&listed.id.name()),
-                        report.name_keys(source, &listed, out)?,
-                    );
-                    let json = object! { finding: error.to_string(), kind: "damaged_result_file", file: file, offset: offset };
-                    out.json_or_text(&json, format_args!("  {file} offset {offset}: {error}"))?;
-                }
+        let mut report = ResultsReport::default();
+        let files = needed_files(source, log);
+        progress::begin("checking result files", files.iter().map(|file| file.bytes).sum());
+        for listed in files {
+            report.files += 1;
+            if let Err(error) = source.check_result_file(&listed)
+                && !source.has_removed_file(&listed)
+            {
+                report.damaged_files += 1;
+                let file = Dir::Results.join(&listed.id.name());
+                let offset = report.name_keys(source, &listed, out)?;
+                let json = object! { finding: error.to_string(), kind: "damaged_result_file", file: file, offset: offset };
+                out.json_or_text(&json, format_args!("  {file} offset {offset}: {error}"))?;
             }
         }
         Ok(report)
