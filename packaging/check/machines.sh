@@ -8,7 +8,7 @@ create_machines() {
     mount -t tmpfs -o mode=755 tmpfs "$work"
     suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
     mirror=$(apt-get indextargets --no-release-info --format "\$(REPO_URI)" "Release: $suite" | sed -n 1p)
-    debootstrap --variant=minbase --include=systemd,dbus,man-db,openssh-client,openssl,redis-tools "$suite" "$work/base" "$mirror" \
+    debootstrap --variant=minbase --include=systemd,dbus,man-db,openssh-client,openssl,redis-tools,rsync "$suite" "$work/base" "$mirror" \
         >"$work/debootstrap.log" || { tail "$work/debootstrap.log"; false; }
     cp "$package" "$work/base/root/"
     touch "$work/net"

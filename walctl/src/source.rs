@@ -209,6 +209,13 @@ impl Source {
         results::check(self.open(Dir::Results, &listed.id.name())?, listed, &mut || {})
     }
 
+    /// Gives a file a second name in the directory `into`.
+    pub(crate) fn link(&self, dir: Dir, name: &str, into: &Path) -> io::Result<()> {
+        // A link to a symlink would break with the source. A renewal can rename a backup at any time.
+        let file = self.disk.current_path().join(dir.join(name)).canonicalize()?;
+        std::fs::hard_link(file, into.join(name))
+    }
+
     fn lsns(&self, dir: Dir) -> Result<Vec<Lsn>> {
         list_lsns(self, dir).context(self.describe(dir, ""))
     }

@@ -18,7 +18,9 @@ fn repair(sandbox: &Sandbox, loss: Option<&str>) -> Value {
         assert!(!sandbox.path("new").exists());
         line += " --yes";
     }
-    let restored = sandbox.json(&line, 0);
+    sandbox.run(&line, 0);
+    // Only this flag gives a digest. It reads the source, so it is independent of the files in `new`.
+    let restored = sandbox.json("restore data --into unused --verify --dry-run", 0);
     assert_eq!(sandbox.column("verify new --deep", 0, "letter"), ["A"]);
     assert_eq!(sandbox.json("replay new", 0)["digest"], restored["digest"]);
     restored

@@ -119,7 +119,7 @@ fn old_items_need_no_memory_and_are_still_checked() {
     };
     let (new, digest) = (sandbox.path("new"), model_digest(&log));
     for line in [
-        format!("restore {dir} --into {}", new.display()),
+        format!("restore {dir} --verify --into {}", new.display()),
         format!("replay {}", new.display()),
     ] {
         assert_eq!(run(line, 0)[0]["digest"], digest);
@@ -172,7 +172,7 @@ fn the_log_replaces_missing_and_damaged_files() {
                 _ => sandbox.edit(&file, |bytes| bytes[30] ^= 1),
             }
         }
-        recovered += stderr(&sandbox.run("restore data --into new", 0))
+        recovered += stderr(&sandbox.run("restore data --into new --verify", 0))
             .matches("recovered from the log")
             .count();
         assert_eq!(
@@ -200,7 +200,7 @@ fn no_damaged_byte_loses_a_key_and_a_missing_file_needs_consent() {
             at < item_end,
             "{at}"
         );
-        sandbox.run("restore old --into new", 0);
+        sandbox.run("restore old --into new --verify", 0);
         sandbox.run("verify new --deep", 0);
         assert_eq!(
             sandbox.json("replay new", if at < item_end { 4 } else { 0 })["keys"],

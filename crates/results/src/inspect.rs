@@ -15,7 +15,8 @@ pub struct Inspection<S: Storage> {
     pub unknown: Vec<(ListedFile, Fault)>,
     /// The faults of files and indexes, including those of the unknown files.
     pub faults: Vec<Fault>,
-    pub(crate) reader: Reader<S>,
+    /// Searches the files that have an index.
+    pub reader: Reader<S>,
     /// The files that [`Results::open`](crate::Results::open) will index. The caller may take out dead ones.
     pub unindexed: BTreeSet<ListedFile>,
 }

@@ -169,7 +169,7 @@ pub(super) fn check_files(
             "refused: {} result files in {} have neither readable keys nor an index, \
              so their operations could run again{reasons}\n\
              no data was changed. Copy the files back from another node, or restore a backup. \
-             Only if neither exists, accept the loss:\n  {} --yes",
+             Only if neither exists, accept the loss:\n  {} --verify --yes",
             unknown.len(),
             options.dir.display(),
             restore_command(&options.dir)

@@ -9,13 +9,14 @@ use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 use super::machines::{Machines, block};
+use crate::results::support::inodes;
 
 /// This machine has the CA, the backups and the gateway.
 const OUTSIDE: u8 = 5;
 const CLUSTER: [u8; 3] = [1, 2, 3];
 
 fn has_tools(test: &str) -> bool {
-    let missing = ["openssl", "redis-cli", "curl"]
+    let missing = ["openssl", "redis-cli", "curl", "rsync"]
         .into_iter()
         .find(|tool| Command::new(tool).arg("--help").output().is_err());
     missing
@@ -145,6 +146,10 @@ fn a_cluster_is_deployed_backed_up_and_restored() {
     assert_eq!(replays(&mut machines), 2);
 
     let old = deployment(&mut machines);
+    operate(
+        &mut machines,
+        "for node in $A $B $C; do redis-cli $login -h $node -p 6380 SAVE; done",
+    );
     wait_for_backup(&mut machines, &variables);
     let new = restore(&mut machines, &CLUSTER, &variables);
     // The check needs no file of the working directory but the password.
@@ -153,6 +158,13 @@ fn a_cluster_is_deployed_backed_up_and_restored() {
         &format!("rm node.* ca.crt\n{}{}", block("addresses"), block("connect")),
     );
     assert!(operate(&mut machines, "idemctl inspect $A:6380 $login drill:1").contains("receipt"));
+    for n in CLUSTER {
+        let [old, new] = ["var/lib/idemd/old", "var/lib/idemd"].map(|dir| inodes(&machines.path(n, dir)));
+        assert!(
+            !new.is_empty() && old == new,
+            "machine {n} has copied result files"
+        );
+    }
     machines.on(OUTSIDE, &format!("ID={new}\n{}", block("restore-gateway")));
     assert_eq!((replays(&mut machines), effects.try_iter().count()), (2, 1));
     machines.on(OUTSIDE, &(variables.clone() + &block("restore-backup")));
@@ -227,8 +239,7 @@ fn shards_are_restored_after_moves_and_a_failover() {
     for variables in [&three, &single] {
         wait_for_backup(&mut machines, variables);
     }
-    // The directory for the old data is named by the second.
-    machines.on(4, &(block("restore-stop") + "rm -r /var/lib/idemd-old-*"));
+    machines.on(4, &(block("restore-stop") + "rm -r /var/lib/idemd/old"));
     ids.push(restore(&mut machines, &CLUSTER, &three));
     ids.push(restore(&mut machines, &[4], &single));
     operate(
@@ -238,4 +249,32 @@ fn shards_are_restored_after_moves_and_a_failover() {
     assert_complete(&mut machines);
     ids.push(deployment(&mut machines));
     assert_eq!(ids, [id.as_str(); 4]);
+}
+
+#[test]
+fn a_single_server_is_restored_inside_its_directory() {
+    if !has_tools("the restore in place") {
+        return;
+    }
+    let mut machines = deploy(&[1], |_| {
+        "sed -i '/^cluster-/d; /^announce/d' /etc/idemd/idemd.toml".to_owned()
+    });
+    let send = |machines: &mut Machines, command: &str| {
+        operate(
+            machines,
+            &format!("idemctl status $A:6380 $login --wait; redis-cli $login -h $A -p 6380 {command}"),
+        )
+    };
+    for command in ["IDEM op BEGIN f o 600000", "IDEM op COMPLETE f o receipt", "SAVE"] {
+        send(&mut machines, command);
+    }
+    machines.on(
+        1,
+        &["restore-stop", "restore-empty", "restore-in-place"]
+            .map(block)
+            .concat(),
+    );
+    assert!(send(&mut machines, "IDEM op BEGIN f retry 600000").contains("receipt"));
+    let [old, new] = ["var/lib/idemd/old", "var/lib/idemd"].map(|dir| inodes(&machines.path(1, dir)));
+    assert!(!new.is_empty() && old == new);
 }

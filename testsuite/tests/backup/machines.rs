@@ -92,7 +92,7 @@ impl Machines {
     /// Runs a script in the machine's working directory. Returns its output if every command has succeeded.
     pub(super) fn try_on(&mut self, n: u8, script: &str) -> Result<String, String> {
         let script = format!(
-            "exec 2>&1; systemctl() {{ echo; echo \"{REQUEST}$*\"; read -r; }}; scp() {{ cp \"$@\"; }}; chown() {{ :; }}; groupadd() {{ :; }}\n{}",
+            "exec 2>&1; systemctl() {{ echo; echo \"{REQUEST}$*\"; read -r; }}; chown() {{ :; }}; groupadd() {{ :; }}\n{}",
             self.localize(n, script)
         );
         let path = format!("{}:{}", programs().display(), std::env::var("PATH").unwrap());

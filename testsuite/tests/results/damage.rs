@@ -122,7 +122,7 @@ fn restore_takes_damaged_results_from_the_log() {
     let restore = walctl::run(
         "restore",
         &node.data,
-        &["--into", &restored.data.to_string_lossy()],
+        &["--verify", "--into", &restored.data.to_string_lossy()],
     );
     assert_eq!(
         (restore.code, &restore.last()["digest"]),
@@ -145,7 +145,12 @@ fn restore_leaves_a_damaged_item_behind_that_no_key_needs() {
     files::flip(&result_files(&node.data)[0], 100);
     let into = node.dir.path().join("restored");
     assert_eq!(
-        walctl::run("restore", &node.data, &["--into", &into.to_string_lossy()]).code,
+        walctl::run(
+            "restore",
+            &node.data,
+            &["--verify", "--into", &into.to_string_lossy()]
+        )
+        .code,
         0
     );
     assert_eq!([&node.data, &into].map(|dir| named_by_verify(dir).0), [4, 0]);
@@ -176,7 +181,7 @@ fn restore_takes_no_result_from_before_a_gap_in_the_log() {
     let restore = walctl::run(
         "restore",
         &node.data,
-        &["--yes", "--into", &into.to_string_lossy()],
+        &["--yes", "--verify", "--into", &into.to_string_lossy()],
     );
     assert_eq!(restore.last()["lost_results"], 1, "{restore:?}");
 }

@@ -39,13 +39,14 @@ pub(crate) struct State {
     /// The items below this lsn have left the table. The log has this many items between `base` and there.
     pub(super) released: (Lsn, u64),
     next_release: (Lsn, u64),
-    items: u64,
+    /// The log's items between `base` and `lsn`.
+    pub(super) items: u64,
     /// The damaged files whose items come from the log instead.
     pub(super) files_in_log: BTreeSet<ListedFile>,
     /// The first record after damage.
     salvaged_from: Lsn,
     /// The position of each key's last put after damage. It replaces the tombstones that may be lost.
-    salvaged: HashMap<(u8, Box<[u8]>), u64>,
+    pub(super) salvaged: HashMap<(u8, Box<[u8]>), u64>,
     records: u64,
 }
 

@@ -6,7 +6,7 @@ use idem_cli::text::Escaped;
 use idem_engine::digest::Digest;
 use idem_engine::keyspace::ValueRef;
 use idem_protocol::results::{ListedFile, Place, Select, Stored, Value};
-use idem_protocol::{Deadline, Lsn};
+use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_results::{Fault, ResultFile};
 
 use super::data::State;
@@ -27,6 +27,20 @@ pub(crate) struct Key<'a> {
 }
 
 impl Key<'_> {
+    fn of(item: &Stored) -> Key<'_> {
+        let value = match &item.value {
+            Value::Bytes(bytes) => Some(ValueRef::String(bytes)),
+            Value::Lost | Value::Skipped(_) => None,
+        };
+        Key {
+            db: item.db,
+            key: &item.key,
+            deadline: item.deadline,
+            value,
+            item: Some(item.place),
+        }
+    }
+
     pub(crate) fn print(self, values: bool, print: impl FnOnce(Line<'_>) -> Result<()>) -> Result<()> {
         if self.value.is_none() {
             note!("the result of the key {} is lost", Escaped(self.key));
@@ -41,9 +55,6 @@ pub(crate) struct Totals {
     pub(crate) digest: Digest,
     pub(crate) keys: u64,
     pub(crate) lost_results: u64,
-    /// An upper bound for the items' length in result files.
-    pub(crate) item_bytes: u64,
-    pub(crate) damaged_files: Vec<ListedFile>,
     /// The damaged files whose keys are not all readable. The totals lack those keys.
     pub(crate) lost_files: Vec<ListedFile>,
 }
@@ -53,9 +64,6 @@ impl Totals {
         self.digest.add(key.db, key.key, key.deadline, key.value);
         self.keys += 1;
         self.lost_results += u64::from(key.value.is_none());
-        if key.item.is_some() {
-            self.item_bytes += (96 + 2 * key.key.len() + string(key.value).len()) as u64;
-        }
     }
 
     pub(crate) fn report_lost_files(&self) {
@@ -74,6 +82,8 @@ pub(crate) fn string(value: Option<ValueRef<'_>>) -> &[u8] {
 }
 
 type Visit<'a> = &'a mut dyn FnMut(Stored) -> Result<()>;
+/// Also gets the time of the item's record.
+type VisitLogged<'a> = &'a mut dyn FnMut(Stored, UnixMs) -> Result<()>;
 
 impl State {
     /// Reads every result.
@@ -87,7 +97,8 @@ impl State {
         only: Option<&[u8]>,
         mut visit: impl FnMut(Key<'_>) -> Result<()>,
     ) -> Result<Totals> {
-        let (mut totals, mut faults) = (Totals::default(), Totals::default());
+        let mut totals = Totals::default();
+        let mut lost_files = Vec::new();
         let mut visit = |key: Key<'_>| {
             if only.is_some_and(|only| only != key.key) {
                 return Ok(());
@@ -99,28 +110,13 @@ impl State {
             if !self.shows(stored.db, &stored.key, stored.place, stored.deadline) {
                 return Ok(());
             }
-            let value = match &stored.value {
-                Value::Bytes(bytes) => Some(ValueRef::String(bytes)),
-                Value::Lost | Value::Skipped(_) => None,
-            };
-            visit(Key {
-                db: stored.db,
-                key: &stored.key,
-                deadline: stored.deadline,
-                value,
-                item: Some(stored.place),
-            })
+            visit(Key::of(&stored))
         };
         for file in self.files().filter(|file| file.id.seal < self.base) {
-            if self.files_in_log.contains(&file) {
-                self.expect(self.read_span(&file, &mut visit_item)?)?;
-            } else {
-                self.read_file(&file, only, &mut faults, &mut visit_item)?;
-            }
+            self.read_file(&file, only, &mut lost_files, &mut visit_item)?;
         }
-        if let (end, items @ 1..) = self.released {
-            self.expect(self.read_log(self.base..end, None, &mut visit_item)?.0 == items)?;
-        }
+        let (end, items) = self.released;
+        self.read_log_again(end, items, &mut |item, _| visit_item(item))?;
         for (db, entry) in self.live() {
             visit(Key {
                 db,
@@ -130,15 +126,47 @@ impl State {
                 item: entry.item(),
             })?;
         }
-        (totals.damaged_files, totals.lost_files) = (faults.damaged_files, faults.lost_files);
-        Ok(totals)
+        Ok(Totals { lost_files, ..totals })
     }
 
-    /// Replaces each of these files by its span, if the log still has that. Returns whether it has any.
-    pub(crate) fn take_from_log(&mut self, files: &[ListedFile]) -> Result<bool> {
-        let before = self.files_in_log.len();
+    /// Visits the live keys in some files of the base snapshot, in the order of the files and of their items.
+    pub(crate) fn each_item_of(
+        &self,
+        files: &[ListedFile],
+        mut visit: impl FnMut(&Stored) -> Result<()>,
+    ) -> Result<Totals> {
+        let mut totals = Totals::default();
+        let mut lost_files = Vec::new();
         for file in files {
-            if self.read_span(file, &mut |_| Ok(()))? {
+            self.read_file(file, None, &mut lost_files, &mut |item| {
+                if !self.shows(item.db, &item.key, item.place, item.deadline) {
+                    return Ok(());
+                }
+                totals.add(Key::of(&item));
+                visit(&item)
+            })?;
+        }
+        Ok(Totals { lost_files, ..totals })
+    }
+
+    /// Visits the items of the replayed log in order, including the hidden and the expired ones.
+    pub(crate) fn each_item_after_base(&self, visit: VisitLogged<'_>) -> Result<()> {
+        self.read_log_again(self.lsn, self.items, visit)
+    }
+
+    /// Visits the items from the base to `end`. The replay has counted `items` there.
+    fn read_log_again(&self, end: Lsn, items: u64, visit: VisitLogged<'_>) -> Result<()> {
+        if items == 0 {
+            return Ok(());
+        }
+        let (found, _) = self.read_log(self.base..end, None, visit)?;
+        self.expect_same_log(self.base, found == items)
+    }
+
+    /// Replaces each of these files by its span, if the log still has that.
+    pub(crate) fn take_from_log(&mut self, files: &[ListedFile]) -> Result<()> {
+        for file in files {
+            if !self.files_in_log.contains(file) && self.read_span(file, &mut |_| Ok(()))? {
                 note!(
                     "results/{} is damaged or missing; its results were recovered from the log",
                     file.id
@@ -146,27 +174,37 @@ impl State {
                 self.files_in_log.insert(*file);
             }
         }
-        Ok(self.files_in_log.len() > before)
+        Ok(())
     }
 
     /// Fails unless a second read of the source has given the same as the first.
-    pub(crate) fn expect(&self, is_same: bool) -> Result<()> {
-        match is_same {
-            true => Ok(()),
-            false if self.source.is_live() => Err(Error::Overtaken),
-            false => Err(Error::usage(
-                "the source has changed between two reads; check the disk and retry",
-            )),
+    pub(crate) fn expect_same(&self, is_same: bool) -> Result<()> {
+        if is_same {
+            return Ok(());
         }
+        Err(Error::usage(
+            "the source has changed between two reads; check the disk and retry",
+        ))
+    }
+
+    /// The same for a read of the log at `from`, which a running server may have removed meanwhile.
+    pub(crate) fn expect_same_log(&self, from: Lsn, is_same: bool) -> Result<()> {
+        if !is_same && self.source.has_removed_log(from) {
+            return Err(Error::Overtaken);
+        }
+        self.expect_same(is_same)
     }
 
     fn read_file(
         &self,
         listed: &ListedFile,
         only: Option<&[u8]>,
-        totals: &mut Totals,
+        lost_files: &mut Vec<ListedFile>,
         visit: Visit<'_>,
     ) -> Result<()> {
+        if self.files_in_log.contains(listed) {
+            return self.expect_same_log(Lsn::new(listed.first), self.read_span(listed, visit)?);
+        }
         let (mut faults, mut readable_blocks) = (Vec::new(), 0);
         match ResultFile::open(&self.source, listed) {
             Err(_) if self.source.has_removed_file(listed) => return Err(Error::Overtaken),
@@ -188,23 +226,24 @@ impl State {
         if let Some(fault) = faults.iter().find(|fault| matches!(fault, Fault::Transient(_))) {
             return Err(Error::usage(fault.to_string()));
         }
-        totals.damaged_files.extend(faults.first().map(|_| listed));
-        totals
-            .lost_files
-            .extend((readable_blocks < listed.blocks).then_some(listed));
+        lost_files.extend((readable_blocks < listed.blocks).then_some(listed));
         Ok(())
     }
 
     /// Visits a file's items in the log. Returns whether the log has all of them.
     fn read_span(&self, file: &ListedFile, visit: Visit<'_>) -> Result<bool> {
-        Ok(
-            self.read_log(Lsn::new(file.first)..file.id.seal, Some(file.id.class), visit)?
-                == (file.items, false),
-        )
+        let span = Lsn::new(file.first)..file.id.seal;
+        let (items, has_mismatch) = self.read_log(span, Some(file.id.class), &mut |item, _| visit(item))?;
+        Ok(items == file.items && !has_mismatch)
     }
 
     /// Visits the items at `positions`. Returns their number, and whether a checksum has failed among them.
-    fn read_log(&self, positions: Range<Lsn>, class: Option<u8>, visit: Visit<'_>) -> Result<(u64, bool)> {
+    fn read_log(
+        &self,
+        positions: Range<Lsn>,
+        class: Option<u8>,
+        visit: VisitLogged<'_>,
+    ) -> Result<(u64, bool)> {
         // The first position can lie inside a transaction.
         let segment = self
             .source
@@ -228,13 +267,14 @@ impl State {
                 if place.position >= positions.start.get() && class.is_none_or(|class| class == place.class) {
                     let mut value = Vec::new();
                     record.encode(&mut value);
-                    visit(Stored {
+                    let item = Stored {
                         db: part.db,
                         key: key.into(),
                         place,
                         deadline,
                         value: Value::Bytes(value),
-                    })?;
+                    };
+                    visit(item, entry.raw.time)?;
                     items += 1;
                 }
             }

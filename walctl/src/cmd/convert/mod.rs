@@ -4,7 +4,7 @@
 //! replay, and become items only at its end.
 
 mod old;
-pub(super) mod results;
+mod results;
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -64,7 +64,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             "this is not data of version 0.1.0, so it needs no conversion",
         );
     }
-    let staging = Staging::create(&staging::check_destination(&args.into, &args.old)?, 0)?;
+    let staging = Staging::create(&staging::check_destination(&args.into, &args.old)?)?;
     let (scratch, tag) = (&staging.path.join("old"), write::random()?);
     let old = Old { source, scratch, tag };
     old.copy_log()?;
@@ -103,7 +103,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     skip_epoch(&mut origin, totals.keys)?;
     fs::remove_dir_all(scratch).context(scratch.display())?;
 
-    let mut control = write::write(&storage, &mut state, files, &origin)?;
+    files.replace_items_of(&mut state)?;
+    let mut control = write::write(&storage, &state, &origin)?;
     control.clock_offset_ms = known.clock_offset_ms;
     // Unlike a restore, a conversion loses no write.
     control.horizon_due = None;
@@ -170,7 +171,7 @@ fn replay(old: &Old<'_>, spill: &File, source: &Source, report: &LogReport) -> R
         }
         state.apply_if(&entry, |_, _| false);
     }
-    state.expect(state.lsn == report.end_lsn).map(|()| state)
+    state.expect_same(state.lsn == report.end_lsn).map(|()| state)
 }
 
 /// Resolves all stubs, and moves the completed records with a deadline from the table to `files`.

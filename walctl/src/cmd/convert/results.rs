@@ -5,19 +5,21 @@
 
 use std::collections::BTreeMap;
 
+use idem_engine::results::Catalog;
 use idem_protocol::results::{FileBuilder, FileId, FileOp, Item, ListedFile, Place};
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::{Lsn, UnixMs};
 use idem_results::Writer;
 use idem_wal::storage::DiskStorage;
 
 use crate::exit::{Context, Result};
-use crate::state::{Key, string};
+use crate::state::{Key, State, string};
 
 /// A span ends at either limit. Its keys stay in memory until then.
 const SPAN_BYTES: u64 = 256 << 20;
 const SPAN_KEY_BYTES: u64 = 32 << 20;
 
-pub(crate) struct NewFiles {
+pub(super) struct NewFiles {
     writer: Writer<DiskStorage>,
     time: UnixMs,
     position: u64,
@@ -28,7 +30,7 @@ pub(crate) struct NewFiles {
 
 impl NewFiles {
     /// Each item and each Seal takes one position after `start`.
-    pub(crate) fn new(storage: &DiskStorage, start: Lsn, time: UnixMs) -> NewFiles {
+    pub(super) fn new(storage: &DiskStorage, start: Lsn, time: UnixMs) -> NewFiles {
         NewFiles {
             writer: Writer::new(storage.clone()),
             time,
@@ -38,7 +40,7 @@ impl NewFiles {
         }
     }
 
-    pub(crate) fn push(
+    pub(super) fn push(
         &mut self,
         Key {
             db,
@@ -89,8 +91,14 @@ impl NewFiles {
         Ok(())
     }
 
-    /// Returns the synced files.
-    pub(crate) fn finish(mut self) -> Result<Vec<ListedFile>> {
-        self.seal().map(|()| self.sealed)
+    /// Syncs the files, and makes them the only items of `state`.
+    pub(super) fn replace_items_of(mut self, state: &mut State) -> Result<()> {
+        self.seal()?;
+        state.keyspace.release(Lsn::MAX, 0, usize::MAX);
+        *state.keyspace.catalog_mut() = Catalog::default();
+        for file in self.sealed {
+            state.keyspace.load(state.time, 0, &SnapshotItem::File(file));
+        }
+        Ok(())
     }
 }

@@ -1,28 +1,34 @@
 //! `walctl restore`: point-in-time recovery and repair, always into a new directory.
 //!
-//! The command builds the state and reports any loss. It then writes the state as result files and one snapshot,
-//! followed by a new epoch.
+//! The command builds the state and reports any loss. It then takes over the source's result files, writes those of the
+//! log's tail, and ends with one snapshot and a new epoch.
 
+mod plan;
+mod rebuild;
 pub(super) mod staging;
+mod transfer;
 pub(super) mod write;
 
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use idem_cli::text::Time;
+use idem_protocol::results::FileId;
 use idem_protocol::wal::Record;
-use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId};
+use idem_protocol::{ClusterId, Epoch, HistoryEntry, NodeId};
 use idem_wal::recovery::epoch_start_bytes;
 use idem_wal::recovery::restore::Origin;
 
+use self::plan::{Plan, total_bytes};
 use self::staging::Staging;
+use self::transfer::Transfer;
 use self::write::random;
-use super::convert::results::NewFiles;
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::output::{Output, note, object};
 use crate::progress;
 use crate::source::Source;
-use crate::state::{self, Built, Point, State, Target};
+use crate::state::{self, Built, Loss, Point, State, Target, Totals};
 
 const HELP: &str = "\
 With --to-time or --to-lsn, NEW gets the exact state at that point. A data directory reaches back to the end of its \
@@ -35,7 +41,14 @@ lsn 0, or a snapshot with its log. Without either, it exits with 5 and names the
 Restore first reports two kinds of loss. Lost ranges are missing or unreadable (lost_ranges). Records left behind \
 are readable but not applied (dropped_records). A loss needs confirmation, or --yes when there is no terminal.
 
-NEW gets new result files. The results of a damaged or missing file come from the log, if DIR still has that \
+On one file system, NEW gets hard links to the result files and the index of DIR, so the time and the space depend only on \
+the log after the snapshot. Restore does not read linked files, and keys then includes their expired records. If such a file is \
+damaged, the server answers IOERR and repairs it from another node. --verify reads all files first.
+
+On another file system, restore copies and checks each file. After an interruption, repeat the command: it keeps the finished \
+copies in NEW.restore-tmp.
+
+If restore finds a damaged or missing file, its results come from the log, if DIR still has that \
 part. Otherwise the key stays, and gets IOERR (lost_results). A lost result needs no confirmation, because the \
 operation cannot run again. A file whose keys are missing too is a loss that needs confirmation (lost_files).
 
@@ -62,6 +75,9 @@ pub(crate) struct Args {
     /// Keep the cluster id. Use this only when the old cluster is permanently gone.
     #[arg(long)]
     same_cluster: bool,
+    /// Read and check every result file, and report the digest of all keys.
+    #[arg(long)]
+    verify: bool,
     /// Print the report and write nothing.
     #[arg(long)]
     dry_run: bool,
@@ -73,18 +89,128 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let source = Source::directory(&args.dir)?;
     let destination = staging::check_destination(&args.into, &args.dir)?;
-    retry_if_overtaken(|| restore(args, &source, &destination, out))?;
-    Ok(Exit::Clean)
+    let mut damaged = BTreeSet::new();
+    loop {
+        let attempt = retry_if_overtaken(|| restore(args, &source, &destination, &damaged, out));
+        match attempt.inspect_err(|_| staging::note_leftover(&destination))? {
+            Attempt::Done(()) => return Ok(Exit::Clean),
+            Attempt::FoundDamage(files) => damaged.extend(files),
+        }
+        note!("beginning again, to report what the damaged files have lost; the finished copies stay");
+    }
 }
 
-fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -> Result<()> {
-    let built = state::build(source, args.point.target().unwrap_or(Target::Repair))?;
-    let mut origin = origin(source, &built.state, built.highest_epoch, args.same_cluster)?;
-    let Built { mut state, loss, .. } = built;
+enum Attempt<T> {
+    Done(T),
+    /// These files failed their check during the copy, so the reported loss was incomplete.
+    FoundDamage(Vec<FileId>),
+}
+
+/// A state that is ready to be written.
+struct Prepared {
+    state: State,
+    origin: Origin,
+    plan: Plan,
+    loss: Loss,
+    /// The totals of the damaged result files.
+    damage: Totals,
+}
+
+struct Written {
+    rebuilt_keys: u64,
+    linked_bytes: Option<u64>,
+}
+
+fn restore(
+    args: &Args,
+    source: &Source,
+    destination: &Path,
+    damaged: &BTreeSet<FileId>,
+    out: &mut Output,
+) -> Result<Attempt<()>> {
+    let mut prepared = prepare(args, source, damaged.clone())?;
+    let Prepared {
+        state,
+        plan,
+        loss,
+        damage,
+        ..
+    } = &prepared;
+    let verified = args.verify.then(|| state.totals()).transpose()?;
+    let table_keys = state.live().filter(|(_, entry)| entry.item().is_none()).count() as u64;
+    let kept_keys = plan.kept_keys(source, state);
+    let new_bytes = write::required_bytes(state) + plan.written_bytes();
+    progress::finish();
+    report_loss(source, &prepared);
+
+    let written = if args.dry_run {
+        Written {
+            rebuilt_keys: rebuild::run(state, plan, damage, None)?.keys,
+            linked_bytes: None,
+        }
+    } else {
+        if (!loss.is_empty() || !damage.lost_files.is_empty()) && !args.yes {
+            confirm()?;
+        }
+        let staging = Staging::create(destination)?;
+        match fill(&staging, source, &mut prepared, new_bytes) {
+            Ok(Attempt::Done(written)) => staging.publish(source).map(|()| written)?,
+            Ok(Attempt::FoundDamage(files)) => return Ok(Attempt::FoundDamage(files)),
+            Err(Error::Failed(exit, message)) => {
+                return Err(Error::Failed(exit, format!("{}: {message}", args.into.display())));
+            }
+            Err(overtaken) => return Err(overtaken),
+        }
+    };
+    progress::finish();
+
+    let Prepared {
+        state,
+        origin,
+        plan,
+        loss,
+        damage,
+    } = prepared;
     let kept_deployment = match state.keyspace.ownership() {
         Some(shard) => Some(shard.layout.deployment),
         None => args.same_cluster.then_some(origin.cluster),
     };
+    if !args.dry_run {
+        note!("restored into {}", args.into.display());
+        if kept_deployment.is_none() {
+            note!(
+                "this is a new deployment, so running clients refuse it; restart them, and change a configured id"
+            );
+        }
+    }
+    out.print(&object! {
+        lsn: state.lsn.get(),
+        time_ms: out.is_json().then_some(state.time.get()),
+        time: (!out.is_json()).then(|| Time::from(state.time).to_string()),
+        epoch: origin.highest_epoch.saturating_add(1),
+        keys: verified.as_ref().map_or(table_keys + kept_keys + written.rebuilt_keys, |totals| totals.keys),
+        digest: verified.map(|totals| totals.digest.to_string()),
+        node: (!args.dry_run).then(|| origin.node.to_string()),
+        cluster: (!args.dry_run).then(|| origin.cluster.to_string()),
+        deployment: kept_deployment.or((!args.dry_run).then_some(origin.cluster)).map(|id| id.to_string()),
+        bytes: new_bytes + total_bytes(&plan.kept),
+        linked_bytes: written.linked_bytes.filter(|bytes| *bytes > 0),
+        damage_lsn: loss.first_damage.map(|lsn| lsn.get()),
+        lost_ranges: loss.gap_count,
+        dropped_records: loss.dropped,
+        salvaged_records: loss.salvaged,
+        lost_results: (damage.lost_results > 0).then_some(damage.lost_results),
+        lost_files: (!damage.lost_files.is_empty()).then_some(damage.lost_files.len()),
+        dry_run: args.dry_run.then_some(true),
+    })?;
+    Ok(Attempt::Done(()))
+}
+
+/// Builds the state, and finds its loss. Only reads.
+fn prepare(args: &Args, source: &Source, mut damaged: BTreeSet<FileId>) -> Result<Prepared> {
+    let built = state::build(source, args.point.target().unwrap_or(Target::Repair))?;
+    let mut origin = origin(source, &built.state, built.highest_epoch, args.same_cluster)?;
+    let Built { mut state, loss, .. } = built;
     if let Some(old) = state.keyspace.ownership() {
         if args.same_cluster {
             return Err(Error::usage(
@@ -103,24 +229,43 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
             .keyspace
             .apply(state.lsn, state.time, 0, &Record::Ownership { body });
     }
-    let mut totals = state.totals()?;
-    if state.take_from_log(&totals.damaged_files)? {
-        totals = state.totals()?;
-    }
-    let (lost_results, lost_files) = (totals.lost_results, totals.lost_files.len());
     if args.same_cluster && !state.keyspace.catalog().is_empty() {
         skip_epoch(&mut origin, 0)?;
     }
-    progress::finish();
-    if lost_files == 0 || !loss.is_empty() {
+    if args.verify {
+        damaged.extend(plan::find_damaged(source, &state));
+    }
+    let plan = Plan::new(source, &mut state, loss.first_damage, &damaged)?;
+    let damaged = plan.damaged(&state);
+    state.take_from_log(&damaged)?;
+    let damage = state.each_item_of(&damaged, |_| Ok(()))?;
+    Ok(Prepared {
+        state,
+        origin,
+        plan,
+        loss,
+        damage,
+    })
+}
+
+fn report_loss(
+    source: &Source,
+    Prepared {
+        state, loss, damage, ..
+    }: &Prepared,
+) {
+    if damage.lost_files.is_empty() || !loss.is_empty() {
         loss.report();
     }
-    totals.report_lost_files();
-    if lost_files > 0 {
+    damage.report_lost_files();
+    if !damage.lost_files.is_empty() {
         note!("the operations in lost files could run again; another node or a backup may have these files");
     }
-    if lost_results > 0 {
-        note!("{lost_results} keys have lost their result; they stay and get IOERR until their deadline");
+    if damage.lost_results > 0 {
+        note!(
+            "{} keys have lost their result; they stay and get IOERR until their deadline",
+            damage.lost_results
+        );
     }
     // The source can be a stale backup, so this also holds when it is restored completely.
     note!(
@@ -130,53 +275,38 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
     if source.control().is_none() {
         note!("without a valid control file, walctl cannot detect missing segments at the end of the log");
     }
-    let bytes = write::required_bytes(&state) + totals.item_bytes;
-    if !args.dry_run {
-        if (!loss.is_empty() || lost_files > 0) && !args.yes {
-            confirm()?;
-        }
-        let staging = Staging::create(destination, bytes)?;
-        let storage = staging.storage()?;
-        let mut write = || {
-            let mut files = NewFiles::new(&storage, Lsn::ZERO, state.time);
-            let written = state.each_key(None, |key| key.item.map_or(Ok(()), |_| files.push(key)))?;
-            state.expect(written.digest == totals.digest)?;
-            let control = write::write(&storage, &mut state, files, &origin)?;
-            write::confirm_date(&storage, control)
-        };
-        write().map_err(|error| match error {
-            Error::Failed(exit, message) => {
-                Error::Failed(exit, format!("{}: {message}", args.into.display()))
-            }
-            overtaken => overtaken,
-        })?;
-        staging.publish(source)?;
-        note!("restored into {}", args.into.display());
-        if kept_deployment.is_none() {
-            note!(
-                "this is a new deployment, so running clients refuse it; restart them, and change a configured id"
-            );
-        }
+}
+
+/// Writes the new directory. It needs `new_bytes` besides the kept files.
+fn fill(
+    staging: &Staging,
+    source: &Source,
+    prepared: &mut Prepared,
+    new_bytes: u64,
+) -> Result<Attempt<Written>> {
+    let Prepared {
+        state,
+        origin,
+        plan,
+        damage,
+        ..
+    } = prepared;
+    let transfer = Transfer::link(source, staging, &plan.kept).context("linking the result files")?;
+    staging.require_space(new_bytes + transfer.uncopied_bytes())?;
+    let damaged = transfer.copy()?;
+    if !damaged.is_empty() {
+        return Ok(Attempt::FoundDamage(damaged));
     }
-    out.print(&object! {
-        lsn: state.lsn.get(),
-        time_ms: out.is_json().then_some(state.time.get()),
-        time: (!out.is_json()).then(|| Time::from(state.time).to_string()),
-        epoch: origin.highest_epoch.saturating_add(1),
-        keys: totals.keys,
-        digest: totals.digest.to_string(),
-        node: (!args.dry_run).then(|| origin.node.to_string()),
-        cluster: (!args.dry_run).then(|| origin.cluster.to_string()),
-        deployment: kept_deployment.or((!args.dry_run).then_some(origin.cluster)).map(|id| id.to_string()),
-        bytes: bytes,
-        damage_lsn: loss.first_damage.map(|lsn| lsn.get()),
-        lost_ranges: loss.gap_count,
-        dropped_records: loss.dropped,
-        salvaged_records: loss.salvaged,
-        lost_results: (lost_results > 0).then_some(lost_results),
-        lost_files: (lost_files > 0).then_some(lost_files),
-        dry_run: args.dry_run.then_some(true),
-    })
+    let storage = staging.storage()?;
+    let rebuilt = rebuild::run(state, plan, damage, Some(&storage))?;
+    plan.apply(state, &rebuilt.replacements);
+    let control = write::write(&storage, state, origin)?;
+    write::confirm_date(&storage, control)?;
+    transfer.finish().context("moving the copied files")?;
+    Ok(Attempt::Done(Written {
+        rebuilt_keys: rebuilt.keys,
+        linked_bytes: Some(transfer.linked_bytes),
+    }))
 }
 
 /// Chooses the new ids, and finds the highest epoch that any file of the source mentions.
@@ -211,8 +341,8 @@ pub(super) fn origin(
 
 /// Inserts an epoch whose log is not kept. It has positions for this many items and their Seals.
 ///
-/// Any other node of the cluster then needs a full copy. It must not resume: its items have other positions, so a tombstone
-/// would hide the wrong one.
+/// Any other node of the cluster then needs a full copy. It must not resume, because its result files would differ from
+/// those that the new log refers to.
 pub(super) fn skip_epoch(origin: &mut Origin, items: u64) -> Result<()> {
     origin.highest_epoch = origin.highest_epoch.saturating_add(1);
     let epoch = Epoch {

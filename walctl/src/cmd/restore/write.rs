@@ -1,10 +1,9 @@
 //! Writes a state into an empty directory.
 
-use idem_engine::results::Catalog;
 use idem_engine::snapshot::SnapshotCursor;
 use idem_protocol::Lsn;
 use idem_protocol::control::{Control, PENDING_RESTORE};
-use idem_protocol::snapshot::{SnapshotItem, SnapshotTrailer};
+use idem_protocol::snapshot::SnapshotTrailer;
 use idem_wal::control::ControlFile;
 use idem_wal::recovery::OpenParams;
 use idem_wal::recovery::restore::{Origin, Restoration};
@@ -12,7 +11,6 @@ use idem_wal::storage::DiskStorage;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use crate::cmd::convert::results::NewFiles;
 use crate::exit::{Context, Result};
 use crate::state::State;
 
@@ -34,13 +32,10 @@ pub(super) fn required_bytes(state: &State) -> u64 {
     items + SEGMENT_BYTES + METADATA_BYTES
 }
 
-/// Writes the snapshot, the first segment and the control file, then shuts the log down cleanly. `files` replace the state's items.
-pub(crate) fn write(
-    storage: &DiskStorage,
-    state: &mut State,
-    files: NewFiles,
-    origin: &Origin,
-) -> Result<Control> {
+/// Writes the snapshot, the first segment and the control file, then shuts the log down cleanly.
+///
+/// The state's files must be sealed, and be in the directory before it is published.
+pub(crate) fn write(storage: &DiskStorage, state: &State, origin: &Origin) -> Result<Control> {
     let params = OpenParams {
         now: state.time,
         segment_bytes: SEGMENT_BYTES,
@@ -48,12 +43,15 @@ pub(crate) fn write(
     };
     let (restoration, mut writer) =
         Restoration::begin(storage, origin.clone(), params).context("creating the log")?;
-    state.keyspace.release(Lsn::MAX, 0, usize::MAX);
-    *state.keyspace.catalog_mut() = Catalog::default();
-    for file in files.finish()? {
-        assert!(file.id.seal < origin.lsn, "the log has more positions than items");
-        state.keyspace.load(state.time, 0, &SnapshotItem::File(file));
-    }
+    let catalog = state.keyspace.catalog();
+    assert!(
+        catalog.drafts().next().is_none(),
+        "every item is in a sealed file"
+    );
+    assert!(
+        catalog.listed().all(|file| file.id.seal < origin.lsn),
+        "the snapshot lists every file"
+    );
     let mut cursor = SnapshotCursor::new(&state.keyspace, origin.lsn);
     for chunk in chunks(state, origin.lsn, &mut cursor) {
         writer.items(&chunk).context("writing the snapshot")?;

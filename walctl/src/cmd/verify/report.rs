@@ -66,14 +66,10 @@ pub(super) fn print_summary(
         "Next: the server can start, but the affected keys can get IOERR. They are not acquired again before their deadline.\n\
          To get their results back, copy the damaged files from another node, or restore a backup."
             .to_owned()
-    } else if report.row == Row::F
-        && report
-            .reasons()
-            .any(|reason| reason.location.as_ref().is_some_and(|at| at.dir == Dir::Results))
-    {
+    } else if has_lost_keys(report) {
         format!(
             "Next: copy these files from another node or a backup. Otherwise accept the loss of their keys:\n  {}",
-            restore_command(source.path())
+            next_command(source, report)
         )
     } else if only_deep_fails(report, deep) {
         "Next: keep a copy and investigate the deep findings. They do not prevent a start.\n\
@@ -257,11 +253,6 @@ fn verdict_json(
         log_time_ms: report.log_time.get(),
         reason: reason.map(|finding| &finding.message),
     };
-    let command = if report.needs_conversion {
-        convert_command
-    } else {
-        restore_command
-    };
     let details = object! {
         snapshot: report.snapshot.as_ref().map(|used| object! {
             file: Dir::Snap.join(&used.name), start_lsn: used.header.start_lsn.get(), end_lsn: used.trailer.end_lsn.get(), items: used.items,
@@ -278,9 +269,27 @@ fn verdict_json(
         segments: segments.collect::<Vec<_>>(),
         skipped_segments: names(&report.skipped_segments),
         unread_segments: names(&report.unread_segments),
-        next_command: report.row.refuses().then(|| command(source.path())),
+        next_command: report.row.refuses().then(|| next_command(source, report)),
     };
     verdict
         .and(reason.map(location_json).unwrap_or_default())
         .and(details)
+}
+
+/// Whether a result file has neither readable keys nor an index.
+fn has_lost_keys(report: &LogReport) -> bool {
+    let mut locations = report.reasons().filter_map(|reason| reason.location.as_ref());
+    report.row == Row::F && locations.any(|at| at.dir == Dir::Results)
+}
+
+/// The command that makes a usable directory from a refused one.
+fn next_command(source: &Source, report: &LogReport) -> String {
+    if report.needs_conversion {
+        convert_command(source.path())
+    } else if has_lost_keys(report) {
+        // Without the flag, restore would link the damaged file.
+        format!("{} --verify", restore_command(source.path()))
+    } else {
+        restore_command(source.path())
+    }
 }

@@ -169,15 +169,17 @@ impl Catalog {
 
     /// The hidden items of a file. Takes time in proportion to its slots and its tombstones.
     pub fn hidden_items(&self, file: &File) -> u64 {
-        if file.counts.is_none() {
-            return file.tombstones.len() as u64;
+        match &file.counts {
+            Some(counts) => file.listed.items.saturating_sub(self.visible_items(file, counts)),
+            None => file.tombstones.len() as u64,
         }
-        let visible = file
-            .shares()
+    }
+
+    /// The visible items of a file with these counts, including the expired ones.
+    pub fn visible_items(&self, file: &File, counts: &Counts) -> u64 {
+        let visible = shares(counts, file.listed.id.seal.get(), &file.tombstones)
             .filter(|(bucket, position, _)| !self.buckets.hides(*bucket, *position));
-        file.listed
-            .items
-            .saturating_add_signed(-visible.map(|(.., items)| items).sum::<i64>())
+        u64::try_from(visible.map(|(.., items)| items).sum::<i64>()).unwrap_or(0)
     }
 
     /// False only if a file surely has no visible item in the selected buckets.

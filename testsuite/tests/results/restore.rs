@@ -1,0 +1,286 @@
+//! The cost of `walctl restore` in bytes, and the files that it shares with its source.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+use std::process::Command;
+
+use idem_testsuite::cluster::{Cluster, Timeouts};
+
+use idem_testsuite::nodes::{Node, outrun_the_log};
+use idem_testsuite::process::{IoBytes, Strace, binaries};
+use idem_testsuite::require::skip;
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::{files, walctl};
+
+use crate::results::support::*;
+
+const KEYS_PER_FILE: u32 = 1000;
+
+/// A running server whose `file_count` result files are older than its log.
+fn running_source(file_count: u32) -> Node {
+    let node = Node::primary(all_on_disk());
+    for file in 0..file_count {
+        fill_file(&node, file * KEYS_PER_FILE..(file + 1) * KEYS_PER_FILE);
+    }
+    outrun_the_log(&node);
+    node
+}
+
+fn stopped_source(file_count: u32) -> Node {
+    let node = running_source(file_count);
+    node.stop();
+    node
+}
+
+/// Runs a restore behind the command `prefix`. Returns whether it has succeeded, and its cost.
+fn measure(prefix: &[OsString], source: &Node, target: &Path) -> (bool, IoBytes) {
+    // The counters of a shell include the children that it has waited for.
+    let output = Command::new("sh")
+        .args(["-c", r#""$@"; code=$?; cat /proc/$$/io; exit $code"#, "sh"])
+        .args(prefix)
+        .arg(binaries::walctl())
+        .args(["restore", "--yes", "--into"])
+        .args([target, &source.data])
+        .output()
+        .unwrap();
+    let cost = IoBytes::parse(&String::from_utf8_lossy(&output.stdout));
+    println!("{cost:?}\n{}", String::from_utf8_lossy(&output.stderr));
+    (output.status.success(), cost)
+}
+
+#[track_caller]
+fn restore(prefix: &[OsString], source: &Node, target: &Path) -> IoBytes {
+    let (has_succeeded, cost) = measure(prefix, source, target);
+    assert!(has_succeeded);
+    cost
+}
+
+/// The additional bytes read and written per additional byte of result files, between a small and a large source.
+fn growth(cost_of: impl Fn(&Node, u32) -> Option<IoBytes>) -> Option<(f64, f64)> {
+    let mut source = stopped_source(2);
+    let mut measure = |file_count: u32| {
+        source.start();
+        for file in 2..file_count {
+            fill_file(&source, file * KEYS_PER_FILE..(file + 1) * KEYS_PER_FILE);
+        }
+        // A value that fills a segment by itself gives both logs the same end.
+        source
+            .client()
+            .call(&[b"SET", b"filler", &vec![0; 1 << 20]])
+            .unwrap();
+        source.ask("DEL filler");
+        save_twice(&source);
+        source.stop();
+        let cost = cost_of(&source, file_count * KEYS_PER_FILE)?;
+        Some([cost.read, cost.written, disk_bytes(&source.data.join("results"))].map(|bytes| bytes as f64))
+    };
+    let (small, large) = (measure(2)?, measure(12)?);
+    let [read, written, results] = [0, 1, 2].map(|index| large[index] - small[index]);
+    println!(
+        "per byte of results: {} read, {} written",
+        read / results,
+        written / results
+    );
+    Some((read / results, written / results))
+}
+
+#[test]
+fn on_one_file_system_the_cost_does_not_grow_with_the_results() {
+    let cost_of = |source: &Node, keys| {
+        let mut restored = Node::new("restored", all_on_disk());
+        let cost = restore(&[], source, &restored.data);
+        let indexes = fs::read_dir(source.data.join("index")).unwrap();
+        let links = Vec::from_iter(indexes.map(|entry| entry.unwrap().metadata().unwrap().nlink()));
+        assert!(
+            !links.is_empty() && links.iter().all(|count| *count == 2),
+            "{links:?}"
+        );
+        restored.start();
+        assert_replays(&restored, 0..keys);
+        Some(cost)
+    };
+    let (read, written) = growth(cost_of).unwrap();
+    assert!(read.abs() < 0.01 && written.abs() < 0.01);
+}
+
+#[test]
+fn another_file_system_gets_one_copy() {
+    let cost_of = |source: &Node, keys| {
+        let mut restored = Node::new("restored", all_on_disk());
+        let disk = shrink_disk(&mut restored, 64)?;
+        let cost = restore(&disk.enter(), source, &restored.data);
+        restored.start();
+        assert_replays(&restored, 0..keys);
+        Some(cost)
+    };
+    if let Some((read, written)) = growth(cost_of) {
+        assert!((read - 1.0).abs() < 0.01 && (written - 1.0).abs() < 0.01);
+    }
+}
+
+#[test]
+fn a_killed_copy_resumes_and_finds_damage_on_the_way() {
+    if !Strace::available() {
+        return skip("a killed copy", "strace is not available");
+    }
+    let mut restored = Node::new("restored", all_on_disk());
+    let Some(disk) = shrink_disk(&mut restored, 64) else {
+        return;
+    };
+    let source = stopped_source(8);
+    let last = result_files(&source.data).into_iter().max().unwrap();
+    files::flip(&last, 500);
+
+    let kill = Strace::launch(
+        &source.dir.path().join("trace"),
+        &["fdatasync:signal=KILL:when=7"],
+    );
+    assert!(!measure(&[disk.enter(), kill].concat(), &source, &restored.data).0);
+    assert!(!disk.host_path().join("data").exists());
+    let cost = restore(&disk.enter(), &source, &restored.data);
+    // The seventh file, the damaged one and its replacement, the segment, and the snapshot.
+    assert!(cost.written < 5 * last.metadata().unwrap().len());
+
+    assert_eq!(named_by_verify(&disk.host_path().join("data")).0, 0);
+    restored.start();
+    assert_eq!(
+        unreadable(&mut restored.client(), 0..8 * KEYS_PER_FILE),
+        [7 * KEYS_PER_FILE].into()
+    );
+}
+
+#[test]
+fn a_disk_that_is_85_percent_full_suffices() {
+    let mut node = Node::new("source", all_on_disk());
+    let Some(disk) = shrink_disk(&mut node, 80) else {
+        return;
+    };
+    node.start();
+    fill(&node, 0..14 * KEYS_PER_FILE);
+    save_twice(&node);
+    node.stop();
+    disk.leave(12 << 20);
+    let restored = node.dir.path().join("restored");
+    restore(&disk.enter(), &node, &restored);
+    node.data = restored;
+    node.start();
+    assert_replays(&node, 0..14 * KEYS_PER_FILE);
+    complete(&mut node.client(), 20_000..20_010, HOUR_MS);
+}
+
+#[test]
+fn the_other_nodes_keep_their_files_and_repair_a_linked_one_without_changing_the_source() {
+    let source = stopped_source(3);
+    let nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(all_on_disk()));
+    // docs/guides/backup.md prepares the other nodes in this way.
+    let kept = [1, 2].map(|index| {
+        let next = nodes[index].data.join("next");
+        fs::create_dir_all(&next).unwrap();
+        files::copy(&source.data.join("results"), &next.join("results"));
+        inodes(&next)
+    });
+    let damaged = result_files(&source.data).into_iter().min().unwrap();
+    files::flip(&damaged, 500);
+    fs::set_permissions(&damaged, fs::Permissions::from_mode(0o400)).unwrap();
+    let before = files::tree(&source.data);
+
+    restore(&[], &source, &nodes[0].data);
+    let cluster = Cluster::of(nodes).start();
+    assert_eq!(cluster.wait_until_whole(), 0);
+    assert_eq!([1, 2].map(|index| inodes(&cluster[index].data)), kept);
+    wait_until("the primary has repaired the file", || {
+        unreadable(&mut cluster[0].client(), 0..3 * KEYS_PER_FILE).is_empty()
+    });
+    assert_eq!(cluster[0].ask("FLUSHALL"), "OK");
+    wait_until("the primary has removed the links", || {
+        result_files(&cluster[0].data).is_empty()
+    });
+    assert!(files::tree(&source.data) == before);
+    assert_eq!(damaged.metadata().unwrap().mode() & 0o777, 0o400);
+}
+
+/// Other nodes can then keep their files, although a backup has its newer results only as log.
+#[test]
+fn the_log_gives_the_files_that_the_server_wrote() {
+    let source = Node::primary(all_on_disk().option("result-memory-bytes", "0"));
+    for first in [0, 100, 200] {
+        complete(&mut source.client(), first..first + 50, HOUR_MS);
+        complete(&mut source.client(), first + 50..first + 100, 10 * HOUR_MS);
+        assert_eq!(source.ask(&format!("DEL op:{first}")), ":1");
+        fill_file(&source, 1000 + first..1001 + first);
+    }
+    source.stop();
+    let contents = |dir: &Path| {
+        let read = |path: &Path| (path.file_name().unwrap().to_owned(), fs::read(path).unwrap());
+        BTreeMap::from_iter(result_files(dir).iter().map(|path| read(path)))
+    };
+    let written = contents(&source.data);
+    fs::remove_dir_all(source.data.join("results")).unwrap();
+    files::snapshots(&source.data)
+        .iter()
+        .for_each(|file| fs::remove_file(file).unwrap());
+    let mut restored = Node::new("restored", all_on_disk());
+    restore(&[], &source, &restored.data);
+    assert!(written.len() >= 6 && contents(&restored.data) == written);
+    restored.start();
+    assert_eq!(restored.ask("DBSIZE; EXISTS op:0 op:100 op:200"), ":300; :0");
+}
+
+#[test]
+fn a_record_after_damage_replaces_the_item_in_a_linked_file() {
+    let source = running_source(2);
+    source.ask("CONFIG SET result-memory-bytes 0; MULTI; SET bad-record 1; DEL op:0 op:1; EXEC");
+    source.ask("IDEM op:0 BEGIN f o 3600000; IDEM op:0 COMPLETE f o second");
+    source.ask("IDEM op:1 BEGIN f o 3600000; IDEM op:1 ABORT f o");
+    source.kill();
+    let segment = files::segments(&source.data).pop().unwrap();
+    let bytes = fs::read(&segment).unwrap();
+    let offset = bytes.windows(10).position(|window| window == b"bad-record");
+    files::flip(&segment, offset.unwrap() as u64);
+
+    // The pages after the header hold entries, so the index still loads.
+    let damage_entries = |index: &Path| (1..3).for_each(|page| files::flip(index, page * 4096));
+    let remove = |index: &Path| fs::remove_file(index).unwrap();
+    let changes: [&dyn Fn(&Path); 3] = [&|_| {}, &damage_entries, &remove];
+    for change in changes {
+        for index in fs::read_dir(source.data.join("index")).unwrap() {
+            change(&index.unwrap().path());
+        }
+        let restored = Node::new("restored", all_on_disk());
+        restore(&[], &source, &restored.data);
+        assert!(inodes(&restored.data).is_superset(&inodes(&source.data)));
+        let results_of = |key| {
+            let lines = walctl::run("replay", &restored.data, &["--values", "--key", key]).lines;
+            Vec::from_iter(
+                lines
+                    .iter()
+                    .filter_map(|line| line["result"].as_str().map(str::to_owned)),
+            )
+        };
+        assert_eq!(results_of("op:0"), ["second"]);
+        assert!(results_of("op:1").is_empty());
+    }
+}
+
+/// A plain restore would link the file again, and the server would refuse its output too.
+#[test]
+fn the_advised_command_helps_when_a_file_has_lost_its_keys() {
+    let source = stopped_source(2);
+    let damaged = result_files(&source.data).into_iter().min().unwrap();
+    let length = fs::read(&damaged).unwrap().len();
+    fs::write(&damaged, vec![0; length]).unwrap();
+    fs::remove_dir_all(source.data.join("index")).unwrap();
+    let verdict = walctl::verify(&source.data);
+    let advice = verdict.last()["next_command"].as_str().unwrap();
+    let mut command = Command::new(binaries::walctl());
+    command.args(advice.split(' ').skip(1));
+    assert_eq!(command.output().unwrap().status.code(), Some(1));
+    assert!(command.arg("--yes").output().unwrap().status.success());
+    assert_eq!(
+        walctl::verify(&source.data.with_added_extension("restored")).code,
+        0
+    );
+}

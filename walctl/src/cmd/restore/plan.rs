@@ -1,0 +1,142 @@
+//! Decides where each result file of the new directory comes from.
+//!
+//! Items keep their positions, so the state's tombstones and hidden ranges stay valid. A file keeps its name only together
+//! with its bytes, because other nodes reuse their own file of that name.
+
+use std::collections::BTreeSet;
+
+use idem_protocol::Lsn;
+use idem_protocol::results::{FileId, ListedFile};
+use idem_protocol::snapshot::SnapshotItem;
+use idem_protocol::wal::Record;
+use idem_results::read_counts;
+use idem_wal::results::{are_present, marks};
+
+use crate::exit::Result;
+use crate::progress;
+use crate::source::Source;
+use crate::state::State;
+
+/// The live files of a state.
+#[derive(Default)]
+pub(super) struct Plan {
+    /// The source has these files. They are linked or copied.
+    pub(super) kept: Vec<ListedFile>,
+    /// The source has these files only as log, which gives the same bytes again.
+    pub(super) replayed: Vec<ListedFile>,
+    /// Each of these files is replaced by a new one with its visible items.
+    pub(super) rewritten: Vec<ListedFile>,
+}
+
+impl Plan {
+    /// Seals the state's open span, and sorts its files. `first_damage` is that of the log.
+    pub(super) fn new(
+        source: &Source,
+        state: &mut State,
+        first_damage: Option<Lsn>,
+        damaged_files: &BTreeSet<FileId>,
+    ) -> Result<Plan> {
+        // The last byte of the log comes after every item, and before the new snapshot.
+        let last_seal = Lsn::new(state.lsn.get().saturating_sub(1));
+        state
+            .keyspace
+            .apply(last_seal, state.time, 0, &Record::Seal { nonce: 0 });
+        // From here on, the state's files differ from those that the server wrote.
+        let diverges_at = first_damage.map_or(last_seal, |damage| damage.min(last_seal));
+        let last_hiding = last_hiding(state);
+
+        let mut plan = Plan::default();
+        for file in state.files() {
+            let is_in_snapshot = file.id.seal < state.base;
+            let is_original = is_in_snapshot || file.id.seal < diverges_at;
+            let is_damaged = damaged_files.contains(&file.id) || marks::is_set(source, file.id);
+            // A flush or a move inside a span changes the counts of its files, which the items alone do not give.
+            let can_replay = !is_in_snapshot && first_damage.is_none() && last_hiding <= file.first;
+            if is_original && !is_damaged && are_present(source, &[file]) {
+                plan.kept.push(file);
+            } else if is_original && can_replay {
+                plan.replayed.push(file);
+            } else {
+                plan.rewritten.push(file);
+            }
+        }
+        let unreadable = state.hide_replaced_items(&plan.kept)?;
+        plan.kept.retain(|file| !unreadable.contains(file));
+        plan.rewritten.extend(unreadable);
+        Ok(plan)
+    }
+
+    /// The damaged or missing files of the state's snapshot.
+    pub(super) fn damaged(&self, state: &State) -> Vec<ListedFile> {
+        Vec::from_iter(
+            self.rewritten
+                .iter()
+                .copied()
+                .filter(|file| file.id.seal < state.base),
+        )
+    }
+
+    /// An upper bound for the length of the replayed and the rewritten files.
+    pub(super) fn written_bytes(&self) -> u64 {
+        total_bytes(&self.replayed) + total_bytes(&self.rewritten)
+    }
+
+    /// The visible items of the kept files. Like DBSIZE, this includes the expired items of a live file.
+    pub(super) fn kept_keys(&self, source: &Source, state: &State) -> u64 {
+        let catalog = state.keyspace.catalog();
+        let last_hiding = last_hiding(state);
+        let mut keys = 0;
+        for file in self.kept.iter().filter_map(|file| catalog.file(file.id)) {
+            // The server repairs a file with unreadable counts. Only the report is too high then.
+            let counts = (file.listed.first < last_hiding).then(|| read_counts(source, &file.listed));
+            keys += match counts {
+                Some(Ok(counts)) => catalog.visible_items(file, &counts),
+                _ => file
+                    .listed
+                    .items
+                    .saturating_sub(file.tombstones(0).count() as u64),
+            };
+        }
+        keys
+    }
+
+    /// Makes the state list exactly the files of the new directory. `replacements` are those of the rewritten files.
+    pub(super) fn apply(&self, state: &mut State, replacements: &[ListedFile]) {
+        let unchanged = BTreeSet::from_iter(self.kept.iter().chain(&self.replayed));
+        for file in Vec::from_iter(state.keyspace.catalog().listed()) {
+            if !unchanged.contains(&file) {
+                state
+                    .keyspace
+                    .apply(state.lsn, state.time, 0, &Record::DropFile { file: file.id });
+            }
+        }
+        for file in replacements {
+            state.keyspace.load(state.time, 0, &SnapshotItem::File(*file));
+        }
+    }
+}
+
+/// Reads the state's files in the source, and returns those that differ from their checksums.
+pub(super) fn find_damaged(source: &Source, state: &State) -> Vec<FileId> {
+    let mut files = Vec::from_iter(state.files());
+    progress::begin("checking result files", total_bytes(&files));
+    files.retain(|file| source.check_result_file(file).is_err());
+    Vec::from_iter(files.iter().map(|file| file.id))
+}
+
+pub(super) fn total_bytes(files: &[ListedFile]) -> u64 {
+    files.iter().map(|file| file.bytes).sum()
+}
+
+/// The position of the last record that has hidden a range, or 0.
+fn last_hiding(state: &State) -> u64 {
+    let positions = state
+        .keyspace
+        .catalog()
+        .hidden_ranges()
+        .filter_map(|range| match range {
+            SnapshotItem::Hidden { below, .. } => Some(below),
+            _ => None,
+        });
+    positions.max().unwrap_or(0)
+}
