@@ -95,6 +95,17 @@ pub struct Answer {
     pub is_truncated: bool,
 }
 
+impl Answer {
+    /// The length of its keys and of the values that were read.
+    pub fn payload_bytes(&self) -> usize {
+        let bytes = |item: &Stored| match &item.value {
+            Value::Bytes(value) => item.key.len() + value.len(),
+            Value::Skipped(_) | Value::Lost => item.key.len(),
+        };
+        self.items.iter().map(bytes).sum()
+    }
+}
+
 /// An item that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {

@@ -13,10 +13,10 @@ use idem_protocol::{Lsn, UnixMs, command};
 
 use super::stopped::Stopped;
 use super::time_slice::CommandBatch;
-use super::{Connection, socket};
+use super::{Connection, read_ahead, socket};
 use crate::clients::{DropReason, Wait};
 use crate::commands::{self, Context};
-use crate::core::{Core, loads};
+use crate::core::Core;
 use crate::os::clock::boot_time;
 use crate::stats::stopwatch::Stopwatch;
 
@@ -36,6 +36,18 @@ impl Connection {
         }
         self.client
             .note_partial(stopped == Stopped::NeedsInput && !self.input.bytes().is_empty());
+    }
+
+    /// Starts the reads of later commands while the current one waits for the disk.
+    pub(super) fn advance_read_ahead(&mut self) {
+        let Some(read_ahead) = &mut self.read_ahead else {
+            return;
+        };
+        if self.blocked == Some(Wait::Load) {
+            read_ahead.advance(&self.input, &self.limits.decoder, &self.shared, &self.client);
+        } else if matches!(self.stopped, Stopped::NeedsInput | Stopped::Closing) {
+            self.read_ahead = None;
+        }
     }
 
     /// Finishes the work that the previous batch left pending, and checks that a new batch can start.
@@ -173,7 +185,11 @@ impl Connection {
         core.state.clients.wait_in_order(wait, &self.client, is_retry);
         self.blocked = Some(wait);
         if wait == Wait::Load {
-            let task = loads::for_client(Rc::clone(&self.shared), Rc::clone(&self.client));
+            let started = self
+                .read_ahead
+                .get_or_insert_default()
+                .take_up_to(self.input.position());
+            let task = read_ahead::load(started, Rc::clone(&self.shared), Rc::clone(&self.client));
             self.shared.tasks.spawn(task);
         } else {
             self.shared.wake_core();

@@ -21,6 +21,7 @@ mod execute;
 mod limits;
 mod listener;
 mod query_buffer;
+mod read_ahead;
 mod replica_waits;
 mod socket;
 mod stopped;
@@ -42,6 +43,7 @@ use self::backpressure::Backpressure;
 use self::limits::ClientLimits;
 pub(crate) use self::listener::{Listener, accept};
 use self::query_buffer::QueryBuffer;
+use self::read_ahead::ReadAhead;
 use self::replica_waits::ReplicaWaits;
 use self::stopped::Stopped;
 use self::time_slice::TimeSlice;
@@ -67,6 +69,8 @@ struct Connection {
     input: QueryBuffer,
     /// Decoding resumes when the query buffer has this many bytes.
     input_needed: usize,
+    /// Exists from a wait for the disk until all received commands have run.
+    read_ahead: Option<Box<ReadAhead>>,
     output: OutputBuffer,
     backpressure: Backpressure,
     stopped: Stopped,
@@ -100,6 +104,7 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         decoder: Decoder::new(),
         input: QueryBuffer::default(),
         input_needed: 1,
+        read_ahead: None,
         output: OutputBuffer::default(),
         backpressure: Backpressure::default(),
         stopped: Stopped::NeedsInput,
@@ -164,11 +169,12 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         lingers,
         input,
         decoder,
+        read_ahead,
         output,
         ..
     } = connection;
     // Free the buffers before lingering, because they no longer count toward the limit.
-    drop((input, decoder, output));
+    drop((input, decoder, read_ahead, output));
     let socket = socket.end_tls();
     if shared.is_stopping() {
         socket::end_replies(&socket.stream);
@@ -199,6 +205,7 @@ impl Connection {
                 self.read_in_flight().await?;
             }
             self.execute();
+            self.advance_read_ahead();
             // If a command caused a disconnect, earlier replies are not sent either.
             if let Some(reason) = self.client.dropped() {
                 return Ok(Some(reason));
@@ -315,6 +322,7 @@ impl Connection {
         }
         let kept = self.client.session.borrow().memory_bytes()
             + self.client.state.borrow().subscriber.memory_bytes()
+            + self.read_ahead.as_ref().map_or(0, |ahead| ahead.memory_bytes())
             + self.socket.stream.buffered_bytes();
         self.client
             .note_sizes(self.input.bytes().len(), self.output.unsent_bytes());
@@ -349,6 +357,10 @@ impl Connection {
             Stopped::Backpressure => reads_ahead,
             // Keep reading during a pause or a wait for replicas to notice disconnects. Dead clients must not fill `maxclients`.
             Stopped::Blocked | Stopped::Closing if self.may_wait_forever() => reads_ahead,
+            // Further commands can start their disk reads.
+            Stopped::Blocked if self.blocked == Some(Wait::Load) => {
+                reads_ahead && self.input.bytes().len() < read_ahead::INPUT_BYTES_MAX
+            }
             Stopped::Blocked | Stopped::Yield | Stopped::Closing => false,
         };
         let writes = !self.output.sendable().is_empty();

@@ -23,6 +23,8 @@ pub(super) struct QueryBuffer {
     read_bytes: usize,
     /// The space offered to the last read.
     offered: usize,
+    /// The total of all reads.
+    received_bytes: u64,
 }
 
 impl Default for QueryBuffer {
@@ -32,6 +34,7 @@ impl Default for QueryBuffer {
             start: 0,
             read_bytes: READ_BYTES_MIN,
             offered: 0,
+            received_bytes: 0,
         }
     }
 }
@@ -40,6 +43,11 @@ impl QueryBuffer {
     /// The unconsumed bytes.
     pub(super) fn bytes(&self) -> &[u8] {
         &self.buffer[self.start..]
+    }
+
+    /// The number of bytes that were consumed since the connection began.
+    pub(super) fn position(&self) -> u64 {
+        self.received_bytes - self.bytes().len() as u64
     }
 
     /// Drops `count` bytes from the front.
@@ -81,8 +89,9 @@ impl QueryBuffer {
         (&mut self.buffer).limit(self.offered)
     }
 
-    /// Adapts the next read size to the `count` bytes just read.
+    /// Counts the bytes just read, and adapts the next read size to them.
     pub(super) fn note_read(&mut self, count: usize) {
+        self.received_bytes += count as u64;
         if count >= self.offered {
             self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX);
         } else if count < self.read_bytes / 4 {

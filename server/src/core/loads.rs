@@ -35,6 +35,17 @@ pub(crate) async fn for_client(shared: Rc<Shared>, client: Rc<Client>) {
         .end_wait(Wait::Load, &client);
 }
 
+/// Performs a read that a later command may need. Returns `None` after a fault, which that command's own read then reports.
+pub(crate) async fn ahead(shared: &Shared, read: Read) -> Option<(Read, Answer)> {
+    let began = Instant::now();
+    let (mut answers, _, faults) = attempt(shared, vec![read], Budget::UNLIMITED).await;
+    if !faults.is_empty() {
+        return None;
+    }
+    count(shared, &answers, began);
+    answers.pop()
+}
+
 /// Performs the reads that the next step of a move needs.
 pub(super) async fn for_move(shared: &Shared) {
     let core = || shared.core.borrow_mut();
@@ -57,12 +68,16 @@ async fn read(shared: &Shared, reads: Vec<Read>, budget: Budget) -> (Vec<(Read, 
         )
         .await;
     }
+    count(shared, &answers, began);
+    (answers, rest)
+}
+
+fn count(shared: &Shared, answers: &[(Read, Answer)], began: Instant) {
     let core = &mut *shared.core.borrow_mut();
     core.state
         .stats
         .result_reads
-        .count(&answers, core.node.catalog(), began.elapsed());
-    (answers, rest)
+        .count(answers, core.node.catalog(), began.elapsed());
 }
 
 async fn attempt(
@@ -73,6 +88,10 @@ async fn attempt(
     let index = shared.core.borrow().state.index.clone().expect("the log is open");
     let ((report, job), (_taken, until_taken)) = (oneshot::channel(), oneshot::channel::<()>());
     spawn_read(move || {
+        // The read was cancelled while it waited for a reader.
+        if report.is_closed() {
+            return;
+        }
         let before = budget;
         let mut faults = Vec::new();
         let answers = Vec::from_iter(

@@ -11,6 +11,7 @@ mod lifecycle;
 mod live_verify;
 mod many_files;
 mod restore;
+mod read_ahead;
 mod sabotage;
 mod space;
 mod space_of_replicas;

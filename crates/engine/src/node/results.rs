@@ -96,6 +96,13 @@ impl Node {
         space == Reservation::Granted
     }
 
+    /// The read that a lookup of this key would wait for now.
+    pub fn read_for(&self, db: u8, key: &[u8]) -> Option<Read> {
+        let needs_disk =
+            self.keyspace.get(db, key).is_none() && self.catalog().may_contain(db, key, Lsn::ZERO);
+        needs_disk.then(|| Read::Key { db, key: key.into() })
+    }
+
     /// The memory for the reads of one command or transaction.
     pub(super) fn read_budget(&self, needs_values: bool) -> Budget {
         let bytes = reply_bytes_max(self.config.bulk_bytes_max);

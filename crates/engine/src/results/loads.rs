@@ -13,6 +13,7 @@ pub struct Loads(Option<Box<Planned>>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Planned {
+    /// Sorted.
     wanted: Vec<Read>,
     answers: BTreeMap<Read, Answer>,
     budget: Budget,
@@ -32,13 +33,28 @@ impl Loads {
         let Some(planned) = &mut self.0 else { return };
         planned.budget = budget;
         for (read, answer) in answers {
-            let items = answer
-                .items
-                .iter()
-                .map(|item| item.key.len() + value_bytes(item) + OVERHEAD_BYTES);
-            planned.bytes += items.sum::<usize>() + OVERHEAD_BYTES;
+            planned.bytes += answer.payload_bytes() + (answer.items.len() + 1) * OVERHEAD_BYTES;
             planned.answers.insert(read, answer);
         }
+    }
+
+    /// Takes the answer of a [`Read::Key`] that began before the command and had no budget, if the command wants that read.
+    /// The answer can have any age, because a lookup asks again if a newer file may have the key.
+    pub fn offer(&mut self, read: Read, mut answer: Answer) {
+        let Some(planned) = &mut self.0 else { return };
+        let Ok(index) = planned.wanted.binary_search(&read) else {
+            return;
+        };
+        planned.wanted.remove(index);
+        let mut budget = planned.budget;
+        for item in &mut answer.items {
+            let bytes = value_bytes(item);
+            match budget.value_bytes.checked_sub(bytes) {
+                Some(rest) => budget.value_bytes = rest,
+                None => item.value = Value::Skipped(u32::try_from(bytes).expect("a value fits one record")),
+            }
+        }
+        self.deliver([(read, answer)], budget);
     }
 
     /// Performs all wanted reads, for a caller that may block.

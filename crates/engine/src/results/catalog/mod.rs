@@ -238,7 +238,7 @@ impl Catalog {
     }
 
     #[inline]
-    fn may_contain(&self, db: u8, key: &[u8], after: Lsn) -> bool {
+    pub(crate) fn may_contain(&self, db: u8, key: &[u8], after: Lsn) -> bool {
         after < self.indexed
             && self
                 .filters
