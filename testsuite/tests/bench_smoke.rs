@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 use idem_testsuite::clients;
-use idem_testsuite::process::binaries;
+use idem_testsuite::process::{Strace, binaries};
 use idem_testsuite::require;
 use idem_testsuite::testdir::TestDir;
 
@@ -112,6 +112,18 @@ fn the_part_abandoned_runs() {
 fn the_part_kept_runs() {
     let (report, _) = quick_run("kept");
     assert!(report.contains("### Kept records"), "{report}");
+}
+
+#[test]
+fn the_part_shared_runs() {
+    if !Strace::available() {
+        return require::skip("the part shared", "strace is missing or not permitted");
+    }
+    let (report, _) = quick_run("shared");
+    assert!(
+        report.contains("### Old results over a shared connection"),
+        "{report}"
+    );
 }
 
 #[test]

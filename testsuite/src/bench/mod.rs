@@ -47,6 +47,7 @@ pub mod scripts;
 pub mod selfcheck;
 pub mod server;
 pub mod shards;
+pub mod shared;
 mod throttle;
 pub mod wire;
 
@@ -133,6 +134,9 @@ pub fn run(
         }
         if options.only.names("kept") {
             results.kept.push(kept::round(testbed, options, round)?);
+        }
+        if options.only.names("shared") {
+            results.shared.push(shared::round(testbed, options, round)?);
         }
         if options.only.names("replicated") {
             results

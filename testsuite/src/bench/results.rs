@@ -15,6 +15,7 @@ use super::million::{Insert, Snapshot};
 use super::rates::Run;
 use super::replication::Replication;
 use super::shards::moves::Move;
+use super::shared::SharedRound;
 
 /// Everything that was measured.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +50,8 @@ pub struct Results {
     pub searches: Vec<Search>,
     /// Part `kept`.
     pub kept: Vec<KeptRound>,
+    /// Part `shared`.
+    pub shared: Vec<SharedRound>,
     /// Part `shards`: moves.
     pub moves: Vec<Move>,
     /// Part `shards`: the instructions per operation of each round.

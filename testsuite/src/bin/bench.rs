@@ -46,7 +46,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, kept, outages, slow; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, kept, shared, outages, slow; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -110,9 +110,16 @@ fn main() -> ExitCode {
 }
 
 fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
-    if !["capacity", "replicated", "abandoned", "kept", "libraries"]
-        .iter()
-        .any(|part| flags.only.names(part))
+    if ![
+        "capacity",
+        "replicated",
+        "abandoned",
+        "kept",
+        "shared",
+        "libraries",
+    ]
+    .iter()
+    .any(|part| flags.only.names(part))
     {
         require_redis(&flags.redis)?;
     }

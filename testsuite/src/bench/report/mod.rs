@@ -12,6 +12,7 @@ pub mod phases;
 mod replicated;
 mod replication;
 mod shards;
+mod shared;
 mod table;
 mod target;
 pub mod targets;
@@ -55,6 +56,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         replicated::render(&results.costs),
         abandoned::render(&results.searches),
         kept::render(&results.kept),
+        shared::render(&results.shared),
         shards::render(&results.moves, &results.instructions),
     ]
     .concat()
