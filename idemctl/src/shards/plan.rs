@@ -5,9 +5,8 @@ use std::cmp::Reverse;
 use idem_protocol::shard::{Layout, ShardId, SlotSet, Standing};
 use idem_protocol::slot::SLOT_COUNT;
 
-/// One move takes at most this many slots. A failure loses the work of one move, and each move reads all keys of its
-/// source twice.
-const MOVE_SLOTS_MAX: usize = 1024;
+/// Failures shrink the moves down to this many slots.
+const RETRY_SLOTS_MIN: usize = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Planned {
@@ -16,9 +15,20 @@ pub(crate) struct Planned {
     pub(crate) slots: SlotSet,
 }
 
+impl Planned {
+    /// The limit for the slots of later moves, after this one has failed. A smaller move loses less work, and has fewer
+    /// writes to keep up with.
+    pub(crate) fn slots_after_failure(&self) -> usize {
+        self.slots.len().div_ceil(2).max(RETRY_SLOTS_MIN)
+    }
+}
+
 /// The moves that empty the `drained` shards and divide the slots among the other active ones. No slot moves twice.
 /// Returns `None` if no shard would remain.
-pub(crate) fn rebalance(layout: &Layout, drained: &[ShardId]) -> Option<Vec<Planned>> {
+///
+/// Each result file mixes all slots, so even a small move reads nearly all files of its source. A move therefore takes as
+/// many slots as `slots_max` allows.
+pub(crate) fn rebalance(layout: &Layout, drained: &[ShardId], slots_max: usize) -> Option<Vec<Planned>> {
     let mut shards = Vec::from_iter(layout.current().map(|(id, entry)| {
         let stays = entry.standing == Standing::Active && !drained.contains(&id);
         (stays, id, layout.slots.slots_of(id))
@@ -40,16 +50,16 @@ pub(crate) fn rebalance(layout: &Layout, drained: &[ShardId]) -> Option<Vec<Plan
         surplus.extend(slots.iter().skip(quota).map(|slot| (*id, slot)));
         wants.extend(std::iter::repeat_n(*id, quota.saturating_sub(slots.len())));
     }
+    // A source compacts its files when its moves stop. This order keeps them together, although the plan is renewed after each.
+    surplus.sort_unstable();
     // A source gives its highest slots first, so an interrupted plan leaves its range in one piece.
     let pairs = Vec::from_iter(surplus.into_iter().rev().zip(wants));
     let runs = pairs.chunk_by(|((a, _), to_a), ((b, _), to_b)| (a, to_a) == (b, to_b));
-    let moves = runs
-        .flat_map(|run| run.chunks(MOVE_SLOTS_MAX))
-        .map(|chunk| Planned {
-            source: chunk[0].0.0,
-            target: chunk[0].1,
-            slots: chunk.iter().map(|((_, slot), _)| *slot).collect(),
-        });
+    let moves = runs.flat_map(|run| run.chunks(slots_max)).map(|chunk| Planned {
+        source: chunk[0].0.0,
+        target: chunk[0].1,
+        slots: chunk.iter().map(|((_, slot), _)| *slot).collect(),
+    });
     Some(moves.collect())
 }
 
@@ -62,11 +72,16 @@ mod tests {
 
     /// Plans again after each move, as the command does. Returns the number of moved slots.
     fn follow(layout: &mut Layout, drained: &[ShardId]) -> usize {
-        let mut moved = 0;
-        while let Some(next) = rebalance(layout, drained).unwrap().first() {
+        let (mut moved, mut sources) = (0, Vec::new());
+        while let Some(next) = rebalance(layout, drained, 1024).unwrap().first() {
             assert!(next.slots.without(&layout.slots.slots_of(next.source)).is_empty());
             let (owner, version) = (next.target, layout.slots.version_of(&next.slots) + 1);
             layout.slots.assign(&next.slots, Assignment { owner, version });
+            assert!(
+                sources.last() == Some(&next.source) || !sources.contains(&next.source),
+                "the moves of one source follow each other"
+            );
+            sources.push(next.source);
             moved += next.slots.len();
             assert!(moved <= SLOT_COUNT.into(), "the plan does not end");
         }
@@ -95,7 +110,7 @@ mod tests {
 
             assert_eq!(follow(&mut layout, added), moved);
             assert!(is_even(&layout, kept) && added.iter().all(|id| count(&layout, id) == 0));
-            assert_eq!(rebalance(&layout, &ids), None);
+            assert_eq!(rebalance(&layout, &ids, 1024), None);
         }
     }
 }

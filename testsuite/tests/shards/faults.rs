@@ -102,7 +102,8 @@ fn idemctl_dies_at_every_step() {
     }
     for step in STEPS {
         gate.hold(step);
-        let (process, _output) = program::start(&mut shards.command("shards rebalance @0 --drain @0"));
+        let (process, _output) =
+            program::start(&mut shards.command("shards rebalance @0 --drain @0 --move-slots 1024"));
         gate.wait_until_held();
         drop(process);
         gate.release();

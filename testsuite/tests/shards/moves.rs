@@ -18,7 +18,9 @@ fn a_deployment_grows_from_one_shard_to_three_and_back_under_load() {
     let writers = shards.writers();
     shards.add(1);
     shards.add(2);
-    assert_eq!(shards.run("shards rebalance @0 --dry-run").lines().count(), 12);
+    let planned = |flags| shards.run(&format!("shards rebalance @0 --dry-run{flags}"));
+    assert_eq!(planned("").lines().count(), 2);
+    assert_eq!(planned(" --move-slots 1024").lines().count(), 12);
     assert_eq!(shards[0].record().owned.len(), 16384);
     shards.rebalance(&[]);
     writers.advance();

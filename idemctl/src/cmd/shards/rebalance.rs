@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use idem_client::redis;
 use idem_protocol::shard::{ShardId, Step};
+use idem_protocol::slot::SLOT_COUNT;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -32,6 +33,10 @@ pub(crate) struct Args {
     /// Move all slots away from this shard, named by its id or an address. Can be repeated.
     #[arg(long, value_name = "SHARD", help_heading = None::<&str>)]
     drain: Vec<String>,
+    /// Move at most this many slots at a time. Each move reads the source's result files.
+    #[arg(long, value_name = "COUNT", default_value_t = SLOT_COUNT, help_heading = None::<&str>)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(SLOT_COUNT)))]
+    move_slots: u16,
     /// Print the moves, and change nothing.
     #[arg(long, help_heading = None::<&str>)]
     dry_run: bool,
@@ -48,7 +53,7 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
         .iter()
         .map(|name| roster.named(name, &[]))
         .collect::<Result<_>>()?;
-    let plan = |roster: &Roster| {
+    let plan = |roster: &Roster, slots_max| {
         if let Some(id) = roster
             .shards
             .keys()
@@ -58,10 +63,11 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
                 "the adoption of the shard {id} was interrupted; repeat `idemctl shards adopt`"
             )));
         }
-        plan::rebalance(&roster.layout, &drained)
+        plan::rebalance(&roster.layout, &drained, slots_max)
             .ok_or_else(|| Error::new("--drain must leave at least one shard"))
     };
-    let moves = plan(&roster)?;
+    let mut slots_max = usize::from(args.move_slots);
+    let moves = plan(&roster, slots_max)?;
     let slots = moves.iter().map(|next| next.slots.len() as u64).sum();
     note(format!(
         "{} with {}",
@@ -83,7 +89,7 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
         .with_finish(ProgressFinish::AndClear);
     let mut failures = 0;
     wait_until_idle(&deployment, &mut roster, &bar).await?;
-    while let Some(next) = plan(&roster)?.into_iter().next() {
+    while let Some(next) = plan(&roster, slots_max)?.into_iter().next() {
         let mut command = redis::cmd("SHARDS");
         command
             .arg("MOVE")
@@ -116,6 +122,7 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
             reason.unwrap_or("the source has failed over".into())
         );
         failures += 1;
+        slots_max = slots_max.min(next.slots_after_failure());
         if failures == ATTEMPTS_MAX {
             return Err(Error::unresolved(format!(
                 "{reason}; the source keeps these slots"

@@ -1,4 +1,4 @@
-//! One move of 1,024 slots, as `idemctl shards rebalance` makes them.
+//! One move of 1,024 slots.
 //!
 //! 50 connections begin operations in other slots of the source, alternately alone and during the move. One more client
 //! does so in the moving slots. The target shares the generator's core and the source's disk.
