@@ -8,10 +8,13 @@ use idem_protocol::Lsn;
 use idem_protocol::results::{Answer, FileId, ListedFile, Read, Select, Stored, Value};
 
 use crate::messages::Effect;
+use crate::move_watch::MoveWatch;
 use crate::turn::Turn;
 
 /// A file is compacted once one in this many items is hidden.
 const HIDDEN_ONE_IN: u64 = 5;
+/// An operator adds a shard to gain space, and a sixth shard takes only a sixth of the items. Moved items thus have a lower threshold.
+const MOVED_ONE_IN: u64 = 20;
 /// Any hidden item suffices while tombstones take more than a quarter of `maxmemory`.
 const MEMORY_PER_TOMBSTONE: u64 = 100;
 /// One search counts about this many buckets and tombstones, which takes well under a millisecond.
@@ -45,6 +48,7 @@ pub(crate) struct Compaction {
     lost: BTreeMap<FileId, u64>,
     /// The files whose keys were unreadable. The store retries them.
     pub(crate) failed: BTreeSet<FileId>,
+    moves: MoveWatch,
     search_from: FileId,
     pass: Option<Pass>,
     is_reading: bool,
@@ -87,6 +91,10 @@ impl Compaction {
     pub(crate) fn search<L: Log>(&mut self, turn: &mut Turn<'_, L>) {
         let (mut budget, limit) = (SEARCH_BUDGET, turn.node.memory_limit().bytes);
         let is_crowded = limit > 0 && turn.node.catalog().tombstones() > limit / MEMORY_PER_TOMBSTONE;
+        let ownership = turn.node.keyspace().ownership();
+        let is_shard = ownership.is_some();
+        let expects_moves =
+            ownership.is_some_and(|ownership| self.moves.expects_moves(ownership, turn.inputs.now));
         while budget > 0 && turn.may_append() {
             let catalog = turn.node.catalog();
             let Some(file) = catalog
@@ -109,7 +117,10 @@ impl Compaction {
                 if hidden == 0 {
                     self.to_erase.remove(&id);
                 }
-                let is_due = hidden * HIDDEN_ONE_IN >= listed.items
+                let in_hidden_ranges = hidden.saturating_sub(file.tombstone_count());
+                let frees_space = hidden * HIDDEN_ONE_IN >= listed.items
+                    || (is_shard && in_hidden_ranges * MOVED_ONE_IN >= listed.items);
+                let is_due = (frees_space && !expects_moves)
                     || self.to_erase.contains(&id)
                     || (hidden > 0 && is_crowded);
                 let is_futile = self.failed.contains(&id) || self.lost.get(&id) == Some(&hidden);

@@ -23,6 +23,7 @@ mod compaction;
 pub mod disk;
 mod log;
 mod messages;
+mod move_watch;
 mod removal;
 mod repair;
 mod snapshots;

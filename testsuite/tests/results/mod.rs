@@ -12,6 +12,7 @@ mod live_verify;
 mod many_files;
 mod restore;
 mod read_ahead;
+mod rebalance;
 mod sabotage;
 mod space;
 mod space_of_replicas;

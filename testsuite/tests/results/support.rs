@@ -24,7 +24,7 @@ pub(crate) fn result(number: u32) -> String {
 }
 
 /// Runs the operations `op:N` with results of 1 KiB.
-pub(crate) fn complete(client: &mut Client, numbers: Range<u32>, ttl_ms: u64) {
+pub(crate) fn complete(client: &mut Client, numbers: impl IntoIterator<Item = u32>, ttl_ms: u64) {
     for chunk in Vec::from_iter(numbers).chunks(200) {
         let commands = |n: &u32| {
             format!(

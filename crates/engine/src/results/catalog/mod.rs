@@ -35,6 +35,11 @@ impl File {
         found.map(move |(&position, bucket)| (Place { position, class }, *bucket))
     }
 
+    /// The number of items that have a tombstone.
+    pub fn tombstone_count(&self) -> u64 {
+        self.tombstones.len() as u64
+    }
+
     /// Whether every item has a tombstone.
     pub fn is_deleted(&self) -> bool {
         self.tombstones.len() as u64 == self.listed.items

@@ -1,0 +1,31 @@
+//! Tells when a shard's moves have ended. A compaction before that would log results again that are about to leave.
+
+use std::time::Duration;
+
+use idem_protocol::Lsn;
+use idem_protocol::shard::{Ownership, Step};
+
+/// A shard does not know the plan of a rebalance. idemctl begins or retries the next move within this time.
+const QUIET: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(crate) struct MoveWatch {
+    /// The last ownership record that was seen. A short move can begin and end between two calls.
+    record: Lsn,
+    quiet_at: Duration,
+}
+
+impl MoveWatch {
+    /// Notes the shard's state, and returns whether further slots may leave soon.
+    pub(crate) fn expects_moves(&mut self, ownership: &Ownership, now: Duration) -> bool {
+        // An import does not count, because the target may need the space of an earlier, failed one.
+        let is_giving = ownership
+            .move_at(&[Step::Moving, Step::Given, Step::Cleaning])
+            .is_some();
+        if is_giving || ownership.lsn != self.record {
+            self.record = ownership.lsn;
+            self.quiet_at = now + QUIET;
+        }
+        now < self.quiet_at
+    }
+}

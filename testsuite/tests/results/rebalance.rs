@@ -1,0 +1,125 @@
+//! The bytes that a rebalance costs its sources, and the space that it frees.
+
+use std::ops::Range;
+use std::path::PathBuf;
+
+use idem_protocol::slot::slot;
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::process::IoBytes;
+use idem_testsuite::shards::Shards;
+use idem_testsuite::wait::wait_for_scrub;
+
+use crate::results::support::*;
+
+/// Shard 0 with one result file, before a rebalance.
+struct Source<'a> {
+    shards: &'a Shards,
+    node: &'a Node,
+    numbers: Vec<u32>,
+    file: PathBuf,
+    file_bytes: u64,
+}
+
+/// The effect of some moves and their compaction, in multiples of the source's file.
+#[derive(Debug)]
+struct Cost {
+    read: f64,
+    logged: f64,
+    remaining: f64,
+}
+
+/// Starts `all` shards, of which the first `owners` have the slots.
+fn start(owners: usize, all: usize) -> Shards {
+    let options = options()
+        .option("result-memory-bytes", "0")
+        .option("scrub-interval-seconds", "0");
+    let shards = Shards::start(&vec![1; all], &options);
+    shards.create(&Vec::from_iter(0..owners));
+    (owners..all).for_each(|index| shards.add(index));
+    shards
+}
+
+impl Source<'_> {
+    /// Completes those of the operations that belong to shard 0.
+    fn fill(shards: &Shards, numbers: Range<u32>) -> Source<'_> {
+        let (node, owned) = (shards[0].primary(), shards[0].record().owned);
+        let numbers = Vec::from_iter(numbers.filter(|n| owned.contains(slot(format!("op:{n}").as_bytes()))));
+        complete(&mut node.client(), numbers.iter().copied(), HOUR_MS);
+        node.save();
+        assert_eq!(node.ask("CONFIG SET result-memory-bytes 1"), "OK");
+        node.wait_for("results_in_memory_bytes", "0");
+        assert_eq!(node.ask("CONFIG SET result-memory-bytes 0"), "OK");
+        let [file] = result_files(&node.data).try_into().unwrap();
+        let file_bytes = file.metadata().unwrap().len();
+        Source {
+            shards,
+            node,
+            numbers,
+            file,
+            file_bytes,
+        }
+    }
+
+    /// Runs `moves`, waits for the compaction, and checks a sample of the results.
+    fn cost_of(self, moves: impl FnOnce()) -> Cost {
+        let node = self.node;
+        let (io, lsn) = (
+            IoBytes::of(node.server().pid()),
+            node.number("master_repl_offset"),
+        );
+        moves();
+        wait_for_scrub("the old file is removed", || !self.file.exists());
+        node.wait_for("compaction_running", "0");
+        let share = |bytes: u64| bytes as f64 / self.file_bytes as f64;
+        let cost = Cost {
+            read: share((IoBytes::of(node.server().pid()) - io).read),
+            logged: share(node.number("master_repl_offset") - lsn),
+            remaining: share(disk_bytes(&node.data.join("results"))),
+        };
+        println!("{} bytes: {cost:?}", self.file_bytes);
+        let mut router = self.shards.router();
+        for &n in self.numbers.iter().step_by(7) {
+            let reply = router.ask(&format!("IDEM op:{n} BEGIN f other 1000"));
+            assert!(reply.contains(&result(n)), "op:{n}: {reply}");
+        }
+        cost
+    }
+}
+
+fn one_shard_becomes_two(operations: u32) {
+    let shards = start(1, 2);
+    let cost = Source::fill(&shards, 0..operations).cost_of(|| shards.rebalance(&[]));
+    assert!(
+        cost.read <= 2.5 && cost.logged < 0.6 && cost.remaining < 0.55,
+        "{cost:?}"
+    );
+}
+
+#[test]
+fn a_split_reads_a_small_shard_twice() {
+    one_shard_becomes_two(2000);
+}
+
+#[test]
+fn a_split_reads_a_larger_shard_twice() {
+    one_shard_becomes_two(10_000);
+}
+
+#[test]
+fn the_compaction_follows_the_last_move() {
+    let shards = start(1, 2);
+    let cost = Source::fill(&shards, 0..2000).cost_of(|| {
+        for first in (0..12_288).step_by(2048) {
+            shards.move_slots(0, 1, &format!("{first}-{}", first + 2047));
+        }
+    });
+    // An earlier compaction would also log results that leave later.
+    assert!(cost.logged < 0.33, "{cost:?}");
+}
+
+#[test]
+fn a_sixth_shard_frees_disk_space() {
+    let shards = start(5, 6);
+    let cost = Source::fill(&shards, 0..10_000).cost_of(|| shards.rebalance(&[]));
+    assert!(cost.read <= 2.5 && cost.remaining < 0.87, "{cost:?}");
+}
