@@ -115,6 +115,19 @@ fn the_part_kept_runs() {
 }
 
 #[test]
+fn the_parts_arrivals_and_restart_run() {
+    let (report, progress) = quick_run("arrivals,restart");
+    assert!(
+        report.contains("| idemd ") && report.contains("### Replay at a start"),
+        "{report}"
+    );
+    if progress.contains("PostgreSQL is not measured") {
+        return require::skip("arrivals", &progress);
+    }
+    assert!(report.contains("| PostgreSQL "), "{report}");
+}
+
+#[test]
 fn the_part_shared_runs() {
     if !Strace::available() {
         return require::skip("the part shared", "strace is missing or not permitted");

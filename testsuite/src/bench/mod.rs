@@ -42,6 +42,7 @@ mod postgres;
 pub mod rates;
 pub mod replication;
 pub mod report;
+pub mod restart;
 mod results;
 pub mod scripts;
 pub mod selfcheck;
@@ -142,6 +143,14 @@ pub fn run(
             results
                 .costs
                 .extend(cluster::replicated::round(testbed, options, round)?);
+        }
+        if options.only.names("arrivals") {
+            results
+                .arrivals
+                .push(cluster::arrivals::round(testbed, options, round)?);
+        }
+        if options.only.names("restart") {
+            results.restarts.push(restart::round(testbed, options, round)?);
         }
         after_round(&results)?;
     }

@@ -8,7 +8,7 @@ use super::wire::Phase;
 use crate::process::Policy;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 27] = [
+const WORDS: [(&str, Kind); 29] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
@@ -26,6 +26,8 @@ const WORDS: [(&str, Kind); 27] = [
     ("abandoned", Kind::Part),
     ("kept", Kind::Part),
     ("shared", Kind::Part),
+    ("arrivals", Kind::Part),
+    ("restart", Kind::Part),
     ("always", Kind::Policy),
     ("everysec", Kind::Policy),
     ("c1", Kind::Connections),
@@ -71,7 +73,7 @@ impl Filter {
         self.has(Kind::Part, word)
     }
 
-    /// Whether the filter has this word. Only then do `capacity`, `replicated`, `abandoned`, `kept`, `shared`, `outages`, `slow`, `clients` and `libraries` run. They need gigabytes of disk,
+    /// Whether the filter has this word. Only then do `capacity`, `replicated`, `abandoned`, `kept`, `shared`, `arrivals`, `restart`, `outages`, `slow`, `clients` and `libraries` run. They need gigabytes of disk,
     /// mounts, and other languages.
     pub fn names(&self, word: &str) -> bool {
         self.0.contains(&word)

@@ -30,7 +30,7 @@ pub struct Options {
     pub outages: usize,
     /// Whether the part `shards` counts instructions. A debug build under valgrind takes minutes.
     pub may_use_valgrind: bool,
-    /// Another build of idemd, whose plain commands the part `kept` compares with this build's.
+    /// Another build of idemd, which the parts `kept` and `restart` compare with this one.
     pub baseline: Option<PathBuf>,
     /// The selected parts.
     pub only: Filter,

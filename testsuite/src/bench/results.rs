@@ -2,6 +2,7 @@
 
 use super::abandoned::Search;
 use super::capacity::Capacity;
+use super::cluster::arrivals::Arrivals;
 use super::cluster::callers::CallerGap;
 use super::cluster::gaps::Gap;
 use super::cluster::rates::Rate;
@@ -14,6 +15,7 @@ use super::libraries::LibraryRates;
 use super::million::{Insert, Snapshot};
 use super::rates::Run;
 use super::replication::Replication;
+use super::restart::Restart;
 use super::shards::moves::Move;
 use super::shared::SharedRound;
 
@@ -48,6 +50,10 @@ pub struct Results {
     pub costs: Vec<Cost>,
     /// Part `abandoned`, by size.
     pub searches: Vec<Search>,
+    /// Part `arrivals`.
+    pub arrivals: Vec<Arrivals>,
+    /// Part `restart`.
+    pub restarts: Vec<Restart>,
     /// Part `kept`.
     pub kept: Vec<KeptRound>,
     /// Part `shared`.

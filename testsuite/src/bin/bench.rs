@@ -34,7 +34,7 @@ struct Flags {
     /// Number of rounds; the report shows medians.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Number of pending records for the parts insert, snapshot, replication, shards and kept.
+    /// Number of pending records for the parts insert, snapshot, replication, shards and kept, and of log records for restart.
     #[arg(long, default_value_t = 1_000_000)]
     records: u64,
     /// Number of completed operations for the parts capacity and abandoned.
@@ -46,7 +46,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, kept, shared, outages, slow; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, kept, shared, arrivals, restart, outages, slow; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -65,7 +65,7 @@ struct Flags {
     /// The idemd executable [default: next to this program].
     #[arg(long, value_name = "FILE")]
     idemd: Option<PathBuf>,
-    /// Another build of idemd, which the part kept compares with this one.
+    /// Another build of idemd, which the parts kept and restart compare with this one.
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
     /// The walctl executable [default: next to this program].
@@ -116,6 +116,8 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
         "abandoned",
         "kept",
         "shared",
+        "arrivals",
+        "restart",
         "libraries",
     ]
     .iter()

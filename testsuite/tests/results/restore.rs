@@ -155,19 +155,20 @@ fn a_killed_copy_resumes_and_finds_damage_on_the_way() {
 #[test]
 fn a_disk_that_is_85_percent_full_suffices() {
     let mut node = Node::new("source", all_on_disk());
-    let Some(disk) = shrink_disk(&mut node, 80) else {
+    let Some(disk) = shrink_disk(&mut node, 120) else {
         return;
     };
     node.start();
-    fill(&node, 0..14 * KEYS_PER_FILE);
+    fill(&node, 0..20 * KEYS_PER_FILE);
     save_twice(&node);
     node.stop();
-    disk.leave(12 << 20);
+    // This holds the spare segments of a server, but no second copy of the results.
+    disk.leave(18 << 20);
     let restored = node.dir.path().join("restored");
     restore(&disk.enter(), &node, &restored);
     node.data = restored;
     node.start();
-    assert_replays(&node, 0..14 * KEYS_PER_FILE);
+    assert_replays(&node, 0..20 * KEYS_PER_FILE);
     complete(&mut node.client(), 20_000..20_010, HOUR_MS);
 }
 

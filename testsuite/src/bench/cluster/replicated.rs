@@ -22,6 +22,7 @@ use crate::bench::postgres::{FILL, Postgres};
 use crate::bench::server::{Server, Testbed, info_text, kill_with_parent};
 use crate::bench::wire::Phase;
 use crate::process::IdemdOptions;
+use crate::process::kill::Process;
 
 /// The light load runs first, because it leaves little background work.
 pub const CONNECTIONS: [usize; 2] = [1, 50];
@@ -137,7 +138,11 @@ fn usec_each(time: Duration, operations: u64) -> f64 {
 }
 
 /// Returns the servers, the primary first.
-fn start_idemd(testbed: &Testbed, options: &Options, setup: Setup) -> Result<Vec<Server>, Failure> {
+pub(super) fn start_idemd(
+    testbed: &Testbed,
+    options: &Options,
+    setup: Setup,
+) -> Result<Vec<Server>, Failure> {
     let (node, extra): (_, &[_]) = if options.wait_for_idle {
         (
             IdemdOptions::for_binary(&testbed.idemd).through(kill_with_parent()),
@@ -162,7 +167,7 @@ fn start_idemd(testbed: &Testbed, options: &Options, setup: Setup) -> Result<Vec
 }
 
 /// The register's version. Fails unless `primary` is the primary of three members.
-fn register_version(primary: &Server) -> Result<String, Failure> {
+pub(super) fn register_version(primary: &Server) -> Result<String, Failure> {
     let mut client = primary.client()?;
     let version = info_text(&mut client, "cluster_version")?;
     for (name, expected) in [("role", "master"), ("cluster_members", "3")] {
@@ -222,23 +227,56 @@ fn measure_idemd(testbed: &Testbed, options: &Options, setup: Setup) -> Result<V
     Ok(costs)
 }
 
-fn measure_postgres(postgres: &Postgres, options: &Options, setup: Setup) -> Result<Vec<Cost>, Failure> {
-    let (server, mut standbys, mut costs, mut done) = (postgres.create()?, Vec::new(), Vec::new(), 0);
-    let has_rows = |rows: &str, count: usize| {
-        postgres
-            .sql(&format!("SELECT count(*) FROM {rows}"))
-            .is_ok_and(|text| text == count.to_string())
-    };
-    let quorum = "pg_stat_replication WHERE state = 'streaming' AND sync_state = 'quorum'";
-    if setup.is_replicated {
+/// The synchronous standbys of a PostgreSQL server.
+#[derive(Default)]
+pub(super) struct Standbys(Vec<(Process, Postgres)>);
+
+impl Standbys {
+    /// Starts two standbys, and makes `primary` wait for one of them.
+    pub(super) fn start(primary: &Postgres) -> Result<Standbys, Failure> {
+        let mut standbys = Standbys::default();
         for name in ["standby_1", "standby_2"] {
-            let standby = postgres.copy(name)?;
-            standbys.push((standby.start()?, standby));
+            let standby = primary.copy(name)?;
+            standbys.0.push((standby.start()?, standby));
         }
-        postgres.sql("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'")?;
-        postgres.sql("SELECT pg_reload_conf()")?;
-        poll("two standbys", || has_rows(quorum, 2).then_some(()))?;
+        primary.sql("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'")?;
+        primary.sql("SELECT pg_reload_conf()")?;
+        poll("two standbys", || standbys.check(primary).ok())?;
+        Ok(standbys)
     }
+
+    /// Fails unless all standbys are in the quorum.
+    pub(super) fn check(&self, primary: &Postgres) -> Result<(), Failure> {
+        let quorum = "pg_stat_replication WHERE state = 'streaming' AND sync_state = 'quorum'";
+        if has_rows(primary, quorum, self.0.len()) {
+            return Ok(());
+        }
+        Err(Failure::new(
+            "the run is invalid: PostgreSQL lost a standby; repeat it on an idle machine",
+        ))
+    }
+
+    pub(super) fn remove(self) -> Result<(), Failure> {
+        self.0
+            .iter()
+            .try_for_each(|(process, standby)| standby.remove(process))
+    }
+}
+
+fn has_rows(postgres: &Postgres, rows: &str, count: usize) -> bool {
+    postgres
+        .sql(&format!("SELECT count(*) FROM {rows}"))
+        .is_ok_and(|text| text == count.to_string())
+}
+
+fn measure_postgres(postgres: &Postgres, options: &Options, setup: Setup) -> Result<Vec<Cost>, Failure> {
+    let server = postgres.create()?;
+    let standbys = if setup.is_replicated {
+        Standbys::start(postgres)?
+    } else {
+        Standbys::default()
+    };
+    let (mut costs, mut done) = (Vec::new(), 0);
     let logs = postgres.dir.with_extension("latencies");
     for count in selected(options) {
         fs::create_dir(&logs).map_err(Failure::io(logs.display()))?;
@@ -254,27 +292,21 @@ fn measure_postgres(postgres: &Postgres, options: &Options, setup: Setup) -> Res
         let before = cpu_with_children(server.pid())?;
         let per_second = postgres.pgbench(FILL, to_u64(count), options, &flags)?;
         poll("the end of pgbench's connections", || {
-            has_rows("pg_stat_activity WHERE application_name = 'pgbench'", 0).then_some(())
+            has_rows(postgres, "pg_stat_activity WHERE application_name = 'pgbench'", 0).then_some(())
         })?;
         let cpu = cpu_with_children(server.pid())?.saturating_sub(before);
-        if !has_rows(quorum, standbys.len()) {
-            return Err(Failure::new(
-                "the run is invalid: PostgreSQL lost a standby; repeat it on an idle machine",
-            ));
-        }
+        standbys.check(postgres)?;
         let latency = take_latencies(&logs).map_err(Failure::io(logs.display()))?;
         done += latency.len();
         costs.push(Cost::new(setup, count, per_second, &latency, cpu));
     }
-    for (process, standby) in standbys {
-        standby.remove(&process)?;
-    }
+    standbys.remove()?;
     postgres.remove(&server)?;
     Ok(costs)
 }
 
 /// Reads and removes pgbench's logs. The third field of a line is a latency in microseconds.
-fn take_latencies(logs: &Path) -> io::Result<Histogram<u64>> {
+pub(super) fn take_latencies(logs: &Path) -> io::Result<Histogram<u64>> {
     let mut latency = latency_histogram();
     for entry in fs::read_dir(logs)? {
         for line in fs::read_to_string(entry?.path())?.lines() {

@@ -1,6 +1,7 @@
 //! Renders the results as Markdown.
 
 mod abandoned;
+mod arrivals;
 mod capacity;
 mod cluster;
 mod gateway;
@@ -11,6 +12,7 @@ mod parts;
 pub mod phases;
 mod replicated;
 mod replication;
+mod restart;
 mod shards;
 mod shared;
 mod table;
@@ -54,6 +56,8 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         gateway::render(&results.proxyings),
         capacity::render(&results.capacities),
         replicated::render(&results.costs),
+        arrivals::render(&results.arrivals),
+        restart::render(&results.restarts),
         abandoned::render(&results.searches),
         kept::render(&results.kept),
         shared::render(&results.shared),

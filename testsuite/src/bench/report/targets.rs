@@ -81,6 +81,10 @@ pub fn all(results: &Results) -> Vec<Target> {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::kept::targets(&results.kept));
     }
+    if !results.arrivals.is_empty() {
+        targets.retain(|target| target.ok.is_some());
+        targets.push(super::arrivals::target(&results.arrivals));
+    }
     if !results.shared.is_empty() {
         targets.retain(|target| target.ok.is_some());
         targets.push(super::shared::target(&results.shared));

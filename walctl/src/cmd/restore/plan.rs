@@ -91,10 +91,7 @@ impl Plan {
             let counts = (file.listed.first < last_hiding).then(|| read_counts(source, &file.listed));
             keys += match counts {
                 Some(Ok(counts)) => catalog.visible_items(file, &counts),
-                _ => file
-                    .listed
-                    .items
-                    .saturating_sub(file.tombstones(0).count() as u64),
+                _ => file.listed.items.saturating_sub(file.tombstone_count()),
             };
         }
         keys
