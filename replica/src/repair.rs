@@ -3,13 +3,14 @@
 //! A link of the kind `Repair` carries one file. Its name and its checksum identify it, so the two logs may differ.
 
 use std::convert::Infallible;
+use std::io;
 use std::time::{Duration, Instant};
 
 use idem_protocol::repl::{Hello, LinkKind, Message};
 use idem_protocol::results::ListedFile;
 use idem_transport::{Address, Dialer, Stream};
 use idem_wal::WriteError::Retry;
-use idem_wal::results::{self, marks};
+use idem_wal::results::{self, BadCopies, FileVersion, marks};
 use idem_wal::scrub;
 use idem_wal::storage::durable::{sync_directory, sync_file, write_all_at};
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
@@ -22,20 +23,26 @@ use crate::receiver::SYNC_EVERY_BYTES;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Makes `file` intact and durable, and clears its mark. Asks `peers` in order, unless an operator has put the file back.
+/// Skips the copies in `bad`, and adds those that it finds damaged.
 ///
+/// The damaged file can be a hard link into a backup, so a rename replaces it.
 /// A dialer can lead to a peer port or to a client port. After [`LinkError::Fatal`], the process must exit.
 pub fn fetch(
     storage: &DiskStorage,
     file: &ListedFile,
     peers: &[(Address, Dialer)],
     hello: &Hello,
+    bad: &mut BadCopies,
 ) -> Result<(), LinkError> {
     let name = file.id.name();
-    if let Err(damage) = scrub::check_result_file(storage, file) {
+    if let Err(damage) = check_own_copy(storage, file, bad) {
         let (mut peers, mut failures) = (peers.iter(), format!("results/{name}: {damage}"));
         loop {
             let peer = peers.next().ok_or_else(|| LinkError::Disk(failures.clone()))?;
-            match download(storage, file, peer, hello) {
+            if bad.peers.contains(&peer.0.to_string()) {
+                continue;
+            }
+            match download(storage, file, peer, hello, bad) {
                 Ok(()) => break,
                 Err(fatal @ LinkError::Fatal(_)) => return Err(fatal),
                 Err(error) => failures += &format!("; {}: {error}", peer.0),
@@ -57,11 +64,24 @@ pub fn fetch(
     Ok(())
 }
 
+fn check_own_copy(storage: &DiskStorage, file: &ListedFile, bad: &mut BadCopies) -> io::Result<()> {
+    let path = storage.current_path().join(Dir::Results.join(&file.id.name()));
+    let version = path.metadata().ok().map(FileVersion::from);
+    if version.is_some() && version == bad.own {
+        return Err(io::Error::other("it has not changed since its last check"));
+    }
+    scrub::check_result_file(storage, file).inspect_err(|error| {
+        let is_damaged = error.kind() == io::ErrorKind::InvalidData || results::is_lost(error);
+        bad.own = version.filter(|_| is_damaged);
+    })
+}
+
 fn download(
     storage: &DiskStorage,
     listed: &ListedFile,
     (address, dialer): &(Address, Dialer),
     hello: &Hello,
+    bad: &mut BadCopies,
 ) -> Result<(), LinkError> {
     let mut link = Link::connect(address, dialer, TIMEOUT, LinkHandle::new()?)?;
     link.queue(&Message::Hello(Hello {
@@ -91,7 +111,10 @@ fn download(
     }
     drop(link);
     sync_file(storage, &file, Dir::Results, &name)?;
-    results::check(file, listed, &mut || {})?;
+    if let Err(damage) = results::check(file, listed, &mut || {}) {
+        bad.peers.insert(address.to_string());
+        return Err(damage.into());
+    }
     Ok(storage
         .rename(Dir::Results, &name, &listed.id.name())
         .map_err(Retry)?)

@@ -307,8 +307,12 @@ fn a_repair_accepts_only_the_listed_checksum() {
             &file,
             &Vec::from_iter(peers.iter().map(|peer| peer.listen())),
             &no_log(),
+            &mut results::BadCopies::default(),
         )
     };
+    let backup = tempdir().unwrap();
+    let link = backup.path().join("link");
+    fs::hard_link(path(&node.dir, &file), &link).unwrap();
     fetch(&[&lacking, &damaged]).unwrap_err();
     assert_eq!(
         (
@@ -321,6 +325,7 @@ fn a_repair_accepts_only_the_listed_checksum() {
         fetch(peers).unwrap();
         assert!(is_intact(&node.dir, &file));
     }
+    assert_eq!(fs::read(link).unwrap(), b"own");
 }
 
 #[test]

@@ -71,6 +71,15 @@ impl Compaction {
         self.damaged.insert(id);
     }
 
+    /// Whether a further pass over the same damaged bytes would gain nothing.
+    pub(crate) fn has_salvaged<L>(&self, id: FileId, turn: &Turn<'_, L>) -> bool {
+        let catalog = turn.node.catalog();
+        let hidden = catalog.file(id).map(|file| catalog.hidden_items(file));
+        self.pass.as_ref().is_some_and(|pass| pass.file.id == id)
+            || self.failed.contains(&id)
+            || self.lost.get(&id).copied() == hidden
+    }
+
     pub(crate) fn note_repair(&mut self, id: FileId) {
         // The pass may have read the damaged copy. It would end by marking the file as lost, and no repair would follow.
         self.pass.take_if(|pass| pass.file.id == id);

@@ -9,6 +9,7 @@ use idem_protocol::results::{Answer, Counts, FileId, FileOp, Filters, ListedFile
 use idem_protocol::{Lsn, UnixMs};
 use idem_results::Fault;
 use idem_wal::housekeeping::{Task, TaskEvent};
+use idem_wal::results::BadCopies;
 use idem_wal::scrub::DataFile;
 use idem_wal::snapshot::FinishedSnapshot;
 
@@ -86,7 +87,7 @@ pub enum Event {
     /// The answer to [`Effect::Read`].
     Read(Answer),
     /// The answer to [`Effect::Repair`]: the counts of the intact file, or the reason why it is still damaged.
-    Repaired(FileId, Result<Counts, String>),
+    Repaired(FileId, Result<Counts, String>, BadCopies),
     /// A read has failed.
     Fault(Fault),
     /// A scrub pass or a copy has found this damage.
@@ -116,8 +117,8 @@ pub enum Effect {
     SyncLog,
     /// Read these blocks with all their values.
     Read(Read),
-    /// Mark a file as damaged, and get it from another node unless it is intact again.
-    Repair(ListedFile),
+    /// Mark a file as damaged, and get it from another node unless it is intact again. Skip these copies.
+    Repair(ListedFile, BadCopies),
     /// Run [`Task::Retain`] if a pin of a copy may have ended.
     CheckPins,
     /// Stop keeping files for copies.

@@ -6,7 +6,7 @@ use idem_protocol::results::ListedFile;
 use idem_replica::{LinkError, LinkEvent, repair};
 use idem_store::Event as StoreEvent;
 use idem_transport::{Address, Dialer};
-use idem_wal::results::marks;
+use idem_wal::results::{BadCopies, marks};
 use idem_wal::scrub::{Finding, Plan};
 
 use super::events::Event;
@@ -74,29 +74,30 @@ impl Serving<'_> {
     }
 
     /// Replaces a damaged result file, on a thread of its own.
-    pub(super) fn repair(&mut self, file: ListedFile) {
+    pub(super) fn repair(&mut self, file: ListedFile, mut bad: BadCopies) {
         let (storage, events) = (self.backend.storage.clone(), self.backend.events.clone());
         let (peers, hello) = (self.other_nodes(), self.hello());
         let body = move || {
             // Without the mark, a restart delays the repair until the next scrub pass.
             let _ = marks::set(&storage, file.id);
-            let result = match repair::fetch(&storage, &file, &peers, &hello) {
+            let result = match repair::fetch(&storage, &file, &peers, &hello, &mut bad) {
                 Ok(()) => idem_results::read_counts(&storage, &file).map_err(|fault| fault.to_string()),
                 Err(error @ LinkError::Fatal(_)) => end_at_once(&error.to_string()),
                 Err(error) => Err(error.to_string()),
             };
             // A send fails only after the run has ended.
-            let _ = events.send(Event::Store(StoreEvent::Repaired(file.id, result)));
+            let _ = events.send(Event::Store(StoreEvent::Repaired(file.id, result, bad)));
         };
         match std::thread::Builder::new()
             .name("idem-repair".to_owned())
             .spawn(body)
         {
             Ok(thread) => self.backend.repair = Some(thread),
-            Err(error) => self
-                .state
-                .store
-                .handle(StoreEvent::Repaired(file.id, Err(error.to_string()))),
+            Err(error) => self.state.store.handle(StoreEvent::Repaired(
+                file.id,
+                Err(error.to_string()),
+                BadCopies::default(),
+            )),
         }
     }
 

@@ -53,7 +53,7 @@ impl Serving<'_> {
             }
             Event::Scrubbed(report) => self.scrubbed(report, now),
             Event::Store(event) => {
-                if let StoreEvent::Repaired(_, Ok(_)) = event {
+                if let StoreEvent::Repaired(_, Ok(_), _) = event {
                     self.state.stats.result_reads.count_repair();
                 }
                 self.state.store.handle(event);

@@ -81,7 +81,7 @@ impl Serving<'_> {
             }
             Effect::SyncLog => backend.commit.sync(),
             Effect::Read(read) => self.read_for_store(read),
-            Effect::Repair(file) => self.repair(file),
+            Effect::Repair(file, bad) => self.repair(file, bad),
             Effect::CheckPins if backend.pins.take_activity() => backend.housekeeping.send(Task::Retain {
                 end: self.node.synced(),
             }),

@@ -169,6 +169,21 @@ fn a_result_that_all_nodes_have_lost_gets_ioerr() {
 }
 
 #[test]
+fn a_failed_repair_succeeds_when_the_node_with_the_intact_file_returns() {
+    let mut cluster = Cluster::three(&patient());
+    fill_all(&cluster, 3);
+    let primary = cluster.primary();
+    let [damaged, away] = cluster.others(primary);
+    cluster[away].stop();
+    FileKind::Results.damage(&cluster[primary]);
+    FileKind::Results.damage(&cluster[damaged]);
+    assert!(cluster[damaged].ask("GET op:0").starts_with("-IOERR"));
+    wait_for_log(&cluster[damaged], "cannot repair");
+    cluster[away].start();
+    cluster[damaged].wait_for("results_repaired", "1");
+}
+
+#[test]
 fn a_replica_rejoins_a_primary_whose_log_or_snapshot_is_damaged() {
     for kind in KINDS {
         let mut cluster = Cluster::three(&quick());

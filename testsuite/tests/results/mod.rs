@@ -13,6 +13,7 @@ mod many_files;
 mod read_ahead;
 mod rebalance;
 mod restore;
+mod repair_cost;
 mod sabotage;
 mod space;
 mod space_of_replicas;

@@ -3,6 +3,7 @@
 use idem_protocol::results::{Counts, FileId};
 use idem_results::Fault;
 use idem_wal::housekeeping::{Task, TaskEvent};
+use idem_wal::results::BadCopies;
 use idem_wal::scrub::DataFile;
 
 use super::Store;
@@ -25,7 +26,7 @@ impl Store {
             Event::Housekept(event) => self.housekept(event, turn),
             Event::SnapshotWritten(result) => self.snapshots.written(result, turn),
             Event::Read(answer) => self.compaction.read(answer),
-            Event::Repaired(id, result) => self.repaired(id, result, turn),
+            Event::Repaired(id, result, bad) => self.repaired(id, result, bad, turn),
             Event::Fault(fault) => {
                 if let Fault::Index(number, _) = fault {
                     self.writing.next.damaged_indexes.insert(number);
@@ -119,23 +120,35 @@ impl Store {
         )));
     }
 
-    fn repaired<L>(&mut self, id: FileId, result: Result<Counts, String>, turn: &mut Turn<'_, L>) {
-        self.repairs.ended(id, result.is_ok(), turn.inputs.now);
+    fn repaired<L>(
+        &mut self,
+        id: FileId,
+        result: Result<Counts, String>,
+        bad: BadCopies,
+        turn: &mut Turn<'_, L>,
+    ) {
         match result {
             // The copy may have arrived after the file's removal.
             _ if turn.node.catalog().file(id).is_none() => {
+                self.repairs.finished(id);
                 self.removal.add(id, 0, turn.node.appended(), &self.snapshots)
             }
             Ok(counts) => {
+                self.repairs.finished(id);
                 turn.node.catalog_mut().set_counts(id, &counts);
                 self.compaction.note_repair(id);
                 turn.emit(Effect::Info(format!("results/{id} is intact again")));
             }
             Err(reason) => {
-                self.compaction.salvage(id);
-                turn.emit(Effect::Failure(format!(
-                    "cannot repair {reason}; retrying. See \"A key gets IOERR\" in runbook.md"
-                )));
+                let failure = self.repairs.failed(id, bad, turn.inputs.now);
+                if failure.has_checked_own || !self.compaction.has_salvaged(id, turn) {
+                    self.compaction.salvage(id);
+                }
+                if failure.is_first {
+                    turn.emit(Effect::Failure(format!(
+                        "cannot repair {reason}; retrying. See \"A key gets IOERR\" in runbook.md"
+                    )));
+                }
             }
         }
     }

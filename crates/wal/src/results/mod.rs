@@ -10,7 +10,9 @@
 pub mod marks;
 
 use std::collections::BTreeSet;
+use std::fs::Metadata;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 
 use idem_protocol::Lsn;
 use idem_protocol::results::{Checksum, FileId, ListedFile};
@@ -24,6 +26,33 @@ use crate::storage::{Dir, Storage, StorageFile};
 
 const CHECK_BYTES: usize = 1 << 20;
 const CHUNK_BYTES: usize = 128 << 10;
+
+/// The copies of one file that a repair has read and found damaged. Its next attempt does not read them again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BadCopies {
+    /// The node's own file at that time. An operator can replace it.
+    pub own: Option<FileVersion>,
+    /// The addresses of other nodes.
+    pub peers: BTreeSet<String>,
+}
+
+/// Changes when a file is replaced or written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FileVersion {
+    inode: u64,
+    bytes: u64,
+    changed_at: (i64, i64),
+}
+
+impl From<Metadata> for FileVersion {
+    fn from(file: Metadata) -> FileVersion {
+        FileVersion {
+            inode: file.ino(),
+            bytes: file.len(),
+            changed_at: (file.ctime(), file.ctime_nsec()),
+        }
+    }
+}
 
 /// The name of a file from another node, until it is checked and synced. A start removes all `.tmp` files.
 pub fn incoming_name(id: FileId) -> String {

@@ -3,7 +3,7 @@
 use std::io;
 
 use idem_protocol::results::{Counts, ListedFile};
-use idem_wal::results::{self, marks};
+use idem_wal::results::{self, BadCopies, FileVersion, marks};
 use idem_wal::storage::durable::write_all_at;
 use idem_wal::storage::sim::SimStorage;
 use idem_wal::storage::{Dir, Storage, StorageFile};
@@ -22,15 +22,17 @@ pub(super) fn is_usable(storage: &SimStorage, file: &ListedFile) -> bool {
     results::are_present(storage, &[*file]) && !marks::is_set(storage, file.id)
 }
 
-/// Replaces a damaged file with that of a reachable node.
+/// Replaces a damaged file with that of a reachable node. Unlike the server, it checks every copy each time.
 pub(super) fn repair(
     env: &mut Env<'_>,
     machine: usize,
     storage: &SimStorage,
     file: &ListedFile,
+    bad: &mut BadCopies,
 ) -> DiskResult<Counts> {
     marks::set(storage, file.id)?;
     if check(storage, file).is_err() {
+        bad.own = Some(FileVersion::default());
         let reachable = (0..MACHINES).filter(|peer| env.network.connects(machine, *peer, env.now));
         let mut peers = reachable.filter_map(|peer| env.served_disks[peer].as_ref());
         let peer = peers

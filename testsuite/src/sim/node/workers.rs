@@ -16,6 +16,7 @@ use idem_results::{Reader, Results};
 use idem_store::{Effect, Event, Inputs, Inventory, Job, Space, Store, disk};
 use idem_wal::WriteError;
 use idem_wal::housekeeping::{Housekeeper, HousekeepingParams, Task, TaskEvent};
+use idem_wal::results::BadCopies;
 use idem_wal::scrub::DataFile;
 use idem_wal::snapshot::SnapshotWriter;
 use idem_wal::storage::Dir;
@@ -40,7 +41,7 @@ enum Step {
     BeginSnapshot(Lsn, SnapshotCursor),
     Encode(Lsn, SnapshotCursor, Box<SnapshotWriter<SimStorage>>),
     Read(Index, Read),
-    Repair(ListedFile),
+    Repair(ListedFile, BadCopies),
     Report(Event),
 }
 
@@ -120,7 +121,7 @@ impl Workers {
                     self.schedule(env, Step::BeginSnapshot(start, cursor))
                 }
                 Effect::Read(read) => self.schedule(env, Step::Read(self.index.clone(), read)),
-                Effect::Repair(file) => self.schedule(env, Step::Repair(file)),
+                Effect::Repair(file, bad) => self.schedule(env, Step::Repair(file, bad)),
                 Effect::ResumeClients => self.blocks_clients = false,
                 // The log syncs every group, and no copy has a pin.
                 Effect::SyncLog | Effect::CheckPins | Effect::BreakPins => {}
@@ -221,11 +222,12 @@ impl Workers {
                     &mut { UNLIMITED },
                 )))
             }
-            Step::Repair(file) => {
-                let repaired = files::repair(env, self.machine, &log.storage, &file);
+            Step::Repair(file, mut bad) => {
+                let repaired = files::repair(env, self.machine, &log.storage, &file, &mut bad);
                 Step::Report(Event::Repaired(
                     file.id,
                     repaired.map_err(|error| error.to_string()),
+                    bad,
                 ))
             }
             Step::Report(event) => {
