@@ -1,5 +1,7 @@
 //! The store's rules on a simulated primary outside a cluster, in virtual time.
 
+use std::time::Duration;
+
 use idem_store::{Settings, Space};
 use idem_testsuite::env::quick_or_long;
 use idem_testsuite::rng::{self, Rng};
@@ -135,4 +137,35 @@ fn a_replica_with_a_smaller_limit_than_its_primary_keeps_up() {
             assert!(single.node(1).keyspace().resident_bytes() < 1 << 19);
         },
     );
+}
+
+/// The time from the first to the last removal of 64 dead files.
+fn removal_ms(is_budget_spent: bool) -> usize {
+    let mut counts = Vec::new();
+    run(0, &[(settings(LARGE, 1), LARGE)], |single| {
+        for key in 0..64 {
+            assert!(operate(single, key, HOUR_MS, 10));
+            single.idle(300);
+        }
+        assert_eq!(single.call("FLUSHALL"), "+OK\r\n");
+        for _ in 0..5000 {
+            if is_budget_spent {
+                let far_ahead = Duration::from_secs(LARGE);
+                single.store(0).budget().charge(Duration::ZERO, far_ahead);
+            }
+            counts.push(single.store(0).files(single.node(0)));
+            single.idle(1);
+        }
+    });
+    let time_ms = counts.iter().filter(|files| (1..64).contains(*files)).count();
+    counts.dedup();
+    assert!(counts.ends_with(&[64, 48, 32, 16, 0]), "{counts:?}");
+    time_ms
+}
+
+#[test]
+fn the_removal_of_many_files_yields_to_other_background_work() {
+    let (alone_ms, shared_ms) = (removal_ms(false), removal_ms(true));
+    println!("{alone_ms} ms alone, and {shared_ms} ms beside other work");
+    assert!(shared_ms > 2 * alone_ms);
 }

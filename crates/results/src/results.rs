@@ -16,6 +16,9 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
+/// With more indexes, a Seal may soon have to wait for a merge.
+const CROWDED_INDEXES: usize = INDEXES_MAX * 3 / 4;
+
 /// Writes and indexes result files. After a truncation or a copy, the owner must drop it and then open another one.
 pub struct Results<S: Storage> {
     writer: Writer<S>,
@@ -110,11 +113,18 @@ impl<S: Storage> Results<S> {
             return Ok(has_scrubbed);
         }
         // A rebuild adds indexes, and must leave room for those of Seals.
-        let is_crowded = self.may_merge && upkeep.view.index_files() > INDEXES_MAX * 3 / 4;
+        let is_crowded = self.may_merge && upkeep.view.index_files() > CROWDED_INDEXES;
         Ok((is_crowded && upkeep.merge_step(false)?)
             || upkeep.rebuild_step()?
             || (self.may_merge && upkeep.merge_step(false)?)
             || has_scrubbed)
+    }
+
+    /// Whether clients depend on [`Results::maintain`]: for a rebuild, or for a merge that makes room for the next Seals.
+    pub fn is_urgent(&self) -> bool {
+        let upkeep = &self.upkeep;
+        let is_rebuilding = upkeep.damaged.values().any(|untried| !untried.is_empty());
+        is_rebuilding || (upkeep.view.index_files() > CROWDED_INDEXES && upkeep.merge_bytes() > 0)
     }
 
     /// Makes [`Results::maintain`] rebuild an index. The old index keeps serving the files whose keys are unreadable.

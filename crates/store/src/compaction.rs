@@ -21,9 +21,6 @@ const MEMORY_PER_TOMBSTONE: u64 = 100;
 const SEARCH_BUDGET: u64 = 50_000;
 /// The blocks of one step: 256 keys or 512 KiB.
 const STEP_BLOCKS: u64 = 2;
-/// Under load, each step is followed by a pause of this multiple of its duration.
-const PAUSE_FACTOR: u32 = 3;
-const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The compaction of one file.
 #[derive(Debug)]
@@ -210,7 +207,7 @@ impl Compaction {
             // The polls of a monitor are not load.
             && commands.abs_diff(before) > 1
         {
-            self.resume_at = now + (now.saturating_sub(began) * PAUSE_FACTOR).min(PAUSE_MAX);
+            self.resume_at = turn.charge_since(began);
         }
         if let Some(pass) = self
             .pass

@@ -19,6 +19,7 @@
 
 #![forbid(unsafe_code)]
 
+mod budget;
 mod compaction;
 pub mod disk;
 mod log;
@@ -32,6 +33,7 @@ mod store;
 mod turn;
 mod writing;
 
+pub use budget::IoBudget;
 pub use log::StoreLog;
 pub use messages::{Effect, Event, Inputs, Job, Report, Settings};
 pub use space::{FreeSpace, Space};

@@ -70,6 +70,7 @@ pub struct Report {
     pub(crate) written: Result<(), String>,
     /// Whether the index may have more work.
     pub(crate) merged: Result<bool, String>,
+    pub(crate) is_index_urgent: bool,
     pub(crate) queued_bytes: u64,
     pub(crate) merge_bytes: u64,
     pub(crate) faults: Vec<Fault>,

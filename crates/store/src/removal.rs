@@ -6,10 +6,11 @@ use std::time::Duration;
 use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
 use idem_protocol::snapshot::SNAPSHOTS_KEPT;
-use idem_wal::housekeeping::Task;
+use idem_wal::housekeeping::{REMOVALS_PER_TASK, Task};
 
 use crate::messages::Effect;
 use crate::snapshots::Snapshots;
+use crate::space::Space;
 use crate::turn::Turn;
 
 /// A snapshot for dead files waits this long per live file, if its Seal would add files. Otherwise each dead file would
@@ -35,6 +36,9 @@ pub(crate) struct Removal {
     /// A removal has a new chance.
     pub(crate) is_due: bool,
     is_running: bool,
+    /// The start of the running removal, if it draws on the budget.
+    charged_from: Option<Duration>,
+    resume_at: Duration,
     /// A replica has removed these expired files, although its log ends earlier.
     discarded: BTreeSet<FileId>,
 }
@@ -65,9 +69,12 @@ impl Removal {
     }
 
     /// Removes the files that no snapshot lists. Housekeeping cannot see the list of a running snapshot.
-    pub(crate) fn advance<L>(&mut self, snapshots: &Snapshots, turn: &mut Turn<'_, L>) {
-        if !self.is_running && !snapshots.is_running() && std::mem::take(&mut self.is_due) {
+    pub(crate) fn advance<L>(&mut self, space: Space, snapshots: &Snapshots, turn: &mut Turn<'_, L>) {
+        let (now, is_urgent) = (turn.inputs.now, space > Space::Ample);
+        let may_start = !self.is_running && (is_urgent || now >= self.resume_at);
+        if may_start && !snapshots.is_running() && std::mem::take(&mut self.is_due) {
             self.start(self.dead.keys().copied().collect(), Task::RemoveResults, turn);
+            self.charged_from = (self.is_running && !is_urgent).then_some(now);
         }
     }
 
@@ -110,7 +117,13 @@ impl Removal {
             .extend(self.is_running.then(|| Effect::Housekeep(task(ids))));
     }
 
-    pub(crate) fn removed(&mut self, ids: &[FileId], snapshots: &Snapshots) {
+    pub(crate) fn removed<L>(&mut self, ids: &[FileId], snapshots: &Snapshots, turn: &Turn<'_, L>) {
+        let may_have_more = ids.len() >= REMOVALS_PER_TASK;
+        self.is_due |= may_have_more;
+        // A removal of a few files spends most of its time behind other tasks of housekeeping.
+        if let Some(began) = self.charged_from.take().filter(|_| may_have_more) {
+            self.resume_at = turn.charge_since(began);
+        }
         self.bytes -= ids
             .iter()
             .filter_map(|id| self.dead.remove(id))

@@ -1,10 +1,12 @@
 //! What the parts of the state machine share during one call.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use idem_engine::Node;
 use idem_protocol::{Lsn, UnixMs};
 
+use crate::budget::IoBudget;
 use crate::messages::{Effect, Inputs};
 
 /// A replica's clock can be this far ahead of its primary's committed time.
@@ -14,12 +16,19 @@ pub(crate) struct Turn<'a, L> {
     pub(crate) node: &'a mut Node,
     pub(crate) log: &'a mut L,
     pub(crate) inputs: &'a Inputs,
+    pub(crate) budget: IoBudget,
     pub(crate) effects: &'a mut VecDeque<Effect>,
 }
 
 impl<L> Turn<'_, L> {
     pub(crate) fn emit(&mut self, effect: Effect) {
         self.effects.push_back(effect);
+    }
+
+    /// Charges a background step that has just ended, and returns the time of the task's next step.
+    pub(crate) fn charge_since(&self, began: Duration) -> Duration {
+        let now = self.inputs.now;
+        now + self.budget.charge(now.saturating_sub(began), now)
     }
 
     pub(crate) fn may_append(&self) -> bool {

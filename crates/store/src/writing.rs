@@ -8,6 +8,7 @@ use idem_protocol::Lsn;
 use idem_protocol::results::{FileOp, ListedFile};
 
 use crate::messages::{Effect, Job, Report};
+use crate::space::Space;
 use crate::turn::Turn;
 
 /// The delay after a failed write or merge.
@@ -37,7 +38,12 @@ pub(crate) struct Writing {
     pub(crate) failure: Option<String>,
     retry_at: Duration,
     is_index_idle: bool,
+    is_index_urgent: bool,
     merge_at: Duration,
+    /// The start of the running job, if it draws on the budget.
+    charged_from: Option<Duration>,
+    /// The end of the index's pause. The files of a Seal do not wait for it.
+    resume_at: Duration,
     /// More items can leave the table at once.
     pub(crate) is_releasing: bool,
 }
@@ -54,7 +60,7 @@ impl Writing {
     }
 
     /// Starts the next job if one is due.
-    pub(crate) fn advance<L>(&mut self, free_bytes: u64, turn: &mut Turn<'_, L>) {
+    pub(crate) fn advance<L>(&mut self, space: Space, free_bytes: u64, turn: &mut Turn<'_, L>) {
         let now = turn.inputs.now;
         for op in turn.node.catalog_mut().take_ops() {
             if let FileOp::Write { bytes, .. } = &op {
@@ -64,12 +70,16 @@ impl Writing {
         }
         let job = &mut self.next;
         job.may_merge = self.merge_bytes <= free_bytes;
-        job.may_maintain = now >= self.merge_at && !turn.inputs.is_stopping;
+        // An unfinished merge holds disk space.
+        let is_urgent = self.is_index_urgent || !job.damaged_indexes.is_empty() || space > Space::Ample;
+        let is_paused = now < self.resume_at && !is_urgent;
+        job.may_maintain = now >= self.merge_at && !is_paused && !turn.inputs.is_stopping;
         let has_upkeep = !self.is_index_idle || job.begins_scrub || !job.damaged_indexes.is_empty();
         let has_work = !job.ops.is_empty() || self.failure.is_some() || (has_upkeep && job.may_maintain);
         if has_work && self.running.is_none() && now >= self.retry_at {
             self.running = Some(turn.node.catalog_mut().take_dead());
             self.sent_bytes += take(&mut self.next_bytes);
+            self.charged_from = (job.may_maintain && !is_urgent).then_some(now);
             turn.emit(Effect::Work(take(job)));
         }
     }
@@ -79,6 +89,10 @@ impl Writing {
         turn.node.catalog_mut().set_filters(report.filters);
         (self.sent_bytes, self.merge_bytes) = (report.queued_bytes, report.merge_bytes);
         (self.failure, self.is_index_idle) = (report.written.err(), report.merged == Ok(false));
+        self.is_index_urgent = report.is_index_urgent;
+        if let Some(began) = self.charged_from.take().filter(|_| !self.is_index_idle) {
+            self.resume_at = turn.charge_since(began);
+        }
         if let Some(error) = &self.failure {
             self.retry_at = turn.inputs.now + RETRY_AFTER;
             turn.emit(Effect::Failure(format!("cannot write a result file: {error}; this node takes no new operations until a retry succeeds")));
@@ -118,6 +132,75 @@ impl Writing {
         } else {
             // Only a Seal frees the open span. A replica would wait for it forever, because it arrives by the same link.
             Admission::Open
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use idem_engine::{Durability, NodeConfig};
+    use idem_results::{Params, Results, inspect};
+    use idem_wal::storage::sim::SimDisk;
+
+    use super::*;
+    use crate::{Inputs, IoBudget, disk};
+
+    /// The job that starts at `now_ms`, after a step of a merge from 0 to 100 ms and after `change`.
+    fn next_job(now_ms: u64, space: Space, change: fn(&mut Writing)) -> Option<Job> {
+        let [start, end, now] = [0, 100, now_ms].map(|ms| Inputs {
+            now: Duration::from_millis(ms),
+            ..Inputs::default()
+        });
+        let turn = &mut Turn {
+            node: &mut Node::new(NodeConfig {
+                databases: 1,
+                hash_seed: [0; 4],
+                policy: Durability::Always,
+                bulk_bytes_max: 1 << 20,
+                is_shard: false,
+            }),
+            log: &mut (),
+            inputs: &start,
+            budget: IoBudget::default(),
+            effects: &mut VecDeque::new(),
+        };
+        let empty = inspect(&SimDisk::new().storage(), &[], Params::new([0; 16]));
+        let mut report = disk::perform(&mut Results::open(empty).unwrap(), Job::default()).unwrap();
+        report.merged = Ok(true);
+
+        let mut writing = Writing::default();
+        writing.advance(Space::Ample, u64::MAX, turn);
+        turn.inputs = &end;
+        writing.worked(report, turn);
+        change(&mut writing);
+        turn.inputs = &now;
+        writing.advance(space, u64::MAX, turn);
+        match turn.effects.remove(1)? {
+            Effect::Work(job) => Some(job),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_merge_pauses_but_a_seal_does_not() {
+        assert!(next_job(399, Space::Ample, |_| {}).is_none());
+        assert!(next_job(400, Space::Ample, |_| {}).unwrap().may_maintain);
+        let seal = |writing: &mut Writing| writing.next.ops.push(FileOp::Seal(Vec::new()));
+        assert!(!next_job(100, Space::Ample, seal).unwrap().may_maintain);
+    }
+
+    #[test]
+    fn urgent_work_on_the_index_does_not_pause() {
+        for job in [
+            next_job(100, Space::Tight, |_| {}),
+            next_job(100, Space::Ample, |writing| writing.is_index_urgent = true),
+            next_job(100, Space::Ample, |writing| {
+                _ = writing.next.damaged_indexes.insert(1)
+            }),
+        ] {
+            assert!(job.unwrap().may_maintain);
         }
     }
 }

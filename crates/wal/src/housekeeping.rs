@@ -64,7 +64,7 @@ pub enum Task {
         /// The log's end, from which wal-keep-bytes are counted.
         end: Lsn,
     },
-    /// Remove these dead result files, unless a snapshot lists them. No running snapshot may list them.
+    /// Remove up to [`REMOVALS_PER_TASK`] of these dead files that no snapshot lists. No running snapshot may list them.
     RemoveResults(BTreeSet<FileId>),
     /// Remove these result files although snapshots list them. No crash or failover may revive them.
     DiscardResults(BTreeSet<FileId>),
@@ -131,9 +131,9 @@ pub struct HousekeepingParams {
     pub pins: Pins,
 }
 
-/// After each step of creating a spare, the thread pauses for this multiple of the step's duration.
-const PAUSE_FACTOR: u32 = 3;
-/// The longest pause. One slow sync should not delay the spare much further.
+/// The removal of a large file keeps the disk busy, so the store pauses after this many.
+pub const REMOVALS_PER_TASK: usize = 16;
+/// The longest pause between two steps of a spare. The other tasks wait behind it.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// A running housekeeping thread.
@@ -145,11 +145,13 @@ pub struct Housekeeping {
 }
 
 impl Housekeeping {
-    /// Starts the thread. Both callbacks run on it. `fatal` is called if the process must exit, and no event follows.
+    /// Starts the thread. All callbacks run on it. `fatal` is called if the process must exit, and no event follows.
+    /// `charge` takes the duration of one step of a spare, and returns the pause before the next one.
     pub fn spawn<S: Storage>(
         storage: S,
         control: ControlFile<S>,
         params: HousekeepingParams,
+        charge: impl Fn(Duration) -> Duration + Send + 'static,
         events: impl Fn(TaskEvent) + Send + 'static,
         fatal: impl FnOnce(String) + Send + 'static,
     ) -> io::Result<Housekeeping> {
@@ -160,7 +162,12 @@ impl Housekeeping {
             .name("housekeeping".into())
             .spawn(move || {
                 let mut housekeeper = Housekeeper::new(storage, control, params);
-                housekeeper.urgent = shared_urgent;
+                housekeeper.pause = Box::new(move |took| {
+                    if !shared_urgent.load(Ordering::Relaxed) {
+                        // `set_urgent` ends the pause early. A spurious wake-up is harmless.
+                        thread::park_timeout(charge(took).min(PAUSE_MAX));
+                    }
+                });
                 let mut tasks = receiver.iter().take_while(|task| *task != Task::Stop);
                 if let Err(reason) = tasks.try_for_each(|task| housekeeper.handle(task, &events)) {
                     fatal(reason);
@@ -173,7 +180,7 @@ impl Housekeeping {
         })
     }
 
-    /// Turns throttling off while a command waits for a spare, or soon will.
+    /// Turns throttling off while a command waits for a spare, or soon will, and while the disk lacks space.
     pub fn set_urgent(&self, urgent: bool) {
         // Relaxed is enough: the flag guards no other data.
         if self.urgent.swap(urgent, Ordering::Relaxed) != urgent && urgent {
@@ -206,8 +213,8 @@ pub struct Housekeeper<S: Storage> {
     control: ControlFile<S>,
     /// `first_spare` rises with each new spare.
     params: HousekeepingParams,
-    /// Disables throttling.
-    urgent: Arc<AtomicBool>,
+    /// Runs after each step of a spare, with the step's duration.
+    pause: Box<dyn Fn(Duration) + Send>,
     /// Start lsns of snapshots that are known to be valid.
     valid: BTreeSet<Lsn>,
     damaged: BTreeSet<DataFile>,
@@ -220,7 +227,7 @@ impl<S: Storage> Housekeeper<S> {
             storage,
             control,
             params,
-            urgent: Arc::default(),
+            pause: Box::new(|_| {}),
             valid: BTreeSet::new(),
             damaged: BTreeSet::new(),
         }
@@ -300,13 +307,8 @@ impl<S: Storage> Housekeeper<S> {
             bytes,
         };
         let mut step_began = Instant::now();
-        let urgent = &self.urgent;
         make_spare(&self.storage, spare, &mut || {
-            let pause = (step_began.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX);
-            if !urgent.load(Ordering::Relaxed) {
-                // `set_urgent` ends the pause early. A spurious wake-up is harmless.
-                thread::park_timeout(pause);
-            }
+            (self.pause)(step_began.elapsed());
             step_began = Instant::now();
         })?;
         self.params.first_spare += 1;
@@ -335,7 +337,10 @@ impl<S: Storage> Housekeeper<S> {
 
     /// A file that is already missing counts as removed.
     fn remove_results(&self, unused: &BTreeSet<FileId>) -> Result<Vec<FileId>, WriteError> {
-        results::remove_unlisted(&self.storage, |id| unused.contains(&id))?;
+        let removable = results::removable(&self.storage, |id| unused.contains(&id))?;
+        for id in removable.into_iter().take(REMOVALS_PER_TASK) {
+            results::remove(&self.storage, id).map_err(WriteError::Retry)?;
+        }
         let left = results::list(&self.storage).map_err(WriteError::Retry)?;
         Ok(unused.difference(&left).copied().collect())
     }

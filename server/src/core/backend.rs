@@ -18,10 +18,11 @@ use super::commit::Commit;
 use super::events::Event;
 use crate::config::Options;
 use crate::config::sync_policy;
+use crate::os::clock::boot_time;
 use crate::os::exit::end_at_once;
 use crate::replication::{Links, PeerPort};
 use crate::results::ResultThread;
-use idem_store::StoreLog;
+use idem_store::{IoBudget, StoreLog};
 
 /// The parts of a run that exist only while its log is open.
 pub(crate) struct Backend {
@@ -55,6 +56,7 @@ impl Backend {
         opened: Opened<DiskStorage>,
         results: Results<DiskStorage>,
         peers: Option<PeerPort>,
+        budget: IoBudget,
         options: &Options,
         events: &UnboundedSender<Event>,
     ) -> io::Result<(Backend, StoreLog)> {
@@ -72,9 +74,15 @@ impl Backend {
             first_spare: opened.batch.next_spare_number(),
         };
         let report = move |event| for_tasks(Event::Task(event));
-        let housekeeping = Housekeeping::spawn(storage.clone(), opened.control, params, report, |reason| {
-            end_at_once(&reason)
-        })?;
+        let charge = move |took| budget.charge(took, boot_time());
+        let housekeeping = Housekeeping::spawn(
+            storage.clone(),
+            opened.control,
+            params,
+            charge,
+            report,
+            |reason| end_at_once(&reason),
+        )?;
         let (policy, report) = (sync_policy(options.appendfsync), move |event| {
             for_wal(Event::Wal(event))
         });

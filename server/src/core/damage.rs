@@ -42,7 +42,8 @@ impl Serving<'_> {
         let events = self.backend.events.clone();
         // A send fails only after the run has ended.
         let report = move |report| drop(events.send(Event::Scrubbed(report)));
-        match Pass::spawn(self.backend.storage.clone(), kind, plan, report) {
+        let budget = self.state.store.budget().clone();
+        match Pass::spawn(self.backend.storage.clone(), kind, plan, budget, report) {
             Ok(pass) => self.state.scrubber.started(kind, pass),
             Err(error) => self.scrubbed(ScrubReport::Ended(kind, Duration::ZERO, Err(error)), now),
         }

@@ -212,9 +212,9 @@ impl Serving<'_> {
         self.advance_shard();
         self.advance_store();
         let (backend, log) = (&mut *self.backend, &mut *self.log);
-        backend
-            .housekeeping
-            .set_urgent(log.waits_for_spare() || log.batch.needs_spare_soon());
+        backend.housekeeping.set_urgent(
+            log.waits_for_spare() || log.batch.needs_spare_soon() || self.state.store.lacks_space(),
+        );
         self.state.stats.set_log_stalled(log.is_failing());
         backend.commit.seal_if_due(log, self.node.synced(), now);
     }

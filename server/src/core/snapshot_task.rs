@@ -17,13 +17,11 @@ use idem_wal::snapshot::write::FinishedSnapshot;
 use tokio::sync::mpsc;
 
 use super::shared::Shared;
+use crate::os::clock::boot_time;
 use crate::snapshot::writer::{self, Chunk, SHUTTING_DOWN};
 
 /// Bytes encoded in one step. A step takes well under 200 µs.
 const CHUNK_BYTES: usize = 64 << 10;
-
-/// Under load, encoding uses at most `1 / SHARE` of the CPU time. Timer granularity limits it to about 60 MB/s.
-const SHARE: u32 = 4;
 
 /// Writes the snapshot, and reports to the store.
 pub(super) async fn run(shared: Rc<Shared>, start: Lsn, cursor: SnapshotCursor) {
@@ -84,9 +82,15 @@ async fn send_items(
             return Ok(());
         }
         tokio::task::yield_now().await;
-        // An idle server needs no throttling.
-        if shared.core.borrow().node.counters().commands != commands {
-            tokio::time::sleep(took * (SHARE - 1)).await;
+        let pause = {
+            let core = shared.core.borrow();
+            // An idle server needs no throttling, and a full disk waits for the snapshot.
+            let is_throttled = core.node.counters().commands != commands && !core.state.store.lacks_space();
+            is_throttled.then(|| core.state.store.budget().charge(took, boot_time()))
+        };
+        if let Some(pause) = pause {
+            // Timer granularity limits the snapshot to about 60 MB/s.
+            tokio::time::sleep(pause).await;
         }
     }
 }

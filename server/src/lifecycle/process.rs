@@ -165,11 +165,18 @@ impl Process {
         (state.clock, state.snapshots) = (clock, Snapshots::new());
         (state.store, state.index) = (idem_store::Store::new(found), Some(results.reader()));
         state.stats.set_cluster(control.cluster);
+        let budget = state.store.budget().clone();
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
-        let (mut backend, log) =
-            Backend::start(storage, opened, results, peers, &options, core_loop.sender()).map_err(
-                |error| StartError::failure(format!("cannot start the threads of the log: {error}")),
-            )?;
+        let (mut backend, log) = Backend::start(
+            storage,
+            opened,
+            results,
+            peers,
+            budget,
+            &options,
+            core_loop.sender(),
+        )
+        .map_err(|error| StartError::failure(format!("cannot start the threads of the log: {error}")))?;
         #[cfg(feature = "sabotage")]
         {
             backend.ignores_epochs = self.sabotage.follower_ignores_epoch;

@@ -5,14 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use idem_store::IoBudget;
 use idem_wal::scrub::{self, Finding, Pace, Plan};
 use idem_wal::storage::DiskStorage;
 
-/// A regular pass pauses for this multiple of its working time. It thus takes 2.5 % of one core or of the disk.
-/// docs/internals/benchmarks.md has the cost for clients.
-const PAUSE_FACTOR: u32 = 39;
-/// One stalled read must not stop the pass for minutes.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+use crate::os::clock::boot_time;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -40,6 +37,7 @@ impl Pass {
         storage: DiskStorage,
         kind: Kind,
         plan: Plan,
+        budget: IoBudget,
         report: impl Fn(ScrubReport) + Send + 'static,
     ) -> io::Result<Pass> {
         let (is_dropped, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
@@ -47,7 +45,7 @@ impl Pass {
         let pace: Pace = Arc::new(move || {
             if kind == Kind::Regular {
                 let mut resumed = resumed.lock().unwrap_or_else(PoisonError::into_inner);
-                std::thread::sleep((resumed.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX));
+                std::thread::sleep(budget.charge_scrub(resumed.elapsed(), boot_time()));
                 *resumed = Instant::now();
             }
             !seen.load(Relaxed)

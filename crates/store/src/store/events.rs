@@ -85,7 +85,7 @@ impl Store {
                 self.log_repair.moved_aside(file);
             }
             TaskEvent::ResultsRemoved(ids) => {
-                self.removal.removed(&ids, &self.snapshots);
+                self.removal.removed(&ids, &self.snapshots, turn);
                 self.snapshots.retry_at.take_if(|_| !ids.is_empty());
             }
             TaskEvent::Failed { what } => turn.emit(Effect::Failure(what)),

@@ -14,6 +14,7 @@ use idem_results::Fault;
 use idem_wal::housekeeping::Task;
 use idem_wal::scrub::LogRepair;
 
+use crate::budget::IoBudget;
 use crate::compaction::Compaction;
 use crate::log::StoreLog;
 use crate::messages::{Effect, Event, Inputs};
@@ -57,6 +58,7 @@ pub struct Inventory {
 /// log's progress, and at least every 100 ms. It then performs the effects.
 #[derive(Debug, Default)]
 pub struct Store {
+    budget: IoBudget,
     writing: Writing,
     snapshots: Snapshots,
     removal: Removal,
@@ -122,6 +124,7 @@ impl Store {
             node,
             log,
             inputs,
+            budget: self.budget.clone(),
             effects: &mut effects,
         };
         let (is_tick, has_news) = (inputs.now >= self.tick_at, !self.events.is_empty());
@@ -141,7 +144,7 @@ impl Store {
             self.snapshots.seal(turn);
         }
         self.compaction.advance(self.space == Space::Ample, turn);
-        self.removal.advance(&self.snapshots, turn);
+        self.removal.advance(self.space, &self.snapshots, turn);
         // A full replica reads a backlog of expired records span by span, and trims its log after each.
         let may_stop = self.space == Space::Short && turn.node.is_replica() && !inputs.is_member;
         let has_new_span = turn.node.catalog().span_start() > self.newest_snapshot().unwrap_or_default();
@@ -151,7 +154,7 @@ impl Store {
             || self.removal.wants_snapshot(&self.snapshots, turn);
         self.snapshots
             .advance(is_wanted, self.writing.failure.as_deref(), turn);
-        self.writing.advance(self.free.files, turn);
+        self.writing.advance(self.space, self.free.files, turn);
         self.request_spare(turn);
         turn.node.set_admission(match self.space {
             Space::Short => Admission::Refuse,

@@ -8,6 +8,7 @@ use idem_protocol::results::FileId;
 use idem_wal::recovery::epoch_start_bytes;
 
 use super::Store;
+use crate::budget::IoBudget;
 use crate::log::StoreLog;
 use crate::space::Space;
 
@@ -15,6 +16,11 @@ impl Store {
     /// Whether [`Store::advance`] has more work at once.
     pub fn is_busy(&self) -> bool {
         self.writing.is_releasing || !self.events.is_empty()
+    }
+
+    /// The account on which the caller's own background tasks draw too.
+    pub fn budget(&self) -> &IoBudget {
+        &self.budget
     }
 
     /// How full the disk is.

@@ -318,6 +318,7 @@ fn the_thread_runs_its_tasks_and_stops() {
         disk.storage(),
         log.control.clone(),
         params,
+        |took| took,
         move |event| sender.send(event).unwrap(),
         |reason| panic!("{reason}"),
     )

@@ -170,6 +170,18 @@ pub fn remove_unlisted<S: Storage>(
     storage: &S,
     is_unused: impl Fn(FileId) -> bool,
 ) -> Result<BTreeSet<FileId>, WriteError> {
+    let files = removable(storage, is_unused)?;
+    for id in &files {
+        remove(storage, *id).map_err(WriteError::Retry)?;
+    }
+    Ok(files)
+}
+
+/// The unused files that no snapshot lists. Their removal needs no sync, because a start removes a file that returns.
+pub(crate) fn removable<S: Storage>(
+    storage: &S,
+    is_unused: impl Fn(FileId) -> bool,
+) -> Result<BTreeSet<FileId>, WriteError> {
     let mut files = list(storage).map_err(WriteError::Retry)?;
     files.retain(|id| is_unused(*id));
     if files.is_empty() {
@@ -185,10 +197,6 @@ pub fn remove_unlisted<S: Storage>(
     if !files.is_empty() {
         // A killed process may have replaced or removed a snapshot without a sync. A power loss would bring it back.
         sync_directory(storage, Dir::Snap)?;
-    }
-    // The removals need no sync. A start removes a file that returns.
-    for id in &files {
-        remove(storage, *id).map_err(WriteError::Retry)?;
     }
     Ok(files)
 }
