@@ -54,8 +54,8 @@ impl Server {
         };
         let report = verify_log(&storage, &options, &mut replay);
         assert!(report.verdict.starts(), "{report:?}");
-        let checked =
-            disk::check(&storage, &report, Params::new([7; 16])).map_err(|unknown| format!("{unknown:?}"))?;
+        let checked = disk::check(&storage, &report, Params::new([7; 16]), None)
+            .map_err(|unknown| format!("{unknown:?}"))?;
         let (opened, mut node) = (open(&storage, report, open_params())?, replay.0);
         let (results, found) = checked.open(&mut node)?.finish(&mut node, 1)?;
         node.open(opened.end_lsn, opened.log_time, opened.epoch);

@@ -9,6 +9,7 @@ use idem_wal::WriteError;
 use idem_wal::storage::Storage;
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
+use std::sync::Arc;
 
 const MAGIC: u64 = u64::from_le_bytes(*b"IDEMIDX2");
 
@@ -85,12 +86,14 @@ pub(crate) struct Index<S: Storage> {
 
 impl<S: Storage> Index<S> {
     /// Loads an index if `is_wanted` accepts its header. Overwrites the hash settings in `params` with the stored ones.
+    /// Returns `kept` instead of reading the filters, if that is the same index.
     pub(crate) fn load(
         storage: &S,
         number: u64,
+        kept: Option<&Arc<Self>>,
         params: &mut Params,
         is_wanted: impl Fn(&Params, &Names) -> bool,
-    ) -> Result<Option<Self>, Fault> {
+    ) -> Result<Option<Arc<Self>>, Fault> {
         let pages = Pages::open(storage, number)?;
         let [MAGIC, length] = pages.read_pair(0)? else {
             return Ok(None);
@@ -101,6 +104,12 @@ impl<S: Storage> Index<S> {
         if !is_wanted(params, &names) {
             return Ok(None);
         }
+        if let Some(kept) = kept
+            && kept.pages.is_same(&pages, storage)
+            && !kept.parts.iter().any(Part::is_bad)
+        {
+            return Ok(Some(Arc::clone(kept)));
+        }
         let mut parts: Vec<Part> = Vec::new();
         for _ in 0..count {
             let at = parts
@@ -108,7 +117,7 @@ impl<S: Storage> Index<S> {
                 .map_or(16 + length.next_multiple_of(16), |part| part.end);
             parts.push(Part::load(&pages, at)?);
         }
-        Ok(Some(Index { pages, names, parts }))
+        Ok(Some(Arc::new(Index { pages, names, parts })))
     }
 
     pub(crate) fn part_of(&self, hash: u64) -> usize {

@@ -22,7 +22,18 @@ pub struct Inspection<S: Storage> {
 }
 
 /// Loads the filters, and checks the lengths of the files. `live` has the snapshot's files that are live at the log's end.
-pub fn inspect<S: Storage>(storage: &S, live: &[ListedFile], mut params: Params) -> Inspection<S> {
+pub fn inspect<S: Storage>(storage: &S, live: &[ListedFile], params: Params) -> Inspection<S> {
+    inspect_again(storage, live, params, None)
+}
+
+/// Like [`inspect`], but shares the filters of `earlier`, a view from before a truncation.
+/// The disk and `live` still decide which index serves which file.
+pub fn inspect_again<S: Storage>(
+    storage: &S,
+    live: &[ListedFile],
+    mut params: Params,
+    earlier: Option<&Reader<S>>,
+) -> Inspection<S> {
     let (mut unknown, mut faults, mut indexes) = (Vec::new(), Vec::new(), Vec::new());
     let mut unindexed: BTreeSet<ListedFile> = live.iter().copied().collect();
     let names = storage.list(Dir::Index).unwrap_or_else(|error| {
@@ -37,7 +48,10 @@ pub fn inspect<S: Storage>(storage: &S, live: &[ListedFile], mut params: Params)
                 && names.files.iter().any(|file| unindexed.contains(file))
         };
         let mut stored = params;
-        match Index::load(storage, number, &mut stored, is_wanted) {
+        let kept = earlier
+            .and_then(|view| view.find(number))
+            .map(|active| &active.index);
+        match Index::load(storage, number, kept, &mut stored, is_wanted) {
             Ok(Some(index)) => {
                 indexes.push(ActiveIndex::new(index, |file| unindexed.remove(file)));
                 params = stored;

@@ -54,7 +54,7 @@ mod tests;
 pub use fault::Fault;
 pub use file::{ResultFile, has_keys, read_counts};
 pub use index::Params;
-pub use inspect::{Inspection, inspect};
+pub use inspect::{Inspection, inspect, inspect_again};
 pub use reader::Reader;
 pub use results::Results;
 pub use writer::Writer;

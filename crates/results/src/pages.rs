@@ -61,6 +61,12 @@ impl<S: Storage> Pages<S> {
         })
     }
 
+    /// Whether `reopened` is this file, with the same header. The salt is a hash of the header.
+    pub(crate) fn is_same(&self, reopened: &Self, storage: &S) -> bool {
+        let is_linked = storage.is_still_linked(Dir::Index, &index_name(self.number), &self.file, self.bytes);
+        (self.salt, self.bytes) == (reopened.salt, reopened.bytes) && is_linked.unwrap_or(false)
+    }
+
     /// Reads `length` bytes of the stream with one call.
     pub(crate) fn read(&self, start: u64, length: u64) -> Result<Vec<u8>, Fault> {
         if start.saturating_add(length) > self.bytes {

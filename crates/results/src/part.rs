@@ -131,6 +131,11 @@ impl Part {
         self.is_bad.load(Relaxed) || self.filter.may_contain(hash)
     }
 
+    /// Whether [`Part::check_memory`] has ever failed.
+    pub(crate) fn is_bad(&self) -> bool {
+        self.is_bad.load(Relaxed)
+    }
+
     /// Whether the summary in memory is intact. If not, all readers stop using it.
     pub(crate) fn check_memory(&self) -> bool {
         let is_intact = crc32fast::hash(&self.summary()) == self.crc;

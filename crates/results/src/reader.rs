@@ -22,10 +22,10 @@ pub(crate) struct ActiveIndex<S: Storage> {
 }
 
 impl<S: Storage> ActiveIndex<S> {
-    pub(crate) fn new(index: Index<S>, is_served: impl FnMut(&ListedFile) -> bool) -> Self {
+    pub(crate) fn new(index: Arc<Index<S>>, is_served: impl FnMut(&ListedFile) -> bool) -> Self {
         let served = index.names.files.iter().map(is_served).collect();
         let mut active = ActiveIndex {
-            index: Arc::new(index),
+            index,
             served,
             live_keys: 0,
             newest: Lsn::default(),

@@ -75,7 +75,7 @@ impl<S: Storage> Upkeep<S> {
     /// Moves the files of `index` from their present indexes to it. `is_all_live` also adds the files without one.
     fn install(&mut self, index: Index<S>, is_all_live: bool) -> Result<(), WriteError> {
         let mut is_replacement = false;
-        let active = ActiveIndex::new(index, |file| {
+        let active = ActiveIndex::new(Arc::new(index), |file| {
             let was_served = self.release(file.first);
             is_replacement |= was_served;
             was_served || is_all_live

@@ -3,7 +3,7 @@
 use idem_engine::Node;
 use idem_protocol::results::ListedFile;
 use idem_protocol::{Lsn, UnixMs};
-use idem_results::{Fault, Inspection, Params, Results, inspect, read_counts};
+use idem_results::{Fault, Inspection, Params, Reader, Results, inspect_again, read_counts};
 use idem_wal::recovery::LogReport;
 use idem_wal::results::{self, marks};
 use idem_wal::storage::durable::list_lsns;
@@ -67,7 +67,7 @@ pub struct Checked<S: Storage> {
     found: Inventory,
 }
 
-/// Loads the filters of an accepted log. Only reads.
+/// Loads the filters of an accepted log, except those that `earlier` has kept across a truncation. Only reads.
 ///
 /// # Errors
 /// The live files whose keys the node does not know, with the reasons. The node must not serve.
@@ -75,9 +75,10 @@ pub fn check<S: Storage>(
     storage: &S,
     report: &LogReport,
     params: Params,
+    earlier: Option<&Reader<S>>,
 ) -> Result<Checked<S>, Vec<(ListedFile, Fault)>> {
     let live = report.live_files();
-    let mut inspection = inspect(storage, &live, params);
+    let mut inspection = inspect_again(storage, &live, params, earlier);
     if !inspection.unknown.is_empty() {
         return Err(inspection.unknown);
     }

@@ -33,6 +33,7 @@ use crate::os::clock::Clock;
 use crate::os::entropy::{open_params, random};
 use crate::os::exit::Exit;
 use crate::replication::PeerPort;
+use crate::results::Index;
 
 /// The owner of the data directory. It moves to the loading thread for each step.
 pub(super) struct Loader {
@@ -52,6 +53,8 @@ pub(super) struct Loader {
     /// Present on a shard of one node, from the first load on.
     single_shard: Option<(PeerPort, NodeAddress)>,
     previous: Option<PreviousRun>,
+    /// The filters of a run that ends for a truncation. A month of results has gigabytes of them.
+    kept_index: Option<Index>,
 }
 
 /// The remains of a run that has closed its log for a restart.
@@ -123,6 +126,7 @@ impl Loader {
             voter: None,
             single_shard: None,
             previous: None,
+            kept_index: None,
         }
     }
 
@@ -161,6 +165,7 @@ impl Loader {
         truncate_at: Option<Lsn>,
     ) {
         self.options = Options::clone(core.state.config.options());
+        self.kept_index = core.state.index.clone().filter(|_| truncate_at.is_some());
         let (node, backend) = core.retire();
         self.previous = Some(PreviousRun {
             node,
@@ -225,6 +230,7 @@ impl Loader {
         if let Some(previous) = self.previous.take() {
             self.finish_restart(previous)?;
         }
+        let kept_index = self.kept_index.take();
         let (storage, options) = (self.storage()?, &self.options);
         let path = storage.current_path();
         copy::install_committed(&path)?;
@@ -252,6 +258,7 @@ impl Loader {
                     &report,
                     options,
                     self.index_params(),
+                    kept_index,
                     self.voter.is_some(),
                 )
                 .inspect_err(|error| is_damaged = error.exit == Exit::Refused)

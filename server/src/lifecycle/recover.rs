@@ -22,6 +22,7 @@ use super::error::StartError;
 use crate::config::Options;
 use crate::core::configure_node;
 use crate::os::exit::Exit;
+use crate::results::Index;
 
 /// The number of replayed records between two removals of expired keys.
 const EXPIRY_INTERVAL: u32 = 256;
@@ -153,9 +154,10 @@ pub(super) fn check_files(
     report: &LogReport,
     options: &Options,
     params: Params,
+    earlier: Option<Index>,
     can_copy: bool,
 ) -> Result<Checked<DiskStorage>, StartError> {
-    disk::check(storage, report, params).map_err(|unknown| {
+    disk::check(storage, report, params, earlier.as_deref()).map_err(|unknown| {
         if let Some((_, fault)) = unknown.iter().find(|(_, fault)| fault.is_transient()) {
             let dir = options.dir.display();
             return StartError::failure(format!("cannot read {dir}/{fault}; fix that, and start again"));

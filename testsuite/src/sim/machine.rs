@@ -10,6 +10,7 @@ use super::mix::MACHINES;
 use super::network::Packet;
 use super::node::log::{DiskResult, Replay, empty_disk};
 use super::node::recopy::Recopying;
+use super::node::workers::Index;
 use super::node::{Process, Restart, TICK_MS, files};
 use super::rule::Rule;
 
@@ -48,6 +49,8 @@ pub(super) struct Machine {
     tick_at: u64,
     /// The server restarts inside a running process.
     is_restarting: bool,
+    /// The filters that the process keeps across a truncation.
+    kept_index: Option<Index>,
     can_truncate: bool,
     /// The synced records of the last process.
     left_on_disk: Vec<u8>,
@@ -78,6 +81,7 @@ impl Machine {
             unmounted: None,
             tick_at: env.wake_in(Actor::Machine(index), 0, TICK_MS),
             is_restarting: false,
+            kept_index: None,
             can_truncate: true,
             left_on_disk: Vec::new(),
         }
@@ -135,6 +139,7 @@ impl Machine {
                     &self.disk,
                     self.topology_index,
                     self.can_truncate,
+                    self.kept_index.take(),
                 )?);
             }
             return Ok(());
@@ -196,6 +201,7 @@ impl Machine {
             }
             Restart::Truncate(_) if env.rng.chance(env.mix.noise.copy_percent) => self.can_truncate = false,
             Restart::Truncate(lsn) => {
+                self.kept_index = Some(process.workers.index.clone());
                 self.can_truncate = rewind::begin(&self.disk.storage(), lsn)?;
                 if !self.can_truncate && !process.has_snapshot() {
                     return Err(format!("a complete log cannot be truncated at lsn {lsn}").into());
@@ -294,6 +300,7 @@ impl Machine {
 
     fn stop(&mut self, env: &mut Env<'_>, until: u64) {
         (self.left_on_disk, self.recopying) = (self.synced_log().to_vec(), None);
+        self.kept_index = None;
         // The next start installs a copy that was committed.
         if let Some(Restart::Install(copy)) = self.process.take().and_then(|process| process.restart) {
             self.disk = copy;

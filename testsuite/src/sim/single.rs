@@ -34,7 +34,7 @@ struct Server {
 impl Server {
     fn start(env: &mut Env<'_>, machine: usize, disk: SimDisk) -> Server {
         disks::limit(env, machine, &disk);
-        let (node, log, workers) = start::open(env, machine, &disk).expect("the node starts");
+        let (node, log, workers) = start::open(env, machine, &disk, None).expect("the node starts");
         Server {
             disk,
             node,

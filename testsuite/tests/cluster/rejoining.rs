@@ -3,9 +3,10 @@
 use idem_testsuite::cluster::{Cluster, Timeouts, Traffic, Writers};
 use idem_testsuite::nodes::{Node, outrun_the_log, send, write_kib};
 use idem_testsuite::wait::wait_until;
-use idem_testsuite::walctl;
+use idem_testsuite::{files, walctl};
 
 use crate::cluster::support::{REMOVALS_ONLY, assert_closed, patient, proxied, quick};
+use crate::results::support::{fill_file, result, save_twice};
 
 #[test]
 fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {
@@ -42,6 +43,42 @@ fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {
         cluster[old].diverged()
     );
     writers.finish(&cluster);
+}
+
+#[test]
+fn a_truncation_does_not_read_the_filters_again() {
+    let (cluster, network) = proxied(&patient().option("scrub-interval-seconds", "0"));
+    let old = cluster.primary();
+    fill_file(&cluster[old], 0..3000);
+    save_twice(&cluster[old]);
+    assert_eq!(cluster[old].ask("INCR committed"), ":1");
+    // The last page holds only the filter. A node that read it would rebuild the index.
+    let indexes = || files::tree(&cluster[old].data.join("index"));
+    let (index, bytes) = indexes().pop_first().unwrap();
+    files::flip(&index, bytes.len() as u64 - 1);
+    let (before, lsn) = (indexes(), cluster[old].number("wal_lsn"));
+
+    network.isolate(old, Traffic::All);
+    let mut client = cluster[old].client();
+    send(&mut client, "SET tail 1");
+    wait_until("the old primary has synced the record", || {
+        cluster[old].number("wal_synced_lsn") > lsn
+    });
+    cluster.set_timeouts(Timeouts::QUICK);
+    cluster.successor_of(old);
+    network.heal();
+    assert_closed(&mut client);
+    cluster.settle();
+
+    assert!(!cluster[old].diverged().is_empty());
+    assert!(indexes() == before, "the node has rebuilt its index");
+    for number in 0..100 {
+        assert!(
+            cluster[old]
+                .ask(&format!("GET op:{number}"))
+                .contains(&result(number))
+        );
+    }
 }
 
 #[test]

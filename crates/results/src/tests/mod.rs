@@ -3,6 +3,7 @@
 mod damage;
 mod histories;
 mod scale;
+mod truncation;
 
 use crate::{Fault, Params, Reader, Results, inspect};
 use idem_protocol::results::*;

@@ -38,7 +38,7 @@ pub(in crate::sim) fn on_disk(env: &mut Env<'_>, machine: &mut Machine) -> Resul
     };
     process.log.write().map_err(|error| error.to_string())?;
     let disk = SimDisk::from_image(&machine.disk.image());
-    let (node, log, workers) = start::open(env, 0, &disk).map_err(|error| error.to_string())?;
+    let (node, log, workers) = start::open(env, 0, &disk, None).map_err(|error| error.to_string())?;
     if log.bytes != process.log.bytes {
         return Err(format!("the log of {} differs from its disk", name(machine.id)));
     }
