@@ -53,6 +53,8 @@ pub(crate) enum Command {
     Replay(cmd::replay::Args),
     /// Make a new data directory from a damaged one, an archive, or an earlier point in time.
     Restore(cmd::restore::Args),
+    /// Write a replacement for a damaged segment, with the records of a backup.
+    RebuildSegment(cmd::rebuild_segment::Args),
     /// Compare the records of two directories.
     Diff(cmd::diff::Args),
     /// Copy the synced log and its snapshots to an archive.

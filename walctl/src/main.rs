@@ -84,6 +84,7 @@ fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
         Some(Command::Snapshot(args)) => cmd::snapshot::run(args, out),
         Some(Command::Replay(args)) => cmd::replay::run(args, out),
         Some(Command::Restore(args)) => cmd::restore::run(args, out),
+        Some(Command::RebuildSegment(args)) => cmd::rebuild_segment::run(args, out),
         Some(Command::Diff(args)) => cmd::diff::run(args, out),
         Some(Command::Archive(args)) => cmd::archive::run(args, out),
         Some(Command::Fetch(args)) => cmd::fetch::run(args, out),

@@ -1,6 +1,6 @@
 //! Runs every `console` block of `docs/guides/runbook.md` and compares the output.
 //!
-//! * `$ walctl …` or `$ cp …` is a command. Its stdout and then its stderr follow. `? 4` is a nonzero exit code.
+//! * `$ walctl …`, `$ cp …` or `$ sync …` is a command. Its stdout and then its stderr follow. `? 4` is a nonzero exit code.
 //! * `[..]` matches any text in a line, and `...` matches any lines.
 //! * Absolute paths are mapped into a temporary directory.
 //! * `<!-- log: torn, clean at /backup/idemd -->` installs fixtures for the next block. Without such a comment, a block
@@ -155,7 +155,7 @@ impl FakeRoot {
         let (program, arguments) = step.words.split_first().ok_or("no command")?;
         let program = match program.as_str() {
             "walctl" => env!("CARGO_BIN_EXE_walctl"),
-            "cp" => program,
+            "cp" | "sync" => program,
             other => return Err(format!("{other} is not run here")),
         };
         let arguments = arguments.iter().map(|word| match word.starts_with('/') {
@@ -163,7 +163,7 @@ impl FakeRoot {
             false => word.into(),
         });
         let mut command = Command::new(program);
-        command.args(arguments);
+        command.args(arguments).current_dir(self.directory.path());
         let output = crate::support::output_with_timeout(command);
         let text = crate::support::stdout(&output) + &crate::support::stderr(&output);
         let text = text.replace(self.directory.path().to_str().unwrap(), "");

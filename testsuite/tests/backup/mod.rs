@@ -5,6 +5,7 @@ mod archive;
 mod fetch;
 mod guide;
 mod machines;
+mod segment;
 
 use std::path::Path;
 

@@ -7,6 +7,7 @@ pub(crate) mod dump;
 pub(crate) mod fetch;
 pub(crate) mod history;
 pub(crate) mod pending;
+pub(crate) mod rebuild_segment;
 pub(crate) mod replay;
 pub(crate) mod restore;
 pub(crate) mod snapshot;

@@ -1,0 +1,83 @@
+//! The runbook's repair of a segment, from a backup that has other segments and lags behind.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use idem_testsuite::nodes::{Node, options, write_kib};
+use idem_testsuite::{files, walctl};
+
+use super::machines::Machines;
+use crate::results::support::{HOUR_MS, assert_replays, complete};
+
+const RUNBOOK: &str = include_str!("../../../docs/guides/runbook.md");
+
+fn runbook_commands(segment: &Path) -> String {
+    let (_, section) = RUNBOOK.split_once("### Replace a segment from a backup").unwrap();
+    let lines = section.lines().take_while(|line| !line.starts_with('#'));
+    Vec::from_iter(lines.filter_map(|line| line.strip_prefix("$ ")))
+        .join("\n")
+        .replace(
+            "00000000000000000000.wal",
+            segment.file_name().unwrap().to_str().unwrap(),
+        )
+        .replace("/backup/idemd", "/var/backups/idemd")
+}
+
+/// Flips a bit of `text` in the log, and returns that segment.
+fn damage(data: &Path, text: &[u8]) -> PathBuf {
+    for segment in files::segments(data) {
+        let bytes = fs::read(&segment).unwrap();
+        if let Some(offset) = bytes.windows(text.len()).position(|window| window == text) {
+            files::flip(&segment, offset as u64);
+            return segment;
+        }
+    }
+    panic!("no segment has the text")
+}
+
+#[test]
+fn the_runbook_replaces_a_segment_without_loss() {
+    for (later_kib, is_newest) in [(0, true), (1024, false)] {
+        let mut machines = Machines::new(1);
+        let mut node = Node::new("server", options().option("result-memory-bytes", "0"));
+        node.data = machines.path(1, "var/lib/idemd");
+        node.start();
+        // The backup begins at this snapshot, so it lacks both ends of the segment.
+        complete(&mut node.client(), 0..10, HOUR_MS);
+        node.save();
+        node.ask("IDEM victim BEGIN f o 600000; IDEM victim COMPLETE f o its-receipt");
+        let (address, lsn) = (node.address, node.info("wal_lsn"));
+        let backup = machines.path(1, "var/backups/idemd");
+        let flags = ["--into", backup.to_str().unwrap(), "--until-lsn", &lsn];
+        assert_eq!(walctl::run("fetch", address.to_string(), &flags).code, 0);
+        complete(&mut node.client(), 10..20, HOUR_MS);
+        write_kib(&node, later_kib);
+        node.kill();
+        let intact = machines.path(1, "intact");
+        files::copy(&node.data, &intact);
+
+        let segment = damage(&node.data, b"its-receipt");
+        assert_eq!(files::segments(&node.data).last() == Some(&segment), is_newest);
+        assert_eq!(walctl::verify(&node.data).code, 4);
+        machines.on(1, &runbook_commands(&segment));
+        let diff = walctl::run("diff", &node.data, &[intact.to_str().unwrap(), "--exact"]);
+        assert_eq!(diff.code, 0, "{diff:?}");
+
+        node.start();
+        assert!(node.ask("IDEM victim BEGIN f x 1").contains("its-receipt"));
+        complete(&mut node.client(), 20..30, HOUR_MS);
+        assert_replays(&node, 0..30);
+        let flags = [
+            "--into",
+            backup.to_str().unwrap(),
+            "--until-lsn",
+            &node.info("wal_lsn"),
+        ];
+        assert_eq!(walctl::run("fetch", address.to_string(), &flags).code, 0);
+        node.stop();
+        assert_eq!(
+            walctl::run("verify", &node.data, &["--deep"]).last()["deep"]["findings"],
+            0
+        );
+    }
+}

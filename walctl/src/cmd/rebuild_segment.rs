@@ -1,0 +1,253 @@
+//! `walctl rebuild-segment`: writes a replacement for one damaged or missing segment.
+//!
+//! A backup has the same records as its node, but its own segments and frames, so its files do not fit. This command frames
+//! the records again. Two logs have the same record wherever they have the same epoch at the same lsn.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use crc32fast::Hasher;
+use idem_protocol::control::Control;
+use idem_protocol::wal::{FRAME_HEADER_BYTES, FrameHeader, Predecessor, RawRecord, Salt, SegmentHeader};
+use idem_protocol::{Epoch, Lsn};
+
+use crate::exit::{Context, Error, Exit, Result};
+use crate::log::{Entry, Log};
+use crate::output::{Output, note, object};
+use crate::source::Source;
+use crate::{output_guard, verdict};
+
+const HELP: &str = "\
+BACKUP needs only the damaged records, so it may lag behind DIR. The other records come from DIR. FILE appears only if it \
+has every record of the segment; otherwise the exit code is 5. Copy FILE over the segment, and run walctl verify. \
+If several segments are damaged, replace the oldest first.
+
+Examples:
+  walctl rebuild-segment /var/lib/idemd wal/00000000000000000000.wal --from /backup/idemd --into /root/rebuilt.wal";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// The data directory of a stopped server.
+    dir: PathBuf,
+    /// The segment's name, as walctl verify prints it, or its first lsn.
+    #[arg(value_parser = parse_segment)]
+    segment: Lsn,
+    /// A backup, or the directory of a replica. Only its wal/ is needed.
+    #[arg(long, value_name = "BACKUP")]
+    from: PathBuf,
+    /// The new file, outside both directories. It must not exist.
+    #[arg(long, value_name = "FILE")]
+    into: PathBuf,
+}
+
+fn parse_segment(name: &str) -> Result<Lsn, &'static str> {
+    let digits = name.trim_start_matches("wal/").trim_end_matches(".wal");
+    let first = digits.parse().map(Lsn::new);
+    first.map_err(|_| "expected a name such as wal/00000000000000000000.wal")
+}
+
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let (own, backup) = (Source::directory(&args.dir)?, Source::directory(&args.from)?);
+    let (dir, into) = (args.dir.display(), args.into.display());
+    output_guard::check(&args.into, &args.from)?;
+    let path = output_guard::check(&args.into, &args.dir)?;
+    if path.exists() {
+        return Err(Error::usage(format!("{into} exists; choose a new name")));
+    }
+    if own.is_live() {
+        return Err(Error::usage(format!(
+            "{dir} is in use; a running server replaces a damaged segment by itself"
+        )));
+    }
+    let Some(control) = own.control() else {
+        return Err(Error::usage(format!(
+            "{dir} has no valid control file; check the path, or use walctl restore"
+        )));
+    };
+    let (cluster, _) = backup.identity().ok_or_else(|| backup.no_log())?;
+    if cluster != control.cluster {
+        let message = format!(
+            "{} belongs to another cluster; use a backup of {dir}",
+            args.from.display()
+        );
+        return Err(Error::Failed(Exit::Foreign, message));
+    }
+
+    let segment = Damaged {
+        own,
+        control,
+        first: args.segment,
+    };
+    let temporary = path.with_added_extension("tmp");
+    let file = File::create_new(&temporary).context(temporary.display())?;
+    let end = segment
+        .rebuild(&backup, file, &temporary)
+        .inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+    output_guard::publish(&temporary, &path).context(&into)?;
+    out.json_or_text(
+        &object! { first_lsn: segment.first.get(), end_lsn: end.get() },
+        format_args!("{into} has every record from lsn {} to {end}", segment.first),
+    )?;
+    Ok(Exit::Clean)
+}
+
+/// The segment that needs a replacement.
+struct Damaged {
+    own: Source,
+    control: Control,
+    first: Lsn,
+}
+
+impl Damaged {
+    /// Writes and syncs the replacement. Returns its end.
+    fn rebuild(&self, backup: &Source, file: File, path: &Path) -> Result<Lsn> {
+        let end = self.end()?;
+        let mut new = Replacement::begin(file, &self.header()?).context(path.display())?;
+        // The backup can begin and end inside the segment. It can also have records that this node has truncated.
+        let is_shared = |entry: &Entry<'_>| entry.epoch == self.epoch_below(entry.raw.end());
+        new.extend(&self.own, backup.first_lsn()?.min(end), |_| true)?;
+        new.extend(backup, end, is_shared)?;
+        new.extend(&self.own, end, |_| true)?;
+        if new.end != end {
+            return Err(incomplete(&format!(
+                "neither directory has the record at lsn {}",
+                new.end
+            )));
+        }
+        new.finish().context(path.display())?;
+        Ok(end)
+    }
+
+    /// The end of the segment. Only the node's own files can prove it, because the backup may lag.
+    fn end(&self) -> Result<Lsn> {
+        if let Some(later) = self.own.headers().find(|header| header.first_lsn > self.first) {
+            // The segment before `later` may be another missing one.
+            let between = later.predecessor.map(|before| before.first_lsn);
+            return Ok(between.filter(|lsn| *lsn > self.first).unwrap_or(later.first_lsn));
+        }
+        let unknown = || incomplete("the end of the segment is unknown");
+        if self.control.newest_segment.max(self.own.segments()?.pop()) != Some(self.first) {
+            return Err(unknown());
+        }
+        if let Some(end) = self.control.clean_end {
+            return Ok(end);
+        }
+        let mut log = Log::open(&self.own, self.first..Lsn::MAX)?.salvage(true);
+        while let Some(next) = log.next_record()? {
+            if next.is_err_and(|gap| gap.to.is_none()) {
+                return Err(unknown());
+            }
+        }
+        match log.truncated_at() {
+            Some(_) => Err(unknown()),
+            None => Ok(log.lsn()),
+        }
+    }
+
+    /// The segment's header with a new salt. The rest of the directory determines a lost header.
+    fn header(&self) -> Result<SegmentHeader> {
+        let salt = Salt(getrandom::u64().context("reading random bytes")?.to_le_bytes());
+        let (epoch, predecessor) = match self.own.headers().find(|header| header.first_lsn == self.first) {
+            Some(header) => (header.epoch, header.predecessor),
+            None => (self.epoch_below(self.first), self.read_predecessor()?),
+        };
+        Ok(SegmentHeader {
+            node: self.control.node,
+            cluster: self.control.cluster,
+            first_lsn: self.first,
+            salt,
+            epoch,
+            predecessor,
+        })
+    }
+
+    fn read_predecessor(&self) -> Result<Option<Predecessor>> {
+        let Some(first_lsn) = self.own.segments()?.into_iter().rfind(|lsn| *lsn < self.first) else {
+            return Ok(None);
+        };
+        let (mut log, mut crc) = (Log::open(&self.own, first_lsn..self.first)?, Hasher::new());
+        while let Some(next) = log.next_record()? {
+            crc.update(next.map_err(|gap| verdict::gap_error(&self.own, &gap))?.raw.bytes);
+        }
+        Ok(Some(Predecessor {
+            first_lsn,
+            end_lsn: self.first,
+            crc: crc.finalize(),
+        }))
+    }
+
+    /// The epoch of the node's last record below `lsn`.
+    fn epoch_below(&self, lsn: Lsn) -> Epoch {
+        let entry = self.control.history.iter().rfind(|entry| entry.first_lsn < lsn);
+        entry.map(|entry| entry.epoch).unwrap_or_default()
+    }
+}
+
+fn incomplete(reason: &str) -> Error {
+    Error::Failed(
+        Exit::Hole,
+        format!("{reason}, so nothing was written; walctl restore can repair the directory"),
+    )
+}
+
+/// A segment that is being written, with one frame per record.
+struct Replacement {
+    file: BufWriter<File>,
+    salt: Salt,
+    end: Lsn,
+}
+
+impl Replacement {
+    fn begin(mut file: File, header: &SegmentHeader) -> io::Result<Replacement> {
+        file.write_all(&header.encode_page())?;
+        Ok(Replacement {
+            file: BufWriter::new(file),
+            salt: header.salt,
+            end: header.first_lsn,
+        })
+    }
+
+    /// Appends the next records of `source` below `until`. Stops at the first one that is missing or not accepted.
+    fn extend(&mut self, source: &Source, until: Lsn, accepts: impl Fn(&Entry<'_>) -> bool) -> Result<()> {
+        let mut log = Log::open(source, self.end..until)?;
+        while self.end < until
+            && let Some(next) = log.next_record()?
+        {
+            match next {
+                Ok(entry) if entry.raw.lsn == self.end && accepts(&entry) => {
+                    self.append(&entry.raw).context("writing the new segment")?
+                }
+                Ok(_) => break,
+                // The next record's lsn shows whether the gap held records.
+                Err(gap) => note!("{}: {gap}", source.path().display()),
+            }
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, record: &RawRecord<'_>) -> io::Result<()> {
+        let header = FrameHeader {
+            payload_bytes: u32::try_from(record.bytes.len()).expect("a record fits a frame"),
+            lsn: record.lsn,
+            synced: record.lsn,
+            count: 1,
+            seal: false,
+        };
+        let padding_bytes = record.bytes.len().next_multiple_of(8) - record.bytes.len();
+        self.file.write_all(&header.encode(self.salt))?;
+        self.file.write_all(record.bytes)?;
+        self.file.write_all(&[0; 8][..padding_bytes])?;
+        self.end = record.end();
+        Ok(())
+    }
+
+    fn finish(mut self) -> io::Result<()> {
+        self.file
+            .write_all(&FrameHeader::seal(self.end, self.end).encode(self.salt))?;
+        // Without room for another seal, the verdict would report the segment as truncated.
+        self.file.write_all(&[0; FRAME_HEADER_BYTES])?;
+        self.file.into_inner()?.sync_all()
+    }
+}
