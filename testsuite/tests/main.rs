@@ -4,7 +4,6 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
-mod archive;
 mod backup;
 mod bad_days;
 mod bench_smoke;
@@ -22,6 +21,7 @@ mod hostile_requests;
 mod identity;
 mod kill_loop;
 mod ledger;
+mod live_copies;
 mod memory_limit;
 mod oracle;
 mod power_loss;
