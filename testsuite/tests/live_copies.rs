@@ -1,4 +1,4 @@
-//! Verifies and archives the log of a busy server, then restores from the archive.
+//! Verifies, fetches and restores the log of a running server.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::env::quick_or_long;
+use idem_testsuite::process::kill::Process;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, binaries};
 use idem_testsuite::rng::Rng;
 use idem_testsuite::testdir::TestDir;
@@ -82,32 +83,23 @@ fn end(client: &mut Client) -> u64 {
         .expect("wal_lsn is in INFO")
 }
 
-/// Archives in a loop, and kills half of the runs at a random moment.
-fn archive_and_kill(dir: &Path, store: &Path, stop: &AtomicBool) {
-    let mut rng = Rng::new(7);
-    while !stop.load(Ordering::Relaxed) {
-        let arguments = ["archive", text(dir), "--into", text(store)];
-        let mut child = walctl(&arguments)
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("walctl starts");
-        if rng.below(2) == 0 {
-            std::thread::sleep(Duration::from_millis(rng.below(12)));
-            child.kill().expect("it is this test's child");
-        }
-        let output = child.wait_with_output().expect("it ends");
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(matches!(output.status.code(), Some(0) | None), "{stderr}");
-    }
-    run(&["archive", text(dir), "--into", text(store)], 0);
+/// Fetches the log up to its present end.
+fn fetch(server: &Idemd, store: &Path) {
+    let (address, until) = (
+        server.address().to_string(),
+        end(&mut server.client()).to_string(),
+    );
+    run(
+        &["fetch", &address, "--into", text(store), "--until-lsn", &until],
+        0,
+    );
 }
 
 #[test]
-fn a_busy_log_is_verified_archived_and_restored() {
+fn a_busy_log_is_verified_fetched_and_restored() {
     // The server retains 16 MiB, so it removes segments in both tiers.
     let written_bytes: u64 = quick_or_long(26, 40) << 20;
-    let test = TestDir::new("archive", 1);
+    let test = TestDir::new("busy-log", 1);
     let (dir, store) = (test.data(), test.path().join("store"));
     let options = IdemdOptions::default()
         .option("wal-segment-bytes", "1mb")
@@ -115,6 +107,9 @@ fn a_busy_log_is_verified_archived_and_restored() {
         .option("wal-keep-bytes", "16mb")
         .option("appendfsync", "everysec");
     let server = Idemd::start(&dir, &options);
+    fetch(&server, &store);
+    let mut follow = walctl(&["fetch", &server.address().to_string(), "--into", text(&store)]);
+    let following = Process::new(follow.spawn().expect("walctl starts"));
     let stop = AtomicBool::new(false);
     let began = Instant::now();
     std::thread::scope(|scope| {
@@ -124,21 +119,21 @@ fn a_busy_log_is_verified_archived_and_restored() {
             let client = server.client();
             scope.spawn(move || work(client, seed, stop));
         }
-        let archiver = scope.spawn(|| archive_and_kill(&dir, &store, stop));
         let mut client = server.client();
         let mut checked = 0;
-        while end(&mut client) < written_bytes && began.elapsed() < TIMEOUT && !archiver.is_finished() {
+        while end(&mut client) < written_bytes && began.elapsed() < TIMEOUT {
             let verdict = run(&["verify", text(&dir), "--deep"], 0);
             assert_eq!(verdict["live"], true);
             checked += verdict["deep"]["records"].as_u64().expect("a number");
         }
         drop(stopping);
-        archiver.join().expect("archiving succeeds under load");
         assert!(
             checked > 0 && end(&mut client) >= written_bytes,
             "too little was written"
         );
     });
+    drop(following);
+    fetch(&server, &store);
     server.stop();
 
     let verdict = run(&["verify", text(&dir), "--deep"], 0);
@@ -146,19 +141,18 @@ fn a_busy_log_is_verified_archived_and_restored() {
         (&verdict["letter"], &verdict["deep"]["findings"]),
         (&"A".into(), &0.into())
     );
-    run(&["archive", text(&dir), "--into", text(&store)], 0);
-    // The archive starts at lsn 0, although the server has removed its oldest segments.
-    let archived = run(&["verify", text(&store), "--deep"], 0);
+    assert!(verdict["deep"]["snapshots"].as_u64() > Some(0), "{verdict}");
+    // The backup starts at lsn 0, although the server has removed its oldest segments.
+    let fetched = run(&["verify", text(&store), "--deep"], 0);
     assert_eq!(
-        (&archived["letter"], &archived["deep"]["from_lsn"]),
-        (&"B".into(), &0.into())
+        (&fetched["letter"], &fetched["deep"]["from_lsn"]),
+        (&"A".into(), &0.into())
     );
-    assert!(archived["deep"]["snapshots"].as_u64() > Some(0), "{archived}");
     let same = run(&["diff", text(&dir), text(&store)], 0);
     assert!(same["from_lsn"].as_u64() > Some(0), "nothing was removed: {same}");
-    assert_eq!(same["to_lsn"], archived["end_lsn"]);
+    assert_eq!(same["to_lsn"], fetched["end_lsn"]);
 
-    let (end, new) = (archived["end_lsn"].to_string(), test.path().join("new"));
+    let (end, new) = (fetched["end_lsn"].to_string(), test.path().join("new"));
     let restored = [
         "restore",
         text(&store),
@@ -179,16 +173,15 @@ fn a_busy_log_is_verified_archived_and_restored() {
 }
 
 #[test]
-fn an_archive_of_a_new_server_holds_the_last_acknowledged_write() {
-    let test = TestDir::new("archive-new", 1);
-    let (dir, store) = (test.data(), test.path().join("store"));
+fn a_copy_of_a_new_server_holds_the_last_acknowledged_write() {
+    let test = TestDir::new("live-copy", 1);
+    let dir = test.data();
     let server = Idemd::start(&dir, &IdemdOptions::default());
-    let archive = ["archive", text(&dir), "--into", text(&store)];
-    run(&archive, 0);
     for key in ["first", "second"] {
         server.client().ask(&format!("IDEM {key} BEGIN fp owner 600000"));
-        run(&archive, 0);
-        assert_eq!(run(&["pending", text(&store)], 0)["key"], key);
+        let copy = test.path().join(key);
+        run(&["restore", text(&dir), "--into", text(&copy)], 0);
+        assert_eq!(run(&["replay", text(&copy), "--key", key], 0)["owner"], "owner");
     }
     server.stop();
 }

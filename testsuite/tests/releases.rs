@@ -156,12 +156,7 @@ fn convert(data: &Path) -> walctl::Output {
     assert!(refusal.stderr.contains(&command), "{refusal:?}");
     assert_eq!(walctl::verify(data).last()["next_command"], command);
     let into = ["--into", new.to_str().unwrap()];
-    for (name, flags) in [
-        ("dump", &[][..]),
-        ("replay", &[]),
-        ("restore", &into),
-        ("archive", &into),
-    ] {
+    for (name, flags) in [("dump", &[][..]), ("replay", &[]), ("restore", &into)] {
         let output = walctl::run(name, data, flags);
         assert!(output.code == 6 && output.stderr.contains(&command), "{output:?}");
     }

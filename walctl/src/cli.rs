@@ -21,7 +21,7 @@ Exit codes:
   4  corrupt data        9  read error
                         10  no current and complete backup";
 
-/// Inspect, archive and restore idemd data directories.
+/// Inspect, back up and restore idemd data directories.
 #[derive(Debug, Parser)]
 #[command(name = "walctl", version, after_help = HELP, arg_required_else_help = true)]
 pub(crate) struct Cli {
@@ -51,14 +51,12 @@ pub(crate) enum Command {
     Snapshot(cmd::snapshot::Args),
     /// Rebuild the state offline; print its digest or one key, or export it.
     Replay(cmd::replay::Args),
-    /// Make a new data directory from a damaged one, an archive, or an earlier point in time.
+    /// Make a new data directory from a damaged one, a backup, or an earlier point in time.
     Restore(cmd::restore::Args),
     /// Write a replacement for a damaged segment, with the records of a backup.
     RebuildSegment(cmd::rebuild_segment::Args),
     /// Compare the records of two directories.
     Diff(cmd::diff::Args),
-    /// Copy the synced log and its snapshots to an archive.
-    Archive(cmd::archive::Args),
     /// Keep a continuous backup of a server, a cluster or a shard.
     Fetch(cmd::fetch::Args),
     /// Convert a data directory or backup of version 0.1.0.

@@ -1,4 +1,4 @@
-//! Compares the records of two logs, for `diff` and `archive`.
+//! Compares the records of two logs, for `diff`.
 //!
 //! Frames, segments and snapshots are local to a node and are not compared.
 
@@ -40,9 +40,9 @@ impl Comparison {
     }
 }
 
-/// Compares the range that both logs hold, starting no earlier than `from`. Stops at the first difference or damage.
-pub(crate) fn compare(a: &Source, b: &Source, from: Lsn) -> Result<Comparison> {
-    let from = from.max(a.first_lsn()?).max(b.first_lsn()?);
+/// Compares the range that both logs hold. Stops at the first difference or damage.
+pub(crate) fn compare(a: &Source, b: &Source) -> Result<Comparison> {
+    let from = a.first_lsn()?.max(b.first_lsn()?);
     if let (Some((a, _)), Some((b, _))) = (a.identity(), b.identity())
         && a != b
     {

@@ -1,4 +1,4 @@
-//! `walctl` inspects, archives and restores `idemd` data directories.
+//! `walctl` inspects, backs up and restores `idemd` data directories.
 //!
 //! An *lsn* is a position in the log, counted in record bytes. The *verdict* is the result of the server's recovery
 //! check. A directory is *live* while a server holds its lock.
@@ -6,7 +6,7 @@
 //! ```text
 //! source::Source ─▶ log::Log ─────▶ state::build ─▶ replay, pending, restore
 //! (read-only)       (the iterator)
-//!      │                └─────────▶ dump, history, stat, diff, archive, verify --deep
+//!      │                └─────────▶ dump, history, stat, diff, rebuild-segment, verify --deep
 //!      └──────────▶ verdict ──────▶ verify
 //! ```
 //!
@@ -86,7 +86,6 @@ fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
         Some(Command::Restore(args)) => cmd::restore::run(args, out),
         Some(Command::RebuildSegment(args)) => cmd::rebuild_segment::run(args, out),
         Some(Command::Diff(args)) => cmd::diff::run(args, out),
-        Some(Command::Archive(args)) => cmd::archive::run(args, out),
         Some(Command::Fetch(args)) => cmd::fetch::run(args, out),
         Some(Command::Convert(args)) => cmd::convert::run(args, out),
         None => Err(Error::usage("no command given; see walctl --help")),

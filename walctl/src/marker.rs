@@ -44,7 +44,7 @@ pub(crate) fn create(dir: &Path) -> Result<()> {
 }
 
 /// Records that the backup was up to date at this Unix time.
-pub(crate) fn set_current_at(dir: &Path, time_ms: u64) -> Result<()> {
+fn set_current_at(dir: &Path, time_ms: u64) -> Result<()> {
     let path = dir.join(BACKUP_MARKER);
     let set = |file: File| file.set_modified(UNIX_EPOCH + Duration::from_millis(time_ms));
     File::open(&path).and_then(set).context(path.display())
@@ -60,7 +60,7 @@ pub(crate) fn raise_current_at(dir: &Path, time_ms: u64) -> Result<()> {
 
 /// Fails with the end of a sentence about `dir`, unless the backup was up to date within `max_age_ms`.
 pub(crate) fn check_age(dir: &Path, max_age_ms: u64) -> Result<(), String> {
-    const NEXT: &str = "read the log of walctl fetch or walctl archive";
+    const NEXT: &str = "read the log of walctl fetch";
     match modified_ms(&dir.join(BACKUP_MARKER)) {
         Err(error) => Err(format!(
             "is not a backup ({BACKUP_MARKER}: {error}); check the path"

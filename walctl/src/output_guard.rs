@@ -29,8 +29,7 @@ pub(crate) fn check_outside_data_directories(output: &Path) -> Result<PathBuf> {
     }
 }
 
-/// Like [`check`], but allows a path inside another data directory.
-pub(crate) fn check_outside_source(output: &Path, source: &Path) -> Result<PathBuf> {
+fn check_outside_source(output: &Path, source: &Path) -> Result<PathBuf> {
     let resolved = std::path::absolute(output)
         .and_then(|path| resolve(&path))
         .context(output.display())?;

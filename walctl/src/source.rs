@@ -14,16 +14,14 @@ use idem_wal::recovery::restore::convert_command;
 use idem_wal::recovery::rewind::Rewind;
 use idem_wal::recovery::{NullSink, VerifyOptions, verify_log};
 use idem_wal::results;
-use idem_wal::storage::durable::{list_lsns, read_exact_or_end, write_all_at};
+use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
 
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::note;
 use crate::progress;
 
-const COPY_CHUNK_BYTES: usize = 1 << 20;
-
-/// A data directory, an archive, or a single segment file. Every write operation fails.
+/// A data directory, a backup, or a single segment file. Every write operation fails.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
     path: PathBuf,
@@ -44,22 +42,6 @@ impl SourceFile {
         disk.open(Dir::Root, &name)
             .map(SourceFile)
             .context(path.display())
-    }
-
-    /// Copies the first `bytes` of this file of `dir`. An unreadable page of a result file costs only its own items.
-    pub(crate) fn copy_to(&self, dir: Dir, target: &DiskFile, bytes: u64) -> io::Result<()> {
-        let mut chunk = vec![0; COPY_CHUNK_BYTES];
-        for offset in (0..bytes).step_by(COPY_CHUNK_BYTES) {
-            chunk.truncate(usize::try_from(bytes - offset).unwrap_or(COPY_CHUNK_BYTES));
-            let count = if dir == Dir::Results {
-                results::read_for_copy(self, offset, &mut chunk);
-                chunk.len()
-            } else {
-                read_exact_or_end(self, offset, &mut chunk)?
-            };
-            write_all_at(target, offset, &chunk[..count])?;
-        }
-        Ok(())
     }
 }
 

@@ -154,26 +154,6 @@ impl GapPolicy<'_> {
     }
 }
 
-/// Limits `end` to the records that no failover can truncate.
-///
-/// A cluster node stores its committed lsn about once a second, so this waits briefly for a running one.
-pub(crate) fn await_commit(source: &Source, end: Lsn) -> Lsn {
-    let deadline = Instant::now() + SYNC_WAIT;
-    loop {
-        let committed = source.control().map_or(Lsn::ZERO, |control| control.committed);
-        if committed >= end {
-            return end;
-        }
-        if !source.is_live() || Instant::now() >= deadline {
-            note!(
-                "the node does not know that lsn {committed} to {end} is committed; these records are not included"
-            );
-            return committed;
-        }
-        std::thread::sleep(SYNC_POLL);
-    }
-}
-
 /// How far a live log reaches.
 pub(crate) struct LiveEnd {
     /// A frame header proves that the log is on disk up to here.

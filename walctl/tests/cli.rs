@@ -11,7 +11,7 @@ fn help_and_version_go_to_stdout() {
         (&["--help"], "walctl verify /var/lib/idemd"),
         (&["--help"], "--generate"),
         (&["restore", "--help"], "--same-cluster"),
-        (&["restore", "--help"], "walctl archive"),
+        (&["restore", "--help"], "walctl fetch"),
         (&["verify", "--help"], "UNPROVEN_TAIL"),
         (&["dump", "--help"], "--from-lsn"),
         (&["history", "--help"], "expired"),

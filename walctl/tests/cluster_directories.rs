@@ -27,7 +27,6 @@ fn commands_read_an_empty_log_and_fetch_leaves_it_alone() {
         "stat",
         "pending",
         "replay",
-        "archive --into store",
         "restore --into new",
     ] {
         sandbox.run(&format!("{command} node"), 0);
@@ -54,7 +53,6 @@ fn a_diverged_tail_is_reported_while_pending_and_readable_afterwards() {
         &format!("truncates the log at lsn {lsn}"),
     );
     sandbox.expect("dump node", 0, &format!("truncating node at lsn {lsn}"));
-    sandbox.expect("archive node --into store", 1, "being truncated");
 
     rewind::finish(&storage).unwrap();
     assert_eq!(sandbox.json("verify node --deep", 0)["end_lsn"], lsn.get());

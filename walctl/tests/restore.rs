@@ -87,7 +87,7 @@ fn no_output_path_can_lead_into_the_source() {
         for command in [
             "restore data --into",
             "restore link --into",
-            "archive data --into",
+            "rebuild-segment data 0 --from data --into",
             "replay data --export",
         ] {
             sandbox.run(&format!("{command} {output}"), 1);

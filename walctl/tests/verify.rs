@@ -85,7 +85,7 @@ fn no_command_panics_hangs_or_changes_its_source() {
             "replay data --key order:4711",
             "replay data --export keys.jsonl",
             "diff data data",
-            "archive data --into store",
+            "rebuild-segment data 0 --from data --into new.wal",
         ] {
             let output = sandbox.try_run(line);
             assert!(code(&output) <= 9, "{name}: {line}: {}", stderr(&output));

@@ -279,35 +279,20 @@ fn a_renewal_does_not_replace_an_intact_result_file_with_a_damaged_one() {
 fn a_backup_after_a_failover_copies_only_new_files() {
     let old = Node::primary(options());
     let new = Node::replica(old.address, options());
-    let [store, fetched] = ["store", "fetched"].map(|name| old.dir.path().join(name));
-    // Adds a file, and returns the number of files that the archive has copied.
-    let archive = |node: &Node, numbers| {
+    let fetched = old.dir.path().join("fetched");
+    let add_file = |node: &Node, numbers| {
         fill_file(node, numbers);
-        assert_eq!(node.ask("SAVE; SET synced 1"), "OK; OK");
-        let (lsn, mut copied) = (node.number("wal_lsn"), 0);
-        wait_until("the archive has the snapshot", || {
-            let run = walctl::run("archive", &node.data, &["--into", store.to_str().unwrap()]);
-            assert_eq!(run.code, 0, "{run:?}");
-            copied += run.last()["result_files_copied"].as_u64().unwrap_or(0);
-            run.last()["end_lsn"].as_u64() >= Some(lsn)
-        });
-        (copied, lsn)
+        assert_eq!(node.ask("SAVE"), "OK");
     };
-    let (_, early) = archive(&old, 0..1200);
+    add_file(&old, 0..1200);
     Fetch::start(&[old.address], &fetched, "").assert_follows(&old);
     let before = inodes(&fetched);
     new.catch_up(&old);
     old.kill();
     new.promote();
 
-    assert_eq!(archive(&new, 1200..1210).0, 1);
-    let (copied, late) = archive(&new, 1210..1220);
-    assert_eq!((copied, check(&store, "5m")), (1, 0));
-    assert_eq!(
-        [digest(&store, early), digest(&store, late)],
-        [digest(&old.data, early), digest(&new.data, late)]
-    );
-
+    add_file(&new, 1200..1210);
+    add_file(&new, 1210..1220);
     let fetch = Fetch::start(&[new.address], &fetched, "--renew-after 500ms");
     wait_until("the backup is renewed", || fetch.log().contains("renewed"));
     drop(fetch);
@@ -315,14 +300,7 @@ fn a_backup_after_a_failover_copies_only_new_files() {
     Fetch::start(&[new.address], &fetched, "--renew-after 1d").assert_follows(&new);
     let after = inodes(&fetched);
     assert!(before.len() == 1 && after.len() == 3 && after.is_superset(&before));
-
-    // The archive also continues after a gap.
-    outrun_the_log(&new);
-    let run = walctl::run("archive", &new.data, &["--into", store.to_str().unwrap()]);
-    assert_eq!(run.code, 5, "{run:?}");
-    let (copied, lsn) = archive(&new, 1220..1230);
-    assert_eq!(
-        (copied, digest(&store, lsn), check(&store, "5m")),
-        (1, digest(&new.data, lsn), 10)
-    );
+    let lsn = walctl::verify(&fetched).last()["end_lsn"].as_u64().unwrap();
+    new.stop();
+    assert_eq!(digest(&fetched, lsn), digest(&new.data, lsn));
 }

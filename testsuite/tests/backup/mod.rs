@@ -1,7 +1,6 @@
 //! Backups follow every failover, are loud when they stop, and can be restored with the documented commands.
 
 mod alert;
-mod archive;
 mod fetch;
 mod guide;
 mod machines;

@@ -1,8 +1,7 @@
-//! What operators do about a damaged result file: the steps of the runbook, restores and archives.
+//! What operators do about a damaged result file: the steps of the runbook, and restores.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 
 use idem_testsuite::nodes::{Node, options, outrun_the_log, receive, send, write_kib};
 use idem_testsuite::process::Idemd;
@@ -184,37 +183,6 @@ fn restore_takes_no_result_from_before_a_gap_in_the_log() {
         &["--yes", "--verify", "--into", &into.to_string_lossy()],
     );
     assert_eq!(restore.last()["lost_results"], 1, "{restore:?}");
-}
-
-#[test]
-fn archive_reports_a_damaged_file_until_it_has_an_intact_copy() {
-    let damages: [fn(&Path); 3] = [
-        |file| files::flip(file, 5000),
-        |file| fs::write(file, &fs::read(file).unwrap()[..5000]).unwrap(),
-        |file| fs::remove_file(file).unwrap(),
-    ];
-    let node = Node::primary(all_on_disk());
-    fill_file(&node, 0..100);
-    save_twice(&node);
-    node.stop();
-    let file = result_files(&node.data).remove(0);
-    let intact = fs::read(&file).unwrap();
-    for (number, damage) in damages.into_iter().enumerate() {
-        let store = node.dir.path().join(format!("store-{number}"));
-        let archive = || {
-            let run = walctl::run("archive", &node.data, &["--into", &store.to_string_lossy()]);
-            (run.code, run.last()["bytes_copied"] != 0)
-        };
-        damage(&file);
-        assert_eq!([archive(), archive()], [(4, true), (4, false)]);
-        if file.exists() {
-            fs::write(&file, vec![0; intact.len()]).unwrap();
-            assert_eq!(archive(), (4, false), "a worse file replaces no copy");
-        }
-        fs::write(&file, &intact).unwrap();
-        assert_eq!([archive(), archive()], [(0, true), (0, false)]);
-        assert_eq!(named_by_verify(&store), (0, BTreeSet::new()));
-    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::fs;
 
 use idem_testsuite::nodes::{Node, options, outrun_the_log, receive, send};
-use idem_testsuite::walctl;
+use idem_testsuite::{files, walctl};
 
 use crate::results::support::*;
 
@@ -40,18 +40,9 @@ fn every_copy_has_the_digest_of_a_run_in_memory() {
     );
     assert_eq!(fetch.code, 0, "{fetch:?}");
     node.stop();
-    let archive = walctl::run("archive", &node.data, &["--into", &at("archive")]);
+    files::copy(&node.data, at("copy").as_ref());
     assert_eq!(
-        archive.last()["result_files_copied"],
-        1,
-        "only listed files, each once: {archive:?}"
-    );
-    assert_eq!(
-        walctl::run("archive", &node.data, &["--into", &at("archive")]).last()["bytes_copied"],
-        0
-    );
-    assert_eq!(
-        walctl::run("restore", at("archive"), &["--into", &at("restored")]).code,
+        walctl::run("restore", at("copy"), &["--into", &at("restored")]).code,
         0
     );
     let deep = walctl::run("verify", &node.data, &["--deep"]);
@@ -64,13 +55,13 @@ fn every_copy_has_the_digest_of_a_run_in_memory() {
         (0, &0.into(), &2.into())
     );
 
-    // Without its snapshots, the archive is replayed from lsn 0 in memory.
+    // Without its snapshots, the copy is replayed from lsn 0 in memory.
     let digest = |dir: &str| walctl::run("replay", dir, &[]).last()["digest"].to_string();
-    let copies = [&node.data.to_string_lossy(), &*at("archive"), &at("fetched")].map(digest);
-    for name in ["archive/snap", "archive/results", "data"] {
+    let copies = [&node.data.to_string_lossy(), &*at("copy"), &at("fetched")].map(digest);
+    for name in ["copy/snap", "copy/results", "data"] {
         fs::remove_dir_all(at(name)).unwrap();
     }
-    assert_eq!(copies, [(); 3].map(|()| digest(&at("archive"))));
+    assert_eq!(copies, [(); 3].map(|()| digest(&at("copy"))));
     assert_eq!(digest(&at("restored")), copies[0]);
     let mut restored = Node::new("restored", options());
     restored.data = at("restored").into();

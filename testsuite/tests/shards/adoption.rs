@@ -552,12 +552,7 @@ fn idemctl_spreads_no_uncommitted_record() {
 fn a_backup_right_after_a_change_has_its_record() {
     let mut shards = Shards::created(&[1], &options());
     let data = shards[0].nodes()[0].data.clone();
-    let archive = data.with_file_name("archive");
-    assert_eq!(
-        walctl::run("archive", &data, &["--into", archive.to_str().unwrap()]).code,
-        0
-    );
-    restore(&mut shards, &archive);
+    restore(&mut shards, &data);
     shards[0].primary().kill();
     shards[1].start();
     shards.run("shards adopt @1 --all-lost");

@@ -2,8 +2,6 @@
 
 use std::path::PathBuf;
 
-use idem_protocol::Lsn;
-
 use crate::compare::{Comparison, compare};
 use crate::exit::{Exit, Result, retry_if_overtaken};
 use crate::output::{Output, object};
@@ -22,7 +20,7 @@ Example:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// A data directory, archive or segment file.
+    /// A data directory, backup or segment file.
     a: PathBuf,
     /// The one to compare it with.
     b: PathBuf,
@@ -34,7 +32,7 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let (a, b) = (Source::at(&args.a)?, Source::at(&args.b)?);
     let path = |side: &str| if side == "A" { a.path() } else { b.path() }.display();
-    let comparison = match retry_if_overtaken(|| compare(&a, &b, Lsn::ZERO))? {
+    let comparison = match retry_if_overtaken(|| compare(&a, &b))? {
         Comparison::Equal {
             to,
             longer: Some(side),

@@ -39,7 +39,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// A data directory, an archive, or one segment or wal/cut-*.bin file.
+    /// A data directory, a backup, or one segment or wal/cut-*.bin file.
     dir: PathBuf,
     /// Only records of this key.
     #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]

@@ -44,7 +44,7 @@ Example:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// A data directory, archive or segment file.
+    /// A data directory, backup or segment file.
     dir: PathBuf,
     /// The key.
     #[arg(value_parser = parse::bytes(), allow_hyphen_values = true)]

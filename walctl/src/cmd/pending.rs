@@ -31,7 +31,7 @@ Example:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// A data directory or archive.
+    /// A data directory or backup.
     dir: PathBuf,
     /// Only operations begun at least this long ago, such as 90s, 5m or 2h.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]

@@ -33,7 +33,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// A data directory or archive.
+    /// A data directory or backup.
     dir: PathBuf,
     #[command(flatten)]
     point: Point,

@@ -46,7 +46,7 @@ Example:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// A data directory, archive or segment file.
+    /// A data directory, backup or segment file.
     dir: PathBuf,
     /// How many of the largest keys to print.
     #[arg(long, value_name = "N", default_value_t = 10)]

@@ -39,7 +39,7 @@ pub(super) fn choose(source: &Source, target: Target, report: &LogReport) -> Res
     match (source.segments()?.first().copied(), earliest) {
         (Some(Lsn::ZERO), _) => Ok(State::new(source)),
         (_, Some((lsn, time))) if !any_invalid && !report.row.refuses() => Err(Error::usage(format!(
-            "{target} is before the earliest available state, lsn {lsn} ({time}); use an archive to go further back"
+            "{target} is before the earliest available state, lsn {lsn} ({time}); use a backup to go further back"
         ))),
         (first, _) => Err(no_base(first)),
     }
@@ -48,8 +48,7 @@ pub(super) fn choose(source: &Source, target: Target, report: &LogReport) -> Res
 /// The error for a log that is missing from lsn 0 to `missing_to`, or entirely.
 pub(super) fn no_base(missing_to: Option<Lsn>) -> Error {
     let to = missing_to.map_or("the end".to_owned(), |lsn| lsn.to_string());
-    let message =
-        format!("log lsn 0 to {to} is missing and no usable snapshot covers it; use an archive or a backup");
+    let message = format!("log lsn 0 to {to} is missing and no usable snapshot covers it; use a backup");
     Error::Failed(Exit::Hole, message)
 }
 

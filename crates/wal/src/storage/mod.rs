@@ -31,7 +31,7 @@ pub enum Dir {
     Diverged,
     /// Result files. The first one creates it.
     Results,
-    /// The index of the result files: a local cache, which its first use creates. No copy or archive includes it.
+    /// The index of the result files: a local cache, which its first use creates. No copy or backup includes it.
     Index,
 }
 

@@ -32,7 +32,7 @@ use crate::state::{self, Built, Loss, Point, State, Target, Totals};
 
 const HELP: &str = "\
 With --to-time or --to-lsn, NEW gets the exact state at that point. A data directory reaches back to the end of its \
-older snapshot, or to lsn 0 while it has all segments. Use walctl archive to reach further back.
+older snapshot, or to lsn 0 while it has all segments. A backup of walctl fetch reaches further back.
 
 Without a point, restore recovers as much as possible. DIR may be damaged, incomplete or without a control file. \
 Restore applies every record up to the first damage, and every readable IDEM record after it. It needs the log from \
@@ -65,7 +65,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// A data directory or archive.
+    /// A data directory or backup.
     dir: PathBuf,
     /// The new data directory. It must not exist, or be empty.
     #[arg(long, value_name = "NEW")]

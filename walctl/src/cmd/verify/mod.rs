@@ -42,7 +42,7 @@ the log. An invalid IDEM transition, or a snapshot that differs from the \
 replayed state, gives exit code 8.
 
 --max-age checks a backup, and its exit code is enough. It implies --deep. It gives exit code 10 if the backup is stale or \
-empty, if its last archive run has failed, or after any finding of --deep.
+empty, or after any finding of --deep.
 
 Examples:
   walctl verify --json /var/lib/idemd | tail -n 1
@@ -51,7 +51,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// A data directory or archive.
+    /// A data directory or backup.
     dir: PathBuf,
     /// Also replay the whole retained log, and check IDEM transitions and snapshots against it.
     #[arg(long)]

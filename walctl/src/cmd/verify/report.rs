@@ -151,7 +151,7 @@ fn summary_text(report: &LogReport, deep: Option<&DeepReport>, results: &Results
             .as_ref()
             .is_some_and(|control| control.clean_end.is_none())
     {
-        text += "\nshutdown  not recorded: a crash, an archive or a live copy";
+        text += "\nshutdown  not recorded: a crash, a backup or a live copy";
     }
     if let Some(used) = &report.snapshot {
         text += &format!(
