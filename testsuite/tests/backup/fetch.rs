@@ -8,8 +8,8 @@ use std::process::{Command, Stdio};
 use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, assert_same_directories, digest, options, outrun_the_log, write_kib};
-use idem_testsuite::process::binaries;
 use idem_testsuite::process::kill::Process;
+use idem_testsuite::process::{IoBytes, binaries};
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use idem_testsuite::walctl;
@@ -303,4 +303,66 @@ fn a_backup_after_a_failover_copies_only_new_files() {
     let lsn = walctl::verify(&fetched).last()["end_lsn"].as_u64().unwrap();
     new.stop();
     assert_eq!(digest(&fetched, lsn), digest(&new.data, lsn));
+}
+
+/// A primary with two result files, and a stopped backup that has them and has missed the kept log.
+fn outrun_backup(results_per_file: u32) -> (Node, PathBuf, [PathBuf; 2]) {
+    let primary = Node::primary(options());
+    let dir = primary.dir.path().join("backup");
+    let names = [0, results_per_file].map(|first| fill_file(&primary, first..first + results_per_file));
+    primary.save();
+    Fetch::start(&[primary.address], &dir, "").assert_follows(&primary);
+    outrun_the_log(&primary);
+    (primary, dir, names)
+}
+
+#[test]
+fn a_returning_backup_follows_before_it_reads_its_old_files() {
+    let [small, large] = [100, 2100].map(|results_per_file| {
+        let (primary, dir, _) = outrun_backup(results_per_file);
+        // This obstacle ends the process at the moment when the new copy has caught up.
+        fs::create_dir_all(dir.with_extension("previous").join("obstacle")).unwrap();
+        let script = r#""$0" fetch "$1" --into "$2" --renew-after 1d 2>&1; cat /proc/$$/io; true"#;
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", script])
+            .arg(binaries::walctl())
+            .arg(primary.address.to_string())
+            .arg(&dir);
+        let output = String::from_utf8(shell.output().unwrap().stdout).unwrap();
+        assert!(
+            output.contains("following") && output.contains("previous is not a backup"),
+            "{output}"
+        );
+        IoBytes::parse(&output)
+    });
+    println!("with 0.2 MB of results: {small:?}; with 4.3 MB: {large:?}");
+    assert!(large.read < small.read + (1 << 20) && large.written < small.written + (1 << 20));
+}
+
+#[test]
+fn a_returning_backup_replaces_or_reports_its_damaged_files() {
+    let (primary, dir, [repairable, lost]) = outrun_backup(10);
+    for file in [dir.join(&repairable), dir.join(&lost), primary.data.join(&lost)] {
+        files::flip(&file, 2048);
+    }
+    let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 1d");
+    wait_until("the check ends", || fetch.log().contains("1 remain damaged"));
+    assert!(
+        fetch
+            .log()
+            .contains(&format!("cannot replace {}", lost.display()))
+    );
+    assert!(fs::read(dir.join(&repairable)).unwrap() == fs::read(primary.data.join(&repairable)).unwrap());
+    fetch.assert_follows(&primary);
+    assert_eq!(check(&dir, "5m"), 4);
+    drop(fetch);
+
+    // The next copy does not take a file that is known to be damaged.
+    files::flip(&primary.data.join(&lost), 2048);
+    outrun_the_log(&primary);
+    let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 1d");
+    wait_until("the check ends", || fetch.log().contains("0 remain damaged"));
+    assert!(!fetch.log().contains("replaced"));
+    assert_eq!(walctl::verify(&dir).code, 0);
 }

@@ -3,6 +3,7 @@
 //! The link acknowledges only synced records. The primary derives the age of its backup from those acks.
 
 mod backup;
+mod late_check;
 mod nodes;
 mod renewal;
 
@@ -29,8 +30,8 @@ Every walctl command reads DIR. idemd refuses to start in it; use walctl restore
 
 With --renew-after, walctl makes a new full copy in DIR.new while DIR still follows the primary. The copy \
 shares the intact result files of DIR as hard links. walctl then renames DIR to \
-DIR.previous, and removes the older DIR.previous. It does the same when DIR has fallen behind the primary's kept log. \
-Without that option, DIR only grows.
+DIR.previous, and removes the older DIR.previous. It does the same when DIR has fallen behind the primary's kept log, \
+but then follows the primary again before it checks the shared files. Without that option, DIR only grows.
 
 Exit codes:
   1  no node answers at the start, the login or TLS fails, or a write fails
@@ -97,10 +98,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             }
             (Some(reason), Some(renewal)) => {
                 note!("cannot resume {dir}: {reason}");
-                renewal.begin(&link);
-                drop(link);
-                let new = renewal.finish(&backup, &mut nodes, Damage::Accept)?;
-                backup = renewal.replace(backup, new)?;
+                backup = renewal.catch_up(backup, link, &mut nodes)?;
             }
             (None, Some(renewal)) => {
                 backup.follow(link, until, |link| renewal.poll(link))?;

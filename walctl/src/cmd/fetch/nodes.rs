@@ -145,6 +145,12 @@ impl<'a> Nodes<'a> {
         }
     }
 
+    /// The nodes that may have a result file, with the last primary first.
+    pub(super) fn peers(&self) -> Vec<(Address, Dialer)> {
+        let addresses = self.addresses().into_iter().rev();
+        addresses.map(|address| (address, self.dialer.clone())).collect()
+    }
+
     /// The last primary comes last: its link has just ended, and a silent node costs a timeout.
     fn addresses(&self) -> Vec<Address> {
         let all = BTreeSet::from_iter(

@@ -5,10 +5,13 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use idem_cli::text::now_ms;
 use idem_protocol::Lsn;
+use idem_protocol::results::ListedFile;
 use idem_replica::BACKUP_MARKER;
 use idem_replica::history::{Relation, compare};
 use idem_wal::control::CONTROL_NAME;
@@ -17,6 +20,7 @@ use idem_wal::results::{listed_by, marks};
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 
 use super::backup::{Backup, copy_into, copy_params};
+use super::late_check::LateCheck;
 use super::nodes::{Link, Nodes};
 use crate::exit::{Context, Error, Result};
 use crate::marker;
@@ -43,6 +47,9 @@ pub(super) struct Renewal {
     interval_ms: u64,
     retry_at_ms: u64,
     copying: Option<JoinHandle<Result<Backup>>>,
+    /// Set while no copy follows the primary. The new copy, which may be running already, then links files unread.
+    is_urgent: Arc<AtomicBool>,
+    late_check: Option<LateCheck>,
 }
 
 impl Renewal {
@@ -71,6 +78,8 @@ impl Renewal {
             interval_ms,
             retry_at_ms: 0,
             copying: None,
+            is_urgent: Arc::default(),
+            late_check: None,
         })
     }
 
@@ -80,7 +89,9 @@ impl Renewal {
         let due_ms = marker::modified_ms(&self.dir)
             .unwrap_or(u64::MAX)
             .saturating_add(self.interval_ms);
-        if now_ms() >= due_ms.max(self.retry_at_ms) {
+        if now_ms() >= due_ms.max(self.retry_at_ms)
+            && self.late_check.as_ref().is_none_or(LateCheck::has_ended)
+        {
             self.begin(link);
         }
         self.has_ended()
@@ -90,15 +101,30 @@ impl Renewal {
         self.copying.as_ref().is_some_and(JoinHandle::is_finished)
     }
 
+    /// Replaces a backup that cannot resume. Reading its result files could take hours, so their check comes last.
+    pub(super) fn catch_up(&mut self, old: Backup, link: Link, nodes: &mut Nodes<'_>) -> Result<Backup> {
+        self.late_check = None;
+        self.is_urgent.store(true, Ordering::Relaxed);
+        self.begin(&link);
+        drop(link);
+        let new = self.finish(&old, nodes, Damage::Accept)?;
+        self.is_urgent.store(false, Ordering::Relaxed);
+        let new = self.replace(old, new)?;
+        let files = listed_files(&Source::directory(&self.dir)?)?;
+        self.late_check = Some(LateCheck::begin(&self.dir, files, nodes.peers(), new.hello())?);
+        Ok(new)
+    }
+
     /// Begins a copy from the primary of `link`, unless one is running.
-    pub(super) fn begin(&mut self, link: &Link) {
+    fn begin(&mut self, link: &Link) {
         self.copying.get_or_insert_with(|| {
             let (old, new, params) = (self.dir.clone(), self.new.clone(), copy_params(link, Lsn::MAX));
+            let is_urgent = Arc::clone(&self.is_urgent);
             note!("making a new copy in {}", new.display());
             std::thread::spawn(move || {
                 remove_backup(&new)?;
                 Backup::open(&new, || {
-                    link_results(&old, &new)?;
+                    link_results(&old, &new, &is_urgent)?;
                     copy_into(&new, params).context(new.display())
                 })
             })
@@ -157,25 +183,32 @@ impl Renewal {
     }
 }
 
-/// Presents the intact result files of `old` as received already. The primary sends each file whose link fails.
-fn link_results(old: &Path, new: &Path) -> Result<()> {
+/// Presents the usable result files of `old` as received already. The primary sends each file whose link fails.
+fn link_results(old: &Path, new: &Path, is_urgent: &AtomicBool) -> Result<()> {
     let (source, next) = (Source::directory(old)?, new.join("next"));
     DiskStorage::create(&next)
         .and_then(|next| next.create_dir(Dir::Results))
         .context(next.display())?;
-    let listed = source
-        .snapshots()?
-        .pop()
-        .and_then(|start| listed_by(&source, start).ok());
-    for file in listed
-        .iter()
-        .flatten()
-        .filter(|file| source.check_result_file(file).is_ok())
-    {
+    let is_usable = |file: &ListedFile| {
+        if is_urgent.load(Ordering::Relaxed) {
+            !marks::is_set(&source, file.id)
+        } else {
+            source.check_result_file(file).is_ok()
+        }
+    };
+    for file in listed_files(&source)?.into_iter().filter(is_usable) {
         let name = Dir::Results.join(&file.id.name());
         let _ = fs::hard_link(old.join(&name), next.join(&name));
     }
     Ok(())
+}
+
+/// The result files of the newest snapshot, if it is readable.
+fn listed_files(source: &Source) -> Result<Vec<ListedFile>> {
+    let newest = source.snapshots()?.pop();
+    Ok(newest
+        .and_then(|start| listed_by(source, start).ok())
+        .unwrap_or_default())
 }
 
 /// Removes a backup, but no other directory that has its name.
