@@ -34,10 +34,23 @@ users:
     +subscribe +psubscribe &+* &[-+]sdown &[-+]odown &switch-master &+slave &+sentinel &+slave-reconf-done &__Booksleeve_MasterChanged
   gateway: ~idem:http:* +idem +ping +info +select +sentinel +client|setinfo +cluster|slots
   operator: ~* &* +@all -@write +idem -debug -idemrepl
+  replica: +idemrepl
 # Your own Secret, instead of `users`. Its keys are users.acl, cluster.secret, operator.password and gateway.password.
+# The backup also needs replica.password.
 existingSecret: ""
 # A Secret with tls.crt, tls.key and ca.crt. It turns on mutual TLS for clients and nodes.
 tlsSecret: ""
+
+# One `walctl fetch` for each shard: see docs/guides/backup.md.
+backup:
+  enabled: false
+  renewAfter: 1d
+  # Each backup's volume. An upgrade cannot change these values.
+  storage:
+    size: 100Gi
+    className: ""
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
 
 gateway:
   enabled: false

@@ -93,6 +93,10 @@ readinessProbe:
 
 {{- /* The flags of idemctl in a pod. */}}
 {{- define "idemd.login" -}}
---user=operator --password-file=/secrets/operator.password
+--user=operator --password-file=/secrets/operator.password{{ include "idemd.tls" . }}
+{{- end }}
+
+{{- /* The TLS flags of idemctl and walctl, each after a space. */}}
+{{- define "idemd.tls" -}}
 {{- if .Values.tlsSecret }} --tls --cacert=/secrets/ca.crt --cert=/secrets/tls.crt --key=/secrets/tls.key{{ end }}
 {{- end }}

@@ -1,7 +1,8 @@
 {{- /* This file renders nothing. It rejects values that would stop a shard. */}}
 {{- $name := include "idemd.name" . }}
-{{- if gt (len $name) 48 }}
-  {{- fail (printf "The name %s has more than 48 characters. Choose a shorter release name." $name) }}
+{{- $lengthMax := ternary 41 48 .Values.backup.enabled }}
+{{- if gt (len $name) $lengthMax }}
+  {{- fail (printf "The name %s has more than %d characters. Choose a shorter release name." $name $lengthMax) }}
 {{- end }}
 {{- if and (gt (int .Values.shards) 1) (not .Values.clusterEnabled) }}
   {{- fail "More than one shard needs clusterEnabled=true, and clients that support Redis Cluster." }}
