@@ -19,16 +19,20 @@ use rustix::process::Signal;
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const REQUEST: &str = "request for systemd: ";
 
-/// The block after `<!-- check: NAME -->`. Both pages must have the same one.
+/// The block after `<!-- check: NAME -->`. Pages that share a name must have the same block.
 pub(super) fn block(name: &str) -> String {
     let blocks = Vec::from_iter(
-        ["tutorials/deployment.md", "guides/backup.md"]
-            .iter()
-            .filter_map(|page| {
-                let text = fs::read_to_string(format!("{REPOSITORY}/docs/{page}")).unwrap();
-                let (_, rest) = text.split_once(&format!("<!-- check: {name} -->\n```sh\n"))?;
-                Some(rest.split_once("```")?.0.to_owned())
-            }),
+        [
+            "tutorials/deployment.md",
+            "guides/backup.md",
+            "guides/region-loss.md",
+        ]
+        .iter()
+        .filter_map(|page| {
+            let text = fs::read_to_string(format!("{REPOSITORY}/docs/{page}")).unwrap();
+            let (_, rest) = text.split_once(&format!("<!-- check: {name} -->\n```sh\n"))?;
+            Some(rest.split_once("```")?.0.to_owned())
+        }),
     );
     assert!(
         !blocks.is_empty() && blocks.first() == blocks.last(),

@@ -4,6 +4,7 @@ mod alert;
 mod fetch;
 mod guide;
 mod machines;
+mod region;
 mod segment;
 
 use std::path::Path;
