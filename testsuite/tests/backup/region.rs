@@ -192,6 +192,10 @@ fn object_storage_is_restored_also_after_an_interrupted_upload() {
     region.machines.on(BACKUP, &expired);
     bucket.upload(&mut region, "").unwrap();
     assert!(!bucket.dir.join("results/expired.res").exists());
+    assert!(
+        inodes(&bucket.dir).is_superset(&first_upload),
+        "an old result file was uploaded again"
+    );
     let copies = files::tree(&bucket.dir.join("copies"));
     assert_eq!(copies.keys().filter(|path| path.ends_with("control")).count(), 1);
     assert_replays(&bucket.restore(&mut region, SPARES[1]), 0..400);
