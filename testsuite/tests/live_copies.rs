@@ -155,6 +155,7 @@ fn a_busy_log_is_verified_fetched_and_restored() {
     let (end, new) = (fetched["end_lsn"].to_string(), test.path().join("new"));
     let restored = [
         "restore",
+        "--verify",
         text(&store),
         "--into",
         text(&new),

@@ -42,13 +42,12 @@ pub fn refusal_advice(report: &LogReport, dir: &Path) -> String {
         }
         Verdict::IoError => "check the permissions and the disk. If the file stays unreadable",
         Verdict::Rot => {
-            "if a backup has the whole damaged segment, replace that file in a copy of this directory.\n\
-             This loses nothing. Never take the newest segment or the control file from a backup.\n\
+            "if a backup has the damaged records, replace the segment with walctl rebuild-segment. This loses nothing.\n\
              Otherwise restore into a new directory. The command reports any loss first"
         }
         Verdict::Hole => {
-            "check the mounts. If a backup has the lost segment or snapshot, add it to a copy of this directory.\n\
-             Never take the newest segment or the control file from a backup.\n\
+            "check the mounts. If a backup has the records of a lost segment, walctl rebuild-segment replaces it.\n\
+             Never copy a segment or the control file from a backup.\n\
              Otherwise restore into a new directory. If this command exits with 5, restore a backup instead"
         }
         _ => "restore into a new directory. The command reports any loss first",

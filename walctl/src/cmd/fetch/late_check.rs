@@ -69,7 +69,7 @@ fn make_intact(storage: &DiskStorage, file: &ListedFile, peers: &[(Address, Dial
     };
     // No renewal links a marked file unread. Without the mark, the next check finds the damage again.
     let _ = marks::set(storage, file.id);
-    let repaired = repair::fetch(storage, file, peers, hello);
+    let repaired = repair::fetch(storage, file, peers, hello, &mut results::BadCopies::default());
     match &repaired {
         Ok(()) => note!("replaced the damaged results/{}: {damage}", file.id),
         Err(error) => note!(
