@@ -82,3 +82,26 @@ fn a_record_of_another_epoch_is_refused() {
     fs::write(sandbox.path("data/control"), control.encode()).unwrap();
     assert_refuses(&sandbox, &newest, 5, "neither directory has");
 }
+
+/// Zeros look like the unused end of a segment, so a shorter replacement would hide the loss.
+#[test]
+fn no_run_of_zeros_at_the_end_gives_a_shorter_log() {
+    let sandbox = with_backup("killed");
+    let newest = sandbox.list("data/wal").pop().unwrap();
+    let end = sandbox.json("replay data", 0)["lsn"].clone();
+    let bytes = fs::read(sandbox.path(&newest)).unwrap();
+    let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    for offset in (4096..used).step_by(24).rev() {
+        sandbox.edit(&newest, |bytes| bytes[offset..].fill(0));
+        let output = sandbox.try_run(&(command(&newest) + " --json"));
+        if code(&output) != 5 {
+            assert_eq!(objects(&output)[0]["end_lsn"], end, "{offset}");
+            sandbox.remove("new.wal");
+        }
+    }
+}
+
+#[test]
+fn an_lsn_inside_a_segment_is_refused() {
+    assert_refuses(&with_backup("clean"), "73", 1, "no segment begins at lsn 73");
+}

@@ -13,7 +13,7 @@ use idem_protocol::wal::{FRAME_HEADER_BYTES, FrameHeader, Predecessor, RawRecord
 use idem_protocol::{Epoch, Lsn};
 
 use crate::exit::{Context, Error, Exit, Result};
-use crate::log::{Entry, Log};
+use crate::log::{Entry, Event, Log};
 use crate::output::{Output, note, object};
 use crate::source::Source;
 use crate::{output_guard, verdict};
@@ -103,28 +103,40 @@ struct Damaged {
 impl Damaged {
     /// Writes and syncs the replacement. Returns its end.
     fn rebuild(&self, backup: &Source, file: File, path: &Path) -> Result<Lsn> {
-        let end = self.end()?;
+        let end = self.end(backup)?;
         let mut new = Replacement::begin(file, &self.header()?).context(path.display())?;
-        // The backup can begin and end inside the segment. It can also have records that this node has truncated.
-        let is_shared = |entry: &Entry<'_>| entry.epoch == self.epoch_below(entry.raw.end());
+        // The backup can begin and end inside the segment, and can have damage of its own.
         new.extend(&self.own, backup.first_lsn()?.min(end), |_| true)?;
-        new.extend(backup, end, is_shared)?;
-        new.extend(&self.own, end, |_| true)?;
-        if new.end != end {
-            return Err(incomplete(&format!(
-                "neither directory has the record at lsn {}",
-                new.end
-            )));
+        while new.end != end {
+            let before = new.end;
+            new.extend(backup, end, |entry| self.is_shared(entry))?;
+            new.extend(&self.own, end, |_| true)?;
+            if new.end == before {
+                return Err(incomplete(&format!(
+                    "neither directory has the record at lsn {before}"
+                )));
+            }
         }
         new.finish().context(path.display())?;
         Ok(end)
     }
 
+    /// Whether a record of the backup belongs to this node's log. A backup can have records that the node has truncated.
+    fn is_shared(&self, entry: &Entry<'_>) -> bool {
+        entry.epoch == self.epoch_below(entry.raw.end())
+    }
+
     /// The end of the segment. Only the node's own files can prove it, because the backup may lag.
-    fn end(&self) -> Result<Lsn> {
+    fn end(&self, backup: &Source) -> Result<Lsn> {
         if let Some(later) = self.own.headers().find(|header| header.first_lsn > self.first) {
             // The segment before `later` may be another missing one.
             let between = later.predecessor.map(|before| before.first_lsn);
+            if between.is_some_and(|lsn| lsn < self.first) {
+                return Err(Error::usage(format!(
+                    "no segment begins at lsn {}; use the name that walctl verify prints",
+                    self.first
+                )));
+            }
             return Ok(between.filter(|lsn| *lsn > self.first).unwrap_or(later.first_lsn));
         }
         let unknown = || incomplete("the end of the segment is unknown");
@@ -135,15 +147,29 @@ impl Damaged {
             return Ok(end);
         }
         let mut log = Log::open(&self.own, self.first..Lsn::MAX)?.salvage(true);
-        while let Some(next) = log.next_record()? {
-            if next.is_err_and(|gap| gap.to.is_none()) {
-                return Err(unknown());
+        // Lost blocks read as zeros, like the unused end of a segment. Damage in the last frame may thus be a longer loss.
+        let mut is_last_frame_intact = true;
+        while let Some(event) = log.next()? {
+            match event {
+                Event::Frame(_) => is_last_frame_intact = true,
+                Event::Gap(_) => is_last_frame_intact = false,
+                Event::Record(_) => {}
             }
         }
-        match log.truncated_at() {
-            Some(_) => Err(unknown()),
-            None => Ok(log.lsn()),
+        if !is_last_frame_intact || log.truncated_at().is_some() {
+            return Err(unknown());
         }
+        let end = log.lsn();
+        let mut later = Log::open(backup, end..Lsn::MAX)?.salvage(true);
+        while let Some(next) = later.next_record()? {
+            if next.is_ok_and(|entry| self.is_shared(&entry)) {
+                let message = format!(
+                    "the log ends at lsn {end}, but the backup has later records, so nothing was written; restore the backup"
+                );
+                return Err(Error::Failed(Exit::Hole, message));
+            }
+        }
+        Ok(end)
     }
 
     /// The segment's header with a new salt. The rest of the directory determines a lost header.
