@@ -74,6 +74,11 @@ fn restore(machines: &mut Machines, nodes: &[u8], variables: &str) -> String {
         .iter()
         .for_each(|n| drop(machines.on(*n, &block("restore-stop"))));
     let report = machines.on(OUTSIDE, &format!("{variables}\n{}", block("restore-make")));
+    // A node that has missed step 3 must not start again on its old log.
+    for step in ["restore-first", "restore-others"] {
+        let refusal = machines.try_on(nodes[0], &block(step)).unwrap_err();
+        assert!(refusal.ends_with("Do steps 1 and 3 first.\n"), "{refusal}");
+    }
     nodes
         .iter()
         .for_each(|n| drop(machines.on(*n, &block("restore-empty"))));
