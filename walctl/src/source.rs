@@ -178,7 +178,9 @@ impl Source {
     /// The result files of the newest snapshot, unless its list is unreadable.
     pub(crate) fn newest_file_list(&self) -> Option<Vec<ListedFile>> {
         loop {
-            let start = self.snapshots().ok()?.pop()?;
+            let Some(start) = self.snapshots().ok()?.pop() else {
+                return Some(Vec::new());
+            };
             match results::listed_by(self, start) {
                 Err(_) if self.has_removed_snapshot(start) => {}
                 listed => return listed.ok(),

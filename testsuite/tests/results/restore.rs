@@ -231,6 +231,18 @@ fn the_log_gives_the_files_that_the_server_wrote() {
 }
 
 #[test]
+fn the_log_replaces_a_damaged_file_after_the_snapshot() {
+    let source = Node::primary(all_on_disk());
+    let file = fill_file(&source, 0..100);
+    source.kill();
+    files::flip(&source.data.join(file), 500);
+    let mut restored = Node::new("restored", all_on_disk());
+    restore(&[], &source, &restored.data);
+    restored.start();
+    assert_replays(&restored, 0..100);
+}
+
+#[test]
 fn a_record_after_damage_replaces_the_item_in_a_linked_file() {
     let source = running_source(2);
     source.ask("CONFIG SET result-memory-bytes 0; MULTI; SET bad-record 1; DEL op:0 op:1; EXEC");

@@ -41,11 +41,12 @@ lsn 0, or a snapshot with its log. Without either, it exits with 5 and names the
 Restore first reports two kinds of loss. Lost ranges are missing or unreadable (lost_ranges). Records left behind \
 are readable but not applied (dropped_records). A loss needs confirmation, or --yes when there is no terminal.
 
-On one file system, NEW gets hard links to the result files and the index of DIR, so the time and the space depend only on \
-the log after the snapshot. Restore does not read linked files, and keys then includes their expired records. If such a file is \
-damaged, the server answers IOERR and repairs it from another node. --verify reads all files first.
+Within one mount, NEW gets hard links to the result files and the index of DIR, so the time and the space depend only on \
+the log after the snapshot. Restore does not read the snapshot's files, and keys then includes their expired records. If such a \
+file is damaged, the server answers IOERR until it has an intact copy, or refuses to start if the keys are unreadable too. \
+--verify reads all files first.
 
-On another file system, restore copies and checks each file. After an interruption, repeat the command: it keeps the finished \
+On another mount, restore copies and checks each file. After an interruption, repeat the command: it keeps the finished \
 copies in NEW.restore-tmp.
 
 If restore finds a damaged or missing file, its results come from the log, if DIR still has that \
@@ -89,12 +90,12 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let source = Source::directory(&args.dir)?;
     let destination = staging::check_destination(&args.into, &args.dir)?;
-    let mut damaged = BTreeSet::new();
+    let mut bad_files = BTreeSet::new();
     loop {
-        let attempt = retry_if_overtaken(|| restore(args, &source, &destination, &damaged, out));
+        let attempt = retry_if_overtaken(|| restore(args, &source, &destination, &bad_files, out));
         match attempt.inspect_err(|_| staging::note_leftover(&destination))? {
             Attempt::Done(()) => return Ok(Exit::Clean),
-            Attempt::FoundDamage(files) => damaged.extend(files),
+            Attempt::FoundDamage(files) => bad_files.extend(files),
         }
         note!("beginning again, to report what the damaged files have lost; the finished copies stay");
     }
@@ -125,10 +126,10 @@ fn restore(
     args: &Args,
     source: &Source,
     destination: &Path,
-    damaged: &BTreeSet<FileId>,
+    bad_files: &BTreeSet<FileId>,
     out: &mut Output,
 ) -> Result<Attempt<()>> {
-    let mut prepared = prepare(args, source, damaged.clone())?;
+    let mut prepared = prepare(args, source, bad_files.clone())?;
     let Prepared {
         state,
         plan,
@@ -153,6 +154,9 @@ fn restore(
             confirm()?;
         }
         let staging = Staging::create(destination)?;
+        if args.verify {
+            transfer::check_earlier_copies(&staging, &plan.kept)?;
+        }
         match fill(&staging, source, &mut prepared, new_bytes) {
             Ok(Attempt::Done(written)) => staging.publish(source).map(|()| written)?,
             Ok(Attempt::FoundDamage(files)) => return Ok(Attempt::FoundDamage(files)),
@@ -177,6 +181,11 @@ fn restore(
     };
     if !args.dry_run {
         note!("restored into {}", args.into.display());
+        if !args.verify && written.linked_bytes > Some(0) {
+            note!(
+                "older result files were linked without a check; keep the source until walctl verify has passed on the new directory"
+            );
+        }
         if kept_deployment.is_none() {
             note!(
                 "this is a new deployment, so running clients refuse it; restart them, and change a configured id"
@@ -207,7 +216,7 @@ fn restore(
 }
 
 /// Builds the state, and finds its loss. Only reads.
-fn prepare(args: &Args, source: &Source, mut damaged: BTreeSet<FileId>) -> Result<Prepared> {
+fn prepare(args: &Args, source: &Source, mut bad_files: BTreeSet<FileId>) -> Result<Prepared> {
     let built = state::build(source, args.point.target().unwrap_or(Target::Repair))?;
     let mut origin = origin(source, &built.state, built.highest_epoch, args.same_cluster)?;
     let Built { mut state, loss, .. } = built;
@@ -233,9 +242,12 @@ fn prepare(args: &Args, source: &Source, mut damaged: BTreeSet<FileId>) -> Resul
         skip_epoch(&mut origin, 0)?;
     }
     if args.verify {
-        damaged.extend(plan::find_damaged(source, &state));
+        bad_files.extend(plan::find_damaged(source, &state));
     }
-    let plan = Plan::new(source, &mut state, loss.first_damage, &damaged)?;
+    plan::seal_open_span(&mut state);
+    let mut plan = Plan::new(source, &state, loss.first_damage, &bad_files);
+    let unreadable = state.hide_replaced_items(&plan.kept)?;
+    plan.rewrite(unreadable);
     let damaged = plan.damaged(&state);
     state.take_from_log(&damaged)?;
     let damage = state.each_item_of(&damaged, |_| Ok(()))?;
@@ -254,6 +266,7 @@ fn report_loss(
         state, loss, damage, ..
     }: &Prepared,
 ) {
+    // For an intact log, this report says that nothing is left behind. That would mislead beside a lost file.
     if damage.lost_files.is_empty() || !loss.is_empty() {
         loss.report();
     }
@@ -299,7 +312,7 @@ fn fill(
     }
     let storage = staging.storage()?;
     let rebuilt = rebuild::run(state, plan, damage, Some(&storage))?;
-    plan.apply(state, &rebuilt.replacements);
+    plan.update_catalog(state, &rebuilt.replacements);
     let control = write::write(&storage, state, origin)?;
     write::confirm_date(&storage, control)?;
     transfer.finish().context("moving the copied files")?;
@@ -341,8 +354,8 @@ pub(super) fn origin(
 
 /// Inserts an epoch whose log is not kept. It has positions for this many items and their Seals.
 ///
-/// Any other node of the cluster then needs a full copy. It must not resume, because its result files would differ from
-/// those that the new log refers to.
+/// Any other node of the cluster then needs a full copy. It must not resume, because the new log refers to result files
+/// that only this directory has, such as those of the open span.
 pub(super) fn skip_epoch(origin: &mut Origin, items: u64) -> Result<()> {
     origin.highest_epoch = origin.highest_epoch.saturating_add(1);
     let epoch = Epoch {

@@ -12,7 +12,6 @@ use idem_protocol::wal::Record;
 use idem_results::read_counts;
 use idem_wal::results::{are_present, marks};
 
-use crate::exit::Result;
 use crate::progress;
 use crate::source::Source;
 use crate::state::State;
@@ -29,18 +28,14 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Seals the state's open span, and sorts its files. `first_damage` is that of the log.
+    /// Sorts the files of a state after [`seal_open_span`]. `first_damage` is that of the log.
     pub(super) fn new(
         source: &Source,
-        state: &mut State,
+        state: &State,
         first_damage: Option<Lsn>,
-        damaged_files: &BTreeSet<FileId>,
-    ) -> Result<Plan> {
-        // The last byte of the log comes after every item, and before the new snapshot.
-        let last_seal = Lsn::new(state.lsn.get().saturating_sub(1));
-        state
-            .keyspace
-            .apply(last_seal, state.time, 0, &Record::Seal { nonce: 0 });
+        bad_files: &BTreeSet<FileId>,
+    ) -> Plan {
+        let last_seal = last_seal(state);
         // From here on, the state's files differ from those that the server wrote.
         let diverges_at = first_damage.map_or(last_seal, |damage| damage.min(last_seal));
         let last_hiding = last_hiding(state);
@@ -49,10 +44,15 @@ impl Plan {
         for file in state.files() {
             let is_in_snapshot = file.id.seal < state.base;
             let is_original = is_in_snapshot || file.id.seal < diverges_at;
-            let is_damaged = damaged_files.contains(&file.id) || marks::is_set(source, file.id);
+            let is_bad = bad_files.contains(&file.id) || marks::is_set(source, file.id);
+            // A server never trusts a file after its snapshot, and the new directory lacks the log that could replace it.
+            let is_usable = || match is_in_snapshot {
+                true => are_present(source, &[file]),
+                false => source.check_result_file(&file).is_ok(),
+            };
             // A flush or a move inside a span changes the counts of its files, which the items alone do not give.
             let can_replay = !is_in_snapshot && first_damage.is_none() && last_hiding <= file.first;
-            if is_original && !is_damaged && are_present(source, &[file]) {
+            if is_original && !is_bad && is_usable() {
                 plan.kept.push(file);
             } else if is_original && can_replay {
                 plan.replayed.push(file);
@@ -60,13 +60,17 @@ impl Plan {
                 plan.rewritten.push(file);
             }
         }
-        let unreadable = state.hide_replaced_items(&plan.kept)?;
-        plan.kept.retain(|file| !unreadable.contains(file));
-        plan.rewritten.extend(unreadable);
-        Ok(plan)
+        plan
     }
 
-    /// The damaged or missing files of the state's snapshot.
+    /// Stops keeping these files.
+    pub(super) fn rewrite(&mut self, files: Vec<ListedFile>) {
+        self.kept.retain(|file| !files.contains(file));
+        self.rewritten.extend(files);
+        self.rewritten.sort();
+    }
+
+    /// The damaged or missing files of the state's snapshot, by class and then by age.
     pub(super) fn damaged(&self, state: &State) -> Vec<ListedFile> {
         Vec::from_iter(
             self.rewritten
@@ -98,7 +102,7 @@ impl Plan {
     }
 
     /// Makes the state list exactly the files of the new directory. `replacements` are those of the rewritten files.
-    pub(super) fn apply(&self, state: &mut State, replacements: &[ListedFile]) {
+    pub(super) fn update_catalog(&self, state: &mut State, replacements: &[ListedFile]) {
         let unchanged = BTreeSet::from_iter(self.kept.iter().chain(&self.replayed));
         for file in Vec::from_iter(state.keyspace.catalog().listed()) {
             if !unchanged.contains(&file) {
@@ -113,9 +117,22 @@ impl Plan {
     }
 }
 
-/// Reads the state's files in the source, and returns those that differ from their checksums.
+/// Puts the items after the log's last Seal into files, because a snapshot holds no item.
+pub(super) fn seal_open_span(state: &mut State) {
+    // These files are always rewritten, which gives them their real names.
+    state
+        .keyspace
+        .apply(last_seal(state), state.time, 0, &Record::Seal { nonce: 0 });
+}
+
+/// The last byte of the log comes after every item, and before the new snapshot.
+fn last_seal(state: &State) -> Lsn {
+    Lsn::new(state.lsn.get().saturating_sub(1))
+}
+
+/// Reads the files of the state's snapshot, and returns those that differ from their checksums.
 pub(super) fn find_damaged(source: &Source, state: &State) -> Vec<FileId> {
-    let mut files = Vec::from_iter(state.files());
+    let mut files = Vec::from_iter(state.files().filter(|file| file.id.seal < state.base));
     progress::begin("checking result files", total_bytes(&files));
     files.retain(|file| source.check_result_file(file).is_err());
     Vec::from_iter(files.iter().map(|file| file.id))

@@ -47,8 +47,7 @@ pub(super) fn run(
         writer: storage.cloned().map(Writer::new),
         rebuilt: Rebuilt::default(),
     };
-    let mut damaged = plan.damaged(state);
-    damaged.sort();
+    let damaged = plan.damaged(state);
     let tail_bytes = state.lsn.get() - state.base.get();
     progress::begin("writing result files", total_bytes(&damaged) + tail_bytes);
 

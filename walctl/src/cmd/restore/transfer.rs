@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use idem_protocol::results::{Checksum, FileId, ListedFile};
-use idem_wal::results::is_lost;
+use idem_wal::results::{self, is_lost};
 use idem_wal::storage::durable::read_exact_or_end;
 use idem_wal::storage::{Dir, Storage};
 
@@ -18,7 +18,7 @@ use super::staging::Staging;
 use crate::exit::{Context, Error, Result};
 use crate::output::note;
 use crate::progress;
-use crate::source::Source;
+use crate::source::{Source, SourceFile};
 
 const CHUNK_BYTES: usize = 1 << 20;
 const PARTIAL_NAME: &str = "partial.tmp";
@@ -155,4 +155,15 @@ impl<'a> Transfer<'a> {
         }
         fs::remove_dir_all(&self.copies)
     }
+}
+
+/// Reads the copies that an interrupted restore has left, and removes the damaged ones.
+pub(super) fn check_earlier_copies(staging: &Staging, files: &[ListedFile]) -> Result<()> {
+    for listed in files {
+        let path = staging.copies().join(listed.id.name());
+        if path.exists() && results::check(SourceFile::at(&path)?, listed, &mut || {}).is_err() {
+            fs::remove_file(&path).context(path.display())?;
+        }
+    }
+    Ok(())
 }
