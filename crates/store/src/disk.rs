@@ -1,7 +1,9 @@
 //! The blocking steps that the server and the simulator share: the result files of a start, and the jobs of the state machine.
 
+use std::sync::Arc;
+
 use idem_engine::Node;
-use idem_protocol::results::ListedFile;
+use idem_protocol::results::{FileOp, ListedFile};
 use idem_protocol::{Lsn, UnixMs};
 use idem_results::{Fault, Inspection, Params, Reader, Results, inspect_again, read_counts};
 use idem_wal::recovery::LogReport;
@@ -151,6 +153,29 @@ impl<S: Storage> Checked<S> {
     }
 }
 
+/// The changes of `results/` that some replayed records have caused.
+pub struct Writes {
+    dead: Vec<ListedFile>,
+    ops: Vec<FileOp>,
+}
+
+impl Writes {
+    /// Takes the changes since the last call.
+    pub fn take(node: &mut Node) -> Writes {
+        let catalog = node.catalog_mut();
+        Writes {
+            dead: catalog.take_dead(),
+            ops: catalog.take_ops(),
+        }
+    }
+}
+
+/// Releases the items in `index` from the table, down to `limit_bytes` (0 = no limit).
+pub fn release<S: Storage>(node: &mut Node, index: Arc<Reader<S>>, limit_bytes: u64) {
+    node.catalog_mut().set_filters(index);
+    while limit_bytes > 0 && node.release(limit_bytes, usize::MAX) {}
+}
+
 /// Writes the files of the log after the snapshot again.
 pub struct Replay<S: Storage> {
     storage: S,
@@ -163,20 +188,20 @@ impl<S: Storage> Replay<S> {
     ///
     /// After a failed write, the items stay in memory. The state machine retries it and reports it.
     pub fn flush(&mut self, node: &mut Node, limit_bytes: u64) -> Result<(), FatalError> {
+        let index = self.write(Writes::take(node))?;
+        release(node, index, limit_bytes);
+        Ok(())
+    }
+
+    /// The half of [`Replay::flush`] that waits for the disk. The caller passes the returned index to [`release`].
+    pub fn write(&mut self, writes: Writes) -> Result<Arc<Reader<S>>, FatalError> {
         let start = self.found.snapshot.map_or(Lsn::ZERO, |(start, _)| start);
         // A long log can hold more than the disk. Any start from this snapshot writes these files again.
-        for file in node
-            .catalog_mut()
-            .take_dead()
-            .iter()
-            .filter(|file| file.id.seal >= start)
-        {
+        for file in writes.dead.iter().filter(|file| file.id.seal >= start) {
             let _ = self.storage.remove(Dir::Results, &file.id.name());
         }
-        let _ = retryable(self.results.apply(node.catalog_mut().take_ops()))?;
-        node.catalog_mut().set_filters(self.results.reader());
-        while limit_bytes > 0 && node.release(limit_bytes, usize::MAX) {}
-        Ok(())
+        let _ = retryable(self.results.apply(writes.ops))?;
+        Ok(self.results.reader())
     }
 
     /// Ends the replay. The caller then opens the node.

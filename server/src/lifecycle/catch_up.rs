@@ -2,18 +2,24 @@
 //!
 //! Nothing may be written before the verdict. The first pass therefore stops applying once a file needs a write.
 
-use idem_store::disk::Replay;
-use std::io;
 use std::ops::Range;
+use std::sync::mpsc::{channel, sync_channel};
+use std::{io, thread};
 
 use idem_engine::Node;
 use idem_engine::keyspace::PREFETCH_KEYS;
 use idem_protocol::Lsn;
 use idem_protocol::wal::Record;
+use idem_store::disk::{self, Replay, Writes};
 use idem_wal::reader::{LogReader, LogStep, frame_records};
 use idem_wal::storage::DiskStorage;
 
 use super::recover::Expiry;
+
+/// The writer gets the results of at most this much log at a time. Up to three such batches are in memory.
+const BATCH_BYTES_MAX: u64 = 4 << 20;
+/// A server with a low `result-memory-bytes` gets smaller batches.
+const BATCHES_PER_LIMIT: u64 = 16;
 
 /// Applies the records in `rest`, which the verdict has accepted. `limit_bytes` bounds the items in the table.
 pub(super) fn run(
@@ -26,6 +32,45 @@ pub(super) fn run(
     if rest.is_empty() {
         return Ok(());
     }
+    let batch_bytes = match limit_bytes {
+        0 => BATCH_BYTES_MAX,
+        limit => BATCH_BYTES_MAX.min(limit / BATCHES_PER_LIMIT),
+    };
+    // The syncs of the result files took a quarter of a start, so another thread waits for them.
+    thread::scope(|scope| {
+        let (to_writer, batches) = sync_channel(1);
+        let (to_loader, indexes) = channel();
+        let write_all = move || {
+            for writes in batches {
+                // A send fails only after the replay has ended.
+                let _ = to_loader.send(replay.write(writes).map_err(io::Error::other)?);
+            }
+            io::Result::Ok(())
+        };
+        let writer = thread::Builder::new()
+            .name("idem-results".to_owned())
+            .spawn_scoped(scope, write_all)?;
+        let applied = apply(storage, node, rest, batch_bytes, move |node| {
+            to_writer.send(Writes::take(node)).map_err(io::Error::other)?;
+            if let Some(index) = indexes.try_iter().last() {
+                disk::release(node, index, limit_bytes);
+            }
+            Ok(())
+        });
+        // The writer's failure also fails the next send, and is its cause.
+        writer.join().expect("a panic ends the process").and(applied)
+    })
+}
+
+/// Applies the records, and calls `after_batch` after each full batch.
+fn apply(
+    storage: &DiskStorage,
+    node: &mut Node,
+    rest: Range<Lsn>,
+    batch_bytes: u64,
+    mut after_batch: impl FnMut(&mut Node) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut batch_end = rest.start.plus(batch_bytes);
     let (mut log, mut expiry, mut at) = (
         LogReader::open(storage, rest.start)?,
         Expiry::default(),
@@ -42,20 +87,23 @@ pub(super) fn run(
             .map(|raw| (raw.decode().ok(), raw))
             .peekable();
         while records.peek().is_some() {
-            let batch = Vec::from_iter(records.by_ref().take(PREFETCH_KEYS));
-            let keys = batch.iter().filter_map(|(record, raw)| match record {
+            let chunk = Vec::from_iter(records.by_ref().take(PREFETCH_KEYS));
+            let keys = chunk.iter().filter_map(|(record, raw)| match record {
                 Some(Record::IdempotencyPut { key, .. }) => Some((raw.db, *key)),
                 _ => None,
             });
             node.keyspace().prefetch(keys);
-            for (record, raw) in batch {
+            for (record, raw) in chunk {
                 let record = record.filter(|_| raw.lsn == at).ok_or_else(|| changed(at))?;
                 at = raw.end();
                 node.recover(at, raw.time, raw.db, &record);
                 expiry.after_record(node, raw.time);
             }
         }
-        replay.flush(node, limit_bytes).map_err(io::Error::other)?;
+        if at >= batch_end {
+            after_batch(node)?;
+            batch_end = at.plus(batch_bytes);
+        }
     }
     Ok(())
 }
