@@ -193,11 +193,17 @@ impl Source {
         results::check(self.open(Dir::Results, &listed.id.name())?, listed, &mut || {})
     }
 
-    /// Gives a file a second name in the directory `into`.
+    /// Gives a regular file a second name in the directory `into`.
     pub(crate) fn link(&self, dir: Dir, name: &str, into: &Path) -> io::Result<()> {
-        // A link to a symlink would break with the source. A renewal can rename a backup at any time.
-        let file = self.disk.current_path().join(dir.join(name)).canonicalize()?;
-        std::fs::hard_link(file, into.join(name))
+        let link = into.join(name);
+        // A renewal can rename a backup at any time.
+        std::fs::hard_link(self.disk.current_path().join(dir.join(name)), &link)?;
+        // A symlink could lead to any file of root. The check uses the new name, which the source's owner cannot replace.
+        if !link.symlink_metadata()?.is_file() {
+            std::fs::remove_file(link)?;
+            return Err(io::Error::other(format!("{name} is not a regular file")));
+        }
+        Ok(())
     }
 
     fn lsns(&self, dir: Dir) -> Result<Vec<Lsn>> {

@@ -162,3 +162,23 @@ fn the_temporary_directory_of_a_running_restore_is_not_removed() {
     sandbox.run("restore data --into new", 1);
     assert_eq!(sandbox.list("."), ["./data", "./new.restore-tmp"]);
 }
+
+/// Root restores a directory that the server's user can write, and then gives that user the new one.
+#[test]
+fn the_target_of_a_symlink_is_never_linked() {
+    let sandbox = Sandbox::new("two-snapshots");
+    let result_file = sandbox.list("data/results").remove(0);
+    fs::rename(sandbox.path(&result_file), sandbox.path("moved")).unwrap();
+    fs::write(sandbox.path("secret"), "of root").unwrap();
+    fs::create_dir_all(sandbox.path("data/index")).unwrap();
+    symlink(sandbox.path("moved"), sandbox.path(&result_file)).unwrap();
+    symlink(sandbox.path("secret"), sandbox.path("data/index/1.idx")).unwrap();
+    sandbox.run("restore data --into new", 0);
+    for target in ["moved", "secret"] {
+        assert_eq!(sandbox.path(target).metadata().unwrap().nlink(), 1, "{target}");
+        sandbox.remove(target);
+    }
+    assert!(sandbox.list("new/index").is_empty());
+    let new = sandbox.path("new");
+    assert_eq!(code(&walctl(&["verify", new.to_str().unwrap()])), 0);
+}
