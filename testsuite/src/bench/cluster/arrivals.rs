@@ -174,9 +174,14 @@ fn measure_postgres(
     let standbys = Standbys::start(postgres)?;
     let logs = postgres.dir.with_extension("latencies");
     fs::create_dir(&logs).map_err(Failure::io(logs.display()))?;
+    // `--time` includes the time to connect. On a busy machine, a quick run could thus end without any operation.
+    let limit = match options.phase_operations {
+        u64::MAX => format!("--time={}", duration.as_secs().max(1)),
+        operations => format!("--transactions={}", operations.div_ceil(CONNECTIONS)),
+    };
     let flags = [
         format!("--rate={PER_SECOND}"),
-        format!("--time={}", duration.as_secs().max(1)),
+        limit,
         "--define=step=0".to_owned(),
         "--log".to_owned(),
         format!("--log-prefix={}/log", logs.display()),
