@@ -30,6 +30,7 @@ mod extension;
 mod line;
 mod log;
 mod marker;
+mod new_directory;
 mod output;
 mod output_guard;
 mod ownership;

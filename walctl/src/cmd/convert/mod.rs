@@ -21,10 +21,10 @@ use idem_wal::recovery::LogReport;
 
 use self::old::Old;
 use self::results::NewFiles;
-use super::restore::staging::{self, Staging};
-use super::restore::{origin, skip_epoch, write};
 use crate::exit::{Context, Error, Exit, Result};
 use crate::log::{Log, Part};
+use crate::new_directory::staging::{self, Staging};
+use crate::new_directory::{origin, skip_epoch, write};
 use crate::output::{Output, note, object};
 use crate::source::Source;
 use crate::state::{Key, State, Totals, string};

@@ -5,9 +5,7 @@
 
 mod plan;
 mod rebuild;
-pub(super) mod staging;
 mod transfer;
-pub(super) mod write;
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
@@ -16,15 +14,13 @@ use std::path::{Path, PathBuf};
 use idem_cli::text::Time;
 use idem_protocol::results::FileId;
 use idem_protocol::wal::Record;
-use idem_protocol::{ClusterId, Epoch, HistoryEntry, NodeId};
-use idem_wal::recovery::epoch_start_bytes;
 use idem_wal::recovery::restore::Origin;
 
 use self::plan::{Plan, total_bytes};
-use self::staging::Staging;
 use self::transfer::Transfer;
-use self::write::random;
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
+use crate::new_directory::staging::{self, Staging};
+use crate::new_directory::{origin, skip_epoch, write};
 use crate::output::{Output, note, object};
 use crate::progress;
 use crate::source::Source;
@@ -320,55 +316,6 @@ fn fill(
         rebuilt_keys: rebuilt.keys,
         linked_bytes: Some(transfer.linked_bytes),
     }))
-}
-
-/// Chooses the new ids, and finds the highest epoch that any file of the source mentions.
-pub(super) fn origin(
-    source: &Source,
-    state: &State,
-    highest_epoch: u64,
-    same_cluster: bool,
-) -> Result<Origin> {
-    let cluster = if same_cluster {
-        let known = source.identity().map(|(cluster, _)| cluster).or(state.cluster);
-        known.ok_or_else(|| Error::usage("--same-cluster: no readable file contains the cluster id"))?
-    } else {
-        ClusterId(random()?)
-    };
-    let highest_epoch = source
-        .headers()
-        .map(|header| header.epoch.number)
-        .chain(source.control().map(|control| control.newest_epoch.number))
-        .chain(state.history.last().map(|entry| entry.epoch.number))
-        .fold(highest_epoch, u64::max);
-    Ok(Origin {
-        node: NodeId(random()?),
-        cluster,
-        lsn: state.lsn,
-        log_time: state.time,
-        last_record_crc: state.last_crc,
-        history: state.history.clone(),
-        highest_epoch,
-    })
-}
-
-/// Inserts an epoch whose log is not kept. It has positions for this many items and their Seals.
-///
-/// Any other node of the cluster then needs a full copy. It must not resume, because the new log refers to result files
-/// that only this directory has, such as those of the open span.
-pub(super) fn skip_epoch(origin: &mut Origin, items: u64) -> Result<()> {
-    origin.highest_epoch = origin.highest_epoch.saturating_add(1);
-    let epoch = Epoch {
-        number: origin.highest_epoch,
-        nonce: getrandom::u64().context("reading random bytes")?,
-    };
-    origin.history.push(HistoryEntry {
-        epoch,
-        node: origin.node,
-        first_lsn: origin.lsn,
-    });
-    origin.lsn = origin.lsn.plus(epoch_start_bytes() + 2 * items);
-    Ok(())
 }
 
 fn confirm() -> Result<()> {

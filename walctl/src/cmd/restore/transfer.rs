@@ -14,8 +14,8 @@ use idem_wal::storage::durable::read_exact_or_end;
 use idem_wal::storage::{Dir, Storage};
 
 use super::plan::total_bytes;
-use super::staging::Staging;
 use crate::exit::{Context, Error, Result};
+use crate::new_directory::staging::Staging;
 use crate::output::note;
 use crate::progress;
 use crate::source::{Source, SourceFile};

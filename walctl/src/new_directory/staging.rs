@@ -100,7 +100,7 @@ impl Staging {
     }
 
     /// Fails unless `bytes` are free.
-    pub(super) fn require_space(&self, bytes: u64) -> Result<()> {
+    pub(crate) fn require_space(&self, bytes: u64) -> Result<()> {
         let disk = rustix::fs::statvfs(&self.path).context("measuring the free space")?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         if free < bytes {
@@ -112,7 +112,7 @@ impl Staging {
     }
 
     /// The directory for copies of result files.
-    pub(super) fn copies(&self) -> PathBuf {
+    pub(crate) fn copies(&self) -> PathBuf {
         self.path.join(COPIES)
     }
 
@@ -151,7 +151,7 @@ impl Drop for Staging {
 }
 
 /// Tells the operator about the copies that a failed restore has left.
-pub(super) fn note_leftover(destination: &Path) {
+pub(crate) fn note_leftover(destination: &Path) {
     let path = temporary_path(destination);
     if has_copies(&path) {
         note!(

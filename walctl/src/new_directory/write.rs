@@ -21,7 +21,7 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 const METADATA_BYTES: u64 = 256 << 10;
 
 /// The disk space that [`write()`] needs, without the result files.
-pub(super) fn required_bytes(state: &State) -> u64 {
+pub(crate) fn required_bytes(state: &State) -> u64 {
     let items: u64 = chunks(
         state,
         state.lsn,
@@ -71,7 +71,7 @@ pub(crate) fn write(storage: &DiskStorage, state: &State, origin: &Origin) -> Re
 }
 
 /// Stores today's date. The server would otherwise take the age of the backup for a wrong clock, and refuse to start.
-pub(super) fn confirm_date(storage: &DiskStorage, mut control: Control) -> Result<()> {
+pub(crate) fn confirm_date(storage: &DiskStorage, mut control: Control) -> Result<()> {
     let today = TimeZone::UTC.to_datetime(Timestamp::now()).date();
     (control.pending_change, control.pending_detail) = (PENDING_RESTORE, today.to_string());
     ControlFile::create(storage.clone(), control).context("writing the control file")?;

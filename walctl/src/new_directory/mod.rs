@@ -1,0 +1,7 @@
+//! Turns a state into a new data directory, for `restore` and `convert`.
+
+mod origin;
+pub(crate) mod staging;
+pub(crate) mod write;
+
+pub(crate) use origin::{origin, skip_epoch};
