@@ -5,23 +5,22 @@
 
 mod plan;
 mod rebuild;
+mod report;
 mod transfer;
 
 use std::collections::BTreeSet;
-use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
-use idem_cli::text::Time;
 use idem_protocol::results::FileId;
 use idem_protocol::wal::Record;
 use idem_wal::recovery::restore::Origin;
 
-use self::plan::{Plan, total_bytes};
+use self::plan::Plan;
 use self::transfer::Transfer;
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::new_directory::staging::{self, Staging};
 use crate::new_directory::{origin, skip_epoch, write};
-use crate::output::{Output, note, object};
+use crate::output::{Output, note};
 use crate::progress;
 use crate::source::Source;
 use crate::state::{self, Built, Loss, Point, State, Target, Totals};
@@ -111,11 +110,23 @@ struct Prepared {
     loss: Loss,
     /// The totals of the damaged result files.
     damage: Totals,
+    /// The totals of the whole state, with `--verify`.
+    verified: Option<Totals>,
+    /// The keys in the new snapshot and in the kept files.
+    kept_keys: u64,
+    /// The space that the new directory needs besides the kept files.
+    new_bytes: u64,
+}
+
+impl Prepared {
+    fn loses_keys(&self) -> bool {
+        !self.loss.is_empty() || !self.damage.lost_files.is_empty()
+    }
 }
 
 struct Written {
     rebuilt_keys: u64,
-    linked_bytes: Option<u64>,
+    linked_bytes: u64,
 }
 
 fn restore(
@@ -126,34 +137,22 @@ fn restore(
     out: &mut Output,
 ) -> Result<Attempt<()>> {
     let mut prepared = prepare(args, source, bad_files.clone())?;
-    let Prepared {
-        state,
-        plan,
-        loss,
-        damage,
-        ..
-    } = &prepared;
-    let verified = args.verify.then(|| state.totals()).transpose()?;
-    let table_keys = state.live().filter(|(_, entry)| entry.item().is_none()).count() as u64;
-    let kept_keys = plan.kept_keys(source, state);
-    let new_bytes = write::required_bytes(state) + plan.written_bytes();
     progress::finish();
-    report_loss(source, &prepared);
-
+    report::loss(source, &prepared);
     let written = if args.dry_run {
         Written {
-            rebuilt_keys: rebuild::run(state, plan, damage, None)?.keys,
-            linked_bytes: None,
+            rebuilt_keys: rebuild::run(&prepared.state, &prepared.plan, &prepared.damage, None)?.keys,
+            linked_bytes: 0,
         }
     } else {
-        if (!loss.is_empty() || !damage.lost_files.is_empty()) && !args.yes {
-            confirm()?;
+        if prepared.loses_keys() && !args.yes {
+            report::confirm()?;
         }
         let staging = Staging::create(destination)?;
         if args.verify {
-            transfer::check_earlier_copies(&staging, &plan.kept)?;
+            transfer::check_earlier_copies(&staging, &prepared.plan.kept)?;
         }
-        match fill(&staging, source, &mut prepared, new_bytes) {
+        match fill(&staging, source, &mut prepared) {
             Ok(Attempt::Done(written)) => staging.publish(source).map(|()| written)?,
             Ok(Attempt::FoundDamage(files)) => return Ok(Attempt::FoundDamage(files)),
             Err(Error::Failed(exit, message)) => {
@@ -163,51 +162,7 @@ fn restore(
         }
     };
     progress::finish();
-
-    let Prepared {
-        state,
-        origin,
-        plan,
-        loss,
-        damage,
-    } = prepared;
-    let kept_deployment = match state.keyspace.ownership() {
-        Some(shard) => Some(shard.layout.deployment),
-        None => args.same_cluster.then_some(origin.cluster),
-    };
-    if !args.dry_run {
-        note!("restored into {}", args.into.display());
-        if !args.verify && written.linked_bytes > Some(0) {
-            note!(
-                "older result files were linked without a check; keep the source until walctl verify has passed on the new directory"
-            );
-        }
-        if kept_deployment.is_none() {
-            note!(
-                "this is a new deployment, so running clients refuse it; restart them, and change a configured id"
-            );
-        }
-    }
-    out.print(&object! {
-        lsn: state.lsn.get(),
-        time_ms: out.is_json().then_some(state.time.get()),
-        time: (!out.is_json()).then(|| Time::from(state.time).to_string()),
-        epoch: origin.highest_epoch.saturating_add(1),
-        keys: verified.as_ref().map_or(table_keys + kept_keys + written.rebuilt_keys, |totals| totals.keys),
-        digest: verified.map(|totals| totals.digest.to_string()),
-        node: (!args.dry_run).then(|| origin.node.to_string()),
-        cluster: (!args.dry_run).then(|| origin.cluster.to_string()),
-        deployment: kept_deployment.or((!args.dry_run).then_some(origin.cluster)).map(|id| id.to_string()),
-        bytes: new_bytes + total_bytes(&plan.kept),
-        linked_bytes: written.linked_bytes.filter(|bytes| *bytes > 0),
-        damage_lsn: loss.first_damage.map(|lsn| lsn.get()),
-        lost_ranges: loss.gap_count,
-        dropped_records: loss.dropped,
-        salvaged_records: loss.salvaged,
-        lost_results: (damage.lost_results > 0).then_some(damage.lost_results),
-        lost_files: (!damage.lost_files.is_empty()).then_some(damage.lost_files.len()),
-        dry_run: args.dry_run.then_some(true),
-    })?;
+    report::summary(args, &prepared, &written, out)?;
     Ok(Attempt::Done(()))
 }
 
@@ -247,7 +202,11 @@ fn prepare(args: &Args, source: &Source, mut bad_files: BTreeSet<FileId>) -> Res
     let damaged = plan.damaged(&state);
     state.take_from_log(&damaged)?;
     let damage = state.each_item_of(&damaged, |_| Ok(()))?;
+    let snapshot_keys = state.live().filter(|(_, entry)| entry.item().is_none()).count() as u64;
     Ok(Prepared {
+        verified: args.verify.then(|| state.totals()).transpose()?,
+        kept_keys: snapshot_keys + plan.kept_keys(source, &state),
+        new_bytes: write::required_bytes(&state) + plan.written_bytes(),
         state,
         origin,
         plan,
@@ -256,52 +215,18 @@ fn prepare(args: &Args, source: &Source, mut bad_files: BTreeSet<FileId>) -> Res
     })
 }
 
-fn report_loss(
-    source: &Source,
-    Prepared {
-        state, loss, damage, ..
-    }: &Prepared,
-) {
-    // For an intact log, this report says that nothing is left behind. That would mislead beside a lost file.
-    if damage.lost_files.is_empty() || !loss.is_empty() {
-        loss.report();
-    }
-    damage.report_lost_files();
-    if !damage.lost_files.is_empty() {
-        note!("the operations in lost files could run again; another node or a backup may have these files");
-    }
-    if damage.lost_results > 0 {
-        note!(
-            "{} keys have lost their result; they stay and get IOERR until their deadline",
-            damage.lost_results
-        );
-    }
-    // The source can be a stale backup, so this also holds when it is restored completely.
-    note!(
-        "the restored state ends at {}; a later operation is abandoned if its retry has created_at, and otherwise runs again",
-        Time::from(state.time)
-    );
-    if source.control().is_none() {
-        note!("without a valid control file, walctl cannot detect missing segments at the end of the log");
-    }
-}
-
-/// Writes the new directory. It needs `new_bytes` besides the kept files.
-fn fill(
-    staging: &Staging,
-    source: &Source,
-    prepared: &mut Prepared,
-    new_bytes: u64,
-) -> Result<Attempt<Written>> {
+/// Writes the new directory.
+fn fill(staging: &Staging, source: &Source, prepared: &mut Prepared) -> Result<Attempt<Written>> {
     let Prepared {
         state,
         origin,
         plan,
         damage,
+        new_bytes,
         ..
     } = prepared;
     let transfer = Transfer::link(source, staging, &plan.kept).context("linking the result files")?;
-    staging.require_space(new_bytes + transfer.uncopied_bytes())?;
+    staging.require_space(*new_bytes + transfer.uncopied_bytes())?;
     let damaged = transfer.copy()?;
     if !damaged.is_empty() {
         return Ok(Attempt::FoundDamage(damaged));
@@ -314,19 +239,6 @@ fn fill(
     transfer.finish().context("moving the copied files")?;
     Ok(Attempt::Done(Written {
         rebuilt_keys: rebuilt.keys,
-        linked_bytes: Some(transfer.linked_bytes),
+        linked_bytes: transfer.linked_bytes,
     }))
-}
-
-fn confirm() -> Result<()> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Err(Error::usage("nothing was written; add --yes to accept this loss"));
-    }
-    write!(io::stderr(), "walctl: accept this loss? [y/N] ").context("writing the prompt")?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).context("reading the answer")?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Error::usage("cancelled; nothing was written")),
-    }
 }
