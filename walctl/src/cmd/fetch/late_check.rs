@@ -9,13 +9,13 @@ use std::thread::JoinHandle;
 
 use idem_protocol::repl::Hello;
 use idem_protocol::results::ListedFile;
-use idem_replica::{Address, repair};
+use idem_replica::{Address, LinkError, repair};
 use idem_transport::Dialer;
 use idem_wal::results::{self, marks};
 use idem_wal::scrub;
 use idem_wal::storage::DiskStorage;
 
-use crate::exit::{Context, Result};
+use crate::exit::{Context, Exit, Result};
 use crate::output::note;
 
 /// A running check. Dropping it ends the check after the current file.
@@ -72,6 +72,11 @@ fn make_intact(storage: &DiskStorage, file: &ListedFile, peers: &[(Address, Dial
     let repaired = repair::fetch(storage, file, peers, hello, &mut results::BadCopies::default());
     match &repaired {
         Ok(()) => note!("replaced the damaged results/{}: {damage}", file.id),
+        Err(LinkError::Fatal(error)) => {
+            // After a failed sync, this disk may also lose the log that the main thread acknowledges.
+            note!("{error}");
+            std::process::exit(Exit::Failed as i32);
+        }
         Err(error) => note!(
             "cannot replace results/{} ({error}); walctl verify names the affected keys",
             file.id

@@ -16,7 +16,7 @@ use idem_replica::BACKUP_MARKER;
 use idem_replica::history::{Relation, compare};
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::lock::{DirLock, LOCK_WAIT};
-use idem_wal::results::{listed_by, marks};
+use idem_wal::results::marks;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 
 use super::backup::{Backup, copy_into, copy_params};
@@ -110,7 +110,9 @@ impl Renewal {
         let new = self.finish(&old, nodes, Damage::Accept)?;
         self.is_urgent.store(false, Ordering::Relaxed);
         let new = self.replace(old, new)?;
-        let files = listed_files(&Source::directory(&self.dir)?)?;
+        let files = Source::directory(&self.dir)?
+            .newest_file_list()
+            .unwrap_or_default();
         self.late_check = Some(LateCheck::begin(&self.dir, files, nodes.peers(), new.hello())?);
         Ok(new)
     }
@@ -196,19 +198,15 @@ fn link_results(old: &Path, new: &Path, is_urgent: &AtomicBool) -> Result<()> {
             source.check_result_file(file).is_ok()
         }
     };
-    for file in listed_files(&source)?.into_iter().filter(is_usable) {
-        let name = Dir::Results.join(&file.id.name());
-        let _ = fs::hard_link(old.join(&name), next.join(&name));
+    for file in source
+        .newest_file_list()
+        .unwrap_or_default()
+        .into_iter()
+        .filter(is_usable)
+    {
+        let _ = source.link(Dir::Results, &file.id.name(), &next.join(Dir::Results.path()));
     }
     Ok(())
-}
-
-/// The result files of the newest snapshot, if it is readable.
-fn listed_files(source: &Source) -> Result<Vec<ListedFile>> {
-    let newest = source.snapshots()?.pop();
-    Ok(newest
-        .and_then(|start| listed_by(source, start).ok())
-        .unwrap_or_default())
 }
 
 /// Removes a backup, but no other directory that has its name.
