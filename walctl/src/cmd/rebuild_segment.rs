@@ -81,6 +81,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         first: args.segment,
     };
     let temporary = path.with_added_extension("tmp");
+    if temporary.exists() {
+        return Err(Error::usage(format!(
+            "{} exists; remove it if an interrupted run has left it",
+            temporary.display()
+        )));
+    }
     let file = File::create_new(&temporary).context(temporary.display())?;
     let end = segment
         .rebuild(&backup, file, &temporary)
