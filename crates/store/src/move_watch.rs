@@ -19,9 +19,8 @@ impl MoveWatch {
     /// Notes the shard's state, and returns whether further slots may leave soon.
     pub(crate) fn expects_moves(&mut self, ownership: &Ownership, now: Duration) -> bool {
         // An import does not count, because the target may need the space of an earlier, failed one.
-        let is_giving = ownership
-            .move_at(&[Step::Moving, Step::Given, Step::Cleaning])
-            .is_some();
+        // `Given` does not count either, because it lasts for as long as the target is down.
+        let is_giving = ownership.move_at(&[Step::Moving, Step::Cleaning]).is_some();
         if is_giving || ownership.lsn != self.record {
             self.record = ownership.lsn;
             self.quiet_at = now + QUIET;
