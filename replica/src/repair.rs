@@ -83,6 +83,13 @@ fn download(
     hello: &Hello,
     bad: &mut BadCopies,
 ) -> Result<(), LinkError> {
+    // Each attempt would otherwise fill the disk again.
+    if storage
+        .available_bytes_in(Dir::Results)
+        .is_ok_and(|free| free < listed.bytes)
+    {
+        return Err(Retry(rustix::io::Errno::NOSPC.into()).into());
+    }
     let mut link = Link::connect(address, dialer, TIMEOUT, LinkHandle::new()?)?;
     link.queue(&Message::Hello(Hello {
         kind: LinkKind::Repair,
