@@ -18,6 +18,8 @@ use crate::shards::{POLL_INTERVAL, Roster, room, send};
 
 /// The command gives up after this many failed attempts at one move.
 const ATTEMPTS_MAX: u32 = 6;
+/// A shard reports the progress of a move as a fraction of this number.
+const PROGRESS_END: u64 = 1 << 32;
 /// The delay after the first failed attempt. It doubles, so that the attempts outlast a failover.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -68,7 +70,7 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
     };
     let mut slots_max = usize::from(args.move_slots);
     let moves = plan(&roster, slots_max)?;
-    let slots = moves.iter().map(|next| next.slots.len() as u64).sum();
+    let slots = moves.iter().map(|next| next.slots.len() as u64).sum::<u64>();
     note(format!(
         "{} with {}",
         counted(moves.len() as u64, "move"),
@@ -82,9 +84,9 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
             .iter()
             .try_for_each(|next| print_move(next, "would move", out));
     }
-    let style = ProgressStyle::with_template("moving {bar:40} {pos}/{len} slots, {msg}")
+    let style = ProgressStyle::with_template("{msg} {wide_bar} {percent}%, {eta} left")
         .expect("the template is valid");
-    let bar = ProgressBar::new(slots)
+    let bar = ProgressBar::new(PROGRESS_END)
         .with_style(style)
         .with_finish(ProgressFinish::AndClear);
     let mut failures = 0;
@@ -107,7 +109,6 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
             .is_empty()
         {
             failures = 0;
-            bar.inc(next.slots.len() as u64);
             bar.suspend(|| print_move(&next, "moved", out))?;
             continue;
         }
@@ -168,7 +169,8 @@ async fn wait_until_idle(deployment: &Deployment, roster: &mut Roster, bar: &Pro
         let Some((state, open)) = busy.iter().min_by_key(|(_, open)| open.step == Step::Importing) else {
             return Ok(());
         };
-        bar.set_message(format!("{} {}%", open.step.name(), (state.progress * 100) >> 32));
+        bar.set_message(format!("{} {} slots", open.step.name(), open.slots.len()));
+        bar.set_position(state.progress);
         // Without a terminal, there is no bar.
         if bar.is_hidden() {
             let text = format!("{} moves the slots {}", state.dialed, open.slots);
