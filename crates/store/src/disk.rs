@@ -84,6 +84,8 @@ pub fn check<S: Storage>(
     if !inspection.unknown.is_empty() {
         return Err(inspection.unknown);
     }
+    // After a restore, an empty node has its old files in `next/`. Their index is useful again once it has its copy.
+    inspection.keeps_unused_indexes = report.end_lsn == Lsn::ZERO;
     let found = Inventory {
         snapshot: report
             .snapshot
@@ -103,6 +105,11 @@ pub fn check<S: Storage>(
 }
 
 impl<S: Storage> Checked<S> {
+    /// The number of keys that [`Checked::open`] must read, because their files have no index.
+    pub fn unindexed_keys(&self) -> u64 {
+        self.inspection.unindexed.iter().map(|file| file.items).sum()
+    }
+
     /// Whether the missing indexes may not fit. The caller then removes the files whose death is committed, before it opens the log.
     pub fn lacks_room(&self) -> bool {
         // An index is smaller than its files.

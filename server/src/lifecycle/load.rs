@@ -392,6 +392,9 @@ impl Loader {
         if role != Role::ClusterNode {
             checked.make_room(opened.log_time);
         }
+        if let keys @ 1.. = checked.unindexed_keys() {
+            tracing::info!(keys, "indexing the result files that have no index");
+        }
         let mut replay = checked.open(node).map_err(|error| failed(&error))?;
         catch_up::run(&log.storage, node, &mut replay, behind.rest, limit_bytes)
             .map_err(|error| failed(&error))?;

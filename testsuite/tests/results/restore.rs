@@ -172,16 +172,39 @@ fn a_disk_that_is_85_percent_full_suffices() {
     complete(&mut node.client(), 20_000..20_010, HOUR_MS);
 }
 
+/// Prepares an empty node as docs/guides/backup.md does.
+fn keep_old_files(old: &Node, node: &Node) {
+    fs::create_dir_all(node.data.join("next")).unwrap();
+    files::copy(&old.data.join("results"), &node.data.join("next/results"));
+    files::copy(&old.data.join("index"), &node.data.join("index"));
+}
+
+#[test]
+fn the_other_nodes_do_not_read_the_files_that_they_keep() {
+    let cost_of = |source: &Node, keys: u32| {
+        let options = all_on_disk().option("scrub-interval-seconds", "0");
+        let nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(options));
+        restore(&[], source, &nodes[0].data);
+        nodes[1..].iter().for_each(|node| keep_old_files(source, node));
+        let cluster = Cluster::of(nodes).start();
+        cluster.wait_until_whole();
+        let cost = IoBytes::of(cluster[1].server().pid());
+        cluster.switch_to(1);
+        assert_replays(&cluster[1], keys - 100..keys);
+        Some(cost)
+    };
+    // A node reads each file that it receives, to check it. The written bytes depend on the timing of its spares.
+    let (read, _) = growth(cost_of).unwrap();
+    assert!(read < 0.5);
+}
+
 #[test]
 fn the_other_nodes_keep_their_files_and_repair_a_linked_one_without_changing_the_source() {
     let source = stopped_source(3);
     let nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(all_on_disk()));
-    // docs/guides/backup.md prepares the other nodes in this way.
     let kept = [1, 2].map(|index| {
-        let next = nodes[index].data.join("next");
-        fs::create_dir_all(&next).unwrap();
-        files::copy(&source.data.join("results"), &next.join("results"));
-        inodes(&next)
+        keep_old_files(&source, &nodes[index]);
+        inodes(&nodes[index].data.join("next"))
     });
     let damaged = result_files(&source.data).into_iter().min().unwrap();
     files::flip(&damaged, 500);
@@ -192,9 +215,14 @@ fn the_other_nodes_keep_their_files_and_repair_a_linked_one_without_changing_the
     let cluster = Cluster::of(nodes).start();
     assert_eq!(cluster.wait_until_whole(), 0);
     assert_eq!([1, 2].map(|index| inodes(&cluster[index].data)), kept);
+    for index in 0..3 {
+        let log = cluster[index].server().stderr();
+        assert!(!log.contains("indexing the result files"), "{log}");
+    }
     wait_until("the primary has repaired the file", || {
-        unreadable(&mut cluster[0].client(), 0..3 * KEYS_PER_FILE).is_empty()
+        unreadable(&mut cluster[0].client(), 0..1).is_empty()
     });
+    assert_replays(&cluster[0], 0..3 * KEYS_PER_FILE);
     assert_eq!(cluster[0].ask("FLUSHALL"), "OK");
     wait_until("the primary has removed the links", || {
         result_files(&cluster[0].data).is_empty()
