@@ -11,6 +11,7 @@ use idem_testsuite::process::kill::Process;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, binaries};
 use idem_testsuite::rng::Rng;
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::wait_up_to;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -42,7 +43,10 @@ fn text(path: &Path) -> &str {
 fn work(mut client: Client, seed: u64, stop: &AtomicBool) {
     let mut rng = Rng::new(seed);
     let value = "v".repeat(8000);
-    while !stop.load(Ordering::Relaxed) {
+    for count in (1..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+        if count % 1000 == 0 {
+            wait_for_backup(&mut client);
+        }
         let key = rng.below(40);
         let owner = rng.below(3);
         let command = match rng.below(12) {
@@ -71,16 +75,27 @@ impl Drop for StopOnDrop<'_> {
     }
 }
 
-/// Where the server's log ends.
-fn end(client: &mut Client) -> u64 {
+fn info_number(client: &mut Client, name: &str) -> Option<u64> {
     let Value::Bulk(text) = client.ask("INFO") else {
         panic!("INFO answers a string");
     };
     let text = String::from_utf8(text).expect("INFO is text");
-    let found = text.lines().find_map(|line| line.strip_prefix("wal_lsn:"));
-    found
-        .and_then(|lsn| lsn.parse().ok())
-        .expect("wal_lsn is in INFO")
+    text.lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok())
+}
+
+/// Where the server's log ends.
+fn end(client: &mut Client) -> u64 {
+    info_number(client, "wal_lsn").expect("wal_lsn is in INFO")
+}
+
+/// On a busy machine, the writers could otherwise leave the backup behind by more than the kept log.
+fn wait_for_backup(client: &mut Client) {
+    let began = Instant::now();
+    wait_up_to(TIMEOUT, "the backup has the earlier writes", || {
+        let waited = began.elapsed();
+        info_number(client, "backup_age_ms").is_some_and(|age_ms| Duration::from_millis(age_ms) <= waited)
+    });
 }
 
 /// Fetches the log up to its present end.

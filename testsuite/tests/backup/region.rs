@@ -11,7 +11,7 @@ use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, options, reserve_port};
 use idem_testsuite::process::kill::Process;
 use idem_testsuite::require::skip;
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
 
 use super::machines::{Machines, block};
 use crate::results::support::{HOUR_MS, assert_replays, complete, fill_file, inodes};
@@ -63,7 +63,8 @@ impl Region {
 /// Retries operations that were created at `created`. Returns how many are lost; none may run again.
 fn count_lost(node: &Node, numbers: Range<u32>, created: Instant) -> usize {
     let is_lost = |number: &u32| {
-        let age_ms = created.elapsed().as_millis();
+        // The server subtracts the age from the command's arrival, so a delayed command would seem younger.
+        let age_ms = (created.elapsed() + TIMEOUT).as_millis();
         let reply = node.ask(&format!(
             "IDEM op:{number} BEGIN f retry {HOUR_MS} HOLD 1 KEEP AGE {age_ms}"
         ));
@@ -81,12 +82,10 @@ fn a_distant_backup_is_restored() {
     complete(&mut region.primary.client(), 100..200, HOUR_MS);
     region.primary.kill();
 
-    let began = Instant::now();
     let restored = region.restore(BACKUP);
-    let duration = began.elapsed();
     assert_replays(&restored, 0..100);
     let lost = count_lost(&restored, 100..200, created);
-    println!("a distant backup: {lost} of 200 operations lost, serving after {duration:?}");
+    println!("a distant backup: {lost} of 200 operations lost");
 }
 
 struct Bucket {
@@ -161,7 +160,7 @@ fn object_storage_is_restored_also_after_an_interrupted_upload() {
     let inside_a_result_file = format!(
         r#"rclone() {{
             env rclone "$@" --bwlimit 16k &
-            until [ $(ls {}/results | wc -l) -gt {} ]; do sleep 0.05; done
+            until [ $(ls {}/results | wc -l) -gt {} ]; do kill -0 $! || exit 1; sleep 0.05; done
             kill -KILL $!; wait; echo "killed $1"; exit 1
         }}"#,
         bucket.dir.display(),
@@ -179,12 +178,9 @@ fn object_storage_is_restored_also_after_an_interrupted_upload() {
     assert!(inodes(&bucket.dir).is_superset(&first_upload));
     region.primary.kill();
 
-    let began = Instant::now();
     let restored = bucket.restore(&mut region, SPARES[0]);
-    let duration = began.elapsed();
     assert_replays(&restored, 0..100);
     let lost = count_lost(&restored, 100..400, created);
-    println!("object storage: {lost} of 400 operations lost, serving after {duration:?}");
     assert_eq!(lost, 300);
 
     // The next upload completes, and removes what it does not need.

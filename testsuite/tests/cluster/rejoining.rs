@@ -64,8 +64,7 @@ fn a_truncation_does_not_read_the_filters_again() {
     wait_until("the old primary has synced the record", || {
         cluster[old].number("wal_synced_lsn") > lsn
     });
-    cluster.set_timeouts(Timeouts::QUICK);
-    cluster.successor_of(old);
+    cluster.allow_failover(old);
     network.heal();
     assert_closed(&mut client);
     cluster.settle();

@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use idem_protocol::slot::slot;
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::process::IoBytes;
 use idem_testsuite::shards::Shards;
-use idem_testsuite::wait::wait_for_scrub;
+use idem_testsuite::wait::{TIMEOUT, wait_up_to};
 
 use crate::results::support::*;
 
@@ -26,6 +27,24 @@ struct Cost {
     read: f64,
     logged: f64,
     remaining: f64,
+    /// A busy machine has cancelled a move, or may have delayed one until the compaction began. Both repeat work.
+    was_disturbed: bool,
+}
+
+/// A shard compacts after this time without a move.
+const QUIET: Duration = Duration::from_secs(5);
+
+/// Asserts that a run keeps its budget. Only a disturbed run gets another attempt.
+#[track_caller]
+fn assert_budget(run: impl Fn() -> Cost, is_within_budget: impl Fn(&Cost) -> bool) {
+    for _ in 0..3 {
+        let cost = run();
+        if is_within_budget(&cost) {
+            return;
+        }
+        assert!(cost.was_disturbed, "{cost:?}");
+    }
+    panic!("three runs have exceeded the budget");
 }
 
 /// Starts `all` shards, of which the first `owners` have the slots.
@@ -67,14 +86,18 @@ impl Source<'_> {
             IoBytes::of(node.server().pid()),
             node.number("master_repl_offset"),
         );
+        let began = Instant::now();
         moves();
-        wait_for_scrub("the old file is removed", || !self.file.exists());
+        let was_disturbed =
+            began.elapsed() >= QUIET || node.server().stderr().contains("the source keeps its slots");
+        wait_up_to(5 * TIMEOUT, "the old file is removed", || !self.file.exists());
         node.wait_for("compaction_running", "0");
         let share = |bytes: u64| bytes as f64 / self.file_bytes as f64;
         let cost = Cost {
             read: share((IoBytes::of(node.server().pid()) - io).read),
             logged: share(node.number("master_repl_offset") - lsn),
             remaining: share(disk_bytes(&node.data.join("results"))),
+            was_disturbed,
         };
         println!("{} bytes: {cost:?}", self.file_bytes);
         let mut router = self.shards.router();
@@ -86,12 +109,15 @@ impl Source<'_> {
     }
 }
 
+fn add_a_shard(owners: usize, operations: u32) -> Cost {
+    let shards = start(owners, owners + 1);
+    Source::fill(&shards, 0..operations).cost_of(|| shards.rebalance(&[]))
+}
+
 fn one_shard_becomes_two(operations: u32) {
-    let shards = start(1, 2);
-    let cost = Source::fill(&shards, 0..operations).cost_of(|| shards.rebalance(&[]));
-    assert!(
-        cost.read <= 2.5 && cost.logged < 0.6 && cost.remaining < 0.55,
-        "{cost:?}"
+    assert_budget(
+        || add_a_shard(1, operations),
+        |cost| cost.read <= 2.5 && cost.logged < 0.6 && cost.remaining < 0.55,
     );
 }
 
@@ -107,19 +133,22 @@ fn a_split_reads_a_larger_shard_twice() {
 
 #[test]
 fn the_compaction_follows_the_last_move() {
-    let shards = start(1, 2);
-    let cost = Source::fill(&shards, 0..2000).cost_of(|| {
-        for first in (0..12_288).step_by(2048) {
-            shards.move_slots(0, 1, &format!("{first}-{}", first + 2047));
-        }
-    });
+    let six_moves = || {
+        let shards = start(1, 2);
+        Source::fill(&shards, 0..2000).cost_of(|| {
+            for first in (0..12_288).step_by(2048) {
+                shards.move_slots(0, 1, &format!("{first}-{}", first + 2047));
+            }
+        })
+    };
     // An earlier compaction would also log results that leave later.
-    assert!(cost.logged < 0.33, "{cost:?}");
+    assert_budget(six_moves, |cost| cost.logged < 0.33);
 }
 
 #[test]
 fn a_sixth_shard_frees_disk_space() {
-    let shards = start(5, 6);
-    let cost = Source::fill(&shards, 0..10_000).cost_of(|| shards.rebalance(&[]));
-    assert!(cost.read <= 2.5 && cost.remaining < 0.87, "{cost:?}");
+    assert_budget(
+        || add_a_shard(5, 10_000),
+        |cost| cost.read <= 2.5 && cost.remaining < 0.87,
+    );
 }

@@ -6,14 +6,16 @@ use std::path::Path;
 use idem_testsuite::files;
 use idem_testsuite::nodes::Node;
 use idem_testsuite::process::IoBytes;
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::wait::{TIMEOUT, wait_until, wait_up_to};
 
 use crate::results::support::*;
 
-/// Each attempt begins by creating the file's mark.
+/// Each attempt begins by creating the file's mark. The delay between two attempts grows to a minute.
 fn wait_for_attempt(node: &Node, name: &Path) {
     let mark = node.data.join(name).with_extension("res.damaged");
-    wait_until("an attempt has begun", || fs::remove_file(&mark).is_ok());
+    wait_up_to(5 * TIMEOUT, "an attempt has begun", || {
+        fs::remove_file(&mark).is_ok()
+    });
 }
 
 fn check_failing_attempts(operations: u32) {
@@ -28,6 +30,9 @@ fn check_failing_attempts(operations: u32) {
         assert!(node.ask("GET op:0").starts_with("-IOERR"));
     }
     for node in nodes {
+        wait_until("the first attempt has failed", || {
+            node.server().stderr().contains("cannot repair")
+        });
         node.wait_for("tombstones", &(operations - 1).to_string());
         node.wait_for("results_in_memory_bytes", "0");
     }

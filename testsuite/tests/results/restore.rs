@@ -92,8 +92,10 @@ fn on_one_file_system_the_cost_does_not_grow_with_the_results() {
     let cost_of = |source: &Node, keys| {
         let mut restored = Node::new("restored", all_on_disk());
         let cost = restore(&[], source, &restored.data);
-        let indexes = fs::read_dir(source.data.join("index")).unwrap();
-        let links = Vec::from_iter(indexes.map(|entry| entry.unwrap().metadata().unwrap().nlink()));
+        let paths = files::tree(&source.data.join("index")).into_keys();
+        // The stop can leave the temporary file of a merge.
+        let indexes = paths.filter(|path| path.extension().is_some_and(|extension| extension == "idx"));
+        let links = Vec::from_iter(indexes.map(|path| path.metadata().unwrap().nlink()));
         assert!(
             !links.is_empty() && links.iter().all(|count| *count == 2),
             "{links:?}"
