@@ -28,3 +28,34 @@ impl MoveWatch {
         now < self.quiet_at
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use idem_protocol::ClusterId;
+    use idem_protocol::shard::{Change, Layout, Move, MoveId, SlotSet};
+
+    use super::{Duration, Lsn, MoveWatch, Ownership, QUIET, Step};
+
+    #[test]
+    fn only_the_steps_in_which_the_source_works_postpone_compaction_for_long() {
+        let postpones = |step| {
+            let shard = ClusterId([1; 16]);
+            let mut ownership = Ownership::new(shard, Change::Moving, Layout::new(vec![(shard, Vec::new())]));
+            ownership.lsn = Lsn::new(1);
+            ownership.open = Some(Move {
+                id: MoveId::default(),
+                step,
+                partner: ClusterId([2; 16]),
+                slots: SlotSet::default(),
+            });
+            let mut watch = MoveWatch::default();
+            assert!(watch.expects_moves(&ownership, Duration::ZERO));
+            watch.expects_moves(&ownership, QUIET)
+        };
+        assert_eq!([Step::Moving, Step::Cleaning].map(postpones), [true; 2]);
+        assert_eq!(
+            [Step::Given, Step::Importing, Step::Received].map(postpones),
+            [false; 3]
+        );
+    }
+}

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use idem_protocol::slot::slot;
+use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::process::IoBytes;
 use idem_testsuite::shards::Shards;
@@ -151,4 +152,25 @@ fn a_sixth_shard_frees_disk_space() {
         || add_a_shard(5, 10_000),
         |cost| cost.read <= 2.5 && cost.remaining < 0.87,
     );
+}
+
+#[test]
+fn failed_moves_shrink_until_only_the_part_with_a_damaged_result_stays() {
+    let shards = start(1, 2);
+    // A source gives its highest slots first.
+    let moves_last = |n: &u32| (8192..9216).contains(&slot(format!("op:{n}").as_bytes()));
+    let number = (0..1000).find(moves_last).unwrap();
+    files::flip(&Source::fill(&shards, number..number + 1).file, 500);
+
+    let output = shards.idemctl("shards rebalance @0");
+    assert!(
+        output.stderr.contains("the source keeps these slots"),
+        "{}",
+        output.stderr
+    );
+    assert_eq!(shards[1].record().owned.to_string(), "9216-16383");
+    let reply = shards[0]
+        .primary()
+        .ask(&format!("IDEM op:{number} BEGIN f other 1000"));
+    assert!(reply.starts_with("-IOERR"), "{reply}");
 }
