@@ -21,16 +21,20 @@ pub fn generate(mut command: clap::Command, what: &str) -> Option<String> {
         let name = command.get_name().to_owned();
         clap_complete::generate(shell.parse::<Shell>().ok()?, &mut command, name, &mut text);
     } else {
-        let page = match what.strip_prefix("man-") {
-            Some(path) => path
-                .split('-')
-                .try_fold(&command, |parent, name| parent.find_subcommand(name))
-                .cloned(),
-            None => (what == "man").then_some(command),
-        };
-        Man::new(page?)
+        Man::new(find_command(&command, what.strip_prefix("man")?)?.clone())
             .render(&mut text)
             .expect("a vector accepts every write");
     }
     Some(String::from_utf8_lossy(&text).trim_end().to_owned())
+}
+
+/// Follows a path such as `-shards-add`. A command's name can contain hyphens too.
+fn find_command<'a>(parent: &'a clap::Command, path: &str) -> Option<&'a clap::Command> {
+    if path.is_empty() {
+        return Some(parent);
+    }
+    let path = path.strip_prefix('-')?;
+    parent
+        .get_subcommands()
+        .find_map(|child| find_command(child, path.strip_prefix(child.get_name())?))
 }
