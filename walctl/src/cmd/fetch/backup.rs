@@ -68,9 +68,12 @@ impl Backup {
         }
         marker::create(path)?;
         let opened = recovery::open(&storage, report, open_params()).context(&dir)?;
+        let mut log = LocalLog::new(opened, storage);
+        // A killed fetch leaves no seal, and the next heartbeat may be hours away. A restore would miss the last records.
+        log.seal().context(&dir)?;
         Ok(Backup {
             dir: path.to_owned(),
-            log: LocalLog::new(opened, storage),
+            log,
         })
     }
 
