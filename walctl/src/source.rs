@@ -29,6 +29,7 @@ pub(crate) struct Source {
     /// The name and first lsn of a single file. It is presented as the only segment of a directory.
     single_file: Option<(String, Lsn)>,
     was_live: bool,
+    had_control: bool,
 }
 
 /// A file that is open for reading. Reads advance the progress bar.
@@ -104,8 +105,10 @@ impl Source {
             disk,
             single_file,
             was_live: false,
+            had_control: false,
         };
         source.was_live = source.is_live();
+        source.had_control = !source.lacks(Dir::Root, CONTROL_NAME);
         if let Some(Rewind { lsn, name }) = source.pending_rewind() {
             note!(
                 "the server is truncating {} at lsn {lsn}; the cluster has discarded the later records. They are saved in diverged/{name}",
@@ -152,6 +155,23 @@ impl Source {
         self.lsns(Dir::Snap)
     }
 
+    fn lacks(&self, dir: Dir, name: &str) -> bool {
+        self.open(dir, name)
+            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    }
+
+    /// Fails if the whole directory is being removed, which would look like damage.
+    /// The renewal of a backup removes the oldest copy, and begins with its control file.
+    pub(crate) fn check_not_removed(&self) -> Result<()> {
+        if self.had_control && self.lacks(Dir::Root, CONTROL_NAME) {
+            return Err(Error::usage(format!(
+                "{} was removed while walctl was reading it, so ignore any findings; retry. Stop a walctl fetch before you read its previous copy",
+                self.path.display()
+            )));
+        }
+        Ok(())
+    }
+
     /// Whether a running server has removed this snapshot.
     pub(crate) fn has_removed_snapshot(&self, start: Lsn) -> bool {
         self.is_live() && self.snapshots().is_ok_and(|starts| !starts.contains(&start))
@@ -166,9 +186,7 @@ impl Source {
     /// Whether a running server has removed this result file after its death. A file that is present, or that the
     /// newest snapshot still lists, has no such excuse for a failed read.
     pub(crate) fn has_removed_file(&self, file: &ListedFile) -> bool {
-        let opened = self.open(Dir::Results, &file.id.name());
-        let is_gone = opened.is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
-        is_gone
+        self.lacks(Dir::Results, &file.id.name())
             && self.is_live()
             && self
                 .newest_file_list()

@@ -2,7 +2,8 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
 
 use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, outrun_the_log};
@@ -12,15 +13,10 @@ use serde_json::Value;
 
 use crate::results::support::*;
 
-#[test]
-fn only_a_file_that_the_server_has_removed_is_excused() {
-    let node = Node::primary(all_on_disk().option("scrub-interval-seconds", "0"));
-    let [noisy, flipped, missing, dead] =
-        [0..3000, 3000..3001, 3001..3002, 3002..3003].map(|keys| fill_file(&node, keys));
-    outrun_the_log(&node);
-    // The findings of the first file fill the pipe, which holds walctl back until this test reads on.
-    files::overwrite(&node.data.join(&noisy), 0, &vec![0; 3_000_000]);
-    files::flip(&node.data.join(&flipped), 500);
+/// Destroys the node's first file, which has 3,000 results, and starts `verify`.
+/// That file's findings fill the pipe, which holds walctl back until the caller reads on.
+fn blocked_verify(node: &Node, first_file: &Path) -> (Child, impl Iterator<Item = Value> + use<>) {
+    files::overwrite(&node.data.join(first_file), 0, &vec![0; 3_000_000]);
     let mut verify = Command::new(binaries::walctl())
         .args(["verify", "--json"])
         .arg(&node.data)
@@ -32,6 +28,29 @@ fn only_a_file_that_the_server_has_removed_is_excused() {
     findings
         .find(|finding| finding["kind"] == "damaged_result")
         .unwrap();
+    (verify, findings)
+}
+
+#[test]
+fn a_directory_that_is_removed_meanwhile_gets_no_verdict() {
+    let node = Node::primary(all_on_disk());
+    let file = fill_file(&node, 0..3000);
+    save_twice(&node);
+    node.stop();
+    let (mut verify, findings) = blocked_verify(&node, &file);
+    fs::remove_dir_all(&node.data).unwrap();
+    assert_eq!(findings.filter(|line| line.get("verdict").is_some()).count(), 0);
+    assert_eq!(verify.wait().unwrap().code(), Some(1));
+}
+
+#[test]
+fn only_a_file_that_the_server_has_removed_is_excused() {
+    let node = Node::primary(all_on_disk().option("scrub-interval-seconds", "0"));
+    let [noisy, flipped, missing, dead] =
+        [0..3000, 3000..3001, 3001..3002, 3002..3003].map(|keys| fill_file(&node, keys));
+    outrun_the_log(&node);
+    files::flip(&node.data.join(&flipped), 500);
+    let (mut verify, findings) = blocked_verify(&node, &noisy);
 
     assert_eq!(node.ask("DEL op:3002"), ":1");
     wait_until("two snapshots have passed, and the dead file is gone", || {

@@ -221,8 +221,11 @@ fn remove_backup(dir: &Path) -> Result<()> {
         )));
     }
     let _lock = DirLock::exclusive(dir, LOCK_WAIT).context(dir.display())?;
-    // The marker goes last, so that the next run can finish the removal.
+    // The control file goes first, so that readers notice the removal. The marker goes last, so that the next run can finish it.
     let remove = || {
+        if dir.join(CONTROL_NAME).exists() {
+            fs::remove_file(dir.join(CONTROL_NAME))?;
+        }
         for entry in fs::read_dir(dir)? {
             match entry? {
                 entry if entry.file_type()?.is_dir() => fs::remove_dir_all(entry.path())?,

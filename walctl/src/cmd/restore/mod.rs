@@ -88,7 +88,11 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let mut bad_files = BTreeSet::new();
     loop {
         let attempt = retry_if_overtaken(|| restore(args, &source, &destination, &bad_files, out));
-        match attempt.inspect_err(|_| staging::note_leftover(&destination))? {
+        if attempt.is_err() {
+            staging::note_leftover(&destination);
+            source.check_not_removed()?;
+        }
+        match attempt? {
             Attempt::Done(()) => return Ok(Exit::Clean),
             Attempt::FoundDamage(files) => bad_files.extend(files),
         }
@@ -137,6 +141,8 @@ fn restore(
     out: &mut Output,
 ) -> Result<Attempt<()>> {
     let mut prepared = prepare(args, source, bad_files.clone())?;
+    // `--yes` must not accept the files that have just been removed as a loss.
+    source.check_not_removed()?;
     progress::finish();
     report::loss(source, &prepared);
     let written = if args.dry_run {

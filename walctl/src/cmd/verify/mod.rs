@@ -92,6 +92,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         .transpose()?;
     report::print_findings(&source, &report, deep.as_ref(), out)?;
     let results = ResultsReport::check(&source, &report, out)?;
+    source.check_not_removed()?;
     report::print_summary(&source, &report, deep.as_ref(), &results, out)?;
     if is_new {
         note!("{}", source.no_log());
