@@ -170,8 +170,8 @@ pub(super) fn check_files(
         let message = format!(
             "refused: {} result files in {} have neither readable keys nor an index, \
              so their operations could run again{reasons}\n\
-             no data was changed. If walctl restore has made this directory, repeat that restore with --verify. \
-             Otherwise copy the files back from another node, or restore a backup. \
+             no data was changed. Copy the files back from another node or a backup, \
+             or restore a backup with --verify into an empty directory. \
              Only if neither exists, accept the loss:\n  {} --verify --yes",
             unknown.len(),
             options.dir.display(),

@@ -5,11 +5,12 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 
+use idem_testsuite::files;
 use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 use super::machines::{Machines, block};
-use crate::results::support::inodes;
+use crate::results::support::{inodes, result_files};
 
 /// This machine has the CA, the backups and the gateway.
 const OUTSIDE: u8 = 5;
@@ -74,16 +75,16 @@ fn restore(machines: &mut Machines, nodes: &[u8], variables: &str) -> String {
         .iter()
         .for_each(|n| drop(machines.on(*n, &block("restore-stop"))));
     let report = machines.on(OUTSIDE, &format!("{variables}\n{}", block("restore-make")));
+    // The restored node need not be the first one of the list.
+    let (first, others) = nodes.split_last().unwrap();
     // A node that has missed step 3 must not start again on its old log.
     for step in ["restore-first", "restore-others"] {
-        let refusal = machines.try_on(nodes[0], &block(step)).unwrap_err();
+        let refusal = machines.try_on(*first, &block(step)).unwrap_err();
         assert!(refusal.ends_with("Do steps 1 and 3 first.\n"), "{refusal}");
     }
     nodes
         .iter()
         .for_each(|n| drop(machines.on(*n, &block("restore-empty"))));
-    // The restored node need not be the first one of the list.
-    let (first, others) = nodes.split_last().unwrap();
     machines.on(
         OUTSIDE,
         &format!("{variables}\nln -sfn /var/backups/idemd/$NAME/restored ../../{first}/root/remote"),
@@ -282,4 +283,40 @@ fn a_single_server_is_restored_inside_its_directory() {
     assert!(send(&mut machines, "IDEM op BEGIN f retry 600000").contains("receipt"));
     let [old, new] = ["var/lib/idemd/old", "var/lib/idemd"].map(|dir| inodes(&machines.path(1, dir)));
     assert!(!new.is_empty() && old == new);
+}
+
+#[test]
+fn the_backup_replaces_a_destroyed_file_of_the_only_surviving_disk() {
+    if !has_tools("the replacement of a linked file") {
+        return;
+    }
+    let mut machines = deploy(&CLUSTER, |_| {
+        // A busy machine must not move the primary away from A.
+        "printf '%s\\n' member-timeout-ms=50000 failover-timeout-ms=60000 member-lag-ms=0 >> /etc/idemd/idemd.toml".to_owned()
+    });
+    operate(
+        &mut machines,
+        "idemctl status $A:6380 $login --wait
+        for command in 'IDEM op BEGIN f o 600000' 'IDEM op COMPLETE f o receipt' SAVE; do redis-cli -e $login -h $A -p 6380 $command; done",
+    );
+    let variables = block("backup-variables");
+    machines.on(
+        OUTSIDE,
+        &(variables.clone() + &block("backup-login") + &block("backup-start")),
+    );
+    wait_for_backup(&mut machines, &variables);
+    for n in [2, 3] {
+        machines.on(n, &(block("restore-stop") + "rm -r /var/lib/idemd/*"));
+    }
+    machines.on(1, &block("restore-stop"));
+    let file = result_files(&machines.path(1, "var/lib/idemd")).remove(0);
+    files::overwrite(&file, 0, &vec![0; std::fs::read(&file).unwrap().len()]);
+
+    restore(&mut machines, &[2, 3, 1], &variables);
+    let name = file.file_name().unwrap().to_str().unwrap();
+    let findings = machines.try_on(1, "walctl verify /var/lib/idemd").unwrap_err();
+    assert!(findings.contains(name), "{findings}");
+    machines.on(1, &format!("FROM=remote FILE={name}\n{}", block("restore-file")));
+    let inspect = "idemctl status $A:6380 $login --wait; idemctl inspect $A:6380 $login op";
+    assert!(operate(&mut machines, inspect).contains("receipt"));
 }

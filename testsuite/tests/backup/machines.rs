@@ -52,7 +52,7 @@ pub(super) struct Machines {
 impl Machines {
     pub(super) fn new(count: u8) -> Machines {
         static TESTS: AtomicU32 = AtomicU32::new(0);
-        let number = std::process::id() * 4 + TESTS.fetch_add(1, Ordering::Relaxed);
+        let number = std::process::id() * 7 + TESTS.fetch_add(1, Ordering::Relaxed);
         let network = format!("127.{}.{}.", 1 + number / 256 % 250, number % 256);
         let machines = Machines {
             units: BTreeMap::new(),
@@ -146,6 +146,7 @@ impl Machines {
         let (action, unit) = arguments.rsplit_once(' ').unwrap_or((arguments, ""));
         let signal = match action {
             "daemon-reload" => return,
+            "start" if self.units.contains_key(&(n, unit.to_owned())) => return,
             "start" | "enable --now" => return self.start(n, unit),
             "restart" => {
                 self.systemctl(n, &format!("stop {unit}"));
