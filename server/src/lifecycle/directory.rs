@@ -29,6 +29,14 @@ pub(super) fn lock_existing(dir: &Path) -> Result<Option<DirLock>, StartError> {
                 restore_command(dir)
             ),
         }),
+        Ok(_) if is_amid_restore(dir) => Err(StartError {
+            exit: Exit::Refused,
+            message: format!(
+                "refused: a restore has moved the log of {} into old/, and an empty log would let its operations run again; nothing was changed.\n\
+                 Next: finish the steps under \"Restore\" in backup.md, or move the files of old/ back.",
+                dir.display()
+            ),
+        }),
         Ok(metadata) if metadata.is_dir() => lock(dir).map(Some),
         Ok(_) => Err(StartError::usage(format!(
             "dir: {} is not a directory; name a directory, or a path that does not exist yet",
@@ -41,6 +49,13 @@ pub(super) fn lock_existing(dir: &Path) -> Result<Option<DirLock>, StartError> {
         ))),
         Err(error) => Err(cannot("access", dir, &error)),
     }
+}
+
+/// The restore in docs/guides/backup.md moves the data into `old/`, and a reboot can start the server before the next step.
+/// That step brings a log, or creates `next/` on a node that will get a copy.
+fn is_amid_restore(dir: &Path) -> bool {
+    let has = |name| dir.join(name).exists();
+    has("old/control") && !has("control") && !has("next")
 }
 
 pub(super) fn create(dir: &Path) -> Result<(), StartError> {

@@ -274,12 +274,13 @@ fn a_single_server_is_restored_inside_its_directory() {
     for command in ["IDEM op BEGIN f o 600000", "IDEM op COMPLETE f o receipt", "SAVE"] {
         send(&mut machines, command);
     }
-    machines.on(
+    machines.on(1, &(block("restore-stop") + &block("restore-empty")));
+    let early_start = machines.on(
         1,
-        &["restore-stop", "restore-empty", "restore-in-place"]
-            .map(block)
-            .concat(),
+        "timeout 20 idemd --dir /var/lib/idemd --port 0 || echo exit $?",
     );
+    assert!(early_start.ends_with("exit 3\n"), "{early_start}");
+    machines.on(1, &block("restore-in-place"));
     assert!(send(&mut machines, "IDEM op BEGIN f retry 600000").contains("receipt"));
     let [old, new] = ["var/lib/idemd/old", "var/lib/idemd"].map(|dir| inodes(&machines.path(1, dir)));
     assert!(!new.is_empty() && old == new);
