@@ -10,6 +10,7 @@
 //!
 //! The new log has its own node id and a higher epoch, so its records cannot be confused with those of the source.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use idem_protocol::control::{Control, Role};
@@ -65,7 +66,20 @@ pub fn refusal_advice(report: &LogReport, dir: &Path) -> String {
     } else {
         ""
     };
-    format!("Next: {rejoin}{advice}:\n  {}", restore_command(dir))
+    let in_place = if is_mount_point(dir) {
+        ".\nThis directory is a mount point, so follow \"Restore a server from its own directory\" in backup.md. \
+         This command would copy all results to another disk"
+    } else {
+        ""
+    };
+    format!("Next: {rejoin}{advice}{in_place}:\n  {}", restore_command(dir))
+}
+
+fn is_mount_point(dir: &Path) -> bool {
+    match (dir.metadata(), dir.join("..").metadata()) {
+        (Ok(own), Ok(parent)) => own.dev() != parent.dev(),
+        _ => false,
+    }
 }
 
 /// The shell command that repairs `dir` into an unused directory beside it. The server and `walctl verify` print it.
