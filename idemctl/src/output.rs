@@ -2,9 +2,11 @@
 
 use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
+use std::sync::LazyLock;
 
 use idem_cli::text::{Escaped, Time};
 use idem_protocol::Deadline;
+use indicatif::MultiProgress;
 use serde::Serialize;
 
 use crate::exit::{Error, Result};
@@ -44,8 +46,11 @@ impl Output {
 
 /// Prints a message on stderr, in one write. Unlike `eprintln!`, it does not panic when stderr is closed.
 pub(crate) fn note(message: impl Display) {
-    let _ = io::stderr().write_all(format!("idemctl: {message}\n").as_bytes());
+    let _ = BARS.suspend(|| io::stderr().write_all(format!("idemctl: {message}\n").as_bytes()));
 }
+
+/// The progress bars that [`note`] hides while it writes.
+pub(crate) static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 pub(crate) fn to_json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("all maps have string keys")

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::steps::print_shards;
 use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Result};
-use crate::output::{Output, counted, note};
+use crate::output::{BARS, Output, counted, note};
 use crate::shards::plan::{self, Planned};
 use crate::shards::{POLL_INTERVAL, Roster, room, send};
 
@@ -86,7 +86,8 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
     }
     let style = ProgressStyle::with_template("{msg} {wide_bar} {percent}%, {eta} left")
         .expect("the template is valid");
-    let bar = ProgressBar::new(PROGRESS_END)
+    let bar = BARS
+        .add(ProgressBar::new(PROGRESS_END))
         .with_style(style)
         .with_finish(ProgressFinish::AndClear);
     let mut failures = 0;
@@ -129,7 +130,7 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
                 "{reason}; the source keeps these slots"
             )));
         }
-        bar.suspend(|| note(format!("{reason}; retrying")));
+        note(format!("{reason}; retrying"));
         sleep(RETRY_DELAY * (1 << (failures - 1))).await;
         wait_until_idle(&deployment, &mut roster, &bar).await?;
     }

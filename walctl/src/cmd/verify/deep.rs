@@ -18,6 +18,7 @@ use super::transition;
 use crate::exit::Result;
 use crate::log::{Cause, Entry, Gap, Log};
 use crate::output::{Object, object};
+use crate::progress;
 use crate::source::Source;
 use crate::state::{State, Target, load_snapshot};
 
@@ -49,6 +50,8 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
     }
     let mut report = DeepReport::default();
     let mut state = Some(State::new(source));
+    let kept_bytes = end.get().saturating_sub(source.first_lsn()?.get());
+    progress::begin("replaying the log", kept_bytes);
     let mut log = Log::open(source, Lsn::ZERO..end)?.salvage(true);
     while let Some(next) = log.next_record()? {
         let Ok(entry) = next.inspect_err(|gap| report.add_gap(gap)) else {
