@@ -42,7 +42,7 @@ impl Region {
 
     fn wait_for_backup(&mut self) {
         assert_eq!(self.primary.ask("SET last 1"), "OK");
-        let replay = "walctl replay /var/backups/idemd/payments/current --to-lsn ".to_owned()
+        let replay = "walctl verify --max-age 5m /var/backups/idemd/payments/current; walctl replay /var/backups/idemd/payments/current --to-lsn ".to_owned()
             + &self.primary.info("wal_lsn");
         wait_until("the backup is current", || {
             self.machines.try_on(BACKUP, &replay).is_ok()
@@ -182,6 +182,13 @@ fn object_storage_is_restored_also_after_an_interrupted_upload() {
     assert_replays(&restored, 0..100);
     let lost = count_lost(&restored, 100..400, created);
     assert_eq!(lost, 300);
+
+    let marker = "/var/backups/idemd/payments/current/backup.txt";
+    let output = bucket
+        .upload(&mut region, &format!("touch -d '-6 minutes' {marker}"))
+        .unwrap_err();
+    assert!(output.ends_with("older than five minutes\n"), "{output}");
+    region.machines.on(BACKUP, &format!("touch {marker}"));
 
     // The next upload completes, and removes what it does not need.
     let expired = format!("{}rclone touch $REMOTE/results/expired.res", bucket.login);
