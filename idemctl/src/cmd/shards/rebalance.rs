@@ -171,7 +171,9 @@ async fn wait_until_idle(deployment: &Deployment, roster: &mut Roster, bar: &Pro
             return Ok(());
         };
         bar.set_message(format!("{} {} slots", open.step.name(), open.slots.len()));
-        bar.set_position(state.progress);
+        if open.step == Step::Moving {
+            bar.set_position(state.progress);
+        }
         // Without a terminal, there is no bar.
         if bar.is_hidden() {
             let text = format!("{} moves the slots {}", state.dialed, open.slots);
