@@ -4,11 +4,18 @@ use std::io::{self, IsTerminal, Write};
 
 use idem_cli::text::Time;
 
+use super::args::Args;
 use super::plan::total_bytes;
-use super::{Args, Prepared, Written};
+use super::prepare::Prepared;
 use crate::exit::{Context, Error, Result};
 use crate::output::{Output, note, object};
 use crate::source::Source;
+
+/// The figures that are known only after the writing.
+pub(super) struct Written {
+    pub(super) rebuilt_keys: u64,
+    pub(super) linked_bytes: u64,
+}
 
 pub(super) fn loss(source: &Source, prepared: &Prepared) {
     let Prepared {
