@@ -134,6 +134,8 @@ fn many_clients_that_never_read_stay_within_client_buffers_total() {
             assert!(held <= LIMIT + 8 * MIB, "{held} bytes are held");
             held > LIMIT / 2 || scenario.info("connected_clients") == 1
         });
+        // Results from the disk fill the buffers slowly, so the clients must stay until the limit is reached.
+        scenario.wait_for_log(&["client dropped", "client-buffers-total", "most memory"]);
         drop(held);
     }
     let grown = grown(&scenario, before);
@@ -141,7 +143,6 @@ fn many_clients_that_never_read_stay_within_client_buffers_total() {
     // A result counts for its client only after its read. Up to 16 reads run at a time.
     let reading = scenario.info("results_on_disk").min(1) * 16 * 5 * MIB;
     assert!(grown < LIMIT + 48 * MIB + reading, "{grown} bytes");
-    scenario.wait_for_log(&["client dropped", "client-buffers-total", "most memory"]);
     scenario.wait_for_disconnects(descriptors);
     scenario.finish();
 }

@@ -7,7 +7,7 @@ use idem_testsuite::files;
 use idem_testsuite::ledger::Ledger;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy};
 use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::assert_within;
+use idem_testsuite::wait::{assert_within, wait_until};
 use idem_testsuite::walctl;
 
 fn bulk(bytes: &[u8]) -> Value {
@@ -90,7 +90,10 @@ fn snapshots_replace_old_segments() {
         );
         save(&mut client);
     }
-    assert!(files::snapshots(&dir.data()).len() <= 2);
+    // The server publishes a new snapshot before it removes the oldest one.
+    wait_until("two snapshots remain", || {
+        files::snapshots(&dir.data()).len() <= 2
+    });
     ledger.steps(&mut client, 1000, 5).expect("the writes succeed");
     server.sigkill();
     let verdict = walctl::verify(&dir.data());
