@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use crate::ledger::Ledger;
 use crate::process::{Idemd, IdemdOptions, Policy, Strace};
-use crate::require::skip;
 use crate::testdir::TestDir;
 
 /// A directory, the options of its server, and a ledger of acknowledged writes.
@@ -19,18 +18,14 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    /// Skips the test and returns `None` when strace is unavailable.
-    pub fn new(name: &str, policy: Policy) -> Option<Fixture> {
-        if !Strace::available() {
-            skip(name, "strace is missing or not permitted");
-            return None;
-        }
+    /// Creates the directory. No server runs yet.
+    pub fn new(name: &str, policy: Policy) -> Fixture {
         let options = IdemdOptions::default().policy(policy).small_files();
-        Some(Fixture {
+        Fixture {
             dir: TestDir::new(name, 1),
             options,
             ledger: Ledger::default(),
-        })
+        }
     }
 
     /// Starts a server without faults.

@@ -2,8 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use idem_testsuite::clients;
-use idem_testsuite::process::{Strace, binaries};
+use idem_testsuite::process::binaries;
 use idem_testsuite::require;
 use idem_testsuite::testdir::TestDir;
 
@@ -34,13 +33,7 @@ fn quick_run(only: &str) -> (String, String) {
 
 #[test]
 fn every_part_of_the_comparison_runs_on_both_servers() {
-    if !require::is_installed("redis-server") {
-        require::skip(
-            "every_part_of_the_comparison_runs_on_both_servers",
-            "redis-server is not installed",
-        );
-        return;
-    }
+    require::program("redis-server");
     let (report, _) = quick_run("");
     for part in [
         "### Rates",
@@ -54,12 +47,10 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
         "a full replica disk",
         "### Cluster",
         "### Shards",
+        "### Gateway",
         "Quick run",
     ] {
         assert!(report.contains(part), "no `{part}` in\n{report}");
-    }
-    if !report.contains("### Gateway") {
-        require::skip("the part gateway", "nginx is not installed");
     }
     // A quick run is too short to compare with the targets.
     assert!(!report.contains("### Targets"), "{report}");
@@ -69,19 +60,15 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
 fn the_part_capacity_runs_beside_postgresql() {
     let (report, progress) = quick_run("capacity");
     assert!(report.contains("a new replica copies and starts"), "{report}");
-    if progress.contains("not measured: unshare") || !report.contains("beside postgres (PostgreSQL)") {
-        require::skip("capacity", &progress);
-    }
+    assert!(!progress.contains("not measured: unshare"), "{progress}");
+    assert!(report.contains("beside postgres (PostgreSQL)"), "{progress}");
 }
 
 #[test]
 fn the_part_replicated_runs_beside_postgresql() {
     let (report, progress) = quick_run("replicated");
     assert!(report.contains("| idemd, cluster of three"), "{report}");
-    if progress.contains("PostgreSQL is not measured") {
-        return require::skip("replicated", &progress);
-    }
-    assert!(report.contains("| PostgreSQL, ANY 1"), "{report}");
+    assert!(report.contains("| PostgreSQL, ANY 1"), "{report}{progress}");
 }
 
 /// `cargo xtask bench --help` prints the saved text, because building the benchmark takes minutes.
@@ -121,17 +108,11 @@ fn the_parts_arrivals_and_restart_run() {
         report.contains("| idemd ") && report.contains("### Replay at a start"),
         "{report}"
     );
-    if progress.contains("PostgreSQL is not measured") {
-        return require::skip("arrivals", &progress);
-    }
-    assert!(report.contains("| PostgreSQL "), "{report}");
+    assert!(report.contains("| PostgreSQL "), "{report}{progress}");
 }
 
 #[test]
 fn the_part_shared_runs() {
-    if !Strace::available() {
-        return require::skip("the part shared", "strace is missing or not permitted");
-    }
     let (report, _) = quick_run("shared");
     assert!(
         report.contains("### Old results over a shared connection"),
@@ -141,9 +122,6 @@ fn the_part_shared_runs() {
 
 #[test]
 fn the_part_libraries_runs() {
-    if let Err(reason) = clients::built("go-rates").and(clients::built("java-rates")) {
-        return require::skip("the part libraries", &reason);
-    }
     let (report, _) = quick_run("libraries");
     assert!(report.contains("| Go") && report.contains("| Java"), "{report}");
 }

@@ -3,7 +3,6 @@
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::{Node, options, with_shifted_clock};
 use idem_testsuite::process::{Idemd, IdemdOptions};
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 use jiff::civil::Date;
@@ -23,13 +22,8 @@ fn today() -> Date {
 struct Calendar(Date);
 
 impl Calendar {
-    /// `None` without `faketime`.
-    fn new() -> Option<Calendar> {
-        if with_shifted_clock(options(), "+0").is_none() {
-            skip("downtime", "faketime is missing");
-            return None;
-        }
-        Some(Calendar(today()))
+    fn new() -> Calendar {
+        Calendar(today())
     }
 
     fn date(self, day: i64) -> String {
@@ -39,7 +33,7 @@ impl Calendar {
     fn clock(self, day: i64, options: &IdemdOptions) -> IdemdOptions {
         let noon: Timestamp = format!("{}T12:00:00Z", self.date(day)).parse().unwrap();
         let offset_seconds = noon.as_second() - Timestamp::now().as_second();
-        with_shifted_clock(options.clone(), &format!("{offset_seconds:+}")).unwrap()
+        with_shifted_clock(options.clone(), &format!("{offset_seconds:+}"))
     }
 
     /// A server that has run `commands` on day 0, and was killed.
@@ -77,8 +71,9 @@ fn refusal(node: &Node, options: &IdemdOptions) -> String {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn a_start_two_days_ahead_is_refused_wherever_the_record_is() {
-    let Some(calendar) = Calendar::new() else { return };
+    let calendar = Calendar::new();
     let no_snapshot = "CONFIG SET result-memory-bytes 64mb";
     let large = format!(
         "IDEM large BEGIN f o 604800000; IDEM large COMPLETE f o {}",
@@ -108,8 +103,9 @@ fn a_start_two_days_ahead_is_refused_wherever_the_record_is() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn a_start_that_expires_no_idem_record_needs_no_confirmation() {
-    let Some(calendar) = Calendar::new() else { return };
+    let calendar = Calendar::new();
     for commands in [
         "SET key value PX 60000",
         "IDEM op BEGIN f o 60000; IDEM op ABORT f o",
@@ -121,8 +117,9 @@ fn a_start_that_expires_no_idem_record_needs_no_confirmation() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn only_the_date_of_the_clock_or_a_higher_limit_confirms_a_long_downtime() {
-    let Some(calendar) = Calendar::new() else { return };
+    let calendar = Calendar::new();
     let node = calendar.killed_after(COMPLETED);
     let late = calendar.clock(2, &node.options);
     for day in [0, 1, 3] {
@@ -151,16 +148,18 @@ fn only_the_date_of_the_clock_or_a_higher_limit_confirms_a_long_downtime() {
 
 /// The server appends an EpochStart with its own clock before the cluster can vote on the time.
 #[test]
+#[ignore = "needs faketime"]
 fn a_single_server_founds_no_cluster_with_a_clock_that_is_ahead() {
-    let Some(calendar) = Calendar::new() else { return };
+    let calendar = Calendar::new();
     let [_, second, third] = Cluster::nodes(&options());
     let cluster = Cluster::of([calendar.killed_after(COMPLETED), second, third]);
     refusal(&cluster[0], &calendar.clock(2, &cluster[0].options));
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn a_replica_that_has_heard_no_primary_refuses_a_promotion_with_a_clock_that_is_ahead() {
-    let Some(calendar) = Calendar::new() else { return };
+    let calendar = Calendar::new();
     let primary = Node::primary(calendar.clock(0, &options()));
     primary.ask(COMPLETED);
     let mut replica = Node::replica(primary.address, calendar.clock(0, &options()));
@@ -185,8 +184,9 @@ fn a_replica_that_has_heard_no_primary_refuses_a_promotion_with_a_clock_that_is_
 
 /// The replica has run two days behind, and its clock is corrected while it is down.
 #[test]
+#[ignore = "needs faketime"]
 fn the_date_of_the_system_clock_drops_an_outdated_offset() {
-    let Some(calendar) = Calendar::new() else { return };
+    let calendar = Calendar::new();
     for is_promoted_before in [true, false] {
         let primary = Node::primary(calendar.clock(0, &options()));
         primary.ask(COMPLETED);
@@ -212,8 +212,9 @@ fn the_date_of_the_system_clock_drops_an_outdated_offset() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn a_restore_confirms_its_own_date() {
-    let Some(calendar) = Calendar::new() else { return };
+    let calendar = Calendar::new();
     let old = Calendar(calendar.0 - 5.days()).killed_after(COMPLETED);
     // walctl reads the true clock, which may pass midnight.
     loop {

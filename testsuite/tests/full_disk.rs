@@ -12,7 +12,6 @@ use idem_testsuite::files;
 use idem_testsuite::ledger::{Ledger, StepError};
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions};
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
 
@@ -27,18 +26,13 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn new(name: &str, bytes: u64) -> Option<Fixture> {
+    fn new(name: &str, bytes: u64) -> Fixture {
         let dir = TestDir::new(name, 1);
-        match SmallDisk::mount(dir.path(), bytes) {
-            Ok(disk) => Some(Fixture {
-                dir,
-                disk,
-                ledger: Ledger::default(),
-            }),
-            Err(reason) => {
-                skip(name, &reason);
-                None
-            }
+        let disk = SmallDisk::mount(dir.path(), bytes).unwrap();
+        Fixture {
+            dir,
+            disk,
+            ledger: Ledger::default(),
         }
     }
 
@@ -143,11 +137,10 @@ fn assert_refused(reply: &Value) {
 
 /// The server restarts before and after it takes the completion spare. The filler takes any space that a start frees.
 #[test]
+#[ignore = "needs a mount namespace"]
 fn acquired_operations_complete_on_a_full_disk() {
     for (segment_bytes, log_bytes) in [("1mb", 8 * MIB), ("6mb", 18 * MIB)] {
-        let Some(mut fixture) = Fixture::new("full-complete", 52 * MIB) else {
-            return;
-        };
+        let mut fixture = Fixture::new("full-complete", 52 * MIB);
         let options = fixture.options(segment_bytes);
         let mut server = Idemd::start(&fixture.dir.data(), &options);
         let mut client = server.client();
@@ -188,10 +181,9 @@ fn acquired_operations_complete_on_a_full_disk() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn holds_end_on_a_full_disk() {
-    let Some(fixture) = Fixture::new("full-hold", 12 * MIB) else {
-        return;
-    };
+    let fixture = Fixture::new("full-hold", 12 * MIB);
     let server = fixture.start();
     let mut client = server.client();
     acquire(&mut client, 1);
@@ -215,10 +207,9 @@ fn holds_end_on_a_full_disk() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn extensions_stop_at_half_of_the_completion_spare() {
-    let Some(fixture) = Fixture::new("full-extend", 12 * MIB) else {
-        return;
-    };
+    let fixture = Fixture::new("full-extend", 12 * MIB);
     let server = fixture.start();
     let mut client = server.client();
     acquire(&mut client, 2);
@@ -241,10 +232,9 @@ fn extensions_stop_at_half_of_the_completion_spare() {
 
 /// Both EpochStart and the cut file need space from the completion spare.
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_start_truncates_the_tail_of_a_full_segment_on_a_full_disk() {
-    let Some(fixture) = Fixture::new("full-torn", 12 * MIB) else {
-        return;
-    };
+    let fixture = Fixture::new("full-torn", 12 * MIB);
     let server = fixture.start();
     acquire(&mut server.client(), 1);
     fixture.wait_for_log_bytes(8 * MIB);
@@ -264,10 +254,9 @@ fn a_start_truncates_the_tail_of_a_full_segment_on_a_full_disk() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_full_disk_refuses_writes_and_nothing_else() {
-    let Some(mut fixture) = Fixture::new("full", 24 * MIB) else {
-        return;
-    };
+    let mut fixture = Fixture::new("full", 24 * MIB);
     let server = fixture.start();
     let mut client = server.client();
     fixture.ledger.steps(&mut client, 10, 3).expect("there is space");
@@ -311,10 +300,9 @@ fn a_full_disk_refuses_writes_and_nothing_else() {
 
 /// Restarts, rotations into spares and a clean stop all update `control`. None of them may need free space.
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_server_with_spares_restarts_and_rotates_on_a_full_disk() {
-    let Some(fixture) = Fixture::new("full-restart", 12 * MIB) else {
-        return;
-    };
+    let fixture = Fixture::new("full-restart", 12 * MIB);
     let server = fixture.start();
     fixture.wait_for_log_bytes(8 * MIB);
     fixture.fill();
@@ -336,10 +324,9 @@ fn a_server_with_spares_restarts_and_rotates_on_a_full_disk() {
 
 /// A start on a full disk reports the bytes that it needs and changes no file. With free space, it recovers all writes.
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_start_without_space_reports_the_bytes_needed() {
-    let Some(mut fixture) = Fixture::new("full-start", 36 * MIB) else {
-        return;
-    };
+    let mut fixture = Fixture::new("full-start", 36 * MIB);
     let server = fixture.start();
     let mut client = server.client();
     fixture.wait_for_log_bytes(8 * MIB);
@@ -386,10 +373,9 @@ fn a_start_without_space_reports_the_bytes_needed() {
 
 /// The disk is smaller than one segment. The failed start must not leave large files that block the next attempt.
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_first_start_without_space_reports_the_bytes_needed() {
-    let Some(fixture) = Fixture::new("full-new", MIB / 2) else {
-        return;
-    };
+    let fixture = Fixture::new("full-new", MIB / 2);
     let failure = Idemd::try_start(&fixture.dir.data(), &fixture.options("1mb"))
         .expect_err("the disk holds only half a segment");
     assert_eq!(failure.code(), 1, "{}", failure.stderr);

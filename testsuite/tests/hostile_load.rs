@@ -17,7 +17,6 @@ use idem_testsuite::hostile::{Scenario, attack, window_pairs};
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::process::raise_open_files_limit;
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 const MIB: u64 = 1 << 20;
@@ -37,14 +36,15 @@ fn grown(scenario: &Scenario, before: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "needs 12,000 open files"]
 fn ten_thousand_idle_connections() {
     const CONNECTIONS: usize = 10_000;
     let _exclusive = exclusive();
     let allowed = raise_open_files_limit();
-    if allowed < 12_000 {
-        let reason = format!("this process may open {allowed} files, and 12000 are needed");
-        return skip("ten_thousand_idle_connections", &reason);
-    }
+    assert!(
+        allowed >= 12_000,
+        "this process may open {allowed} files, and 12000 are needed"
+    );
     let options = IdemdOptions::default().option("maxclients", "11000");
     let mut scenario = Scenario::new("idle", &options);
     let descriptors = scenario.probe().descriptors() + 8;

@@ -13,7 +13,6 @@ use idem_testsuite::hostile::attack;
 use idem_testsuite::process::Probe;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::process::{Client, ClientError, Idemd, IdemdOptions};
-use idem_testsuite::require::skip;
 use idem_testsuite::rng::Rng;
 use idem_testsuite::testdir::TestDir;
 
@@ -249,12 +248,11 @@ fn malformed_requests_get_the_expected_errors() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn redis_closes_the_same_connections() {
     let dir = TestDir::new("redis-malformed", 1);
-    match RedisTarget::start(&dir.path().join("redis")) {
-        Ok(mut redis) => check_table(&mut || redis.connect(), true),
-        Err(reason) => skip("redis_closes_the_same_connections", &reason),
-    }
+    let mut redis = RedisTarget::start(&dir.path().join("redis"));
+    check_table(&mut || redis.connect(), true);
 }
 
 /// A command may have 2^20 arguments; a larger count is a protocol error. The server holds the received bytes plus 8

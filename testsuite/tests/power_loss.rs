@@ -10,23 +10,15 @@ use idem_testsuite::kill_loop::{Testbed, cycles, run};
 use idem_testsuite::ledger::Ledger;
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::process::{Idemd, IdemdOptions, Policy};
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 
 const DISK_BYTES: u64 = 64 << 20;
 
-fn lossy(name: &str, dir: &TestDir) -> Option<LossyDisk> {
-    LossyDisk::new(dir.path(), DISK_BYTES)
-        .map_err(|reason| skip(name, &reason))
-        .ok()
-}
-
 #[test]
+#[ignore = "needs root"]
 fn with_always_a_power_loss_keeps_every_observed_write() {
     let dir = TestDir::new("power", 21);
-    let Some(disk) = lossy("power loss", &dir) else {
-        return;
-    };
+    let disk = LossyDisk::new(dir.path(), DISK_BYTES).unwrap();
     let options = IdemdOptions::default().policy(Policy::Always).small_files();
     match run(&Testbed::lossy(&disk, options), dir.seed(), cycles(6)) {
         Ok(summary) => println!("{summary:?}"),
@@ -34,10 +26,10 @@ fn with_always_a_power_loss_keeps_every_observed_write() {
     }
 }
 
-/// Cuts the power `pause` after the last acknowledgement, then checks the ledger. `None` when the test is skipped.
-fn after_power_loss(policy: Policy, pause: Duration) -> Option<Result<(), String>> {
+/// Cuts the power `pause` after the last acknowledgement, then checks the ledger.
+fn after_power_loss(policy: Policy, pause: Duration) -> Result<(), String> {
     let dir = TestDir::new("power-ledger", 1);
-    let disk = lossy("power loss", &dir)?;
+    let disk = LossyDisk::new(dir.path(), DISK_BYTES).unwrap();
     let data = disk.path().join("data");
     let options = IdemdOptions::default()
         .policy(policy)
@@ -55,29 +47,28 @@ fn after_power_loss(policy: Policy, pause: Duration) -> Option<Result<(), String
     let server = Idemd::start(&data, &options);
     let differences = ledger.differences(&mut server.client());
     server.stop();
-    Some(differences)
+    differences
 }
 
 #[test]
+#[ignore = "needs root"]
 fn with_everysec_a_power_loss_keeps_writes_older_than_a_second() {
-    if let Some(outcome) = after_power_loss(Policy::Everysec, Duration::from_millis(1000)) {
-        outcome.expect("a second has passed");
-    }
+    after_power_loss(Policy::Everysec, Duration::from_millis(1000)).expect("a second has passed");
 }
 
 #[test]
+#[ignore = "needs root"]
 fn with_always_an_immediate_power_loss_keeps_acknowledged_writes() {
-    if let Some(outcome) = after_power_loss(Policy::Always, Duration::ZERO) {
-        outcome.expect("every write was synced before its reply");
-    }
+    after_power_loss(Policy::Always, Duration::ZERO).expect("every write was synced before its reply");
 }
 
 /// Proves that the test disk really loses unsynced data. A sync can fall just before the cut, so the test tries again.
 #[test]
+#[ignore = "needs root"]
 fn with_everysec_an_immediate_power_loss_loses_writes() {
     let mut outcomes = (0..10).map(|_| after_power_loss(Policy::Everysec, Duration::ZERO));
     assert!(
-        outcomes.any(|outcome| outcome != Some(Ok(()))),
+        outcomes.any(|outcome| outcome.is_err()),
         "the disk kept unsynced writes"
     );
 }

@@ -5,7 +5,6 @@
 use idem_testsuite::contract::{RedisTarget, Report, Scope, ServerTarget, Target, command_files, run};
 use idem_testsuite::node_target::NodeTarget;
 use idem_testsuite::process::IdemdOptions;
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 
 fn check(target: &mut impl Target) -> Report {
@@ -38,19 +37,16 @@ fn the_server_answers_as_redis_does() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn redis_itself_passes_its_cases() {
     let dir = TestDir::new("redis-itself", 1);
-    match RedisTarget::start(&dir.data()) {
-        Ok(mut redis) => {
-            let report = check(&mut redis);
-            let marked = command_files()
-                .iter()
-                .flat_map(|file| &file.cases)
-                .filter(|case| case.scope != Scope::Everywhere)
-                .count();
-            // Only marked cases may be skipped, once per protocol.
-            assert!(report.skipped <= 2 * marked);
-        }
-        Err(reason) => skip("redis_itself_passes_its_cases", &reason),
-    }
+    let mut redis = RedisTarget::start(&dir.data());
+    let report = check(&mut redis);
+    let marked = command_files()
+        .iter()
+        .flat_map(|file| &file.cases)
+        .filter(|case| case.scope != Scope::Everywhere)
+        .count();
+    // Only marked cases may be skipped, once per protocol.
+    assert!(report.skipped <= 2 * marked);
 }

@@ -14,7 +14,6 @@ use idem_protocol::resp::value::Value;
 use idem_testsuite::contract::{Connection, RedisTarget, ServerTarget, Target};
 use idem_testsuite::node_target::NodeTarget;
 use idem_testsuite::process::IdemdOptions;
-use idem_testsuite::require::skip;
 use idem_testsuite::rng::{Rng, seed};
 use idem_testsuite::testdir::TestDir;
 
@@ -164,13 +163,10 @@ fn call(connection: &mut impl Connection, words: &[&str]) -> Value {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn random_commands_are_answered_as_redis_answers_them() {
-    let name = "random_commands_are_answered_as_redis_answers_them";
     let dir = TestDir::new("redis-random", 1);
-    let mut redis = match RedisTarget::start(&dir.data()) {
-        Ok(redis) => redis,
-        Err(reason) => return skip(name, &reason),
-    };
+    let mut redis = RedisTarget::start(&dir.data());
     let seed = seed(20_261_130);
     let lines: Vec<&str> = COMMAND_LINES.split(", ").collect();
     let mut differences = Vec::new();
@@ -224,12 +220,10 @@ fn statistics(connection: &mut impl Connection) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn random_commands_are_counted_as_redis_counts_them() {
     let dirs = ["redis-counts", "idemd-counts"].map(|name| TestDir::new(name, 1));
-    let mut redis = match RedisTarget::start(&dirs[0].data()) {
-        Ok(redis) => redis,
-        Err(reason) => return skip("random_commands_are_counted_as_redis_counts_them", &reason),
-    };
+    let mut redis = RedisTarget::start(&dirs[0].data());
     let options = IdemdOptions::default()
         .option("appendfsync", "everysec")
         .option("wal-segment-bytes", "1mb");

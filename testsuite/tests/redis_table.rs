@@ -9,7 +9,6 @@ use idem_protocol::command::{self, Flags};
 use idem_protocol::resp::value::Value;
 use idem_testsuite::contract::{Connection, RedisTarget, Target};
 use idem_testsuite::node_target::NodeTarget;
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 
 /// The fields of an entry, in order.
@@ -58,12 +57,10 @@ const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
 ];
 
 #[test]
+#[ignore = "needs Redis"]
 fn the_command_table_matches_redis() {
     let dir = TestDir::new("redis-table", 1);
-    let mut redis = match RedisTarget::start(&dir.data()) {
-        Ok(redis) => redis,
-        Err(reason) => return skip("the_command_table_matches_redis", &reason),
-    };
+    let mut redis = RedisTarget::start(&dir.data());
     let listed: BTreeSet<&str> = KNOWN_DIFFERENCES.iter().map(|(location, _)| *location).collect();
     let mut found = BTreeSet::new();
     let mut shown = Vec::new();

@@ -173,9 +173,7 @@ fn convert(data: &Path) -> walctl::Output {
 
 #[test]
 fn a_conversion_loses_no_key_to_damage() {
-    if let Some(reason) = program::missing("tar") {
-        return require::skip("a_conversion_loses_no_key_to_damage", &reason);
-    }
+    require::program("tar");
     let mut node = Node::new("server", options());
     tar(
         "-xzf",
@@ -232,10 +230,7 @@ fn check_archive(archive: &Path) {
     server.start();
     check_replies(dir.path().join("server.txt"), &server);
 
-    let (mut shards, _lan) = match new_shards() {
-        Ok(shards) => shards,
-        Err(reason) => return require::skip("the cluster of a release", &reason),
-    };
+    let (mut shards, _lan) = new_shards().unwrap();
     shards.all.truncate(1);
     for (node, name) in shards[0].nodes_mut().iter_mut().zip(&NODES[1..]) {
         node.data = dir.path().join(name);
@@ -247,10 +242,9 @@ fn check_archive(archive: &Path) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn this_build_reads_the_directories_of_every_release() {
-    if let Some(reason) = program::missing("tar") {
-        return require::skip("this_build_reads_the_directories_of_every_release", &reason);
-    }
+    require::program("tar");
     let own = Path::new(RELEASES).join(concat!(env!("CARGO_PKG_VERSION"), ".tar.gz"));
     if !own.exists() && std::env::var_os("IDEM_BLESS").is_some() {
         create_archive(&own);

@@ -7,7 +7,6 @@ use std::time::SystemTime;
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy, binaries};
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::walctl;
 
@@ -146,12 +145,10 @@ fn the_current_time_on_an_idle_server_means_the_end_of_the_log() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_small_disk_is_detected_before_writing() {
     let (source, small) = (TestDir::new("restore-from", 1), TestDir::new("restore-small", 1));
-    let disk = match SmallDisk::mount(small.path(), 2 << 20) {
-        Ok(disk) => disk,
-        Err(reason) => return skip("a_small_disk_is_detected_before_writing", &reason),
-    };
+    let disk = SmallDisk::mount(small.path(), 2 << 20).unwrap();
     let server = Idemd::start(&source.data(), &IdemdOptions::default());
     let mut client = server.client();
     set(&mut client, "large", &"v".repeat(2 << 20));

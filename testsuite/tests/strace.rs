@@ -26,9 +26,7 @@ const LARGE: usize = 200_000;
 /// `always`, it must not send a reply that depends on that sync.
 fn failing_sync(name: &str, policy: Policy, call: &str, when: u32, result_bytes: usize) {
     assert_within("the exit", EXIT_TIMEOUT, || {
-        Fixture::new(name, policy).map_or(Duration::ZERO, |fixture| {
-            fail_one_sync(fixture, policy, call, when, result_bytes)
-        })
+        fail_one_sync(Fixture::new(name, policy), policy, call, when, result_bytes)
     });
 }
 
@@ -106,6 +104,7 @@ fn fail_one_sync(
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn after_a_failed_fdatasync_nothing_is_acknowledged() {
     for when in 1..=4 {
         failing_sync("eio-always", Policy::Always, "fdatasync", when, 10);
@@ -113,6 +112,7 @@ fn after_a_failed_fdatasync_nothing_is_acknowledged() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn after_a_failed_fdatasync_nothing_is_acknowledged_with_everysec() {
     for when in 1..=2 {
         failing_sync("eio-everysec", Policy::Everysec, "fdatasync", when, 10);
@@ -120,6 +120,7 @@ fn after_a_failed_fdatasync_nothing_is_acknowledged_with_everysec() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn after_a_failed_fsync_of_a_file_or_directory_nothing_is_acknowledged() {
     for when in 1..=3 {
         failing_sync("eio-fsync", Policy::Always, "fsync", when, LARGE);
@@ -128,9 +129,7 @@ fn after_a_failed_fsync_of_a_file_or_directory_nothing_is_acknowledged() {
 
 /// Fails each sync of a start in turn. Every such start exits with code 1, and the first successful start has all data.
 fn failing_start(call: &str) {
-    let Some(mut fixture) = Fixture::new("eio-start", Policy::Always) else {
-        return;
-    };
+    let mut fixture = Fixture::new("eio-start", Policy::Always);
     let server = fixture.start();
     fixture
         .ledger
@@ -162,20 +161,21 @@ fn failing_start(call: &str) {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_failed_fdatasync_fails_the_start() {
     failing_start("fdatasync");
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_failed_fsync_fails_the_start() {
     failing_start("fsync");
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_failed_sync_at_shutdown_exits_with_1_without_the_clean_mark() {
-    let Some(mut fixture) = Fixture::new("eio-stop", Policy::Everysec) else {
-        return;
-    };
+    let mut fixture = Fixture::new("eio-stop", Policy::Everysec);
     let server = fixture.start();
     fixture
         .ledger
@@ -198,11 +198,10 @@ fn a_failed_sync_at_shutdown_exits_with_1_without_the_clean_mark() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_kill_at_the_sync_loses_nothing_acknowledged() {
     for (when, result_bytes) in [(1, 10), (2, 10), (3, LARGE), (8, LARGE)] {
-        let Some(mut fixture) = Fixture::new("kill-sync", Policy::Always) else {
-            return;
-        };
+        let mut fixture = Fixture::new("kill-sync", Policy::Always);
         let server = fixture.start();
         let mut client = server.client();
         fixture
@@ -261,11 +260,10 @@ const REVEALING_QUERIES: &[(&str, &str, &str, &str)] = &[
 
 /// Every reply that reveals a write waits for its sync, on any connection. Reads of already synced keys do not wait.
 #[test]
+#[ignore = "needs strace"]
 fn only_replies_that_reveal_a_write_wait_for_its_sync() {
     const DELAY: Duration = Duration::from_millis(200);
-    let Some(fixture) = Fixture::new("slow-sync", Policy::Always) else {
-        return;
-    };
+    let fixture = Fixture::new("slow-sync", Policy::Always);
     let server = fixture.start();
     let (mut writer, mut reader) = (server.client(), server.client());
     // Returns false if the other replies took as long as the sync. A busy machine can cause that.
@@ -324,10 +322,9 @@ fn show(value: &Value) -> String {
 
 /// With one writing client, the trace shows write, sync, reply in this order, also across rotations.
 #[test]
+#[ignore = "needs strace"]
 fn every_reply_follows_the_sync_of_its_write() {
-    let Some(mut fixture) = Fixture::new("order", Policy::Always) else {
-        return;
-    };
+    let mut fixture = Fixture::new("order", Policy::Always);
     let server = fixture.start();
     let mut client = server.client();
     let strace = fixture.attach(&server, "fdatasync:delay_enter=2000");
@@ -344,10 +341,9 @@ fn every_reply_follows_the_sync_of_its_write() {
 
 /// With `everysec`, replies wait while the oldest unsynced record is older than a second.
 #[test]
+#[ignore = "needs strace"]
 fn everysec_delays_replies_while_the_disk_is_too_slow() {
-    let Some(mut fixture) = Fixture::new("slow-everysec", Policy::Everysec) else {
-        return;
-    };
+    let mut fixture = Fixture::new("slow-everysec", Policy::Everysec);
     let server = fixture.start();
     let mut client = server.client();
     fixture

@@ -16,10 +16,9 @@ const LARGE: usize = 200_000;
 
 /// After ENOSPC inside reserved space, the wal thread retries at the same offset. The reply is only delayed.
 #[test]
+#[ignore = "needs strace"]
 fn a_write_that_fails_with_enospc_is_retried() {
-    let Some(mut fixture) = Fixture::new("enospc-once", Policy::Always) else {
-        return;
-    };
+    let mut fixture = Fixture::new("enospc-once", Policy::Always);
     let server = fixture.start();
     let mut client = server.client();
     fixture
@@ -50,10 +49,9 @@ fn a_write_that_fails_with_enospc_is_retried() {
 
 /// While ENOSPC lasts, accepted writes wait and new writes get MISCONF. Writes resume when space is free.
 #[test]
+#[ignore = "needs strace"]
 fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
-    let Some(mut fixture) = Fixture::new("enospc-while", Policy::Always) else {
-        return;
-    };
+    let mut fixture = Fixture::new("enospc-while", Policy::Always);
     let server = fixture.start();
     let (mut client, mut other) = (server.client(), server.client());
     fixture
@@ -107,10 +105,9 @@ fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
 /// The injected short write really writes nothing and so damages the frame. The test therefore checks only the next
 /// call.
 #[test]
+#[ignore = "needs strace"]
 fn a_short_write_is_continued() {
-    let Some(mut fixture) = Fixture::new("short-write", Policy::Always) else {
-        return;
-    };
+    let mut fixture = Fixture::new("short-write", Policy::Always);
     let server = fixture.start();
     let mut client = server.client();
     fixture
@@ -136,10 +133,9 @@ fn a_short_write_is_continued() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn the_server_works_without_fallocate() {
-    let Some(mut fixture) = Fixture::new("fallocate", Policy::Always) else {
-        return;
-    };
+    let mut fixture = Fixture::new("fallocate", Policy::Always);
     let launch = Strace::launch(&fixture.log(), &["fallocate:error=EOPNOTSUPP"]);
     let server = Idemd::start(&fixture.dir.data(), &fixture.options.clone().through(launch));
     fixture

@@ -7,7 +7,6 @@
 use idem_testsuite::kill_loop::{Testbed, cycles};
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::process::{IdemdOptions, Policy};
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::transactions::{Completion, ThreeKeys, Workload, run};
 
@@ -48,15 +47,14 @@ fn a_completion_its_marker_and_its_effect_survive_or_vanish_together() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn transactions_are_atomic_across_a_power_loss() {
     let dir = TestDir::new("transactions-power", 34);
-    match LossyDisk::new(dir.path(), 64 << 20) {
-        Ok(disk) => check(
-            "transactions-power",
-            &Testbed::lossy(&disk, options(Policy::Always)),
-            dir.seed(),
-            &ThreeKeys,
-        ),
-        Err(reason) => skip("transactions_are_atomic_across_a_power_loss", &reason),
-    }
+    let disk = LossyDisk::new(dir.path(), 64 << 20).unwrap();
+    check(
+        "transactions-power",
+        &Testbed::lossy(&disk, options(Policy::Always)),
+        dir.seed(),
+        &ThreeKeys,
+    );
 }

@@ -273,10 +273,7 @@ fn closing_the_pipe_midway_is_success() {
 #[test]
 fn a_failed_write_to_stdout_is_an_error() {
     let log = sample();
-    let full = std::fs::OpenOptions::new().write(true).open("/dev/full");
-    let Ok(full) = full else {
-        return skip("there is no /dev/full");
-    };
+    let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
     let output = command(&["dump", log.path().to_str().unwrap()])
         .stdout(full)
         .output()

@@ -21,9 +21,7 @@ fn a_frame_beyond_4_gib_is_found_in_bounded_memory() {
     let bytes = fs::read(&path).unwrap();
     let at = bytes.windows(4).rposition(|magic| magic == b"IFRM").unwrap();
     let file = File::options().write(true).open(&path).unwrap();
-    if file.set_len(FILE_BYTES).is_err() {
-        return skip("no sparse file of 5 GiB");
-    }
+    file.set_len(FILE_BYTES).unwrap();
     let moved_to = FILE_BYTES - SEGMENT_BYTES;
     file.write_all_at(&bytes[at..], moved_to).unwrap();
     let huge = FrameHeader {

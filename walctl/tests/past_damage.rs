@@ -267,7 +267,7 @@ fn a_sparse_segment_takes_no_memory() {
 }
 
 /// A log that ends in a valid frame header which declares one record of `payload_bytes`. The file is sparse.
-fn log_with_large_frame(body: impl FnOnce(Lsn) -> Vec<u8>, payload_bytes: u32) -> Option<TestLog> {
+fn log_with_large_frame(body: impl FnOnce(Lsn) -> Vec<u8>, payload_bytes: u32) -> TestLog {
     let mut log = TestLog::new(0);
     log.group(&[(1, 0, string(b"first", b"1"))]);
     let path = log.segments().pop().unwrap();
@@ -275,7 +275,7 @@ fn log_with_large_frame(body: impl FnOnce(Lsn) -> Vec<u8>, payload_bytes: u32) -
     let used = head.iter().rposition(|byte| *byte != 0).unwrap() as u64 + 1;
     let at = used.next_multiple_of(8);
     let file = OpenOptions::new().write(true).open(&path).unwrap();
-    file.set_len(at + 32 + u64::from(payload_bytes) + 4096).ok()?;
+    file.set_len(at + 32 + u64::from(payload_bytes) + 4096).unwrap();
     let frame = FrameHeader {
         payload_bytes,
         lsn: log.end(),
@@ -286,16 +286,14 @@ fn log_with_large_frame(body: impl FnOnce(Lsn) -> Vec<u8>, payload_bytes: u32) -
     let header = SegmentHeader::decode(&head[..2048]).unwrap();
     write_at(&path, at, &frame.encode(header.salt));
     write_at(&path, at + 32, &body(log.end()));
-    Some(log)
+    log
 }
 
 #[test]
 fn a_declared_length_allocates_nothing_and_low_memory_never_truncates() {
     const RECORD_BYTES: u32 = 512 << 20;
     let junk = |_| [&(RECORD_BYTES - 24).to_le_bytes()[..], b"no such checksum"].concat();
-    let Some(log) = log_with_large_frame(junk, RECORD_BYTES) else {
-        return skip("no sparse file of 512 mebibytes");
-    };
+    let log = log_with_large_frame(junk, RECORD_BYTES);
     let dir = log.path().to_str().unwrap();
     for (arguments, expected) in [
         (&["verify", dir][..], 3),
@@ -317,7 +315,7 @@ fn a_declared_length_allocates_nothing_and_low_memory_never_truncates() {
     };
     let bytes = u32::try_from(record(Lsn::ZERO).len()).unwrap();
     let begin = |lsn| record(lsn)[..64].to_vec();
-    let log = log_with_large_frame(begin, bytes).unwrap();
+    let log = log_with_large_frame(begin, bytes);
     let dir = log.path().to_str().unwrap();
     assert_eq!(code(&walctl(&["verify", dir])), 0);
     let output = with_memory_limit(&["verify", dir]);

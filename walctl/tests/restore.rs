@@ -100,15 +100,14 @@ fn no_output_path_can_lead_into_the_source() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_new_directory_has_the_owner_and_mode_of_the_source() {
     let sandbox = Sandbox::new("clean");
     fs::set_permissions(sandbox.path("data"), Permissions::from_mode(0o2710)).unwrap();
     for segment in sandbox.list("data/wal") {
         fs::set_permissions(sandbox.path(&segment), Permissions::from_mode(0o400)).unwrap();
     }
-    if chown(sandbox.path("data"), Some(1234), Some(5678)).is_err() {
-        return skip("changing the owner needs root");
-    }
+    chown(sandbox.path("data"), Some(1234), Some(5678)).expect("changing the owner needs root");
     sandbox.run("restore data --into new", 0);
     for path in image(&sandbox.path("new")).into_keys() {
         let found = fs::metadata(&path).unwrap();
@@ -123,10 +122,8 @@ fn the_new_directory_has_the_owner_and_mode_of_the_source() {
 
 /// A server would start with no keys on a directory left by a restore that was killed at its first sync.
 #[test]
+#[ignore = "needs strace"]
 fn after_a_fault_at_any_sync_or_write_the_new_directory_is_absent_or_complete() {
-    if !has_strace() {
-        return skip("strace is not available");
-    }
     let (sandbox, line) = (Sandbox::new("two-snapshots"), "restore data --into new");
     let expected = sandbox.json("replay data", 0);
     for (syscall, fault) in FAULTS {

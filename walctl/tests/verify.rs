@@ -229,6 +229,7 @@ fn a_live_directory_is_checked_up_to_its_synced_mark() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_read_only_mount_can_be_verified() {
     let log = sample();
     let dir = log.path().to_str().unwrap();
@@ -245,12 +246,9 @@ fn a_read_only_mount_can_be_verified() {
             dir,
             env!("CARGO_BIN_EXE_walctl"),
         ])
-        .output();
-    let output = match output {
-        Ok(output) if stderr(&output).ends_with("mounted\n") => output,
-        Ok(output) => return skip(&format!("no read-only mount: {}", stderr(&output))),
-        Err(error) => return skip(&format!("no unshare: {error}")),
-    };
+        .output()
+        .unwrap();
+    assert!(stderr(&output).ends_with("mounted\n"), "{}", stderr(&output));
     assert_eq!(code(&output), 0);
     assert_eq!(objects(&output)[0]["letter"], "A");
     assert!(objects(&output).len() > 10);

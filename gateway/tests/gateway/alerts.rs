@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use idem_harness::require::{is_installed, skip};
+use idem_harness::require;
 use idem_harness::site::Site;
 use idem_harness::wait::wait_until;
 use serde_json::json;
@@ -14,10 +14,9 @@ const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/monitorin
 
 /// Each fault changes one series that a healthy gateway exports, from minute 5 on.
 #[test]
+#[ignore = "needs promtool"]
 fn each_fault_fires_its_alert_and_no_other() {
-    if !is_installed("promtool") {
-        return skip("the gateway's alerts", "promtool is missing");
-    }
+    require::program("promtool");
     let (store, site) = (store(), Site::create());
     let gateway = Gateway::start(&store, store.address, &tls_flags(&site));
     wait_until("the gateway is ready", || gateway.page("/readyz").status() == 200);

@@ -9,7 +9,6 @@ use std::sync::mpsc::{Receiver, channel};
 use idem_harness::nodes::reserve_port;
 use idem_harness::process::binaries::target_directory;
 use idem_harness::process::kill::Process;
-use idem_harness::require::{is_installed, skip};
 use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::{Pid, Signal, kill_process_group};
 use socket2::Socket;
@@ -26,19 +25,13 @@ pub(crate) struct Backend {
 }
 
 impl Backend {
-    /// Returns `None` if the backend is not installed.
-    pub(crate) fn start(name: &str) -> Option<Backend> {
+    /// Panics if the backend is not installed.
+    pub(crate) fn start(name: &str) -> Backend {
         let dir = target_directory().join("backends").join(name);
-        let missing = match name {
-            _ if !dir.join("built").exists() => Some("run gateway/tests/backends/install"),
-            "django" if !is_installed("python3") => Some("python3 is missing"),
-            "spring" if !is_installed("java") => Some("java is missing"),
-            _ => None,
-        };
-        if let Some(reason) = missing {
-            skip(&format!("the gateway before {name}"), reason);
-            return None;
-        }
+        assert!(
+            dir.join("built").exists(),
+            "the backend {name} is missing; run gateway/tests/backends/install"
+        );
         let ((_port, address), state) = (reserve_port(), TempDir::new().unwrap());
         let mut backend = Backend {
             program: dir.join("run"),
@@ -48,7 +41,7 @@ impl Backend {
             state,
         };
         backend.restart();
-        Some(backend)
+        backend
     }
 
     pub(crate) fn restart(&mut self) {

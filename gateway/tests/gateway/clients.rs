@@ -5,19 +5,14 @@ use std::time::Duration;
 use idem_harness::clients::Library;
 use idem_harness::nodes::reserve_port;
 use idem_harness::process::program;
-use idem_harness::require::{is_installed, skip};
+use idem_harness::require;
 
 use crate::support::{Gateway, store};
 
 /// The script serves the backend itself, so that it decides when the backend responds. `library` selects the interpreter.
 fn run(library: Library, script: &str) {
-    if let Some(reason) = library.missing() {
-        return skip(script, &reason);
-    }
     let mut command = library.interpreter();
-    if !is_installed(command.get_program()) {
-        return skip(script, &format!("{} is missing", command.get_program().display()));
-    }
+    require::program(command.get_program());
     let (store, (_backend_port, backend), (_page_port, page)) = (store(), reserve_port(), reserve_port());
     let gateway = Gateway::start(
         &store,
@@ -36,19 +31,20 @@ fn run(library: Library, script: &str) {
 }
 
 #[test]
+#[ignore = "needs Chromium and testsuite/clients/install"]
 fn a_page_on_another_origin_reads_replays_and_errors() {
-    if !is_installed("chromium") {
-        return skip("browser.cjs", "chromium is missing");
-    }
+    require::program("chromium");
     run(Library::Ioredis, "browser.cjs");
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn stripes_node_sdk_retries_and_raises() {
     run(Library::Ioredis, "stripe_sdk.cjs");
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn stripes_python_sdk_retries_and_raises() {
     run(Library::RedisPy, "stripe_sdk.py");
 }

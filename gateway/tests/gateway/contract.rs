@@ -23,24 +23,25 @@ struct Site {
 }
 
 #[test]
+#[ignore = "needs gateway/tests/backends/install"]
 fn in_front_of_go() {
     check("go");
 }
 
 #[test]
+#[ignore = "needs gateway/tests/backends/install"]
 fn in_front_of_spring_boot() {
     check("spring");
 }
 
 #[test]
+#[ignore = "needs gateway/tests/backends/install"]
 fn in_front_of_django() {
     check("django");
 }
 
 fn check(name: &str) {
-    let Some(backend) = Backend::start(name) else {
-        return;
-    };
+    let backend = Backend::start(name);
     let (store, address) = (store(), backend.address);
     let flags = format!("--principal auth-url=http://{address}/whoami");
     let site = Site {

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use idem_harness::env::quick_or_long;
 use idem_harness::process::program;
-use idem_harness::require::{is_installed, skip};
+use idem_harness::require;
 use idem_harness::rng::{Rng, seed};
 use idem_harness::site::Site;
 use serde_json::Value;
@@ -32,21 +32,25 @@ fn the_guide_lists_each_header_that_may_differ() {
 }
 
 #[test]
+#[ignore = "needs curl and gateway/tests/backends/install"]
 fn before_go() {
     compare("go", None, 1);
 }
 
 #[test]
+#[ignore = "needs curl and gateway/tests/backends/install"]
 fn before_django() {
     compare("django", None, 2);
 }
 
 #[test]
+#[ignore = "needs curl and gateway/tests/backends/install"]
 fn before_caddy() {
     compare("go", Some(Kind::BufferingCaddy), 3);
 }
 
 #[test]
+#[ignore = "needs curl and gateway/tests/backends/install"]
 fn before_nginx() {
     compare("go", Some(Kind::Nginx), 4);
 }
@@ -215,16 +219,9 @@ impl Case {
 }
 
 fn compare(name: &str, proxy: Option<Kind>, default_seed: u64) {
-    if !is_installed("curl") {
-        return skip("the differential test", "curl is missing");
-    }
-    let Some(backend) = Backend::start(name) else {
-        return;
-    };
-    let proxy = match proxy.map(|kind| Proxy::start(kind, backend.address)) {
-        Some(None) => return,
-        started => started.flatten(),
-    };
+    require::program("curl");
+    let backend = Backend::start(name);
+    let proxy = proxy.map(|kind| Proxy::start(kind, backend.address));
     let upstream: SocketAddr = proxy.as_ref().map_or(backend.address, |proxy| proxy.address);
     let (store, site, seed) = (store(), Site::create(), seed(default_seed));
     let gateways = [

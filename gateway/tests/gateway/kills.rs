@@ -62,10 +62,9 @@ impl Load {
 }
 
 #[test]
+#[ignore = "needs gateway/tests/backends/install"]
 fn no_request_runs_twice_and_every_unknown_outcome_is_resolved() {
-    let Some(mut backend) = Backend::start("go") else {
-        return;
-    };
+    let mut backend = Backend::start("go");
     let (mut cluster, (_port, address), load) = (Cluster::patient(), reserve_port(), Load::default());
     let stores = cluster
         .addresses()

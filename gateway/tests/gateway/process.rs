@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use idem_harness::nodes::reserve_port;
-use idem_harness::require::{is_installed, skip};
+use idem_harness::require;
 use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
@@ -249,10 +249,9 @@ fn only_an_unfinished_covered_request_fails_the_shutdown() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_lines_in_the_readme_show_a_replay() {
-    if !is_installed("curl") {
-        return skip("the README's gateway", "curl is missing");
-    }
+    require::program("curl");
     let (backend, store, (_port, address)) = (Scripted::start(), store(), reserve_port());
     let (_, block) = include_str!("../../../README.md")
         .split_once("cargo build -p idem-gateway\n")

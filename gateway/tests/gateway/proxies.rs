@@ -5,7 +5,6 @@ use std::process::{Command, Stdio};
 
 use idem_harness::nodes::reserve_port;
 use idem_harness::process::kill::Process;
-use idem_harness::require::skip;
 use idem_harness::wait::wait_until;
 use tempfile::TempDir;
 
@@ -31,8 +30,8 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    /// Returns `None` if the program is not installed.
-    pub(crate) fn start(kind: Kind, backend: SocketAddr) -> Option<Proxy> {
+    /// Panics if the program is not installed.
+    pub(crate) fn start(kind: Kind, backend: SocketAddr) -> Proxy {
         let ((_port, address), dir) = (reserve_port(), TempDir::new().unwrap());
         let settings = match kind {
             Kind::Nginx => {
@@ -70,21 +69,22 @@ impl Proxy {
             .current_dir(&dir)
             .stderr(Stdio::null());
         command.envs(["HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"].map(|name| (name, dir.path())));
-        let Ok(_process) = command.spawn().map(Process::new) else {
-            skip(&format!("the gateway before {program}"), "the program is missing");
-            return None;
-        };
+        let child = command
+            .spawn()
+            .unwrap_or_else(|error| panic!("this test needs {program}: {error}"));
+        let _process = Process::new(child);
         wait_until("the proxy listens", || TcpStream::connect(address).is_ok());
-        Some(Proxy {
+        Proxy {
             address,
             _process,
             _dir: dir,
-        })
+        }
     }
 }
 
 /// The backend acts on a reused connection, and closes it without a response.
 #[test]
+#[ignore = "needs nginx and Caddy"]
 fn a_proxy_behind_the_gateway_does_not_repeat_a_request() {
     let store = store();
     for (kind, method, flags) in [
@@ -97,9 +97,7 @@ fn a_proxy_behind_the_gateway_does_not_repeat_a_request() {
         (Kind::Caddy, "POST", "--forward-key"),
     ] {
         let backend = Scripted::start();
-        let Some(proxy) = Proxy::start(kind, backend.address) else {
-            continue;
-        };
+        let proxy = Proxy::start(kind, backend.address);
         let gateway = Gateway::start(&store, proxy.address, flags);
         let mut client = gateway.connect();
         client

@@ -6,7 +6,7 @@ use std::process::Command;
 use idem_harness::certificates::Authority;
 use idem_harness::nodes::{Node, options};
 use idem_harness::process::program;
-use idem_harness::require::{is_installed, skip};
+use idem_harness::require;
 use idem_harness::site::Site;
 use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
@@ -74,10 +74,9 @@ async fn sigterm_and_sighup_let_a_slow_http2_client_finish() {
 
 /// The second gateway has the first as its backend.
 #[test]
+#[ignore = "needs curl"]
 fn sighup_reloads_the_listeners_certificate_and_the_backends_ca() {
-    if !is_installed("curl") {
-        return skip("the reload of certificates", "curl is missing");
-    }
+    require::program("curl");
     let (backend, store, site) = (Scripted::start(), store(), Site::create());
     let server = Gateway::start(
         &store,

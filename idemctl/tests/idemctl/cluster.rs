@@ -2,7 +2,6 @@
 
 use idem_harness::cluster::{Cluster, Timeouts};
 use idem_harness::nodes::{Node, options, with_shifted_clock};
-use idem_harness::require::skip;
 use idem_harness::wait::wait_until;
 
 use crate::support::{check, idemctl, json_lines, run, shell};
@@ -205,14 +204,12 @@ fn a_replica_leads_to_its_primary_and_two_primaries_stop_every_change() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn status_names_the_voter_with_a_wrong_clock() {
     let mut cluster = Cluster::of(Cluster::nodes(&options())).witness();
     // Half a minute is within the limit.
     for (node, offset) in cluster.nodes[1..].iter_mut().zip(["+30", "-150"]) {
-        match with_shifted_clock(node.options.clone(), offset) {
-            Some(options) => node.options = options,
-            None => return skip("status-clock", "faketime is missing"),
-        }
+        node.options = with_shifted_clock(node.options.clone(), offset);
     }
     let cluster = cluster.start();
     let title = format!("clock on {}", cluster[2].address);

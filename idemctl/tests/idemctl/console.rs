@@ -10,7 +10,6 @@ use idem_harness::cluster::Cluster;
 use idem_harness::nodes::{Node, options};
 use idem_harness::process::kill::Process;
 use idem_harness::process::program;
-use idem_harness::require::{is_installed, skip};
 use idem_harness::shards::{Shards, key_in};
 use idem_harness::wait::wait_until;
 
@@ -110,13 +109,9 @@ fn only_a_get_with_the_token_from_the_own_origin_is_answered() {
 }
 
 #[test]
+#[ignore = "needs Chromium and testsuite/clients/install"]
 fn the_page_follows_a_cluster_in_chromium() {
-    let missing = Library::Ioredis
-        .missing()
-        .or((!is_installed("chromium")).then(|| "chromium is missing".to_owned()));
-    if let Some(reason) = missing {
-        return skip("the_page_follows_a_cluster_in_chromium", &reason);
-    }
+    idem_harness::require::program("chromium");
     let cluster = Cluster::three(&options().option("cluster-name", "payments"));
     let primary = &cluster[cluster.settle()];
     let (console, url) = start(primary);

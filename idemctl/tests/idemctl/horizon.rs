@@ -5,7 +5,7 @@ use std::process::Command;
 use idem_cli::text::{Time, now_ms};
 use idem_harness::nodes::{Node, options};
 use idem_harness::process::program;
-use idem_harness::require::{is_installed, skip};
+use idem_harness::require;
 use idem_harness::shards::Shards;
 use idem_harness::site::Site;
 use idem_protocol::UnixMs;
@@ -67,10 +67,9 @@ fn only_a_lower_horizon_needs_a_confirmation() {
 }
 
 #[test]
+#[ignore = "needs the program `script`"]
 fn a_confirmation_covers_only_the_horizon_that_it_has_shown() {
-    if !is_installed("script") {
-        return skip("the test in a terminal", "the program `script` is missing");
-    }
+    require::program("script");
     let node = Node::primary(options());
     abandon(&node, ["k"]);
     for (answer, meanwhile, code, text, cause) in [

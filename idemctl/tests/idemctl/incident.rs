@@ -2,7 +2,7 @@
 
 use idem_harness::cluster::Cluster;
 use idem_harness::nodes::{Node, options};
-use idem_harness::require::{is_installed, skip};
+use idem_harness::require;
 use idem_harness::site::Site;
 use idem_harness::wait::wait_until;
 
@@ -98,10 +98,9 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_runbooks_program_and_commands_clean_up_after_a_providers_outage() {
-    if !is_installed("python3") {
-        return skip("the runbook's --stream program", "python3 is missing");
-    }
+    require::program("python3");
     let (_, section) = include_str!("../../../docs/guides/runbook.md")
         .split_once("## A provider was down")
         .unwrap();

@@ -3,7 +3,7 @@
 use std::fs;
 
 use idem_harness::nodes::{Node, options};
-use idem_harness::require::{is_installed, skip};
+use idem_harness::require;
 use idem_harness::shards::{Shards, key_in};
 use idem_harness::wait::wait_until;
 use serde_json::{Value, json};
@@ -83,10 +83,9 @@ fn prefix_and_age_select_only_abandoned_operations_after_a_preview() {
 }
 
 #[test]
+#[ignore = "needs the program `script`"]
 fn a_confirmation_covers_only_the_attempts_of_its_preview() {
-    if !is_installed("script") {
-        return skip("the test in a terminal", "the program `script` is missing");
-    }
+    require::program("script");
     let node = without_horizon(Node::primary(options()));
     abandon_kept(&node, ["p:same", "p:retried", "p:completed"].map(|key| (key, 0)));
     let command = "resolve ADDR --prefix p: --abort";

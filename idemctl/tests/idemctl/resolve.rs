@@ -3,7 +3,7 @@ use std::fs;
 
 use idem_harness::nodes::{Node, options};
 use idem_harness::process::program;
-use idem_harness::require::{is_installed, skip};
+use idem_harness::require;
 use idem_protocol::escape::escape;
 
 use crate::support::{HOSTILE, abandon, begin, check, idemctl, install, json_lines, shell};
@@ -293,10 +293,9 @@ fn a_program_gets_the_whole_key_whatever_the_prefix_and_never_a_lookalike() {
 }
 
 #[test]
+#[ignore = "needs the program `script`"]
 fn a_person_must_confirm_a_result_that_is_not_json() {
-    if !is_installed("script") {
-        return skip("the test in a terminal", "the program `script` is missing");
-    }
+    require::program("script");
     let node = server();
     abandon(&node, ["k"]);
     for (flag, code, text) in [("", 1, "pass --raw"), ("--raw", 0, "completed")] {

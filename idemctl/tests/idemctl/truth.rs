@@ -6,7 +6,6 @@ use idem_harness::cluster::{Cluster, Timeouts};
 use idem_harness::nodes::{Node, options};
 use idem_harness::process::namespace::SmallDisk;
 use idem_harness::process::{Client, Strace};
-use idem_harness::require::skip;
 use idem_harness::site::Site;
 use idem_harness::wait::wait_until;
 
@@ -59,12 +58,10 @@ fn each_setting_that_stops_begin_is_critical() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_full_disk_is_critical() {
     let mut node = Node::new("small", options());
-    let disk = match SmallDisk::mount(node.dir.path(), 24 << 20) {
-        Ok(disk) => disk,
-        Err(reason) => return skip("status-full-disk", &reason),
-    };
+    let disk = SmallDisk::mount(node.dir.path(), 24 << 20).unwrap();
     node.options = node.options.clone().through(disk.enter());
     node.start();
     fs::write(disk.host_path().join("filler"), vec![0; 24 << 20]).unwrap_err();
@@ -77,10 +74,8 @@ fn a_full_disk_is_critical() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_stalled_sync_and_a_stalled_allocation_are_critical() {
-    if !Strace::available() {
-        return skip("status-stalled", "strace is missing or not permitted");
-    }
     let stalled = [("wal", 1), ("housekeeping", 12 << 20)].map(|(thread, bytes)| {
         let node = Node::primary(options());
         let log = node.dir.path().join("strace");
@@ -117,10 +112,8 @@ fn complete_large_results(client: &mut Client) {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_stalled_spill_is_critical() {
-    if !Strace::available() {
-        return skip("status-stalled-spill", "strace is missing or not permitted");
-    }
     let node = Node::primary(options().option("result-memory-bytes", "1"));
     let (log, stall) = (node.dir.path().join("strace"), "pwrite64:delay_enter=60000000");
     let _stall = Strace::attach_thread(node.server().pid(), "idem-results", &log, &[stall]);
@@ -130,10 +123,8 @@ fn a_stalled_spill_is_critical() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn results_that_cannot_be_written_are_critical() {
-    if !Strace::available() {
-        return skip("status-failed-spill", "strace is missing or not permitted");
-    }
     let node = Node::primary(options().option("result-memory-bytes", "1"));
     let (log, fault) = (node.dir.path().join("strace"), "pwrite64:error=ENOSPC");
     let _fault = Strace::attach_thread(node.server().pid(), "idem-results", &log, &[fault]);

@@ -1,7 +1,6 @@
 //! Every adapter passes every HTTP case, and every case catches its bug.
 
 use idem_conformance::http::{Case, Framework, Variant, Verdict, cases, run, run_mutations};
-use idem_harness::require::skip;
 
 fn names_with(wanted: Verdict, run: impl FnOnce(&[Case]) -> Vec<Verdict>) -> Vec<&'static str> {
     let cases = Vec::from_iter(cases());
@@ -19,9 +18,7 @@ fn conforms(framework: Framework) {
         .into_iter()
         .chain(has_telemetry.then_some(Variant::Telemetry))
     {
-        if let Some(reason) = framework.missing(variant) {
-            return skip(&format!("conformance of {framework:?}"), &reason);
-        }
+        assert_eq!(framework.missing(variant), None);
         let failed = names_with(Verdict::Failed, |cases| run(framework, variant, cases));
         assert!(
             failed.is_empty(),
@@ -56,9 +53,7 @@ tests!(
 
 #[test]
 fn each_http_case_catches_its_bug() {
-    if let Some(reason) = Framework::Express.missing(Variant::Plain) {
-        return skip("the bugs of the HTTP cases", &reason);
-    }
+    assert_eq!(Framework::Express.missing(Variant::Plain), None);
     let passed = names_with(Verdict::Passed, run_mutations);
     assert!(
         passed.is_empty(),

@@ -2,7 +2,6 @@
 
 use idem_conformance::library::Library;
 use idem_conformance::{cases, run};
-use idem_harness::require::skip;
 
 /// The cases whose result is `has_passed`.
 fn cases_with(has_passed: bool, library: impl Fn(&'static str) -> Library) -> Vec<&'static str> {
@@ -15,9 +14,7 @@ fn cases_with(has_passed: bool, library: impl Fn(&'static str) -> Library) -> Ve
 }
 
 fn conforms(library: Library) {
-    if let Some(reason) = library.missing() {
-        return skip(&format!("conformance of {library:?}"), &reason);
-    }
+    assert_eq!(library.missing(), None);
     let failed = cases_with(false, |_| library);
     assert!(
         failed.is_empty(),

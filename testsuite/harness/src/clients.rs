@@ -199,8 +199,11 @@ impl Library {
         command
     }
 
-    /// The interpreter, with the installed library on its search path.
+    /// The interpreter, with the installed library on its search path. Panics when the library is missing.
     pub fn interpreter(self) -> Command {
+        if let Some(reason) = self.missing() {
+            panic!("{reason}");
+        }
         let (directory, _, program) = self.installation();
         let directory = packages().join(directory);
         let mut command = Command::new(program);

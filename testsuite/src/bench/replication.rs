@@ -22,7 +22,6 @@ use super::throttle::{Throttle, UNLIMITED};
 use super::wire::Phase;
 use crate::process::namespace::SmallDisk;
 use crate::process::{Client, Policy};
-use crate::require::skip;
 
 const CONNECTIONS: usize = 50;
 /// The time limit for a load or a copy.
@@ -240,7 +239,7 @@ impl Bench<'_> {
         // A BEGIN logs about 160 bytes.
         let disk = SmallDisk::mount(&dir, (16 << 20) + 400 * self.cost_records());
         Ok(disk
-            .map_err(|reason| skip("the replica with a full disk", &reason))
+            .map_err(|reason| eprintln!("the replica with a full disk is not measured: {reason}"))
             .ok())
     }
 

@@ -4,17 +4,16 @@ use std::fs;
 use std::process::Command;
 
 use idem_testsuite::process::program;
-use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::require;
 use idem_testsuite::testdir::TestDir;
 use serde_json::json;
 
 /// Each case has the ages of two nodes, one sample a minute, and whether the alert fires at the minutes 9, 13, 16 and 29.
 /// Another job always has a good backup.
 #[test]
+#[ignore = "needs promtool"]
 fn the_alert_fires_until_a_backup_confirms_a_recent_state() {
-    if !is_installed("promtool") {
-        return skip("the rule IdemBackupStale", "promtool is missing");
-    }
+    require::program("promtool");
     let never = "+Inf ".repeat(30);
     let until = |minutes: usize| "+Inf ".repeat(minutes);
     let cases = [

@@ -2,11 +2,9 @@
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 
 use idem_testsuite::files;
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 use super::machines::{Machines, block};
@@ -16,13 +14,10 @@ use crate::results::support::{inodes, result_files};
 const OUTSIDE: u8 = 5;
 const CLUSTER: [u8; 3] = [1, 2, 3];
 
-fn has_tools(test: &str) -> bool {
-    let missing = ["openssl", "redis-cli", "curl", "rsync"]
-        .into_iter()
-        .find(|tool| Command::new(tool).arg("--help").output().is_err());
-    missing
-        .inspect(|tool| skip(test, &format!("{tool} is missing")))
-        .is_none()
+fn require_tools() {
+    for tool in ["openssl", "redis-cli", "curl", "rsync"] {
+        idem_testsuite::require::program(tool);
+    }
 }
 
 /// Steps 1 to 3 of the tutorial. `configure` can change the file of each node before its start.
@@ -122,10 +117,9 @@ fn backend(address: &str) -> Receiver<()> {
 }
 
 #[test]
+#[ignore = "needs root, OpenSSL, Redis, curl and rsync"]
 fn a_cluster_is_deployed_backed_up_and_restored() {
-    if !has_tools("the deployment tutorial") {
-        return;
-    }
+    require_tools();
     let mut machines = deploy(&CLUSTER, |_| String::new());
     machines.on(1, &(block("addresses") + &block("connect")));
     let variables = block("backup-variables");
@@ -179,10 +173,9 @@ fn a_cluster_is_deployed_backed_up_and_restored() {
 }
 
 #[test]
+#[ignore = "needs root, OpenSSL, Redis, curl and rsync"]
 fn shards_are_restored_after_moves_and_a_failover() {
-    if !has_tools("the backup guide") {
-        return;
-    }
+    require_tools();
     let mut machines = deploy(&[1, 2, 3, 4], |n| {
         let single = if n == 4 {
             "sed -i '/^cluster-n/d' /etc/idemd/idemd.toml; "
@@ -258,10 +251,9 @@ fn shards_are_restored_after_moves_and_a_failover() {
 }
 
 #[test]
+#[ignore = "needs root, OpenSSL, Redis, curl and rsync"]
 fn a_single_server_is_restored_inside_its_directory() {
-    if !has_tools("the restore in place") {
-        return;
-    }
+    require_tools();
     let mut machines = deploy(&[1], |_| {
         "sed -i '/^cluster-/d; /^announce/d' /etc/idemd/idemd.toml".to_owned()
     });
@@ -287,10 +279,9 @@ fn a_single_server_is_restored_inside_its_directory() {
 }
 
 #[test]
+#[ignore = "needs root, OpenSSL, Redis, curl and rsync"]
 fn the_backup_replaces_a_destroyed_file_of_the_only_surviving_disk() {
-    if !has_tools("the replacement of a linked file") {
-        return;
-    }
+    require_tools();
     let mut machines = deploy(&CLUSTER, |_| {
         // A busy machine must not move the primary away from A.
         "printf '%s\\n' member-timeout-ms=50000 failover-timeout-ms=60000 member-lag-ms=0 >> /etc/idemd/idemd.toml".to_owned()

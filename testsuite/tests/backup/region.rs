@@ -10,7 +10,6 @@ use std::time::Instant;
 use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, options, reserve_port};
 use idem_testsuite::process::kill::Process;
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 
 use super::machines::{Machines, block};
@@ -141,14 +140,13 @@ impl Bucket {
 }
 
 #[test]
+#[ignore = "needs root and rclone"]
 fn object_storage_is_restored_also_after_an_interrupted_upload() {
     let help = Command::new("rclone").args(["serve", "s3", "--help"]).output();
-    if !help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--auth-key")) {
-        return skip(
-            "object_storage_is_restored_also_after_an_interrupted_upload",
-            "rclone is missing, or lacks `serve s3`",
-        );
-    }
+    assert!(
+        help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--auth-key")),
+        "rclone is missing, or lacks `serve s3`"
+    );
     let mut region = Region::new(0..100);
     let bucket = Bucket::serve(region.primary.dir.path().join("s3"));
     bucket.upload(&mut region, "").unwrap();

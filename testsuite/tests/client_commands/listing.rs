@@ -6,7 +6,6 @@ use std::time::Instant;
 use idem_protocol::resp::value::Value;
 use idem_testsuite::contract::{RedisTarget, Target};
 use idem_testsuite::process::{Idemd, IdemdOptions, Strace};
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 
@@ -16,6 +15,7 @@ use super::support::{
 
 /// Field names and order match Redis. Redis before 7.2 lacks the two `lib-` fields at the end.
 #[test]
+#[ignore = "needs Redis"]
 fn client_list_has_the_fields_of_redis() {
     let dir = TestDir::new("client-fields", 1);
     let server = Idemd::start(&dir.data(), &options());
@@ -24,10 +24,8 @@ fn client_list_has_the_fields_of_redis() {
         .iter()
         .map(|(name, _)| *name)
         .collect();
-    let redis = match RedisTarget::start(&dir.path().join("redis")) {
-        Ok(mut redis) => text(redis.connect().ask("CLIENT LIST")),
-        Err(reason) => return skip("client_list_has_the_fields_of_redis", &reason),
-    };
+    let mut redis = RedisTarget::start(&dir.path().join("redis"));
+    let redis = text(redis.connect().ask("CLIENT LIST"));
     let theirs: Vec<&str> = fields(redis.lines().next().unwrap())
         .iter()
         .map(|(name, _)| *name)
@@ -178,13 +176,8 @@ fn client_kill_closes_only_matching_connections() {
 
 /// The reply is still waiting for the sync when the client is killed.
 #[test]
+#[ignore = "needs strace"]
 fn a_killed_client_does_not_receive_its_pending_reply() {
-    if !Strace::available() {
-        return skip(
-            "a_killed_client_does_not_receive_its_pending_reply",
-            "strace is missing or not permitted",
-        );
-    }
     let dir = TestDir::new("client-kill-waiting", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let (mut victim, mut operator) = (server.client(), server.client());

@@ -4,7 +4,6 @@ use idem_protocol::resp::value::Value;
 use idem_testsuite::contract::{RedisTarget, Target};
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Strace};
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 
 use super::support::{client_info, ok, options, text};
@@ -72,13 +71,8 @@ fn slow_commands_are_recorded() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_slow_sync_is_not_a_slow_command() {
-    if !Strace::available() {
-        return skip(
-            "a_slow_sync_is_not_a_slow_command",
-            "strace is missing or not permitted",
-        );
-    }
     let dir = TestDir::new("client-slow-sync", 1);
     // A busy machine can delay any command by tens of milliseconds, so the threshold is a second.
     let options = IdemdOptions::default().option("slowlog-log-slower-than", "1000000");
@@ -94,13 +88,11 @@ fn a_slow_sync_is_not_a_slow_command() {
 
 /// Compares only the sections and fields that both servers have.
 #[test]
+#[ignore = "needs Redis"]
 fn info_has_the_same_order_as_in_redis() {
     let dir = TestDir::new("client-info", 1);
     let server = Idemd::start(&dir.data(), &options());
-    let mut redis = match RedisTarget::start(&dir.path().join("redis")) {
-        Ok(redis) => redis,
-        Err(reason) => return skip("info_has_the_same_order_as_in_redis", &reason),
-    };
+    let mut redis = RedisTarget::start(&dir.path().join("redis"));
     let (mut ours, mut theirs) = (server.client(), redis.connect());
     for client in [&mut ours, &mut theirs] {
         client.ask("SET k v");

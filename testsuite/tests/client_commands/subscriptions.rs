@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 
 use idem_testsuite::contract::RedisTarget;
 use idem_testsuite::process::Idemd;
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::TIMEOUT;
 
 use super::support::{is_closed, options};
 
 #[test]
+#[ignore = "needs Redis"]
 fn replies_match_redis_byte_for_byte() {
     const LINES: &[&str] = &[
         "SUBSCRIBE a b a",
@@ -37,10 +37,7 @@ fn replies_match_redis_byte_for_byte() {
         "QUIT",
     ];
     let dir = TestDir::new("pubsub-bytes", 1);
-    let redis = match RedisTarget::start(&dir.path().join("redis")) {
-        Ok(redis) => redis,
-        Err(reason) => return skip("replies_match_redis_byte_for_byte", &reason),
-    };
+    let redis = RedisTarget::start(&dir.path().join("redis"));
     let server = Idemd::start(&dir.data(), &options());
     for protocol in ["2", "3"] {
         let (ours, theirs) = (

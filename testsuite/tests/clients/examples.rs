@@ -7,20 +7,22 @@ use std::process::{Command, Stdio};
 use idem_testsuite::callers::{Callers, Program};
 use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::require::skip;
 use idem_testsuite::site::Site;
 
 #[test]
+#[ignore = "needs testsuite/clients/build"]
 fn go_package() {
     check("go-orders");
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/build"]
 fn java_package() {
     check("java-orders");
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/build"]
 fn go_redis() {
     check("go-redis");
 }
@@ -38,9 +40,6 @@ fn lettuce() {
 }
 
 fn check(name: &'static str) {
-    if let Err(reason) = Program::Built(name).command(&[]) {
-        return skip(name, &reason);
-    }
     let command = |nodes: &[SocketAddr]| {
         let mut command = Program::Built(name).command(nodes).unwrap();
         command

@@ -12,7 +12,6 @@ use idem_protocol::escape::escape;
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::Client;
 use idem_testsuite::process::client::encode_command;
-use idem_testsuite::require::skip;
 
 use super::support::{Server, redis};
 
@@ -244,18 +243,15 @@ fn handshakes() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn handshakes_against_redis_itself() {
     let test = "handshakes_against_redis_itself";
-    match redis(test) {
-        Ok((_dir, redis)) => {
-            let is_72 = redis.version() >= (7, 2);
-            let problems = run_handshakes(redis.address(), |since| {
-                since == Always || (since == V7_2 && is_72)
-            });
-            assert!(problems.is_empty(), "\n{}", problems.join("\n"));
-        }
-        Err(reason) => skip(test, &reason),
-    }
+    let (_dir, redis) = redis(test);
+    let is_72 = redis.version() >= (7, 2);
+    let problems = run_handshakes(redis.address(), |since| {
+        since == Always || (since == V7_2 && is_72)
+    });
+    assert!(problems.is_empty(), "\n{}", problems.join("\n"));
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use idem_testsuite::clients::{Library, Protocol, ServerKind};
 use idem_testsuite::env::is_long;
-use idem_testsuite::require::skip;
 
 use super::support::{Server, redis};
 
@@ -20,9 +19,6 @@ const ALL_STEPS: [&str; 7] = [
 const PROTOCOLS: [Protocol; 2] = [Protocol::Default, Protocol::Resp2];
 
 fn check(test: &str, library: Library) {
-    if let Some(reason) = library.missing() {
-        return skip(test, &reason);
-    }
     let mut server = Server::start(test);
     for protocol in PROTOCOLS {
         let address = server.address();
@@ -35,16 +31,15 @@ fn check(test: &str, library: Library) {
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn redis_py() {
     check("redis_py", Library::RedisPy);
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn redis_py_long_pipelines() {
     let test = "redis_py_long_pipelines";
-    if let Some(reason) = Library::RedisPy.missing() {
-        return skip(test, &reason);
-    }
     let server = Server::start(test);
     let steps = &["long_writes", "long_replays"][..if is_long() { 2 } else { 1 }];
     Library::RedisPy
@@ -61,26 +56,23 @@ fn redis_py_long_pipelines() {
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn ioredis() {
     check("ioredis", Library::Ioredis);
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn node_redis() {
     check("node_redis", Library::NodeRedis);
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn the_scripts_pass_against_redis_itself() {
     let test = "the_scripts_pass_against_redis_itself";
-    let (_dir, redis) = match redis(test) {
-        Ok(found) => found,
-        Err(reason) => return skip(test, &reason),
-    };
+    let (_dir, redis) = redis(test);
     for library in Library::ALL {
-        if let Some(reason) = library.missing() {
-            return skip(test, &reason);
-        }
         for protocol in PROTOCOLS {
             library
                 .run(protocol, ServerKind::Redis, redis.address(), &REDIS_STEPS, || {

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use idem_testsuite::env::quick_or_long;
 use idem_testsuite::process::program::{self, Output};
-use idem_testsuite::require::skip;
+use idem_testsuite::require;
 
 use super::support::{Server, redis};
 
@@ -17,10 +17,9 @@ const TESTS: &str = "ping,set,get,incr,hset";
 const NAMES: [&str; 6] = ["PING_INLINE", "PING_MBULK", "SET", "GET", "INCR", "HSET"];
 
 #[test]
+#[ignore = "needs Redis"]
 fn redis_benchmark() {
-    if let Some(reason) = program::missing(PROGRAM) {
-        return skip("redis_benchmark", &reason);
-    }
+    require::program(PROGRAM);
     let server = Server::start("redis-benchmark");
     check_redis_features(server.address());
     // `__rand_int__` spreads the calls over many keys. Without it, all calls use one key.
@@ -36,12 +35,11 @@ fn redis_benchmark() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn redis_benchmark_against_redis_itself() {
     let test = "redis_benchmark_against_redis_itself";
-    match redis(test) {
-        Ok((_dir, redis)) => check_redis_features(redis.address()),
-        Err(reason) => skip(test, &reason),
-    }
+    let (_dir, redis) = redis(test);
+    check_redis_features(redis.address());
 }
 
 fn check_redis_features(address: SocketAddr) {

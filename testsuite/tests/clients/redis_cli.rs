@@ -7,29 +7,27 @@ use std::sync::mpsc::Receiver;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::process::kill::{Process, read_lines};
 use idem_testsuite::process::program::{self, Output};
-use idem_testsuite::require::skip;
+use idem_testsuite::require;
 
 use super::support::{Server, redis};
 
 const PROGRAM: &str = "redis-cli";
 
 #[test]
+#[ignore = "needs Redis"]
 fn redis_cli() {
-    if let Some(reason) = program::missing(PROGRAM) {
-        return skip("redis_cli", &reason);
-    }
+    require::program(PROGRAM);
     let server = Server::start("redis-cli");
     check_redis_features(server.address());
     idem(server.address());
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn redis_cli_against_redis_itself() {
     let test = "redis_cli_against_redis_itself";
-    match redis(test) {
-        Ok((_dir, redis)) => check_redis_features(redis.address()),
-        Err(reason) => skip(test, &reason),
-    }
+    let (_dir, redis) = redis(test);
+    check_redis_features(redis.address());
 }
 
 fn cli(address: SocketAddr, args: &[&str], stdin: &[u8]) -> Output {

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::Instant;
 
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::TIMEOUT;
 use redis::{Client, Commands, Connection, ErrorKind, PushInfo, PushKind, RedisResult, Value, cmd, pipe};
 
@@ -46,14 +45,11 @@ fn redis_rs() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn redis_rs_against_redis_itself() {
-    match redis("redis-rs-redis") {
-        Ok((_dir, redis)) => {
-            for resp3 in [false, true] {
-                check_redis_features(&Endpoint::new(redis.address(), resp3, false));
-            }
-        }
-        Err(reason) => skip("redis_rs_against_redis_itself", &reason),
+    let (_dir, redis) = redis("redis-rs-redis");
+    for resp3 in [false, true] {
+        check_redis_features(&Endpoint::new(redis.address(), resp3, false));
     }
 }
 

@@ -58,9 +58,9 @@ impl Server {
     }
 }
 
-/// Starts a `redis-server` in a new directory. Fails when Redis is not installed.
-pub(crate) fn redis(name: &str) -> Result<(TestDir, RedisTarget), String> {
+/// Starts a `redis-server` in a new directory.
+pub(crate) fn redis(name: &str) -> (TestDir, RedisTarget) {
     let dir = TestDir::new(name, 1);
-    let redis = RedisTarget::start(&dir.data())?;
-    Ok((dir, redis))
+    let redis = RedisTarget::start(&dir.data());
+    (dir, redis)
 }

@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use idem_testsuite::cluster::{Cluster, Timeouts, WITNESS, Writers, is_long};
 use idem_testsuite::nodes::{assert_waits, seconds_ahead, send, text, with_shifted_clock};
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 use crate::cluster::support::{assert_closed, patient, quick};
@@ -126,13 +125,11 @@ fn a_primary_alone_refuses_commands_and_closes_the_connections_that_wait() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn clocks_that_are_an_hour_apart_shift_no_deadline() {
     let mut nodes = Cluster::nodes(&quick());
     for (node, offset) in nodes[1..].iter_mut().zip(["+1h", "-1h"]) {
-        match with_shifted_clock(node.options.clone(), offset) {
-            Some(options) => node.options = options,
-            None => return skip("cluster-clocks", "faketime is missing"),
-        }
+        node.options = with_shifted_clock(node.options.clone(), offset);
     }
     let mut cluster = Cluster::of(nodes);
     for (index, expected) in [(1, 3600), (2, -3600), (0, 0)] {

@@ -7,7 +7,6 @@ use idem_testsuite::cluster::{Cluster, Timeouts, Writers};
 use idem_testsuite::nodes::{Node, options, outrun_the_log};
 use idem_testsuite::process::Idemd;
 use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::require::skip;
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::{wait_for_scrub, wait_until};
 use idem_testsuite::{files, walctl};
@@ -378,12 +377,10 @@ fn a_refused_node_without_a_primary_changes_nothing_and_proves_no_log() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_refused_node_waits_for_room_for_its_copy() {
     let mut nodes = Cluster::nodes(&quick());
-    let disk = match SmallDisk::mount(nodes[2].dir.path(), 32 << 20) {
-        Ok(disk) => disk,
-        Err(reason) => return skip("cluster-full-recopy", &reason),
-    };
+    let disk = SmallDisk::mount(nodes[2].dir.path(), 32 << 20).unwrap();
     nodes[2].options = nodes[2].options.clone().through(disk.enter());
     let cluster = Cluster::of(nodes).start();
     let writers = Writers::start(&cluster);

@@ -3,7 +3,6 @@
 use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::nodes::{assert_waits, options, receive, send};
 use idem_testsuite::process::Strace;
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 #[test]
@@ -32,13 +31,8 @@ fn a_link_returns_to_the_disk_without_a_gap() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn members_get_a_record_before_the_primary_writes_it_and_its_reply_still_waits() {
-    if !Strace::available() {
-        return skip(
-            "members_get_a_record_before_the_primary_writes_it",
-            "strace cannot trace",
-        );
-    }
     let cluster = Cluster::patient();
     let primary = &cluster[cluster.primary()];
     let (log, mut client) = (primary.dir.path().join("strace"), primary.client());

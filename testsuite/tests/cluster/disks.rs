@@ -7,7 +7,6 @@ use idem_testsuite::nodes::Node;
 use idem_testsuite::process::Strace;
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 use crate::cluster::support::{REMOVALS_ONLY, patient, quick};
@@ -15,14 +14,12 @@ use crate::cluster::support::{REMOVALS_ONLY, patient, quick};
 const DISK_BYTES: usize = 48 << 20;
 
 #[test]
+#[ignore = "needs root"]
 fn a_power_cut_of_all_nodes_loses_nothing() {
     let mut nodes = Cluster::nodes(&quick());
     let mut disks = Vec::new();
     for node in &mut nodes {
-        let disk = match LossyDisk::new(node.dir.path(), DISK_BYTES as u64) {
-            Ok(disk) => disk,
-            Err(reason) => return skip("cluster-power-cut", &reason),
-        };
+        let disk = LossyDisk::new(node.dir.path(), DISK_BYTES as u64).unwrap();
         (node.data, node.options) = (
             disk.path().join("data"),
             node.options.clone().through(disk.enter()),
@@ -46,10 +43,8 @@ fn a_power_cut_of_all_nodes_loses_nothing() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_stalled_disk_replaces_a_primary_and_removes_a_member() {
-    if !Strace::available() {
-        return skip("cluster-stalled-disk", "strace is missing or not permitted");
-    }
     let cluster = Cluster::three(&patient());
     let writers = Writers::start(&cluster);
     let victim = cluster.primary();
@@ -71,10 +66,8 @@ fn a_stalled_disk_replaces_a_primary_and_removes_a_member() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_stalled_disk_replaces_a_primary_whose_only_write_waits_for_a_spare() {
-    if !Strace::available() {
-        return skip("cluster-stalled-spare", "strace is missing or not permitted");
-    }
     let cluster = Cluster::three(&patient());
     let victim = cluster.primary();
     assert_eq!(cluster[victim].ask("SET k v"), "OK");
@@ -92,12 +85,10 @@ fn a_stalled_disk_replaces_a_primary_whose_only_write_waits_for_a_spare() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_member_with_a_full_disk_is_removed_and_returns() {
     let mut nodes = Cluster::nodes(&patient());
-    let disk = match SmallDisk::mount(nodes[2].dir.path(), DISK_BYTES as u64) {
-        Ok(disk) => disk,
-        Err(reason) => return skip("cluster-full-disk", &reason),
-    };
+    let disk = SmallDisk::mount(nodes[2].dir.path(), DISK_BYTES as u64).unwrap();
     nodes[2].options = nodes[2].options.clone().through(disk.enter());
     let mut cluster = Cluster::of(nodes).start();
     let writers = Writers::start(&cluster);
@@ -120,14 +111,12 @@ fn a_member_with_a_full_disk_is_removed_and_returns() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn full_disks_on_both_members_refuse_begin_before_complete() {
     let mut nodes = Cluster::nodes(&patient());
     let mut disks = Vec::new();
     for node in &mut nodes[1..] {
-        let disk = match SmallDisk::mount(node.dir.path(), 32 << 20) {
-            Ok(disk) => disk,
-            Err(reason) => return skip("cluster-full-members", &reason),
-        };
+        let disk = SmallDisk::mount(node.dir.path(), 32 << 20).unwrap();
         node.options = node.options.clone().through(disk.enter());
         disks.push(disk);
     }
@@ -158,12 +147,10 @@ fn full_disks_on_both_members_refuse_begin_before_complete() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_node_with_a_full_disk_waits_for_space_to_truncate_its_tail() {
     let mut nodes = Cluster::nodes(&patient());
-    let disk = match SmallDisk::mount(nodes[0].dir.path(), 24 << 20) {
-        Ok(disk) => disk,
-        Err(reason) => return skip("cluster-full-tail", &reason),
-    };
+    let disk = SmallDisk::mount(nodes[0].dir.path(), 24 << 20).unwrap();
     nodes[0].options = nodes[0].options.clone().through(disk.enter());
     let (cluster, network) = Cluster::behind_proxies(nodes);
     let mut cluster = cluster.start();

@@ -2,31 +2,27 @@
 
 use std::time::Instant;
 
-use idem_testsuite::clients::{Library, Settings};
+use idem_testsuite::clients::Settings;
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::options;
-use idem_testsuite::require::skip;
 
 use crate::cluster::sentinel_writers::{NAMES, Writers};
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn libraries_continue_with_default_settings() {
-    check("libraries_continue_with_default_settings", Settings::Default);
+    check(Settings::Default);
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn libraries_continue_with_recommended_settings() {
-    check(
-        "libraries_continue_with_recommended_settings",
-        Settings::Recommended,
-    );
+    check(Settings::Recommended);
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn no_library_follows_another_cluster_at_the_address_of_its_primary() {
-    if let Some(reason) = Library::ALL.into_iter().find_map(Library::missing) {
-        return skip("libraries-reused-address", &reason);
-    }
     let cluster = Cluster::patient();
     let old = cluster.primary();
     let mut ports = cluster.addresses().map(|address| address.port());
@@ -49,10 +45,7 @@ fn no_library_follows_another_cluster_at_the_address_of_its_primary() {
     );
 }
 
-fn check(test: &str, settings: Settings) {
-    if let Some(reason) = Library::ALL.into_iter().find_map(Library::missing) {
-        return skip(test, &reason);
-    }
+fn check(settings: Settings) {
     let mut cluster = Cluster::patient();
     // The worst case for the first fault: each library asks the failed node first.
     let old = cluster.primary();

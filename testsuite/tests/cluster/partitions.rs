@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use idem_testsuite::cluster::{Cluster, Lan, Timeouts, Traffic, Writers};
 use idem_testsuite::nodes::{assert_waits, send, text};
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 use crate::cluster::support::{assert_closed, patient, proxied, quick};
@@ -135,12 +134,10 @@ fn a_replaced_primary_serves_no_stale_read() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn real_packet_loss_around_the_primary_loses_nothing() {
     let mut nodes = Cluster::nodes(&quick());
-    let lan = match Lan::connect(&mut nodes) {
-        Ok(lan) => lan,
-        Err(reason) => return skip("cluster-packet-loss", &reason),
-    };
+    let lan = Lan::connect(&mut nodes).unwrap();
     let cluster = Cluster::of(nodes).start();
     let writers = Writers::start(&cluster);
     let old = cluster.primary();

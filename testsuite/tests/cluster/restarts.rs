@@ -4,18 +4,16 @@ use std::process::Command;
 
 use idem_testsuite::cluster::{Cluster, WITNESS};
 use idem_testsuite::nodes::{Node, options, seconds_ahead, with_shifted_clock};
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 #[test]
+#[ignore = "needs faketime"]
 fn a_primary_that_restarts_with_a_fast_clock_expires_nothing() {
     let mut cluster = Cluster::three(&options());
     assert_eq!(cluster[cluster.settle()].ask("ONCE key 1800000"), ":1");
     for hours in 1..=6 {
         let old = cluster.settle();
-        let Some(options) = with_shifted_clock(cluster[old].options.clone(), &format!("+{hours}h")) else {
-            return skip("cluster-restart-clock", "faketime is missing");
-        };
+        let options = with_shifted_clock(cluster[old].options.clone(), &format!("+{hours}h"));
         cluster[old].options = options;
         cluster[old].kill_and_start();
         let new = &cluster[cluster.settle()];

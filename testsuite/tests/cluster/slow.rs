@@ -10,9 +10,7 @@ use idem_harness::progress::Progress;
 use idem_testsuite::cluster::{Cluster, Downtime, Timeouts, Writers, is_long};
 use idem_testsuite::env::quick_or_long;
 use idem_testsuite::nodes::{Node, options, text};
-use idem_testsuite::process::strace::Strace;
 use idem_testsuite::process::{IdemdOptions, binaries, program};
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
 
@@ -70,10 +68,8 @@ fn assert_no_change<T>(cluster: &Cluster, fault: impl FnOnce() -> T) {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_primary_with_slow_syncs_switches_over_is_removed_and_rejoins() {
-    if !Strace::available() {
-        return skip("cluster-slow-syncs", "strace is not available");
-    }
     let cluster = Cluster::three(&watchful());
     let (writers, slow) = (Writers::start(&cluster), cluster.primary());
     let fault = cluster.delay_syncs(slow, delay());
@@ -127,10 +123,8 @@ fn a_replica_that_keeps_pausing_stays_out_until_it_is_needed() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn equally_slow_disks_remove_no_member() {
-    if !Strace::available() {
-        return skip("cluster-equal-syncs", "strace is not available");
-    }
     let cluster = Cluster::three(&watchful());
     assert_no_change(&cluster, || {
         [0, 1, 2].map(|node| cluster.delay_syncs(node, Duration::from_millis(200)))

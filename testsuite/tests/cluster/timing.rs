@@ -6,7 +6,6 @@ use idem_testsuite::cluster::outage::{DiskFault, FileKind, NameFault, Outage, St
 use idem_testsuite::cluster::{Cluster, Writers, is_long};
 use idem_testsuite::ledger::Outcome;
 use idem_testsuite::nodes::{options, receive, send};
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::assert_within;
 
 use crate::cluster::support::{patient, switches_in_time};
@@ -47,12 +46,7 @@ fn check(outage: Outage) {
     assert_within(
         label,
         Duration::from_millis(u64::from(limit_ms) + margin_ms),
-        || {
-            stage.run(outage, turns.next().unwrap()).unwrap_or_else(|reason| {
-                skip(label, &reason);
-                Duration::ZERO
-            })
-        },
+        || stage.run(outage, turns.next().unwrap()).unwrap(),
     );
 }
 

@@ -108,11 +108,10 @@ fn appendfsync_applies_at_run_time() {
 ///
 /// Method: each sync takes 300 ms, so the first reply that reveals the write must take at least that long.
 #[test]
+#[ignore = "needs strace"]
 fn a_switch_to_always_syncs_earlier_writes_before_revealing_them() {
     const DELAY: Duration = Duration::from_millis(300);
-    let Some(fixture) = Fixture::new("config-slow-sync", Policy::Everysec) else {
-        return;
-    };
+    let fixture = Fixture::new("config-slow-sync", Policy::Everysec);
     let server = fixture.start();
     let (mut client, mut other) = (server.client(), server.client());
     let _strace = fixture.attach_wal_thread(&server, "fdatasync:delay_enter=300000");

@@ -10,7 +10,7 @@ use idem_testsuite::process::{Client, ClientError, Idemd, Strace};
 use idem_testsuite::wait::wait_until;
 
 use crate::replication::fixture::{
-    Load, Node, Proxy, contents, has_strace, options, outrun_the_log, pair, proxied_pair, quick_or_long,
+    Load, Node, Proxy, contents, options, outrun_the_log, pair, proxied_pair, quick_or_long,
     stop_and_compare, text, write_kib,
 };
 
@@ -165,17 +165,15 @@ fn full_resync_survives_kills_during_the_transfer() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn the_first_copy_survives_a_kill_at_every_step() {
-    if has_strace("first-copy") {
-        Scenario::first_copy().kill_at_every_step();
-    }
+    Scenario::first_copy().kill_at_every_step();
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn full_resync_survives_a_kill_at_every_step() {
-    if has_strace("full-resync") {
-        Scenario::full_resync().kill_at_every_step();
-    }
+    Scenario::full_resync().kill_at_every_step();
 }
 
 #[test]

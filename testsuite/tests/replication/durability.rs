@@ -6,9 +6,7 @@ use idem_testsuite::ledger::Ledger;
 use idem_testsuite::process::{Client, ClientError, Policy, Strace};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 
-use crate::replication::fixture::{
-    Node, has_strace, options, pair, proxied_pair, receive, send, stop_and_compare, text,
-};
+use crate::replication::fixture::{Node, options, pair, proxied_pair, receive, send, stop_and_compare, text};
 
 fn durable_client(node: &Node, arguments: &str) -> Client {
     let mut client = node.client();
@@ -59,11 +57,9 @@ fn wait_and_waitaof_count_the_replicas_that_have_the_write() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_replica_counts_only_after_its_sync() {
     const DELAY: Duration = Duration::from_millis(300);
-    if !has_strace("replica-sync") {
-        return;
-    }
     for policy in Policy::ALL {
         let primary = Node::primary(options());
         let replica = Node::replica(primary.address, options().policy(policy));

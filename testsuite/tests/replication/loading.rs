@@ -11,9 +11,7 @@ use idem_testsuite::process::{Client, Idemd, Strace};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::replication::fixture::{
-    Node, has_strace, is_loading, options, quick_or_long, receive, send, text,
-};
+use crate::replication::fixture::{Node, is_loading, options, quick_or_long, receive, send, text};
 
 const REPLICA_FIELDS: [&str; 3] = ["loading:1", "role:slave", "slave_priority:0"];
 
@@ -160,10 +158,8 @@ fn check_loading(node: &Node, fields: &[&str], finish: impl FnOnce()) {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_starting_server_replies_loading() {
-    if !has_strace("loading-start") {
-        return;
-    }
     let mut node = node_with_login();
     node.start();
     node.ask("SELECT 5; SET k v");
@@ -192,10 +188,8 @@ fn rivals(first: Node) -> [Node; 2] {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_replica_replies_loading_during_a_restart_inside_the_process() {
-    if !has_strace("loading-restart") {
-        return;
-    }
     let [first, second] = rivals(Node::primary(options()));
     second.ask("SELECT 5; SET k v");
     let mut replica = node_with_login();
@@ -248,10 +242,8 @@ fn write_mib(primary: &Node, mib: u64) {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn ten_full_resyncs_leave_the_resident_memory_flat() {
-    if !has_strace("flat-memory") {
-        return;
-    }
     let mib = quick_or_long(6, 200);
     let first = Node::primary(options());
     write_mib(&first, mib);

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use idem_testsuite::process::Probe;
 use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
 use rustix::process::Signal;
@@ -87,12 +86,10 @@ fn a_replica_at_a_tenth_of_the_write_rate_keeps_its_link_and_catches_up() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_replica_with_a_full_disk_serves_reads_and_catches_up() {
     let dir = TestDir::new("replica-full-disk", 1);
-    let disk = match SmallDisk::mount(dir.path(), 96 << 20) {
-        Ok(disk) => disk,
-        Err(reason) => return skip("replica-full-disk", &reason),
-    };
+    let disk = SmallDisk::mount(dir.path(), 96 << 20).unwrap();
     let primary = Node::primary(options());
     primary.ask("SET k v");
     let on_disk = options().through(disk.enter());

@@ -9,24 +9,19 @@ use std::sync::mpsc::channel;
 use idem_testsuite::files;
 use idem_testsuite::process::Policy;
 use idem_testsuite::process::loopfs::LossyDisk;
-use idem_testsuite::require::skip;
 use idem_testsuite::rng::Rng;
 
 use crate::replication::copies::Scenario;
-use crate::replication::fixture::{
-    Load, Node, Proxy, has_strace, options, quick_or_long, stop_and_compare, text,
-};
+use crate::replication::fixture::{Load, Node, Proxy, options, quick_or_long, stop_and_compare, text};
 
-/// Gives a stopped node an empty directory on a new disk. `None` when the test is skipped.
-fn mount_disk(node: &mut Node) -> Option<LossyDisk> {
-    let disk = LossyDisk::new(node.dir.path(), 512 << 20)
-        .map_err(|reason| skip("replica-power-loss", &reason))
-        .ok()?;
+/// Gives a stopped node an empty directory on a new disk.
+fn mount_disk(node: &mut Node) -> LossyDisk {
+    let disk = LossyDisk::new(node.dir.path(), 512 << 20).unwrap();
     node.options = node.options.clone().through(disk.enter());
     // This path is valid both inside and outside of the namespace.
     node.data = disk.host_path().join("data");
     fs::create_dir(&node.data).expect("the disk is writable");
-    Some(disk)
+    disk
 }
 
 /// Increments the key `count` with `CLIENT DURABILITY REPLICAS 1` while `cut` runs.
@@ -54,6 +49,7 @@ fn count_during(primary: &Node, cut: impl FnOnce()) -> i64 {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_replica_keeps_what_it_acknowledged_and_needs_no_second_copy() {
     // With `everysec`, only the role makes the replica sync.
     for &policy in quick_or_long(&[Policy::Everysec][..], &Policy::ALL) {
@@ -64,9 +60,7 @@ fn a_replica_keeps_what_it_acknowledged_and_needs_no_second_copy() {
             .option("snapshot-wal-bytes", "512kb")
             .option("replicaof", proxy.address.to_string());
         let mut replica = Node::new("replica", following);
-        let Some(disk) = mount_disk(&mut replica) else {
-            return;
-        };
+        let disk = mount_disk(&mut replica);
         replica.start();
         let mut rng = Rng::new(replica.dir.seed());
         for _ in 0..quick_or_long(5, 40) {
@@ -99,9 +93,9 @@ fn a_replica_keeps_what_it_acknowledged_and_needs_no_second_copy() {
 /// Cuts the power before the first sync, then before the second, until the replica serves the copy.
 ///
 /// Returns the stages of the installation that the cuts left: whether `wal` and `control` were in the directory.
-fn cut_before_every_sync(mut scenario: Scenario) -> Option<BTreeSet<[bool; 2]>> {
+fn cut_before_every_sync(mut scenario: Scenario) -> BTreeSet<[bool; 2]> {
     let source = scenario.replica.data.clone();
-    let disk = mount_disk(&mut scenario.replica)?;
+    let disk = mount_disk(&mut scenario.replica);
     let data = scenario.replica.data.clone();
     let old_files = std::mem::take(&mut scenario.files)
         .into_iter()
@@ -141,23 +135,19 @@ fn cut_before_every_sync(mut scenario: Scenario) -> Option<BTreeSet<[bool; 2]>> 
     }
     scenario.replica.start();
     stop_and_compare(&scenario.primary, &scenario.replica);
-    Some(stages)
+    stages
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn the_first_copy_survives_a_power_loss_at_every_sync() {
-    if has_strace("first-copy-power-loss")
-        && let Some(stages) = cut_before_every_sync(Scenario::first_copy())
-    {
-        assert_eq!(stages.len(), 2, "the cuts missed a stage: {stages:?}");
-    }
+    let stages = cut_before_every_sync(Scenario::first_copy());
+    assert_eq!(stages.len(), 2, "the cuts missed a stage: {stages:?}");
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn full_resync_survives_a_power_loss_at_every_sync() {
-    if has_strace("full-resync-power-loss")
-        && let Some(stages) = cut_before_every_sync(Scenario::full_resync())
-    {
-        assert_eq!(stages.len(), 4, "the cuts missed a stage: {stages:?}");
-    }
+    let stages = cut_before_every_sync(Scenario::full_resync());
+    assert_eq!(stages.len(), 4, "the cuts missed a stage: {stages:?}");
 }

@@ -1,7 +1,6 @@
 //! Promotions and changes of role keep deadlines and records.
 
 use idem_testsuite::ledger::Ledger;
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
 
@@ -11,10 +10,9 @@ use crate::replication::fixture::{
 };
 
 #[test]
+#[ignore = "needs faketime"]
 fn a_promoted_replica_with_a_fast_clock_ends_no_record_early() {
-    let Some(fast) = with_shifted_clock(options(), "+1h") else {
-        return skip("fast-clock", "faketime is missing");
-    };
+    let fast = with_shifted_clock(options(), "+1h");
     assert!(
         seconds_ahead(&Node::primary(fast.clone())) > 3500,
         "faketime has no effect"
@@ -144,11 +142,10 @@ fn a_transaction_that_was_queued_before_a_demotion_writes_nothing() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn a_small_lead_of_a_replica_is_corrected() {
     let (primary, mut replica) = pair();
-    let Some(fast) = with_shifted_clock(replica.options.clone(), "+0.18") else {
-        return skip("small-lead", "faketime is missing");
-    };
+    let fast = with_shifted_clock(replica.options.clone(), "+0.18");
     replica.options = fast;
     replica.kill_and_start();
     assert_eq!(primary.ask("SET k v"), "OK");

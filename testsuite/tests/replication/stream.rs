@@ -5,9 +5,7 @@ use std::time::{Duration, Instant};
 use idem_testsuite::process::{Policy, Strace};
 use idem_testsuite::wait::wait_until;
 
-use crate::replication::fixture::{
-    Node, has_strace, options, pair, proxied_pair, receive, send, stop_and_compare, text,
-};
+use crate::replication::fixture::{Node, options, pair, proxied_pair, receive, send, stop_and_compare, text};
 
 /// The simulator limits the delay in virtual time, and the benchmark measures it.
 #[test]
@@ -25,11 +23,9 @@ fn a_single_write_arrives_whole_on_an_idle_link() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_reader_never_sees_a_write_that_the_primary_could_lose() {
     const DELAY: Duration = Duration::from_millis(400);
-    if !has_strace("unsafe-write") {
-        return;
-    }
     for (policy, call) in [(Policy::Always, "fdatasync"), (Policy::Everysec, "pwrite64")] {
         let primary = Node::primary(options().policy(policy));
         let replica = Node::replica(primary.address, options());

@@ -84,11 +84,11 @@ fn the_files_of_a_shard_shrink_by_half_when_it_grows_to_three() {
 }
 
 /// A primary with little memory on a small disk.
-fn on_small_disk() -> Option<(Node, SmallDisk)> {
+fn on_small_disk() -> (Node, SmallDisk) {
     let mut node = Node::new("small", all_on_disk());
-    let disk = shrink_disk(&mut node, 32)?;
+    let disk = shrink_disk(&mut node, 32);
     node.start();
-    Some((node, disk))
+    (node, disk)
 }
 
 fn delete(node: &Node, numbers: impl Iterator<Item = u32>) {
@@ -100,10 +100,9 @@ fn delete(node: &Node, numbers: impl Iterator<Item = u32>) {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_compaction_without_room_does_not_keep_deleted_files() {
-    let Some((node, disk)) = on_small_disk() else {
-        return;
-    };
+    let (node, disk) = on_small_disk();
     fill(&node, 0..400);
     disk.leave(10 << 20);
     assert_eq!(node.ask("CONFIG SET result-memory-bytes 0"), "OK");
@@ -117,10 +116,9 @@ fn a_compaction_without_room_does_not_keep_deleted_files() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_start_on_a_full_disk_removes_expired_files_before_it_builds_the_index() {
-    let Some((mut node, disk)) = on_small_disk() else {
-        return;
-    };
+    let (mut node, disk) = on_small_disk();
     fill(&node, 0..10);
     complete(&mut node.client(), 10..200, 3000);
     let expired = Instant::now() + Duration::from_millis(3100);
@@ -140,11 +138,10 @@ fn a_start_on_a_full_disk_removes_expired_files_before_it_builds_the_index() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_cluster_node_on_a_full_disk_removes_dead_files_before_it_builds_the_index() {
     let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(all_on_disk()));
-    let Some(disk) = shrink_disk(&mut nodes[0], 32) else {
-        return;
-    };
+    let disk = shrink_disk(&mut nodes[0], 32);
     let (mut cluster, data) = (Cluster::of(nodes).start(), disk.host_path().join("data"));
     cluster.switch_to(0);
     fill(&cluster[0], 10..400);

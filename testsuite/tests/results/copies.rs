@@ -136,6 +136,7 @@ fn fill_to_80_percent(primary: &Node, replica: &Node, disk: &SmallDisk, disk_mib
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_replica_with_a_disk_that_is_80_percent_full_receives_only_the_files_that_it_lacks() {
     let (primary, disk_mib) = (Node::primary(all_on_disk()), quick_or_long(64, 512));
     let proxy = Proxy::to(primary.address);
@@ -143,9 +144,7 @@ fn a_replica_with_a_disk_that_is_80_percent_full_receives_only_the_files_that_it
         "replica",
         all_on_disk().option("replicaof", proxy.address.to_string()),
     );
-    let Some(disk) = shrink_disk(&mut replica, disk_mib) else {
-        return;
-    };
+    let disk = shrink_disk(&mut replica, disk_mib);
     let data = disk.host_path().join("data");
     replica.start();
     fill_to_80_percent(&primary, &replica, &disk, disk_mib);
@@ -192,11 +191,10 @@ fn a_replica_with_a_disk_that_is_80_percent_full_receives_only_the_files_that_it
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_cluster_node_with_a_disk_that_is_80_percent_full_rejoins_and_can_lead() {
     let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(all_on_disk()));
-    let Some(disk) = shrink_disk(&mut nodes[2], 64) else {
-        return;
-    };
+    let disk = shrink_disk(&mut nodes[2], 64);
     let (mut cluster, data) = (Cluster::of(nodes).start(), disk.host_path().join("data"));
     cluster.switch_to(0);
     fill_to_80_percent(&cluster[0], &cluster[2], &disk, 64);
@@ -213,15 +211,14 @@ fn a_cluster_node_with_a_disk_that_is_80_percent_full_rejoins_and_can_lead() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn the_result_files_of_a_diverged_log_yield_to_a_short_disk() {
     let (primary, mut replica) = (Node::primary(all_on_disk()), Node::new("replica", all_on_disk()));
     replica.options = replica
         .options
         .clone()
         .option("replicaof", primary.address.to_string());
-    let Some(disk) = shrink_disk(&mut replica, 48) else {
-        return;
-    };
+    let disk = shrink_disk(&mut replica, 48);
     replica.start();
     replica.promote();
     fill(&replica, 0..100);
@@ -246,6 +243,7 @@ fn the_result_files_of_a_diverged_log_yield_to_a_short_disk() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_copy_needs_the_space_of_its_index() {
     let primary = Node::primary(
         all_on_disk()
@@ -265,9 +263,7 @@ fn a_copy_needs_the_space_of_its_index() {
         "replica",
         all_on_disk().option("replicaof", primary.address.to_string()),
     );
-    let Some(disk) = shrink_disk(&mut replica, 64) else {
-        return;
-    };
+    let disk = shrink_disk(&mut replica, 64);
     disk.leave(primary.number("results_on_disk_bytes") + (4 << 20));
     let process = Idemd::start_without_waiting(&replica.data, &replica.options);
     process.logged("No space left");

@@ -6,7 +6,6 @@ use idem_testsuite::env::quick_or_long;
 use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, assert_waits, options, receive, send};
 use idem_testsuite::process::Strace;
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
 use crate::results::support::*;
@@ -131,10 +130,8 @@ fn an_idle_server_and_its_replica_give_their_disks_back() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_slow_read_delays_only_its_own_connection() {
-    if !Strace::available() {
-        return skip("slow-result-read", "strace is missing or not permitted");
-    }
     let node = Node::primary(all_on_disk());
     fill(&node, 0..2);
     let log = node.dir.path().join("strace.log");
@@ -154,10 +151,8 @@ fn a_slow_read_delays_only_its_own_connection() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_failed_sync_of_a_result_file_ends_the_process() {
-    if !Strace::available() {
-        return skip("result-sync", "strace is missing or not permitted");
-    }
     let mut node = Node::primary(options().option("result-memory-bytes", "0"));
     complete(&mut node.client(), 0..10, HOUR_MS);
     let log = node.dir.path().join("strace.log");
@@ -176,10 +171,8 @@ fn a_failed_sync_of_a_result_file_ends_the_process() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_stuck_result_disk_makes_begin_wait_at_twice_the_limit() {
-    if !Strace::available() {
-        return skip("stuck-results", "strace is missing or not permitted");
-    }
     let node = Node::primary(options().option("result-memory-bytes", "2mb"));
     assert_eq!(
         node.ask("IDEM a BEGIN f o 600000; IDEM b BEGIN f o 600000"),

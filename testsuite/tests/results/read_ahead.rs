@@ -5,7 +5,6 @@ use std::fs;
 use idem_testsuite::nodes::{Node, receive, send, text};
 use idem_testsuite::process::Client;
 use idem_testsuite::process::strace::Strace;
-use idem_testsuite::require::skip;
 use idem_testsuite::rng::{Rng, seed};
 use idem_testsuite::wait::wait_until;
 
@@ -46,10 +45,8 @@ fn largest_client_bytes(node: &Node) -> u64 {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn commands_that_arrive_during_a_read_start_their_own() {
-    if !Strace::available() {
-        return skip("read-ahead", "strace is missing or not permitted");
-    }
     let node = Node::primary(all_on_disk());
     fill(&node, 0..10);
     let (pid, log) = (node.server().pid(), node.dir.path().join("strace.log"));

@@ -11,7 +11,6 @@ use idem_testsuite::cluster::{Cluster, Timeouts};
 
 use idem_testsuite::nodes::{Node, outrun_the_log};
 use idem_testsuite::process::{IoBytes, Strace, binaries};
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
@@ -59,7 +58,7 @@ fn restore(prefix: &[OsString], source: &Node, target: &Path) -> IoBytes {
 }
 
 /// The additional bytes read and written per additional byte of result files, between a small and a large source.
-fn growth(cost_of: impl Fn(&Node, u32) -> Option<IoBytes>) -> Option<(f64, f64)> {
+fn growth(cost_of: impl Fn(&Node, u32) -> IoBytes) -> (f64, f64) {
     let mut source = stopped_source(2);
     let mut measure = |file_count: u32| {
         source.start();
@@ -74,17 +73,17 @@ fn growth(cost_of: impl Fn(&Node, u32) -> Option<IoBytes>) -> Option<(f64, f64)>
         source.ask("DEL filler");
         save_twice(&source);
         source.stop();
-        let cost = cost_of(&source, file_count * KEYS_PER_FILE)?;
-        Some([cost.read, cost.written, disk_bytes(&source.data.join("results"))].map(|bytes| bytes as f64))
+        let cost = cost_of(&source, file_count * KEYS_PER_FILE);
+        [cost.read, cost.written, disk_bytes(&source.data.join("results"))].map(|bytes| bytes as f64)
     };
-    let (small, large) = (measure(2)?, measure(12)?);
+    let (small, large) = (measure(2), measure(12));
     let [read, written, results] = [0, 1, 2].map(|index| large[index] - small[index]);
     println!(
         "per byte of results: {} read, {} written",
         read / results,
         written / results
     );
-    Some((read / results, written / results))
+    (read / results, written / results)
 }
 
 #[test]
@@ -102,36 +101,32 @@ fn on_one_file_system_the_cost_does_not_grow_with_the_results() {
         );
         restored.start();
         assert_replays(&restored, 0..keys);
-        Some(cost)
+        cost
     };
-    let (read, written) = growth(cost_of).unwrap();
+    let (read, written) = growth(cost_of);
     assert!(read.abs() < 0.01 && written.abs() < 0.01);
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn another_file_system_gets_one_copy() {
     let cost_of = |source: &Node, keys| {
         let mut restored = Node::new("restored", all_on_disk());
-        let disk = shrink_disk(&mut restored, 64)?;
+        let disk = shrink_disk(&mut restored, 64);
         let cost = restore(&disk.enter(), source, &restored.data);
         restored.start();
         assert_replays(&restored, 0..keys);
-        Some(cost)
+        cost
     };
-    if let Some((read, written)) = growth(cost_of) {
-        assert!((read - 1.0).abs() < 0.01 && (written - 1.0).abs() < 0.01);
-    }
+    let (read, written) = growth(cost_of);
+    assert!((read - 1.0).abs() < 0.01 && (written - 1.0).abs() < 0.01);
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_killed_copy_resumes_and_finds_damage_on_the_way() {
-    if !Strace::available() {
-        return skip("a killed copy", "strace is not available");
-    }
     let mut restored = Node::new("restored", all_on_disk());
-    let Some(disk) = shrink_disk(&mut restored, 64) else {
-        return;
-    };
+    let disk = shrink_disk(&mut restored, 64);
     let source = stopped_source(8);
     let last = result_files(&source.data).into_iter().max().unwrap();
     files::flip(&last, 500);
@@ -155,11 +150,10 @@ fn a_killed_copy_resumes_and_finds_damage_on_the_way() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_disk_that_is_85_percent_full_suffices() {
     let mut node = Node::new("source", all_on_disk());
-    let Some(disk) = shrink_disk(&mut node, 120) else {
-        return;
-    };
+    let disk = shrink_disk(&mut node, 120);
     node.start();
     fill(&node, 0..20 * KEYS_PER_FILE);
     save_twice(&node);
@@ -193,10 +187,10 @@ fn the_other_nodes_do_not_read_the_files_that_they_keep() {
         let cost = IoBytes::of(cluster[1].server().pid());
         cluster.switch_to(1);
         assert_replays(&cluster[1], keys - 100..keys);
-        Some(cost)
+        cost
     };
     // A node reads each file that it receives, to check it. The written bytes depend on the timing of its spares.
-    let (read, _) = growth(cost_of).unwrap();
+    let (read, _) = growth(cost_of);
     assert!(read < 0.5);
 }
 

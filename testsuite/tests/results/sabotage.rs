@@ -5,29 +5,25 @@ use idem_testsuite::nodes::{Node, options, outrun_the_log};
 use idem_testsuite::process::binaries::sabotaged_idemd;
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::process::{Idemd, IdemdOptions, Strace};
-use idem_testsuite::require::skip;
 use idem_testsuite::rng::Rng;
 use idem_testsuite::wait::wait_until;
 
 use crate::results::support::*;
 
 /// `loses` must be false without the bug, and true with it.
-fn check_caught(bug: &str, loses: impl Fn(Node) -> Option<bool>) {
+fn check_caught(bug: &str, loses: impl Fn(Node) -> bool) {
     for selected in ["", bug] {
         let options = IdemdOptions::for_binary(sabotaged_idemd()).small_files();
-        let Some(lost) = loses(Node::new("sabotage", options.env("IDEM_SABOTAGE", selected))) else {
-            return;
-        };
+        let lost = loses(Node::new("sabotage", options.env("IDEM_SABOTAGE", selected)));
         assert_eq!(lost, !selected.is_empty(), "IDEM_SABOTAGE={selected}");
     }
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_snapshot_before_the_sync_of_its_result_files_is_caught() {
     check_caught("no-result-sync", |mut node| {
-        let disk = LossyDisk::new(node.dir.path(), 64 << 20)
-            .map_err(|reason| skip("result-sync", &reason))
-            .ok()?;
+        let disk = LossyDisk::new(node.dir.path(), 64 << 20).unwrap();
         (node.data, node.options) = (
             disk.path().join("data"),
             node.options.clone().through(disk.enter()),
@@ -42,18 +38,16 @@ fn a_snapshot_before_the_sync_of_its_result_files_is_caught() {
         node.kill();
         disk.restore_power();
         let started = Idemd::try_start(&node.data, &node.options);
-        Some(match started {
+        match started {
             Ok(server) => !unreadable(&mut server.client(), 0..100).is_empty(),
             Err(refusal) => refusal.code() == 3,
-        })
+        }
     });
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_key_that_leaves_the_table_before_its_index_is_caught() {
-    if !Strace::available() {
-        return skip("early-release", "strace is missing or not permitted");
-    }
     check_caught("release-before-index", |mut node| {
         node.start();
         let log = node.dir.path().join("strace.log");
@@ -69,7 +63,7 @@ fn a_key_that_leaves_the_table_before_its_index_is_caught() {
         });
         // Each write lets the store run.
         assert_eq!([node.ask("INCR n"), node.ask("INCR n")], [":1", ":2"]);
-        Some(node.ask("IDEM op:0 BEGIN f other 1000") == "[acquired]")
+        node.ask("IDEM op:0 BEGIN f other 1000") == "[acquired]"
     });
 }
 
@@ -124,9 +118,7 @@ fn a_hash_of_three_bits_changes_no_reply() {
 
 #[test]
 fn a_lost_tombstone_is_caught() {
-    check_caught("lost-tombstone", |mut node| {
-        Some(difference(&mut node, 4).is_some())
-    });
+    check_caught("lost-tombstone", |mut node| difference(&mut node, 4).is_some());
 }
 
 #[test]
@@ -137,6 +129,6 @@ fn a_file_that_is_removed_too_early_is_caught() {
         // An expiry proves that the timer has run since.
         assert_eq!(node.ask("SET timer 1 PX 1"), "OK");
         node.wait_for("expired_keys", "1");
-        Some(node.ask("IDEM op:0 BEGIN f other 1000") == "[acquired]")
+        node.ask("IDEM op:0 BEGIN f other 1000") == "[acquired]"
     });
 }

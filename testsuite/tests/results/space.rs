@@ -62,9 +62,7 @@ fn delete(client: &mut Client, keys: &[String]) {
 fn check_frees_itself(options: &IdemdOptions, results_min: usize) {
     with_enough_time(SHORT_TTL, |ttl| {
         let mut node = Node::new("full", options.clone());
-        let Some(disk) = shrink_disk(&mut node, 32) else {
-            return Some(());
-        };
+        let disk = shrink_disk(&mut node, 32);
         node.start();
         for running in [0..10, 10..20] {
             for n in running.clone() {
@@ -112,12 +110,14 @@ fn check_frees_itself(options: &IdemdOptions, results_min: usize) {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_full_disk_refuses_begin_completes_running_operations_and_frees_itself() {
     check_frees_itself(&small_snapshots(), 30);
 }
 
 /// The kept log and the open span may each be larger than the disk.
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_full_disk_frees_itself_with_the_default_limits() {
     check_frees_itself(&IdemdOptions::default().option("wal-segment-bytes", "1mb"), 25);
 }
@@ -135,11 +135,10 @@ pub(super) fn leave_no_room_for_a_snapshot(node: &Node, disk: &SmallDisk) {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn deletions_free_a_disk_without_room_for_a_snapshot() {
     let mut node = Node::new("no-snapshot", small_snapshots());
-    let Some(disk) = shrink_disk(&mut node, 32) else {
-        return;
-    };
+    let disk = shrink_disk(&mut node, 32);
     node.start();
     let mut client = node.client();
     fill(&node, 0..10);
@@ -158,13 +157,12 @@ fn deletions_free_a_disk_without_room_for_a_snapshot() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn records_expire_after_completions_have_used_up_the_log() {
     with_enough_time(SHORT_TTL, |ttl| {
         let mut node = Node::new("no-log", small_snapshots());
         // The expired files must make room for several copies of the 7 MiB of completions.
-        let Some(disk) = shrink_disk(&mut node, 56) else {
-            return Some(());
-        };
+        let disk = shrink_disk(&mut node, 56);
         node.start();
         let mut client = node.client();
         for n in 0..100 {
@@ -202,11 +200,10 @@ fn records_expire_after_completions_have_used_up_the_log() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn the_space_for_results_is_not_that_of_a_separate_log_disk() {
     let mut node = Node::new("log-disk", small_snapshots());
-    let Some(disk) = shrink_disk(&mut node, 32) else {
-        return;
-    };
+    let disk = shrink_disk(&mut node, 32);
     let log_disk = TestDir::new("log-disk", 0);
     fs::create_dir(disk.host_path().join("data")).unwrap();
     std::os::unix::fs::symlink(log_disk.path(), disk.host_path().join("data/wal")).unwrap();

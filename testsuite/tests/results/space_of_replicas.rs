@@ -12,11 +12,11 @@ use super::space::{SHORT_TTL, leave_no_room_for_a_snapshot, millis, small_snapsh
 use crate::results::support::*;
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn the_full_disks_of_a_cluster_free_themselves() {
     with_enough_time(2 * SHORT_TTL, |ttl| {
         let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(options()));
-        let disks: Option<Vec<_>> = nodes.iter_mut().map(|node| shrink_disk(node, 32)).collect();
-        let Some(disks) = disks else { return Some(()) };
+        let disks: Vec<_> = nodes.iter_mut().map(|node| shrink_disk(node, 32)).collect();
         let mut cluster = Cluster::of(nodes).start();
         // A full primary hands its role to a member with space.
         let ask = |cluster: &Cluster, command: &str| {
@@ -67,6 +67,7 @@ fn the_full_disks_of_a_cluster_free_themselves() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_full_replica_that_has_stopped_reading_frees_itself() {
     with_enough_time(SHORT_TTL, |ttl| {
         let primary = Node::primary(options());
@@ -74,9 +75,7 @@ fn a_full_replica_that_has_stopped_reading_frees_itself() {
             "replica",
             small_snapshots().option("replicaof", primary.address.to_string()),
         );
-        let Some(disk) = shrink_disk(&mut replica, 32) else {
-            return Some(());
-        };
+        let disk = shrink_disk(&mut replica, 32);
         replica.start();
         fill(&primary, 0..10);
         let (began, mut client) = (Instant::now(), primary.client());
@@ -113,11 +112,10 @@ fn a_full_replica_that_has_stopped_reading_frees_itself() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_full_disk_keeps_the_files_that_an_uncommitted_deletion_has_emptied() {
     let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(small_snapshots()));
-    let Some(disk) = shrink_disk(&mut nodes[0], 32) else {
-        return;
-    };
+    let disk = shrink_disk(&mut nodes[0], 32);
     let (cluster, network) = Cluster::behind_proxies(nodes);
     let cluster = cluster.start();
     cluster.switch_to(0);
@@ -143,15 +141,14 @@ fn a_full_disk_keeps_the_files_that_an_uncommitted_deletion_has_emptied() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_replica_without_space_stops_reading_until_it_has_some() {
     let primary = Node::primary(small_snapshots());
     let mut replica = Node::new(
         "replica",
         small_snapshots().option("replicaof", primary.address.to_string()),
     );
-    let Some(disk) = shrink_disk(&mut replica, 32) else {
-        return;
-    };
+    let disk = shrink_disk(&mut replica, 32);
 
     replica.start();
     fill(&primary, 0..10);
@@ -169,11 +166,11 @@ fn a_replica_without_space_stops_reading_until_it_has_some() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn the_primary_removes_a_member_without_space_and_refuses_begin_for_the_last_one() {
     with_enough_time(2 * SHORT_TTL, |ttl| {
         let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(small_snapshots()));
-        let disks: Option<Vec<_>> = nodes[1..].iter_mut().map(|node| shrink_disk(node, 32)).collect();
-        let Some(disks) = disks else { return Some(()) };
+        let disks: Vec<_> = nodes[1..].iter_mut().map(|node| shrink_disk(node, 32)).collect();
         let cluster = Cluster::of(nodes).start();
         cluster.switch_to(0);
         fill(&cluster[0], 0..1);

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use idem_testsuite::nodes::{Node, options, receive, text};
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::process::{Client, IdemdOptions};
-use idem_testsuite::require::skip;
 use idem_testsuite::walctl;
 
 pub(crate) const HOUR_MS: u64 = 3_600_000;
@@ -129,12 +128,11 @@ pub(crate) fn disk_bytes(dir: &Path) -> u64 {
     fs::read_dir(dir).into_iter().flatten().flatten().map(bytes).sum()
 }
 
-/// Moves a new node onto a small disk, or skips the test.
-pub(crate) fn shrink_disk(node: &mut Node, mib: u64) -> Option<SmallDisk> {
-    let disk =
-        SmallDisk::mount(node.dir.path(), mib << 20).map_err(|reason| skip("results-small-disk", &reason));
-    disk.inspect(|disk| node.options = node.options.clone().through(disk.enter()))
-        .ok()
+/// Moves a new node onto a small disk.
+pub(crate) fn shrink_disk(node: &mut Node, mib: u64) -> SmallDisk {
+    let disk = SmallDisk::mount(node.dir.path(), mib << 20).unwrap();
+    node.options = node.options.clone().through(disk.enter());
+    disk
 }
 
 /// Runs the operation `key` with a result of 256 KiB. Returns the reply of COMPLETE, or `None` if BEGIN gets `MISCONF`.

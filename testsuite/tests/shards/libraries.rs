@@ -8,7 +8,6 @@ use idem_testsuite::clients::{Library, built, sources};
 use idem_testsuite::cluster::Timeouts;
 use idem_testsuite::nodes::options;
 use idem_testsuite::process::{binaries, program};
-use idem_testsuite::require::skip;
 use idem_testsuite::shards::{Shard, Shards};
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::wait_until;
@@ -18,25 +17,27 @@ const RULES: &str =
     "+cluster|slots +cluster|shards +cluster|nodes +cluster|info +cluster|myid +command +readonly +readwrite";
 
 #[test]
+#[ignore = "needs Redis"]
 fn redis_cli() {
+    idem_testsuite::require::program("redis-cli");
     let command = Command::new(sources().join("shards.sh"));
-    check(
-        "redis-cli",
-        program::missing("redis-cli").map_or(Ok(command), Err),
-    );
+    check("redis-cli", Ok(command));
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn redis_py() {
     check("redis-py", script(Library::RedisPy, "shards.py"));
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn ioredis() {
     check("ioredis", script(Library::Ioredis, "shards.mjs"));
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn node_redis() {
     check("node-redis", script(Library::NodeRedis, "shards.mjs"));
 }
@@ -47,16 +48,19 @@ fn redis_rs() {
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/build"]
 fn go_package() {
     check("go", built("go-orders"));
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/build"]
 fn java_package() {
     check("java", built("java-orders"));
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/build"]
 fn go_redis() {
     check("go-redis", built("go-redis"));
 }
@@ -75,6 +79,7 @@ fn lettuce() {
 
 /// Each program prints `FIRST LAST PORT` for each primary, once for each parser and protocol.
 #[test]
+#[ignore = "needs testsuite/clients/install and testsuite/clients/build"]
 fn each_parser_reads_the_slot_map_in_resp2_and_resp3() {
     let shards = Shards::created(&[3, 1, 1], &Timeouts::PATIENT.add_to(options()));
     wait_for_one_map(&shards);
@@ -91,20 +96,16 @@ fn each_parser_reads_the_slot_map_in_resp2_and_resp3() {
         (2, built("go-maps")),
         (4, built("java-maps")),
     ] {
-        match command {
-            Ok(mut command) => {
-                command.env("PORT", port(&shards[0]).to_string());
-                // A JVM starts slowly on a busy machine.
-                let output = program::run_for(&mut command, b"", Duration::from_secs(150));
-                assert_eq!(
-                    output.stdout,
-                    expected.repeat(2 * parsers),
-                    "{command:?}: {}",
-                    output.stderr
-                );
-            }
-            Err(reason) => skip("shards-parsers", &reason),
-        }
+        let mut command = command.unwrap();
+        command.env("PORT", port(&shards[0]).to_string());
+        // A JVM starts slowly on a busy machine.
+        let output = program::run_for(&mut command, b"", Duration::from_secs(150));
+        assert_eq!(
+            output.stdout,
+            expected.repeat(2 * parsers),
+            "{command:?}: {}",
+            output.stderr
+        );
     }
 }
 
@@ -123,10 +124,7 @@ fn wait_for_one_map(shards: &Shards) {
 
 /// Two processes send the same orders, while a primary dies and slots move away from a shard and back.
 fn check(name: &str, command: Result<Command, String>) {
-    let mut command = match command {
-        Ok(command) => command,
-        Err(reason) => return skip(&format!("shards-{name}"), &reason),
-    };
+    let mut command = command.unwrap();
     let site = Site::create();
     let mut shards = Shards::start(&[3, 1, 1], &Timeouts::PATIENT.add_to(site.with_users(options())));
     let password = site.dir.path().join("password");

@@ -4,17 +4,15 @@ use std::time::Instant;
 
 use idem_protocol::shard::ShardMessage;
 use idem_testsuite::nodes::{options, with_shifted_clock};
-use idem_testsuite::require::skip;
 use idem_testsuite::shards::{Shard, Shards, key_in};
 use idem_testsuite::wait::wait_until;
 
 use super::{gated, move_until_held};
 
 #[test]
+#[ignore = "needs faketime"]
 fn tokens_rise_and_times_never_shrink_between_clocks_that_differ_by_an_hour() {
-    let Some(ahead) = with_shifted_clock(options(), "+1h") else {
-        return skip("shard-tokens", "faketime is missing");
-    };
+    let ahead = with_shifted_clock(options(), "+1h");
     let shards = Shards::of([&options(), &ahead].map(|options| Shard::new(1, options, None)));
     shards.create(&[0]);
     shards.add(1);

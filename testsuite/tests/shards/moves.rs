@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use idem_protocol::shard::{Change, ShardMessage};
 use idem_testsuite::callers::{Callers, Program};
 use idem_testsuite::nodes::{options, with_shifted_clock};
-use idem_testsuite::require::skip;
 use idem_testsuite::shards::{Shard, Shards, key_in};
 use idem_testsuite::wait::wait_until;
 
@@ -65,14 +64,9 @@ fn callers_of_the_rust_package_see_no_error() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn every_kind_of_value_arrives_with_its_remaining_time() {
-    let [Some(ahead), Some(behind)] = ["+1h", "-1h"].map(|offset| with_shifted_clock(options(), offset))
-    else {
-        return skip(
-            "every_kind_of_value_arrives_with_its_remaining_time",
-            "faketime is missing",
-        );
-    };
+    let [ahead, behind] = ["+1h", "-1h"].map(|offset| with_shifted_clock(options(), offset));
     let shards = Shards::of([&options(), &ahead, &behind].map(|options| Shard::new(1, options, None)));
     shards.create(&[0]);
     shards.add(1);

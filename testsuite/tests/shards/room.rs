@@ -3,7 +3,6 @@
 use idem_testsuite::env::is_long;
 use idem_testsuite::nodes::{options, text};
 use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::require::skip;
 use idem_testsuite::shards::{Shard, Shards, key_in};
 use idem_testsuite::wait::wait_until;
 
@@ -61,11 +60,13 @@ fn check_drain_fails(shards: &Shards, words: &str) {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_drain_that_does_not_fit_the_disk_stops_before_clients_are_refused() {
     drain_to_small_disks(1, 0, "the target's disk would be too full");
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_drain_that_does_not_fit_the_disks_of_the_replicas_stops_too() {
     drain_to_small_disks(3, 1, "the disk of the target's replica");
 }
@@ -80,10 +81,7 @@ fn drain_to_small_disks(count: usize, first_small: usize, words: &str) {
         let [source, mut target] = [1, count].map(|count| Shard::new(count, &options(), None));
         let mut disks = Vec::new();
         for node in &mut target.nodes_mut()[first_small..] {
-            let disk = match SmallDisk::mount(node.dir.path(), disk_mib << 20) {
-                Ok(disk) => disk,
-                Err(reason) => return skip("shards-room", &reason),
-            };
+            let disk = SmallDisk::mount(node.dir.path(), disk_mib << 20).unwrap();
             node.options = node.options.clone().through(disk.enter());
             disks.push(disk);
         }

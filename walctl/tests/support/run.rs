@@ -145,13 +145,6 @@ pub const FAULTS: [(&str, &str); 5] = [
     ("pwrite64", "error=ENOSPC"),
 ];
 
-pub fn has_strace() -> bool {
-    Command::new("strace")
-        .arg("true")
-        .output()
-        .is_ok_and(|output| output.status.success())
-}
-
 #[track_caller]
 pub fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in: {text}");
@@ -236,10 +229,4 @@ pub fn image(path: &Path) -> BTreeMap<PathBuf, (SystemTime, Option<Vec<u8>>)> {
         found.insert(at, (metadata.modified().unwrap(), bytes));
     }
     found
-}
-
-/// Skips the current test, which this machine cannot run.
-#[track_caller]
-pub fn skip(reason: &str) {
-    idem_harness::require::skip(std::thread::current().name().unwrap_or("walctl"), reason);
 }

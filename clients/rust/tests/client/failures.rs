@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use idem_client::{AsyncIdempotencyCommands, Begin, BeginOptions, ErrorKind, RedisStore, Store};
 use idem_harness::contract::RedisTarget;
 use idem_harness::nodes::reserve_port;
-use idem_harness::require::skip;
 use idem_harness::testdir::TestDir;
 use idem_harness::wait::{TIMEOUT, assert_within};
 
@@ -309,24 +308,21 @@ async fn oom_is_a_transient_no_space_error() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn plain_redis_gives_an_unsupported_error() {
     let test = "plain_redis";
     let dir = TestDir::new(test, 1);
-    match RedisTarget::start(&dir.data()) {
-        Ok(redis) => {
-            let error = store_at(redis.address())
-                .begin(b"secret", b"f", b"o", TTL, BeginOptions::default())
-                .await
-                .unwrap_err();
-            assert_eq!(
-                (error.kind(), error.may_have_run()),
-                (ErrorKind::Unsupported, false),
-                "{error}"
-            );
-            assert!(!format!("{error} {error:?}").contains("secret"));
-        }
-        Err(reason) => skip(test, &reason),
-    }
+    let redis = RedisTarget::start(&dir.data());
+    let error = store_at(redis.address())
+        .begin(b"secret", b"f", b"o", TTL, BeginOptions::default())
+        .await
+        .unwrap_err();
+    assert_eq!(
+        (error.kind(), error.may_have_run()),
+        (ErrorKind::Unsupported, false),
+        "{error}"
+    );
+    assert!(!format!("{error} {error:?}").contains("secret"));
 }
 
 #[tokio::test]

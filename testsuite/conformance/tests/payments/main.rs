@@ -24,7 +24,6 @@ use idem_harness::cluster::{Cluster, Timeouts};
 use idem_harness::env::quick_or_long;
 use idem_harness::nodes::{Node, options, reserve_port};
 use idem_harness::process::postgres::Postgres;
-use idem_harness::require::skip;
 use idem_harness::rng::Rng;
 use idem_harness::wait::wait_until;
 use idem_harness::walctl;
@@ -42,10 +41,9 @@ const CONSUMERS: u64 = 14;
 fn no_effect_happens_twice_and_every_payment_ends() {
     let libraries = Library::value_variants();
     let missing = libraries.iter().find_map(|library| library.missing());
-    let postgres = match missing.map_or_else(|| Postgres::start(reserve_port()), Err) {
-        Ok(postgres) => postgres,
-        Err(reason) => return skip("payments", &reason),
-    };
+    let postgres = missing
+        .map_or_else(|| Postgres::start(reserve_port()), Err)
+        .unwrap();
     let mut books = Books(postgres.session());
     books.create_tables();
     let mut cluster = Cluster::three(&Timeouts::QUICK.add_to(options()));

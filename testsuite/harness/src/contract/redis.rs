@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::case::Scope;
 use super::run::Target;
 use crate::process::{Client, Redis};
-use crate::require::is_installed;
+use crate::require;
 
 /// A running `redis-server` without persistence. A restart empties its databases.
 #[derive(Debug)]
@@ -18,13 +18,10 @@ pub struct RedisTarget {
 }
 
 impl RedisTarget {
-    /// Starts the `redis-server` from `PATH` in `dir`. Returns an error when Redis is not installed, and panics when it
-    /// fails to start.
-    pub fn start(dir: &Path) -> Result<RedisTarget, String> {
-        if !is_installed("redis-server") {
-            return Err("redis-server is not installed; apt-get install redis-server".to_owned());
-        }
-        Ok(Self::launch(dir))
+    /// Starts the `redis-server` from `PATH` in `dir`. Panics when it is missing or fails to start.
+    pub fn start(dir: &Path) -> RedisTarget {
+        require::program("redis-server");
+        Self::launch(dir)
     }
 
     /// The major and minor version.

@@ -6,10 +6,10 @@ use super::node::Node;
 use super::replies::text;
 use crate::process::IdemdOptions;
 
-/// Options for a machine whose wall clock is off by `offset`, such as `+1h`. `None` without `faketime`.
+/// Options for a machine whose wall clock is off by `offset`, such as `+1h`. Panics without `faketime`.
 ///
 /// The `faketime` program forks, so the test uses its library.
-pub fn with_shifted_clock(options: IdemdOptions, offset: &str) -> Option<IdemdOptions> {
+pub fn with_shifted_clock(options: IdemdOptions, offset: &str) -> IdemdOptions {
     // The program fails if a killed process with the same pid has left its shared memory.
     let run = |_| {
         Command::new("faketime")
@@ -17,14 +17,15 @@ pub fn with_shifted_clock(options: IdemdOptions, offset: &str) -> Option<IdemdOp
             .output()
             .ok()
     };
-    let output = (0..10).filter_map(run).find(|output| output.status.success())?;
-    let library = String::from_utf8(output.stdout).ok()?;
-    Some(
-        options
-            .env("LD_PRELOAD", library.trim())
-            .env("FAKETIME", offset)
-            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-    )
+    let output = (0..10)
+        .filter_map(run)
+        .find(|output| output.status.success())
+        .expect("this test needs faketime");
+    let library = String::from_utf8(output.stdout).expect("the path is text");
+    options
+        .env("LD_PRELOAD", library.trim())
+        .env("FAKETIME", offset)
+        .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
 }
 
 /// The difference between the server's clock and the real time.

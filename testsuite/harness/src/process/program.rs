@@ -5,7 +5,6 @@ use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use crate::process::kill::Process;
-use crate::require::is_installed;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -18,11 +17,6 @@ pub struct Output {
     pub stdout: String,
     /// Invalid UTF-8 is replaced.
     pub stderr: String,
-}
-
-/// The reason why `program` cannot run on this machine, if any.
-pub fn missing(program: &str) -> Option<String> {
-    (!is_installed(program)).then(|| format!("{program} is not installed; apt-get install redis-tools"))
 }
 
 /// Runs the command to completion. Panics after a minute.

@@ -11,7 +11,7 @@ use idem_testsuite::clients::Library;
 use idem_testsuite::contract::{self, Case, Connection, Step, Target};
 use idem_testsuite::nodes::{Node, receive};
 use idem_testsuite::process::Client;
-use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::require;
 
 use super::support::{USERS, ask, check, every_call, log_in, start};
 
@@ -196,8 +196,9 @@ client.connect().then(() => client.sendCommand(['IDEM', 'payments:node', 'BEGIN'
   .then(console.log).then(() => client.destroy());";
 
 #[test]
+#[ignore = "needs Redis and testsuite/clients/install"]
 fn libraries_connect_without_further_permissions() {
-    let (test, node) = ("libraries_connect_without_further_permissions", start(USERS));
+    let node = start(USERS);
     let url = format!("redis://app:CHANGE-app@{}", node.address);
     let mut connection = redis::Client::open(&*url).unwrap().get_connection().unwrap();
     redis::cmd("IDEM")
@@ -217,13 +218,8 @@ fn libraries_connect_without_further_permissions() {
         (Library::Ioredis, "-e", IOREDIS),
         (Library::NodeRedis, "-e", NODE_REDIS),
     ] {
-        match library.missing() {
-            Some(reason) => skip(test, &reason),
-            None => acquires(library.interpreter().args([flag, script, &url])),
-        }
+        acquires(library.interpreter().args([flag, script, &url]));
     }
-    if !is_installed("redis-cli") {
-        return skip(test, "redis-cli is not installed; apt-get install redis-tools");
-    }
+    require::program("redis-cli");
     acquires(Command::new("redis-cli").args(["-u", &url, "IDEM", "payments:cli", "BEGIN", "f", "o", "9000"]));
 }

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use idem_testsuite::contract::RedisTarget;
 use idem_testsuite::nodes::{Node, options, receive, send};
 use idem_testsuite::process::Client;
-use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 
 use super::support::{ask, check, every_call};
@@ -109,12 +108,10 @@ fn rules_apply_outside_multi_inside_multi_and_at_exec() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn redis_gives_the_same_results() {
     let dir = TestDir::new("acl-redis", 1);
-    let redis = match RedisTarget::start(&dir.data()) {
-        Ok(redis) => redis,
-        Err(reason) => return skip("redis_gives_the_same_results", &reason),
-    };
+    let redis = RedisTarget::start(&dir.data());
     check_matrix(redis.address(), false);
 
     // DRYRUN extends the comparison to every command that both servers have.

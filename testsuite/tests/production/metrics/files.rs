@@ -8,7 +8,7 @@ use std::process::Command;
 use idem_testsuite::certificates::Authority;
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::docs::check_table;
-use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::require;
 use idem_testsuite::shards::Shards;
 use idem_testsuite::testdir::TestDir;
 use serde_json::{Value, json};
@@ -101,6 +101,7 @@ fn promtool(dir: &Path, args: &[&str], input: &str) {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn the_files_name_only_what_a_cluster_exports() {
     let dir = TestDir::new("metrics-files", 1);
     let identity = Authority::new(dir.path(), "ca").issue("node");
@@ -161,9 +162,7 @@ fn describe(name: &str, help: &str, series: &BTreeSet<String>) -> [String; 2] {
 }
 
 fn check_syntax(dir: &Path, pages: &[String], dashboard: &Value) {
-    if !is_installed("promtool") {
-        return skip("the syntax of metrics and rules", "promtool is missing");
-    }
+    require::program("promtool");
     for page in pages {
         promtool(dir, &["check", "metrics"], page);
     }
@@ -180,10 +179,9 @@ fn check_syntax(dir: &Path, pages: &[String], dashboard: &Value) {
 
 /// Each series has a sample every 15 seconds, or `_` for none. The fault begins at minute 30, and is over by minute 60.
 #[test]
+#[ignore = "needs promtool"]
 fn the_alerts_about_stuck_operations_fire() {
-    if !is_installed("promtool") {
-        return skip("the_alerts_about_stuck_operations_fire", "promtool is missing");
-    }
+    require::program("promtool");
     let dir = TestDir::new("alert-rules", 1);
     fs::write(dir.path().join("alerts.yml"), ALERTS).unwrap();
     let (expired, uptime) = ("idem_expired_pending_records_total", "idem_uptime_seconds");

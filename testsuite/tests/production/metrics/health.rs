@@ -23,10 +23,9 @@ fn slow_reader(node: &Node) -> Client {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn recovery_is_healthy_and_not_ready() {
-    let Some(fixture) = Fixture::new("metrics-loading", Policy::Always) else {
-        return;
-    };
+    let fixture = Fixture::new("metrics-loading", Policy::Always);
     fixture.start().sigkill();
     let (_reserved, address) = reserve_port();
     let options = nodes::options()
@@ -90,10 +89,9 @@ fn only_a_hung_core_loop_is_unhealthy() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_log_write_that_does_not_finish_ends_readiness() {
-    let Some(fixture) = Fixture::new("metrics-disk", Policy::Always) else {
-        return;
-    };
+    let fixture = Fixture::new("metrics-disk", Policy::Always);
     let node = Node::primary(options());
     let (probe, mut client) = (Probe::of(&node), node.client());
     let strace = fixture.attach_wal_thread(node.server(), "pwrite64:error=ENOSPC");

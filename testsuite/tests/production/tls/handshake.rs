@@ -7,7 +7,6 @@ use std::process::Command;
 use idem_testsuite::certificates::{Authority, Identity};
 use idem_testsuite::clients::Library;
 use idem_testsuite::process::Idemd;
-use idem_testsuite::require::skip;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use idem_transport::{ClientAuth, Tls, TlsFiles};
 
@@ -88,14 +87,9 @@ fn tls_auth_clients_decides_which_certificates_pass() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn redis_cli_connects_with_and_without_a_certificate() {
-    if !Command::new("redis-cli")
-        .args(["--tls", "--version"])
-        .output()
-        .is_ok_and(|output| output.status.success())
-    {
-        return skip("redis-cli over TLS", "no redis-cli with TLS is installed");
-    }
+    idem_testsuite::require::program("redis-cli");
     let ping: Ping = |server, files| {
         let port = tls_address(server).port().to_string();
         run(
@@ -111,15 +105,13 @@ fn redis_cli_connects_with_and_without_a_certificate() {
 }
 
 #[test]
+#[ignore = "needs testsuite/clients/install"]
 fn redis_py_connects_with_and_without_a_certificate() {
     const SCRIPT: &str = "
 import sys, redis, redis.retry, redis.backoff
 files = dict(zip(sys.argv[1::2], sys.argv[2::2]))
 once = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
 print(redis.Redis('127.0.0.1', int(sys.argv[-1]), ssl=True, retry=once, **files).echo('pong').upper())";
-    if let Some(reason) = Library::RedisPy.missing() {
-        return skip("redis-py over TLS", &reason);
-    }
     let ping: Ping = |server, files| {
         let port = tls_address(server).port().to_string();
         run(
