@@ -10,7 +10,7 @@
 //! * **trace**: the system calls of a run, recorded by strace ([`trace`]).
 //! * **invariant**: a property of the traces or logs of every correct build ([`invariants`]).
 //!
-//! [`sim`] runs whole clusters in virtual time, and [`mod@bench`] compares performance with Redis.
+//! [`sim`] runs whole clusters in virtual time.
 //!
 //! The checks can fail: the `sabotage` tests run deliberately broken builds through them.
 //!
@@ -20,7 +20,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod bench;
 pub mod faults;
 pub mod fuzz;
 pub mod hostile;

@@ -6,7 +6,6 @@
 
 mod backup;
 mod bad_days;
-mod bench_smoke;
 mod client_commands;
 mod clients;
 mod cluster;

@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: builds the release binaries and runs the program `bench` of `idem-testsuite`.
+//! `cargo xtask bench`: builds the release binaries and runs the program `bench` of `idem-bench`.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -8,7 +8,7 @@ use crate::binaries::build;
 use crate::failure::Failure;
 
 /// A copy of `bench --help`, so that printing the help needs no release build. A test keeps the copy current.
-const HELP: &str = include_str!("../../testsuite/src/bin/bench-help.txt");
+const HELP: &str = include_str!("../../testsuite/bench/help.txt");
 
 /// Builds the benchmark and runs it with `arguments`.
 pub(crate) fn run(arguments: &[OsString]) -> Result<(), Failure> {
@@ -21,7 +21,7 @@ pub(crate) fn run(arguments: &[OsString]) -> Result<(), Failure> {
     let [idemd, walctl] = build(&["--release"], &["idem-server", "walctl"], ["idemd", "walctl"])?;
     let clients = ["idem-gateway", "idemctl"];
     build(&["--release"], &clients, clients)?;
-    let [bench] = build(&["--release"], &["idem-testsuite"], ["bench"])?;
+    let [bench] = build(&["--release", "--features", "ci"], &["idem-bench"], ["bench"])?;
     let status = Command::new(bench)
         .args(arguments)
         .arg("--idemd")

@@ -1,4 +1,4 @@
-// The load of the benchmark's part `libraries`. testsuite/src/bench/libraries.rs describes the input and the output.
+// The load of the benchmark's part `libraries`. testsuite/bench/src/libraries.rs describes the input and the output.
 package main
 
 import (

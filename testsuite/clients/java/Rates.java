@@ -10,7 +10,7 @@ import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
 
-/** The load of the benchmark's part `libraries`. testsuite/src/bench/libraries.rs describes the input and the output. */
+/** The load of the benchmark's part `libraries`. testsuite/bench/src/libraries.rs describes the input and the output. */
 public class Rates {
     public static void main(String[] args) throws InterruptedException {
         String url = "redis://" + System.getenv("IDEMD_NODES"), fingerprint = "f".repeat(64), value = "r".repeat(256);

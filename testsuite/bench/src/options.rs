@@ -1,0 +1,37 @@
+//! The options of a benchmark run.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::only::Filter;
+
+/// The size and selection of the measurements.
+#[derive(Clone, Debug)]
+pub(crate) struct Options {
+    /// The number of rounds; at least one.
+    pub rounds: usize,
+    /// Pending records for memory, pauses, recovery, snapshots, full copies, moves and the part `kept`.
+    pub records: u64,
+    /// Completed operations for the parts `capacity` and `abandoned`.
+    pub operations: u64,
+    /// The size of their results; at least 16.
+    pub result_bytes: usize,
+    /// The maximum duration of a phase.
+    pub phase_time: Duration,
+    /// The maximum number of operations in a phase.
+    pub phase_operations: u64,
+    /// How long the load runs without snapshots, and then at least how long with them.
+    pub snapshot_time: Duration,
+    /// Whether to wait for a server's background work before measuring it.
+    pub wait_for_idle: bool,
+    /// How often each outage occurs, whatever the number of rounds.
+    pub fault_repetitions: usize,
+    /// The part `outages` runs this many of the outages at most.
+    pub outages: usize,
+    /// Whether the part `shards` counts instructions. A debug build under valgrind takes minutes.
+    pub may_use_valgrind: bool,
+    /// Another build of idemd, which the parts `kept` and `restart` compare with this one.
+    pub baseline: Option<PathBuf>,
+    /// The selected parts.
+    pub only: Filter,
+}
