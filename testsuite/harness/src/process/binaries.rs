@@ -7,10 +7,11 @@
 //! These builds select the same features as `cargo test --workspace`. Any other selection would compile most dependencies
 //! and the server a second time.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
 
 /// Cargo enables the features of dev-dependencies only if a test or an example is selected.
 const WORKSPACE_FEATURES: [&str; 3] = ["--workspace", "--example", "sabotaged-idemd"];
@@ -44,8 +45,12 @@ pub fn gateway() -> &'static Path {
 
 /// The path of a workspace example, built with the test's profile.
 pub fn example(name: &str) -> PathBuf {
-    static BUILT: OnceLock<()> = OnceLock::new();
-    BUILT.get_or_init(|| build(&["--examples"]));
+    static BUILT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let mut built = BUILT.lock().expect("no earlier build has failed");
+    if built.insert(name.to_owned()) {
+        // The agents of the conformance suite need the feature.
+        build(&["--example", name, "--features", "ci"]);
+    }
     existing(profile_directory().join("examples").join(executable_name(name)))
 }
 
