@@ -34,5 +34,5 @@ jobs:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/tools
       - run: apt-get install -y --no-install-recommends default-jdk-headless maven
-      - run: IDEM_LONG=1 testsuite/conformance/apps/build
+      - run: IDEM_TELEMETRY=1 testsuite/conformance/apps/build
       - run: cargo xtask conformance http --telemetry

@@ -336,7 +336,7 @@ fn commands_of_a_million_arguments() {
 /// Tests the measurement itself: it must detect a server that is stopped half of the time.
 #[test]
 #[ignore = "needs an idle machine; run it with IDEM_LONG=1"]
-fn the_measurement_detects_pauses() {
+fn gate_the_measurement_detects_pauses() {
     use rustix::process::{Pid, Signal, kill_process};
     let _exclusive = exclusive();
     let mut scenario = Scenario::new("pauses", &IdemdOptions::default());

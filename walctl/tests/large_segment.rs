@@ -13,7 +13,7 @@ const FILE_BYTES: u64 = 5 << 30;
 /// The last frame is moved to the end of the file. In its place, a valid header declares a frame of 4 GiB.
 #[test]
 #[ignore = "reading 5 GiB takes half a minute"]
-fn a_frame_beyond_4_gib_is_found_in_bounded_memory() {
+fn gate_a_frame_beyond_4_gib_is_found_in_bounded_memory() {
     let mut log = TestLog::new(0);
     let lsn = log.group(&[(1, 0, string(b"first", b"1"))]);
     log.group(&[(2, 0, string(b"second", b"2"))]);

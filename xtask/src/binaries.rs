@@ -33,6 +33,14 @@ pub(crate) fn build_command(program: impl AsRef<std::ffi::OsStr>) -> Command {
     command
 }
 
+/// The cargo that runs this task, in the root folder.
+pub(crate) fn cargo() -> Command {
+    let program = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
+    let mut command = build_command(program);
+    command.current_dir(workspace());
+    command
+}
+
 /// Builds the executables `names` of `packages` with the cargo `flags`, and returns their paths. Without `packages`, cargo
 /// selects the features of the whole workspace.
 pub(crate) fn build<const N: usize>(
@@ -40,9 +48,7 @@ pub(crate) fn build<const N: usize>(
     packages: &[&str],
     names: [&str; N],
 ) -> Result<[PathBuf; N], Failure> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
-    let output = build_command(cargo)
-        .current_dir(workspace())
+    let output = cargo()
         .arg("build")
         .args(flags)
         .args(packages.iter().flat_map(|package| ["--package", package]))

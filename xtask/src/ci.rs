@@ -1,72 +1,91 @@
-//! `cargo xtask ci`: runs `.ci/run` locally. The long tier raises the iteration counts and checks the packages and the Helm chart.
+//! `cargo xtask ci`: the tiers of checks. CONTRIBUTING.md says when each one runs.
 
 use std::process::Command;
+use std::time::Duration;
 
-use clap::ValueEnum;
+use clap::Subcommand;
 
 use crate::binaries::{build, build_command, workspace};
 use crate::failure::Failure;
-use crate::package;
+use crate::{conformance, package, search};
 
-/// How thorough the run is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, Subcommand)]
 pub(crate) enum Tier {
-    /// For every push.
+    /// For every push: the tests of all languages, the lints and the demo. This is the default.
+    #[default]
     Quick,
     /// Like quick, but the servers keep no result in memory and take snapshots all the time.
     Tiny,
-    /// For nightly runs. It includes tiny.
-    Long,
+    /// For a release: every test at its full size, with fixed seeds. Needs an idle machine.
+    #[command(alias = "long")]
+    Gate,
+    /// Search for new bugs with random seeds, on all cores.
+    Search {
+        /// Start no further test after this time. The build does not count.
+        #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..))]
+        minutes: u32,
+    },
+    /// For a release: build and install the packages, and test the oldest and newest versions of their frameworks.
+    Packaging,
 }
 
-/// The settings of the long tier. A variable that is already set keeps its value.
-const LONG: &[(&str, &str)] = &[
+/// The settings of the release gate. A variable that is already set keeps its value.
+const GATE: &[(&str, &str)] = &[
     // Starts of the real server after a SIGKILL.
-    ("IDEM_KILL_CYCLES", "300"),
+    ("IDEM_KILL_CYCLES", "100"),
     // Histories of crashes, power losses and damage on the simulated disk.
-    ("IDEM_HISTORIES", "20000"),
-    ("PROPTEST_CASES", "4096"),
+    ("IDEM_HISTORIES", "3000"),
+    // All other tests have fixed seeds by default.
+    ("PROPTEST_RNG_SEED", "1"),
     // Each round runs 10,000 mutated inputs per fuzz target.
-    ("IDEM_FUZZ_ROUNDS", "100"),
+    ("IDEM_FUZZ_ROUNDS", "5"),
     // More rounds, seeds and sizes in all other tests, the complete model searches, and the timeouts and outages of a minute.
     ("IDEM_LONG", "1"),
-    // The default profile ends a test after six minutes.
-    ("NEXTEST_PROFILE", "long"),
-    // The checks of the chart and the packages fail instead of skipping themselves.
-    ("IDEM_REQUIRE_ALL", "1"),
+    ("NEXTEST_PROFILE", "gate"),
 ];
 
 /// Runs the checks of `tier` and waits for them.
 pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
-    if tier == Tier::Quick {
-        return run_script(".ci/run", |command| command);
+    match tier {
+        Tier::Quick => run_script(".ci/run", |command| command),
+        Tier::Tiny => run_script(".ci/run", |command| {
+            command
+                .env("IDEM_TEST_CONFIG", workspace().join("testsuite/tiny-spans.toml"))
+                .env("NEXTEST_PROFILE", "tiny")
+        }),
+        Tier::Gate => {
+            let unset = GATE
+                .iter()
+                .copied()
+                .filter(|(name, _)| std::env::var_os(name).is_none());
+            run_script(".ci/run", |command| command.envs(unset))
+        }
+        Tier::Search { minutes } => search::run(Duration::from_mins(minutes.into())),
+        Tier::Packaging => packaging(),
     }
-    run_script(".ci/run", |command| {
-        command
-            .env("IDEM_TEST_CONFIG", workspace().join("testsuite/tiny-spans.toml"))
-            .env("NEXTEST_PROFILE", "tiny")
-    })?;
-    if tier == Tier::Tiny {
-        return Ok(());
-    }
-    let unset = || {
-        LONG.iter()
-            .copied()
-            .filter(|(name, _)| std::env::var_os(name).is_none())
-    };
-    run_script(".ci/run", |command| command.envs(unset()))?;
-    let [idemd, ..] = build(&[], &[], ["idemd", "idemctl", "idem-gateway"])?;
+}
+
+/// These checks download the newest versions of other projects, so they can fail without a change of ours.
+fn packaging() -> Result<(), Failure> {
+    let [idemd, ..] = build(&[], &[], ["idemd", "idemctl", "walctl", "idem-gateway"])?;
     let programs = idemd.parent().expect("a program is in a directory");
-    run_script("packaging/helm/check", |command| {
-        command.arg(programs).envs(unset())
-    })?;
+    run_script("packaging/helm/check", |command| command.arg(programs))?;
     let artifacts = package::run(&package::Options::default())?;
     run_script("packaging/check/clients", |command| {
         command.arg(package::OUT).arg(&idemd)
     })?;
-    run_script("packaging/check/run", |command| {
-        command.args(artifacts).envs(unset())
-    })
+    run_script("packaging/check/run", |command| command.args(artifacts))?;
+    for language in ["python", "node", "go", "java"] {
+        for versions in ["oldest", "newest"] {
+            run_script(&format!("clients/{language}/check"), |command| {
+                command.arg(versions)
+            })?;
+        }
+    }
+    run_script("testsuite/conformance/apps/build", |command| {
+        command.env("IDEM_TELEMETRY", "1")
+    })?;
+    conformance::run(&["http".into(), "--telemetry".into()])
 }
 
 fn run_script(script: &str, configure: impl FnOnce(&mut Command) -> &mut Command) -> Result<(), Failure> {

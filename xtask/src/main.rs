@@ -13,6 +13,7 @@ mod conformance;
 mod demo;
 mod failure;
 mod package;
+mod search;
 mod tidy;
 
 use std::ffi::OsString;
@@ -30,7 +31,7 @@ Examples:
   cargo xtask package --only deb,python
   cargo xtask tidy
   cargo xtask ci
-  IDEM_KILL_CYCLES=1000 cargo xtask ci long";
+  cargo xtask ci search --minutes 10";
 
 /// Runs a task of this workspace.
 #[derive(Debug, Parser)]
@@ -69,9 +70,8 @@ enum Task {
     },
     /// Run the checks of continuous integration.
     Ci {
-        /// `quick` takes minutes. `long` adds hundreds of kill cycles and thousands of crash histories.
-        #[arg(value_enum, default_value_t = Tier::Quick)]
-        tier: Tier,
+        #[command(subcommand)]
+        tier: Option<Tier>,
     },
 }
 
@@ -83,7 +83,7 @@ fn main() -> ExitCode {
         Some(Task::Package(options)) => package::run(&options).map(drop),
         Some(Task::Tidy { fix: false }) => tidy::run(),
         Some(Task::Tidy { fix: true }) => tidy::fix().and_then(|()| tidy::run()),
-        Some(Task::Ci { tier }) => ci::run(tier),
+        Some(Task::Ci { tier }) => ci::run(tier.unwrap_or_default()),
         None => Cli::command()
             .print_help()
             .map_err(Failure::io("printing the help")),

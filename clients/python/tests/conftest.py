@@ -98,10 +98,7 @@ def spawn(tmp_path):
 @pytest.fixture
 def redis_url(spawn):
     if not shutil.which("redis-server"):
-        if skips := os.environ.get("IDEM_SKIPPED_FILE"):
-            with open(skips, "a") as file:
-                print(f"  {os.environ['PYTEST_CURRENT_TEST']}: redis-server is missing", file=file)
-        (pytest.fail if os.environ.get("IDEM_REQUIRE_ALL") == "1" else pytest.skip)("redis-server is missing")
+        pytest.fail("redis-server is missing")
     port = free_port()
     spawn("redis-server", "--bind", "127.0.0.1", "--port", port, "--save", "")
     url = f"redis://127.0.0.1:{port}"

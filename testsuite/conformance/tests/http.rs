@@ -12,8 +12,8 @@ fn names_with(wanted: Verdict, run: impl FnOnce(&[Case]) -> Vec<Verdict>) -> Vec
 }
 
 fn conforms(framework: Framework) {
-    // Only the long tier builds the compiled applications with telemetry.
-    let has_telemetry = !framework.is_compiled() || idem_harness::env::number("IDEM_LONG", 0) == 1;
+    // Only the packaging tier builds the compiled applications with telemetry.
+    let has_telemetry = !framework.is_compiled();
     for variant in [Variant::Plain]
         .into_iter()
         .chain(has_telemetry.then_some(Variant::Telemetry))

@@ -7,7 +7,7 @@
 //! * Every wait has a timeout, and waits for an event where one exists ([`wait`]).
 //! * Random choices come from a seed. A failing test keeps its directory and prints the command that repeats it
 //!   ([`testdir`]).
-//! * No test is skipped silently. With `IDEM_REQUIRE_ALL=1`, a missing tool fails the test ([`require`]).
+//! * No test skips itself. A missing tool fails the test ([`require`]).
 //! * The harness panics when it cannot continue. Outcomes under test, such as a refused start, are returned as values.
 
 #![forbid(unsafe_code)]

@@ -32,7 +32,7 @@ pub fn wait_up_to(timeout: Duration, description: &str, mut condition: impl FnMu
     }
 }
 
-/// Asserts that `attempt` meets `limit` in one of five attempts, so that a busy machine passes. The long tier uses the median.
+/// Asserts that `attempt` meets `limit` in one of five attempts, so that a busy machine passes. The release gate uses the median.
 ///
 /// `attempt` returns the duration that it has measured. The bug in question must delay every attempt.
 #[track_caller]

@@ -1,4 +1,4 @@
-//! Runs an attack against one server and checks the bystanders' replies. The long tier also bounds their latency.
+//! Runs an attack against one server and checks the bystanders' replies. The release gate also bounds their latency.
 
 use std::time::{Duration, Instant};
 

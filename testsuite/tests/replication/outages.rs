@@ -17,7 +17,7 @@ use crate::replication::fixture::{
 const BACKLOG_MIB: u32 = 48;
 const GROWTH_BYTES_MAX: u64 = 16 << 20;
 
-/// Writes the backlog and asserts that the primary's memory stays flat. The long tier spreads it over a minute.
+/// Writes the backlog and asserts that the primary's memory stays flat. The release gate spreads it over a minute.
 fn write_backlog(primary: &Node, after_each_mib: impl Fn()) {
     // The first writes create the keys and the buffers.
     write_kib(primary, 2048);

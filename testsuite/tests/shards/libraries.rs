@@ -67,13 +67,13 @@ fn go_redis() {
 
 #[test]
 #[ignore = "each JVM takes seconds; the other plain libraries check the same failovers"]
-fn jedis() {
+fn gate_jedis() {
     check("jedis", built("jedis"));
 }
 
 #[test]
 #[ignore = "each JVM takes seconds; the other plain libraries check the same failovers"]
-fn lettuce() {
+fn gate_lettuce() {
     check("lettuce", built("lettuce"));
 }
 

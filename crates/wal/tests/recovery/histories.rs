@@ -318,7 +318,9 @@ fn histories() -> u64 {
 
 fn sweep(from: u64, faults: Faults) -> std::collections::BTreeMap<char, u64> {
     let mut rows = std::collections::BTreeMap::new();
-    for seed in from..from + histories() {
+    let offset: u64 = std::env::var("IDEM_SEED").map_or(0, |seed| seed.parse().expect("a seed is a number"));
+    let first = from + offset;
+    for seed in first..first + histories() {
         for row in run(seed, faults).unwrap_or_else(|error| panic!("{error}")) {
             *rows.entry(row).or_default() += 1;
         }

@@ -68,7 +68,7 @@ impl Framework {
         )
     }
 
-    /// Whether the variant with telemetry is a program of its own, which only `IDEM_LONG=1 apps/build` builds.
+    /// Whether the variant with telemetry is a program of its own, which only `IDEM_TELEMETRY=1 apps/build` builds.
     pub fn is_compiled(self) -> bool {
         use Framework::{Axum, Echo, Gateway, Gin, NetHttp, Spring};
         matches!(self, Axum | NetHttp | Gin | Echo | Spring | Gateway)
