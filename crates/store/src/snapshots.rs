@@ -182,7 +182,7 @@ impl Snapshots {
             turn.inputs.settings.snapshot_wal_bytes.max(bytes),
         );
         let is_urgent = is_wanted || self.is_requested;
-        if is_urgent && turn.may_append() && !self.seal(turn) && !turn.log.as_mut().is_failing() {
+        if is_urgent && turn.may_append() && !self.seal(turn) && !turn.log.as_mut().has_disk_error() {
             return None;
         }
         // A replica cannot append a Seal. A span without items has no file, so a snapshot can start anywhere in it.

@@ -37,7 +37,7 @@ pub enum WriteError {
 }
 
 /// Whether the error means that the file system or the quota is full.
-pub(crate) fn is_disk_full(error: &io::Error) -> bool {
+pub(crate) fn is_no_space(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded

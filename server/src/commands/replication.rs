@@ -50,7 +50,7 @@ pub(super) fn replicaof<'a>(
         check_clock(context.state, node)?;
     }
     let State { role, control, .. } = &*context.state;
-    if primary.is_none() && role.is_replica_disk_full() {
+    if primary.is_none() && role.is_replica_unwritable() {
         return Err(
             "MISCONF Log disk is full; the replica was not promoted. Free disk space and retry.".into(),
         );

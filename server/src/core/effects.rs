@@ -65,8 +65,8 @@ impl Serving<'_> {
             &self.state.store,
             self.backend.links.inbox().and_then(Inbox::next_record_bytes),
         );
-        let is_full =
-            (self.node.is_replica() || self.state.role.is_cluster_node()) && store.is_full(self.log, next);
+        let is_unwritable = (self.node.is_replica() || self.state.role.is_cluster_node())
+            && store.is_unwritable(self.log, next);
         let (node, clock, options) = (&*self.node, &self.state.clock, self.state.config.options());
         let now = boot_time();
         let time = clock.at(now);
@@ -79,7 +79,7 @@ impl Serving<'_> {
                 appended: node.appended(),
                 written: node.written().max(self.backend.links.group_end()),
                 synced: node.synced(),
-                is_full,
+                is_unwritable,
                 lacks_space: store.lacks_space(),
                 import_limit: self.state.sharding.as_ref().map(|_| store.import_limit()),
                 is_damaged: store.is_log_damaged(),

@@ -215,7 +215,7 @@ impl Serving<'_> {
         backend.housekeeping.set_urgent(
             log.waits_for_spare() || log.batch.needs_spare_soon() || self.state.store.lacks_space(),
         );
-        self.state.stats.set_log_stalled(log.is_failing());
+        self.state.stats.set_log_stalled(log.has_disk_error());
         backend.commit.seal_if_due(log, self.node.synced(), now);
     }
 

@@ -78,7 +78,7 @@ fn retry_on_full_disk<T>(
         Ok(()) => true,
         Err(error) => error.kind() == ErrorKind::NotFound,
     };
-    let can_retry = |error: &OpenError| error.is_disk_full() && remove_partial_copy();
+    let can_retry = |error: &OpenError| error.is_no_space() && remove_partial_copy();
     let retry = || loop {
         std::thread::sleep(RETRY_AFTER);
         match step() {

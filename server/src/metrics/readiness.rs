@@ -62,7 +62,7 @@ fn check_replica(core: &Core) -> Result<(), &'static str> {
     let lag_max = Duration::from_millis(core.state.config.options().ready_max_lag_ms);
     let lag = replica_lag(&core.state, &core.node);
     match link.state() {
-        _ if core.state.role.is_replica_disk_full() => Err("disk: the log disk of this replica is full"),
+        _ if core.state.role.is_replica_unwritable() => Err("disk: the log disk of this replica is full"),
         LinkState::Down | LinkState::Connecting => Err("disconnected: the link to the primary is down"),
         LinkState::Copying => Err("copying: this replica is making a new copy"),
         LinkState::Up if lag.is_some_and(|lag| lag <= lag_max) => Ok(()),

@@ -32,7 +32,7 @@ impl Health {
         self.disk_delay = now - self.disk_progress_at;
         let problems = [
             (self.disk_delay >= timeout, Problem::Stalled),
-            (log.is_full, Problem::Unwritable),
+            (log.is_unwritable, Problem::Unwritable),
             (self.is_leaving, Problem::Leaving),
             (log.lacks_space, Problem::LacksSpace),
             (log.is_damaged, Problem::Damaged),

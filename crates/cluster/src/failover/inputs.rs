@@ -41,8 +41,8 @@ pub struct LogState {
     /// The end of the records on disk.
     pub synced: Lsn,
     /// The disk has no room for further records.
-    pub is_full: bool,
-    /// The disk has no room for another spare. This comes before `is_full`.
+    pub is_unwritable: bool,
+    /// The disk has no room for another spare. This comes before `is_unwritable`.
     pub lacks_space: bool,
     /// On a shard: the end of the log up to which the disk has room for an import.
     pub import_limit: Option<Lsn>,

@@ -95,8 +95,8 @@ impl RoleMachine {
     }
 
     /// Whether this replica's disk had no room for the next record or for an EpochStart at the last event.
-    pub fn is_replica_disk_full(&self) -> bool {
-        self.upstream().is_some() && self.local.inputs.log.is_full
+    pub fn is_replica_unwritable(&self) -> bool {
+        self.upstream().is_some() && self.local.inputs.log.is_unwritable
     }
 
     /// Whether any replica or observer is connected.

@@ -407,7 +407,7 @@ fn an_unhealthy_primary_hands_over_only_to_a_healthy_member() {
     let faults: [(Fault, u64, &[NodeId]); 4] = [
         (|node| node.log.lacks_space = true, 1, &[A, B, C]),
         (|node| node.log.is_damaged = true, 1, &[A, B, C]),
-        (|node| node.log.is_full = true, 1, &[B, C]),
+        (|node| node.log.is_unwritable = true, 1, &[B, C]),
         (|node| node.append(1), MEMBER_MS + 1, &[B, C]),
     ];
     for (fault, delay_ms, members) in faults {

@@ -77,7 +77,7 @@ impl Driver {
                     number > self.inputs.epoch.number
                         && (!self.has_followed || number > PRIMARY_EPOCH.number)
                 );
-                if !self.inputs.log.is_full {
+                if !self.inputs.log.is_unwritable {
                     (self.is_replica, self.inputs.epoch.number) = (false, number);
                     return Some(Event::EpochStarted);
                 }
@@ -149,7 +149,7 @@ impl Driver {
                 let (link, peer) = (self.machine.new_link(), Some(NodeId::default()));
                 self.drive(Event::Incoming { link, peer });
             }
-            Step::ToggleFullDisk => self.inputs.log.is_full ^= true,
+            Step::ToggleFullDisk => self.inputs.log.is_unwritable ^= true,
             Step::Stop => {
                 self.is_closing = true;
                 self.drive(Event::Stop);
@@ -171,7 +171,7 @@ impl Driver {
         if let Some((_, address)) = &self.outgoing {
             assert_eq!(address.to_string(), self.control.primary_address);
         }
-        assert!(is_stored_replica || self.is_closing || self.inputs.log.is_full || !self.is_replica);
+        assert!(is_stored_replica || self.is_closing || self.inputs.log.is_unwritable || !self.is_replica);
     }
 }
 

@@ -85,7 +85,7 @@ impl Node {
     }
 
     /// Whether `maxmemory` is exceeded or the keyspace has reached its capacity.
-    pub(super) fn is_full(&self) -> bool {
+    pub(super) fn is_out_of_memory(&self) -> bool {
         let exceeded = self.memory_limit.bytes != 0 && self.memory_limit.is_exceeded_by(self.used_bytes());
         exceeded || self.keyspace.is_at_capacity()
     }
@@ -106,7 +106,7 @@ impl Node {
             SAMPLES_MAX
         };
         let mut evicted = 0;
-        while self.is_full() {
+        while self.is_out_of_memory() {
             if evicted == EVICTIONS_MAX {
                 return Room::Later;
             }

@@ -66,7 +66,7 @@ impl Node {
     ) {
         let (flags, bytes_max) = (request.route.flags(), self.transaction_bytes_max);
         let transaction = session.transaction.as_mut().expect("the session is in MULTI");
-        let error = if request.needs_memory() && self.is_full() && !self.evicts() {
+        let error = if request.needs_memory() && self.is_out_of_memory() && !self.evicts() {
             NO_MEMORY.into()
         } else if flags.contains(Flags::WRITE) && !can_write {
             NO_SPACE.into()

@@ -96,7 +96,7 @@ impl Node {
                 }
                 Err(Shortage::NotLoaded) => return Err(Retry::LoadFirst),
                 Err(Shortage::LogBusy | Shortage::FilesBehind) => return Err(Retry::Later),
-                Err(Shortage::LogFull) => can_write = false,
+                Err(Shortage::NoSpace) => can_write = false,
                 Err(Shortage::Memory) => {
                     match self.make_room(Call::new(request, session.db, &Scratch::default()), now, log) {
                         Room::Made => {}

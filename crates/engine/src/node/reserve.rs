@@ -60,7 +60,7 @@ pub(super) enum Shortage {
     Memory,
     /// The log can accept the record later.
     LogBusy,
-    LogFull,
+    NoSpace,
     /// The command needs reads of result files.
     NotLoaded,
     /// Too many results wait for their file.
@@ -99,7 +99,8 @@ impl Node {
             return Ok(Some(NO_SPACE_FOR_RESULTS));
         }
         // Eviction writes records. If the log is full too, the error is MISCONF.
-        if growth == Growth::MemoryAndDisk && self.is_full() && (attempt.can_write || !self.evicts()) {
+        if growth == Growth::MemoryAndDisk && self.is_out_of_memory() && (attempt.can_write || !self.evicts())
+        {
             return if attempt.out_of_memory {
                 Ok(Some(NO_MEMORY))
             } else {
@@ -133,6 +134,6 @@ pub(super) fn reserve<L: Log>(
     match reservation {
         Reservation::Granted => Ok(()),
         Reservation::Wait => Err(Shortage::LogBusy),
-        Reservation::NoSpace => Err(Shortage::LogFull),
+        Reservation::NoSpace => Err(Shortage::NoSpace),
     }
 }

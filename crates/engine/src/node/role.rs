@@ -14,7 +14,7 @@ pub(super) const READ_ONLY: &str = "READONLY You can't write against a read only
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotReplicated {
     /// The log has no room, or the result files are behind. Retry after the next event.
-    NoRoom,
+    Later,
     /// The record does not start at the end of the log, or its time is before the log time.
     OutOfOrder,
     /// The body does not match its opcode.
@@ -22,14 +22,14 @@ pub enum NotReplicated {
 }
 
 impl NotReplicated {
-    /// Converts the result of [`Node::replicate`] for a caller that retries after `NoRoom`. True means appended.
+    /// Converts the result of [`Node::replicate`] for a caller that retries after `Later`. True means appended.
     ///
     /// # Errors
     /// The reason why the record is invalid.
     pub fn check(result: Result<Lsn, NotReplicated>) -> Result<bool, String> {
         match result {
             Ok(_) => Ok(true),
-            Err(NotReplicated::NoRoom) => Ok(false),
+            Err(NotReplicated::Later) => Ok(false),
             Err(NotReplicated::OutOfOrder) => Err("its lsn or time does not continue the log".to_owned()),
             Err(NotReplicated::Malformed(error)) => Err(error.to_string()),
         }
@@ -116,7 +116,7 @@ impl Node {
         let record = raw.decode().map_err(NotReplicated::Malformed)?;
         if self.waits_for_files(true) || log.reserve_essential(raw.bytes.len() as u64) != Reservation::Granted
         {
-            return Err(NotReplicated::NoRoom);
+            return Err(NotReplicated::Later);
         }
         let end = log.append_raw(raw, &record);
         self.note_appended(end, raw.time, raw.db, &record);

@@ -129,7 +129,7 @@ impl Node {
             }
             let record = record.filter(|record| record.key().is_some_and(|key| slots.contains(slot(key))));
             let record = record.ok_or(Refused("a record does not belong to the move"))?;
-            if self.is_full() {
+            if self.is_out_of_memory() {
                 return Err(Refused("the target has reached maxmemory"));
             } else if self.admission == Admission::Refuse {
                 return Err(Refused("the target's disk has no room for more results"));

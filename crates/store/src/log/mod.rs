@@ -54,8 +54,8 @@ impl StoreLog {
     pub fn open(batch: Batch, free_bytes: u64) -> StoreLog {
         // The newest segment may be a former completion spare. A BEGIN must not enter it before the first allocation has
         // failed.
-        let is_low = |bytes| free_bytes < bytes;
-        let spares = Spares::new(batch.wants_completion_spare().is_some_and(is_low));
+        let expects_failure = |bytes| free_bytes < bytes;
+        let spares = Spares::new(batch.wants_completion_spare().is_some_and(expects_failure));
         StoreLog::new(batch, spares)
     }
 
@@ -72,7 +72,7 @@ impl StoreLog {
     }
 
     /// Whether the wal thread is stalled or an allocation has failed.
-    pub fn is_failing(&self) -> bool {
+    pub fn has_disk_error(&self) -> bool {
         self.spares.is_stalled() || self.spares.has_failed()
     }
 
@@ -98,7 +98,7 @@ impl StoreLog {
     }
 
     /// Whether the last allocation of a regular spare has failed.
-    pub(crate) fn is_disk_full(&self) -> bool {
+    pub(crate) fn has_spare_failed(&self) -> bool {
         self.spares.has_failed_up_to(self.batch.completion_spare_bytes())
     }
 
@@ -113,7 +113,7 @@ impl StoreLog {
         match self.batch.headroom() {
             Headroom::Spare => true,
             // On a healthy disk, a write does not wait for a spare that is being allocated, for example after a start.
-            Headroom::Segment => !self.is_disk_full() && !self.spares.is_low(),
+            Headroom::Segment => !self.has_spare_failed() && !self.spares.expects_failure(),
             Headroom::Insufficient => false,
         }
     }

@@ -33,21 +33,21 @@ pub(crate) struct Spares {
     reported: Option<u64>,
     /// The wal thread cannot write, so no record may be appended.
     stalled: bool,
-    is_low: bool,
+    expects_failure: bool,
 }
 
 impl Spares {
-    /// With `is_low`, the start found too little free space for a completion spare.
-    pub(crate) fn new(is_low: bool) -> Spares {
+    /// With `expects_failure`, the start found too little free space for a completion spare.
+    pub(crate) fn new(expects_failure: bool) -> Spares {
         Spares {
-            is_low,
+            expects_failure,
             ..Spares::default()
         }
     }
 
     /// Whether space was low at the start, and no allocation has succeeded since.
-    pub(crate) fn is_low(&self) -> bool {
-        self.is_low
+    pub(crate) fn expects_failure(&self) -> bool {
+        self.expects_failure
     }
 
     /// Whether the wal thread cannot write.
@@ -116,7 +116,7 @@ impl Spares {
 
     /// A spare of `bytes` is ready.
     pub(crate) fn ready(&mut self, bytes: u64) {
-        self.is_low = false;
+        self.expects_failure = false;
         self.allocating = None;
         if self.reported.is_some_and(|reported| bytes >= reported) {
             self.reported = None;

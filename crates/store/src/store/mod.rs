@@ -186,7 +186,7 @@ impl Store {
         self.tick_at = now + TICK_EVERY * 9 / 10;
         let (catalog, log_time) = (turn.node.catalog(), turn.node.log_time());
         let (idle_ms, deadline) = (time.get().saturating_sub(log_time.get()), catalog.next_deadline());
-        let is_idle = needs_idle_clock(idle_ms, turn) && !turn.log.as_mut().is_disk_full();
+        let is_idle = needs_idle_clock(idle_ms, turn) && !turn.log.as_mut().has_spare_failed();
         // A full log refuses the Clock records of the engine. Without this one, the file would stay, and so would the shortage.
         let ends_file =
             idle_ms >= EXPIRY_CLOCK_MS && deadline.has_expired(time) && !deadline.has_expired(log_time);
@@ -201,8 +201,8 @@ impl Store {
             turn.node.append_clock(time, turn.log);
         }
         if self.lacks_space() {
-            let is_stuck =
-                (self.space == Space::Short && !turn.inputs.is_member) || turn.log.as_mut().is_disk_full();
+            let is_stuck = (self.space == Space::Short && !turn.inputs.is_member)
+                || turn.log.as_mut().has_spare_failed();
             self.removal.discard(is_stuck, turn);
             turn.emit(Effect::BreakPins);
         }

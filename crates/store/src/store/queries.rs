@@ -29,9 +29,9 @@ impl Store {
     }
 
     /// Whether the node lacks room for a received record of this length, or for an EpochStart. The call can request a spare.
-    pub fn is_full(&self, log: &mut StoreLog, record_bytes: Option<u64>) -> bool {
+    pub fn is_unwritable(&self, log: &mut StoreLog, record_bytes: Option<u64>) -> bool {
         let bytes = record_bytes.unwrap_or(0).max(epoch_start_bytes());
-        self.stops_reading || (log.is_failing() && log.reserve_essential(bytes) != Reservation::Granted)
+        self.stops_reading || (log.has_disk_error() && log.reserve_essential(bytes) != Reservation::Granted)
     }
 
     /// Whether a cluster should keep this node's remaining space for completions.

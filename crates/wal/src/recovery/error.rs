@@ -4,7 +4,7 @@ use std::io;
 
 use super::report::Verdict;
 use crate::control::CONTROL_FILE_BYTES;
-use crate::error::{FatalError, WriteError, is_disk_full};
+use crate::error::{FatalError, WriteError, is_no_space};
 
 /// Why a log could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -37,10 +37,10 @@ pub enum OpenError {
 
 impl OpenError {
     /// Whether the step may succeed after disk space is freed.
-    pub fn is_disk_full(&self) -> bool {
+    pub fn is_no_space(&self) -> bool {
         match self {
             OpenError::NoSpace { .. } => true,
-            OpenError::Io { source, .. } => is_disk_full(source),
+            OpenError::Io { source, .. } => is_no_space(source),
             OpenError::Refused(_) | OpenError::Fatal(_) => false,
         }
     }
@@ -55,7 +55,7 @@ impl OpenError {
     /// Classifies the error of a step that needs `bytes` of disk space.
     pub(crate) fn space(what: impl Into<String>, bytes: u64, source: io::Error) -> Self {
         let what = what.into();
-        if is_disk_full(&source) || source.kind() == io::ErrorKind::WriteZero {
+        if is_no_space(&source) || source.kind() == io::ErrorKind::WriteZero {
             OpenError::NoSpace { what, bytes, source }
         } else {
             OpenError::Io { what, source }

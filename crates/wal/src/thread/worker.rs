@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::messages::{Job, Policy, WalEvent};
 use crate::batch::Group;
-use crate::error::{WriteError, is_disk_full};
+use crate::error::{WriteError, is_no_space};
 use crate::storage::Storage;
 use crate::writer::LogWriter;
 
@@ -227,7 +227,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
     ) -> Result<(), String> {
         let now = (self.clock)();
         // A full disk never ends the process. Copy-on-write file systems need free space even to overwrite.
-        let first = since.filter(|_| !is_disk_full(reason)).unwrap_or(now);
+        let first = since.filter(|_| !is_no_space(reason)).unwrap_or(now);
         if now.saturating_sub(first) >= STALL_MAX {
             let seconds = STALL_MAX.as_secs();
             return Err(format!(

@@ -120,7 +120,7 @@ fn replica(page: &mut Page, state: &State, offset: u64) {
     let error = match upstream {
         _ if state.phase.is_loading() => Some("this node is loading its data"),
         None => Some("this node follows no primary"),
-        Some(_) if role.is_replica_disk_full() => Some("the replica's log disk is full"),
+        Some(_) if role.is_replica_unwritable() => Some("the replica's log disk is full"),
         Some(link) => (link.state() != LinkState::Up).then_some(link.error()),
     };
     let silent_seconds = upstream.map_or(-1, |link| i128::from(link.silent_for(boot_time()).as_secs()));
@@ -138,7 +138,7 @@ fn replica(page: &mut Page, state: &State, offset: u64) {
     }
     let is_candidate = !role.is_cluster_node()
         && !state.phase.is_loading()
-        && upstream.is_some_and(|link| !link.has_diverged() && !role.is_replica_disk_full());
+        && upstream.is_some_and(|link| !link.has_diverged() && !role.is_replica_unwritable());
     let priority = state.config.options().replica_priority;
     page.field("slave_priority", if is_candidate { priority } else { 0 });
     page.field("slave_read_only", 1);

@@ -61,12 +61,12 @@ impl Process {
                     continue;
                 }
             };
-            let (is_doubt, is_full) = (out.starts_with(b"-IOERR"), out.starts_with(b"-MISCONF"));
+            let (is_doubt, is_refused) = (out.starts_with(b"-IOERR"), out.starts_with(b"-MISCONF"));
             if is_doubt {
                 env.coverage.doubts += 1;
                 env.note_doubt(format!("{} gets IOERR", request.command.key));
             }
-            if is_doubt || is_full {
+            if is_doubt || is_refused {
                 self.requests.pop_front();
                 continue;
             }

@@ -32,7 +32,7 @@ impl Process {
             &self.workers.store,
             self.receiver.as_ref().and_then(Receiver::next_record_bytes),
         );
-        let is_full = store.is_full(&mut self.log.tail, next);
+        let is_unwritable = store.is_unwritable(&mut self.log.tail, next);
         let mut timeouts = env.timeouts;
         if env.lacks(Rule::WaitBeforeRejoin) {
             timeouts.rejoin = std::time::Duration::ZERO;
@@ -47,7 +47,7 @@ impl Process {
                 appended: engine.appended(),
                 written: engine.written(),
                 synced: engine.synced(),
-                is_full,
+                is_unwritable,
                 lacks_space: self.lacks_space || store.lacks_space(),
                 import_limit: None,
                 is_damaged: self.is_damaged,
