@@ -45,6 +45,7 @@ struct State {
     cuts: Vec<(usize, usize, Traffic)>,
     /// By node. A link has the larger delay of its two ends.
     delays: [Duration; 3],
+    chunks_held_back: u64,
     is_dropped: bool,
 }
 
@@ -117,6 +118,11 @@ impl Network {
     /// Delays all bytes between `node` and the other nodes, in each direction. The bandwidth stays the same.
     pub fn delay(&self, node: usize, delay: Duration) {
         self.shared.lock().delays[node] = delay;
+    }
+
+    /// How often a cut has stopped a link so far.
+    pub fn chunks_held_back(&self) -> u64 {
+        self.shared.lock().chunks_held_back
     }
 
     /// Removes the cuts that were made with `traffic`.
@@ -245,7 +251,11 @@ impl Link {
                 .iter()
                 .any(|kind| state.cuts.contains(&(source, target, *kind)))
         };
-        drop(self.shared.changed.wait_while(self.shared.lock(), is_cut));
+        let mut state = self.shared.lock();
+        if is_cut(&mut state) {
+            state.chunks_held_back += 1;
+            drop(self.shared.changed.wait_while(state, is_cut));
+        }
     }
 }
 

@@ -11,5 +11,4 @@ pub(crate) use compare::assert_same_contents;
 pub use compare::{assert_same_directories, contents, digest, stop_and_compare};
 pub use load::{Load, outrun_the_log, write_kib};
 pub use node::{Node, options, reserve_port};
-pub(crate) use replies::redirect;
-pub use replies::{assert_waits, is_loading, receive, send, text};
+pub use replies::{assert_waits, is_loading, receive, redirect, send, text};

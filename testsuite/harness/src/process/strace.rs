@@ -96,6 +96,11 @@ impl Strace {
         }
     }
 
+    /// Whether a call has returned after an injected delay.
+    pub fn has_delayed_a_call(&self) -> bool {
+        std::fs::read_to_string(&self.log).is_ok_and(|log| log.contains("(DELAYED)"))
+    }
+
     /// Ends the injections. The traced process continues.
     pub fn detach(self) {
         self.process.signal(rustix::process::Signal::TERM);
