@@ -1,6 +1,6 @@
 //! A node and its log on the simulated disk.
 
-use idem_engine::{Durability, Log, Node, NodeConfig, Reservation};
+use idem_engine::{Durability, Log, Node, NodeConfig, Reservation, Write};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
@@ -37,7 +37,7 @@ impl AsMut<StoreLog> for DiskLog {
 }
 
 impl Log for DiskLog {
-    fn reserve(&mut self, record_bytes: u64) -> Reservation {
+    fn reserve(&mut self, _: Write, record_bytes: u64) -> Reservation {
         loop {
             match self.inner.batch.reserve(record_bytes) {
                 Ok(()) => return Reservation::Granted,

@@ -1,6 +1,6 @@
 //! A log in memory, which is never full.
 
-use idem_engine::{Log, Reservation};
+use idem_engine::{Log, Reservation, Write};
 use idem_protocol::wal::Record;
 use idem_protocol::{Lsn, UnixMs};
 
@@ -9,7 +9,7 @@ use idem_protocol::{Lsn, UnixMs};
 pub(crate) struct Stream(pub(crate) Vec<u8>);
 
 impl Log for Stream {
-    fn reserve(&mut self, _record_bytes: u64) -> Reservation {
+    fn reserve(&mut self, _: Write, _record_bytes: u64) -> Reservation {
         Reservation::Granted
     }
 

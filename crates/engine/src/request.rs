@@ -5,7 +5,7 @@ use idem_protocol::command::errors::Text;
 use idem_protocol::command::{self, CommandId, Flags, Route, SubcommandId};
 use idem_protocol::resp::Args;
 
-use crate::log::Priority;
+use crate::space::Write;
 
 /// A command whose name, subcommand and arity match the command table.
 #[derive(Clone, Copy, Debug)]
@@ -55,12 +55,13 @@ impl<'a> Request<'a> {
         self.route.flags().contains(Flags::DENYOOM)
     }
 
-    /// The command's claim to the space that a full log keeps for acquired operations.
-    pub(crate) fn priority(&self) -> Priority {
+    /// The command's column in the space table.
+    pub(crate) fn write(&self) -> Write {
         match self.subcommand() {
-            Some(SubcommandId::IdemComplete | SubcommandId::IdemAbort) => Priority::Completion,
-            Some(SubcommandId::IdemExtend) => Priority::Extension,
-            _ => Priority::Ordinary,
+            Some(SubcommandId::IdemComplete | SubcommandId::IdemAbort) => Write::Completion,
+            Some(SubcommandId::IdemExtend) => Write::Extension,
+            _ if self.needs_memory() => Write::NewData,
+            _ => Write::Edit,
         }
     }
 

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use idem_engine::Log;
+use idem_engine::space::Verdict;
+use idem_engine::{Log, Write};
 use idem_protocol::Lsn;
 use idem_protocol::results::{Answer, FileId, ListedFile, Read, Select, Stored, Value};
 
@@ -146,7 +147,7 @@ impl Compaction {
     }
 
     /// Continues the pass. Without room, it waits at its first visible item.
-    pub(crate) fn advance<L: Log>(&mut self, has_room: bool, turn: &mut Turn<'_, L>) {
+    pub(crate) fn advance<L: Log>(&mut self, turn: &mut Turn<'_, L>) {
         let (catalog, is_replica) = (turn.node.catalog(), turn.node.is_replica());
         if is_replica {
             (self.is_requested, self.to_erase, self.damaged) = Default::default();
@@ -167,7 +168,7 @@ impl Compaction {
             if !item.deadline.has_expired(time)
                 && turn.node.catalog().is_visible(item.db, &item.key, item.place)
             {
-                let may_write = has_room && !turn.node.compaction_waits();
+                let may_write = turn.node.files_verdict(Write::Compaction) == Verdict::Run;
                 match &item.value {
                     Value::Bytes(value)
                         if may_write && turn.node.append_again(item, value, time, turn.log) =>

@@ -110,16 +110,16 @@ impl<S: Storage> Checked<S> {
         self.inspection.unindexed.iter().map(|file| file.items).sum()
     }
 
-    /// Whether the missing indexes may not fit. The caller then removes the files whose death is committed, before it opens the log.
-    pub fn lacks_room(&self) -> bool {
+    /// Whether the missing indexes surely fit. If not, the caller removes the files whose death is committed, before it opens the log.
+    pub fn indexes_fit(&self) -> bool {
         // An index is smaller than its files.
         let files = self.inspection.unindexed.iter();
-        measure(&self.storage).files < files.map(|file| file.bytes + PAGE_BYTES).sum()
+        measure(&self.storage).files >= files.map(|file| file.bytes + PAGE_BYTES).sum()
     }
 
-    /// Removes the files that are dead at `time`, if the node still lacks room. A record with that time must be synced and committed.
+    /// Removes the files that are dead at `time`, unless the indexes fit by now. A record with that time must be synced and committed.
     pub fn make_room(&mut self, time: UnixMs) {
-        if self.lacks_room() {
+        if !self.indexes_fit() {
             let is_live = |file: &ListedFile| !file.last_deadline.has_expired(time);
             self.live.retain(is_live);
             self.inspection.unindexed.retain(is_live);

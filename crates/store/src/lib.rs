@@ -34,7 +34,8 @@ mod turn;
 mod writing;
 
 pub use budget::IoBudget;
+pub use idem_engine::Space;
 pub use log::StoreLog;
 pub use messages::{Effect, Event, Inputs, Job, Report, Settings};
-pub use space::{FreeSpace, Space};
+pub use space::FreeSpace;
 pub use store::{Inventory, Store};

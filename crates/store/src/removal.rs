@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use idem_engine::Space;
 use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
 use idem_protocol::snapshot::SNAPSHOTS_KEPT;
@@ -10,7 +11,6 @@ use idem_wal::housekeeping::{REMOVALS_PER_TASK, Task};
 
 use crate::messages::Effect;
 use crate::snapshots::Snapshots;
-use crate::space::Space;
 use crate::turn::Turn;
 
 /// A snapshot for dead files waits this long per live file, if its Seal would add files. Otherwise each dead file would

@@ -73,14 +73,18 @@ impl Snapshots {
         }
     }
 
-    /// `expected_bytes` is the size of the next snapshot while the log should be trimmed.
-    pub(crate) fn set_shortage(&mut self, expected_bytes: Option<u64>) {
-        match (self.shortage, expected_bytes) {
-            (_, None) => (self.owed, self.shortage) = (0, None),
-            (Some(before), Some(expected)) if expected >= before / 2 => {}
-            // A new shortage frees the log between the snapshots. Later, smaller snapshots replace larger ones.
-            _ => (self.owed, self.shortage) = (SNAPSHOTS_KEPT, expected_bytes),
+    /// Asks for snapshots that trim the log. `expected_bytes` is the length of the next one.
+    pub(crate) fn note_shortage(&mut self, expected_bytes: u64) {
+        // A new shortage frees the log between the snapshots. Later, snapshots of half the length replace the larger ones.
+        if self.shortage.is_none_or(|before| expected_bytes < before / 2) {
+            self.owed = SNAPSHOTS_KEPT;
+            self.shortage = Some(expected_bytes);
         }
+    }
+
+    pub(crate) fn end_shortage(&mut self) {
+        self.owed = 0;
+        self.shortage = None;
     }
 
     /// Whether new snapshots would free more log than one of them takes, and about a segment at least.

@@ -3,12 +3,11 @@
 use std::mem::take;
 use std::time::Duration;
 
-use idem_engine::{Admission, Node};
+use idem_engine::{Node, Space};
 use idem_protocol::Lsn;
 use idem_protocol::results::{FileOp, ListedFile};
 
 use crate::messages::{Effect, Job, Report};
-use crate::space::Space;
 use crate::turn::Turn;
 
 /// The delay after a failed write or merge.
@@ -50,7 +49,7 @@ pub(crate) struct Writing {
 
 impl Writing {
     /// The disk space that the work under way needs.
-    pub(crate) fn backlog_bytes(&self) -> u64 {
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
         self.next_bytes + self.sent_bytes + self.merge_bytes
     }
 
@@ -123,15 +122,16 @@ impl Writing {
         self.is_releasing || !node.can_release() || !node.catalog().is_indexed_below(Lsn::MAX)
     }
 
-    /// The limit on writes while the disk has space.
-    pub(crate) fn admission(&self, node: &Node, limit: u64) -> Admission {
+    /// The size of the items in the table from which BEGIN waits, if work is under way that ends the wait. `limit` is
+    /// `result-memory-bytes`.
+    pub(crate) fn backlog_limit_bytes(&self, node: &Node, limit: u64) -> Option<u64> {
         if self.next_bytes + self.sent_bytes > UNWRITTEN_BYTES_MAX {
-            Admission::WaitFrom(0)
+            Some(0)
         } else if limit > 0 && self.will_release(node) {
-            Admission::WaitFrom(limit + limit.max(LAG_BYTES_MIN))
+            Some(limit + limit.max(LAG_BYTES_MIN))
         } else {
             // Only a Seal frees the open span. A replica would wait for it forever, because it arrives by the same link.
-            Admission::Open
+            None
         }
     }
 }

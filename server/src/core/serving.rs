@@ -184,7 +184,7 @@ impl Serving<'_> {
         let (role, time) = (&self.state.role, self.state.clock.now());
         if self.timers.is_tick_due(now) {
             let mut has_more = false;
-            let is_waiting = self.log.waits_for_spare() || self.node.waits_for_files(true);
+            let is_waiting = self.log.waits_for_spare() || self.node.waits_for_files();
             self.state.stats.note_space_wait(is_waiting, now);
             // The tick can append a Clock record.
             if !role.is_paused() {

@@ -363,7 +363,7 @@ impl Loader {
         let params = open_params(clock.now(), self.options.wal_segment_bytes);
         let dir = self.options.dir.display();
         let failed = |error| StartError::failure(format!("cannot open the log in {dir}: {error}"));
-        if files.lacks_room() {
+        if !files.indexes_fit() {
             recovery::remove_dead_files(&storage, &report).map_err(failed)?;
         }
         let opened = recovery::open(&storage, report, params).map_err(failed)?;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use idem_engine::{Durability, Log, Node, NodeConfig, Reservation};
+use idem_engine::{Durability, Log, Node, NodeConfig, Reservation, Write};
 use idem_protocol::resp::decode::{Decoder, Limits};
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::resp::{Args, Protocol};
@@ -27,7 +27,7 @@ pub(crate) struct CountingLog {
 }
 
 impl Log for CountingLog {
-    fn reserve(&mut self, _: u64) -> Reservation {
+    fn reserve(&mut self, _: Write, _: u64) -> Reservation {
         assert!(!self.is_full, "the node reserves nothing in a stalled log");
         Reservation::Granted
     }

@@ -23,6 +23,7 @@ use super::Node;
 use crate::decide::call::Call;
 use crate::eviction::{EvictionPolicy, MemoryLimit};
 use crate::log::{Log, Reservation};
+use crate::space::Write;
 
 /// Maximum evictions per call. Each takes two to three microseconds.
 const EVICTIONS_MAX: usize = 128;
@@ -120,7 +121,7 @@ impl Node {
                 reason: DeleteReason::Evicted,
                 key: &key,
             };
-            match log.reserve(record.encoded_len()) {
+            match log.reserve(Write::Edit, record.encoded_len()) {
                 Reservation::Granted => {}
                 Reservation::Wait => return Room::Later,
                 Reservation::NoSpace => return Room::NoSpace,

@@ -17,15 +17,16 @@ use idem_protocol::{Lsn, UnixMs};
 use super::Node;
 use super::host::Host;
 use super::log_bound::log_bound;
-use super::reserve::{Attempt, Growth, NO_MEMORY, NO_SPACE, Shortage, reserve};
+use super::reserve::{Attempt, NO_MEMORY, NO_SPACE, Shortage, reserve};
 use super::role::READ_ONLY;
 use crate::counters::ErrorCode;
 use crate::decide::call::Call;
 use crate::decide::decide;
 use crate::decision::{Decision, Scratch};
-use crate::log::{Log, Priority};
+use crate::log::Log;
 use crate::request::Request;
 use crate::session::Session;
+use crate::space::Write;
 use crate::transaction::Transaction;
 use crate::transaction::reply_budget::{REPLIES_TOO_LARGE, ReplyBudget};
 use crate::view::Dependency;
@@ -39,13 +40,13 @@ pub(super) fn aborted(reason: &str) -> Text {
     format!("EXECABORT Transaction discarded because of: {reason}").into()
 }
 
-/// The lowest priority among the transaction's write commands.
-fn priority(transaction: &Transaction, now: UnixMs) -> Priority {
-    let writes = transaction.requests(now).filter(Request::may_write);
-    writes
-        .map(|write| write.priority())
+/// The transaction's column in the space table: that of its most restricted write.
+fn write_of(transaction: &Transaction, now: UnixMs) -> Write {
+    let requests = transaction.requests(now).filter(Request::may_write);
+    requests
+        .map(|request| request.write())
         .min()
-        .unwrap_or(Priority::Ordinary)
+        .unwrap_or(Write::Edit)
 }
 
 /// The reason why EXEC runs none of its commands.
@@ -93,7 +94,7 @@ impl Node {
         }
         let transaction = session.transaction.as_deref().expect("the session is in MULTI");
         let mut view = self.view(session, attempt.now);
-        let mut priority = priority(transaction, request.now);
+        let mut write = write_of(transaction, request.now);
         let abort = if transaction.has_failed() {
             Abort::QueueingFailed
         } else if self.is_replica && transaction.requests(request.now).any(|queued| queued.may_write()) {
@@ -111,25 +112,29 @@ impl Node {
             Abort::Refused(TOO_MANY_RESULTS)
         } else {
             let bound = log_bound(transaction, request.now, &mut view);
+            // The bound has found that no command adds data, for example because a BEGIN is a duplicate.
+            if write == Write::NewData && !bound.needs_memory {
+                write = Write::Edit;
+            }
             if bound.bytes > RECORD_BYTES_MAX {
                 Abort::Refused(TOO_LARGE)
             } else if bound.bytes > 0
-                && let Some(error) = self.check_write(Growth::new(bound.needs_memory), attempt)?
+                && let Some(error) = self.check_write(write, bound.needs_memory, attempt)?
             {
                 Abort::Refused(error)
             } else {
                 // Any read may find an expired key. Only a transaction that writes starts its own commit group.
                 let may_need_clock = attempt.now > self.barrier.log_time();
                 if bound.bytes == 0 && view.dependency().ends_hold {
-                    priority = Priority::Completion;
+                    write = Write::Completion;
                 }
-                reserve(log, bound.bytes, may_need_clock, bound.bytes == 0, priority)?;
+                reserve(log, bound.bytes, may_need_clock, bound.bytes == 0, write)?;
                 return Ok(self.run_transaction(session, request, attempt.now, log, host, out));
             }
         };
         // An abort reveals the state that caused it, so its reply waits like a read.
         let dependency = view.dependency();
-        reserve(log, 0, dependency.needs_clock, false, priority)?;
+        reserve(log, 0, dependency.needs_clock, false, write)?;
         self.abort(session, request, abort, out);
         Ok(self.commit_read(log, attempt.now, dependency))
     }

@@ -22,16 +22,17 @@ use super::Node;
 use super::evict::Room;
 use super::exec::aborted;
 use super::host::Host;
-use super::reserve::{Attempt, Growth, Shortage, reserve};
+use super::reserve::{Attempt, Shortage, reserve};
 use super::role::READ_ONLY;
 use crate::counters::{ErrorCode, IdemMetric};
 use crate::decide::call::Call;
 use crate::decide::{decide, reads_strings};
 use crate::decision::{Decision, Effects, Scratch};
 use crate::group;
-use crate::log::{Log, Priority};
+use crate::log::Log;
 use crate::request::Request;
 use crate::session::{Session, SessionChange};
+use crate::space::Write;
 use crate::transaction::bypasses_queue;
 use crate::view::{Dependency, State, View};
 
@@ -155,12 +156,18 @@ impl Node {
             .record
             .as_ref()
             .map_or(0, |(_, record)| record.encoded_len());
+        // A BEGIN that replaces a released record adds no key to the memory, but its result will need the disk.
+        let reuses_entry = decision
+            .effects
+            .begins_kept
+            .is_some_and(|kept| kept.replaces_released);
+        let needs_memory = request.needs_memory() && !reuses_entry;
         if bytes > RECORD_BYTES_MAX {
             let error =
                 format!("ERR the command needs {bytes} bytes of the log, the limit is {RECORD_BYTES_MAX}");
             (decision, bytes) = (Decision::error(error), 0);
         } else if bytes > 0
-            && let Some(error) = self.check_write(Growth::of(request, &decision.effects), attempt)?
+            && let Some(error) = self.check_write(request.write(), needs_memory, attempt)?
         {
             (decision, bytes) = (Decision::error(error), 0);
         }
@@ -170,9 +177,9 @@ impl Node {
             dependency.needs_clock,
             group::eligible(session, request.route.spec),
             if dependency.ends_hold {
-                Priority::Completion
+                Write::Completion
             } else {
-                request.priority()
+                request.write()
             },
         )?;
 

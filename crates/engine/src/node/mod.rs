@@ -47,12 +47,13 @@ use crate::command_stats::CommandStats;
 use crate::counters::Counters;
 use crate::eviction::MemoryLimit;
 use crate::keyspace::Keyspace;
-use crate::log::{Admission, Log};
+use crate::log::Log;
 use crate::random::Random;
 use crate::results::Loads;
 #[cfg(feature = "sabotage")]
 use crate::sabotage::{LateDeadlines, Sabotage};
 use crate::session::Session;
+use crate::space::Space;
 use crate::transaction::watch::WatchTable;
 use crate::transfer::Export;
 
@@ -85,7 +86,8 @@ pub struct NodeConfig {
 pub struct Node {
     config: NodeConfig,
     keyspace: Keyspace,
-    admission: Admission,
+    space: Space,
+    backlog_limit_bytes: Option<u64>,
     census: Census,
     barrier: Barrier,
     counters: Counters,
@@ -130,7 +132,8 @@ impl Node {
         }
         Node {
             keyspace,
-            admission: Admission::Open,
+            space: Space::Ample,
+            backlog_limit_bytes: None,
             census: Census::default(),
             barrier: Barrier::new(config.policy, Lsn::ZERO, UnixMs::ZERO),
             counters: Counters::default(),

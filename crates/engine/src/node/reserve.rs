@@ -4,9 +4,8 @@ use idem_protocol::UnixMs;
 use idem_protocol::wal::RECORD_HEADER_BYTES;
 
 use super::Node;
-use crate::decision::Effects;
-use crate::log::{Admission, Log, Priority, Reservation};
-use crate::request::Request;
+use crate::log::{Log, Reservation};
+use crate::space::{Backlog, Evidence, Space, Verdict, Write};
 
 pub(super) const NO_SPACE: &str = "MISCONF Log disk is full; the command was not executed. Reads still work.";
 
@@ -25,35 +24,6 @@ pub(super) struct Attempt {
     pub(super) out_of_memory: bool,
 }
 
-/// The data that a write adds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Growth {
-    /// The write removes data, or ends work that has run. Only a full log refuses it.
-    None,
-    /// The write begins work on a key that the memory already holds. Its result will need the disk.
-    DiskOnly,
-    /// The write is subject to every limit.
-    MemoryAndDisk,
-}
-
-impl Growth {
-    pub(super) fn new(needs_memory: bool) -> Growth {
-        if needs_memory {
-            Growth::MemoryAndDisk
-        } else {
-            Growth::None
-        }
-    }
-
-    #[inline]
-    pub(super) fn of(request: Request<'_>, effects: &Effects<'_>) -> Growth {
-        match effects.begins_kept {
-            Some(kept) if kept.replaces_released => Growth::DiskOnly,
-            _ => Growth::new(request.needs_memory()),
-        }
-    }
-}
-
 /// The reason why an attempt stopped before it changed anything.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Shortage {
@@ -68,39 +38,51 @@ pub(super) enum Shortage {
 }
 
 impl Node {
-    /// Sets the limit on writes. A new node has no limit.
-    pub fn set_admission(&mut self, admission: Admission) {
-        self.admission = admission;
+    /// Tells the node how full its disk is.
+    pub fn set_space(&mut self, space: Space) {
+        self.space = space;
     }
 
-    /// Whether a write must wait for the result files.
+    /// Sets [`Backlog::limit_bytes`]. A new node has no limit.
+    pub fn limit_backlog(&mut self, limit_bytes: Option<u64>) {
+        self.backlog_limit_bytes = limit_bytes;
+    }
+
+    /// Executes the rows of the [space table](crate::space) that concern the result files.
     #[inline]
-    pub fn waits_for_files(&self, is_new_data: bool) -> bool {
-        matches!(self.admission, Admission::WaitFrom(bytes) if self.keyspace.resident_bytes() >> u8::from(!is_new_data) >= bytes)
+    pub fn files_verdict(&self, write: Write) -> Verdict {
+        let backlog = self.backlog_limit_bytes.map(|limit_bytes| Backlog {
+            bytes: self.keyspace.resident_bytes(),
+            limit_bytes,
+        });
+        let evidence = Evidence {
+            space: self.space,
+            backlog,
+            ..Evidence::default()
+        };
+        evidence.verdict(write)
     }
 
-    /// Whether a compaction must wait. It stops at half of the clients' limit, because SCAN's order holds its keys a second time.
-    pub fn compaction_waits(&self) -> bool {
-        matches!(self.admission, Admission::WaitFrom(bytes) if self.keyspace.resident_bytes() >= bytes / 2)
+    /// Whether a BEGIN would wait for the result files now.
+    pub fn waits_for_files(&self) -> bool {
+        self.files_verdict(Write::NewData) == Verdict::Wait
     }
 
     /// Checks whether a write may proceed. Returns the error reply if it must be refused.
     #[inline]
     pub(super) fn check_write(
         &self,
-        growth: Growth,
+        write: Write,
+        needs_memory: bool,
         attempt: Attempt,
     ) -> Result<Option<&'static str>, Shortage> {
-        let is_new_data = growth != Growth::None;
-        if self.waits_for_files(is_new_data) {
-            return Err(Shortage::FilesBehind);
-        }
-        if is_new_data && self.admission == Admission::Refuse {
-            return Ok(Some(NO_SPACE_FOR_RESULTS));
+        match self.files_verdict(write) {
+            Verdict::Run => {}
+            Verdict::Wait => return Err(Shortage::FilesBehind),
+            Verdict::Fail | Verdict::Half => return Ok(Some(NO_SPACE_FOR_RESULTS)),
         }
         // Eviction writes records. If the log is full too, the error is MISCONF.
-        if growth == Growth::MemoryAndDisk && self.is_out_of_memory() && (attempt.can_write || !self.evicts())
-        {
+        if needs_memory && self.is_out_of_memory() && (attempt.can_write || !self.evicts()) {
             return if attempt.out_of_memory {
                 Ok(Some(NO_MEMORY))
             } else {
@@ -117,7 +99,7 @@ pub(super) fn reserve<L: Log>(
     record_bytes: u64,
     needs_clock: bool,
     joins_group: bool,
-    priority: Priority,
+    write: Write,
 ) -> Result<(), Shortage> {
     if record_bytes == 0 && !needs_clock {
         return Ok(());
@@ -126,12 +108,7 @@ pub(super) fn reserve<L: Log>(
         return Err(Shortage::LogBusy);
     }
     let bytes = record_bytes.max(RECORD_HEADER_BYTES as u64);
-    let reservation = match priority {
-        Priority::Ordinary => log.reserve(bytes),
-        Priority::Extension => log.reserve_extension(bytes),
-        Priority::Completion => log.reserve_completion(bytes),
-    };
-    match reservation {
+    match log.reserve(write, bytes) {
         Reservation::Granted => Ok(()),
         Reservation::Wait => Err(Shortage::LogBusy),
         Reservation::NoSpace => Err(Shortage::NoSpace),

@@ -15,6 +15,7 @@ use crate::decision::Scratch;
 use crate::log::{Log, Reservation};
 use crate::results::Catalog;
 use crate::session::{Session, SessionChange};
+use crate::space::Write;
 
 impl Node {
     /// The result files.
@@ -52,7 +53,7 @@ impl Node {
         let record = Record::Seal {
             nonce: self.random.next(),
         };
-        self.commit_if(log.reserve_essential(record.encoded_len()), log, now, 0, &record)
+        self.commit_if_reserved(Write::Essential, log, now, 0, &record)
     }
 
     /// Logs a visible, live item again, and returns whether it fits. `value` was read from its file.
@@ -71,7 +72,7 @@ impl Node {
         };
         // The key does not change, so no transaction may fail.
         let watches = std::mem::take(&mut self.watches);
-        let fits = self.commit_if(log.reserve(record.encoded_len()), log, now, db, &record);
+        let fits = self.commit_if_reserved(Write::Compaction, log, now, db, &record);
         self.watches = watches;
         fits
     }
@@ -79,21 +80,22 @@ impl Node {
     /// Drops a file without a visible item that is live at `now`, and returns whether the record fits.
     pub fn append_drop<L: Log>(&mut self, file: FileId, now: UnixMs, log: &mut L) -> bool {
         let record = Record::DropFile { file };
-        self.commit_if(log.reserve_completion(record.encoded_len()), log, now, 0, &record)
+        self.commit_if_reserved(Write::Completion, log, now, 0, &record)
     }
 
-    fn commit_if<L: Log>(
+    fn commit_if_reserved<L: Log>(
         &mut self,
-        space: Reservation,
+        write: Write,
         log: &mut L,
         now: UnixMs,
         db: u8,
         record: &Record<'_>,
     ) -> bool {
-        if space == Reservation::Granted {
+        let is_granted = log.reserve(write, record.encoded_len()) == Reservation::Granted;
+        if is_granted {
             self.commit(log, now.max(self.log_time()), db, record);
         }
-        space == Reservation::Granted
+        is_granted
     }
 
     /// The read that a lookup of this key would wait for now.

@@ -7,6 +7,7 @@ use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 use super::Node;
 use crate::barrier::Durability;
 use crate::log::{Log, Reservation};
+use crate::space::{Verdict, Write};
 
 pub(super) const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
 
@@ -69,7 +70,7 @@ impl Node {
             reason: EpochReason::Promotion,
             horizon: HorizonCause::of_epoch(horizon_due, self.appended()),
         };
-        if !log.close_group() || log.reserve_essential(record.encoded_len()) != Reservation::Granted {
+        if !log.close_group() || log.reserve(Write::Essential, record.encoded_len()) != Reservation::Granted {
             return false;
         }
         self.is_replica = false;
@@ -114,8 +115,10 @@ impl Node {
             return Err(NotReplicated::OutOfOrder);
         }
         let record = raw.decode().map_err(NotReplicated::Malformed)?;
-        if self.waits_for_files(true) || log.reserve_essential(raw.bytes.len() as u64) != Reservation::Granted
-        {
+        if self.files_verdict(Write::Replicated) != Verdict::Run {
+            return Err(NotReplicated::Later);
+        }
+        if log.reserve(Write::Replicated, raw.bytes.len() as u64) != Reservation::Granted {
             return Err(NotReplicated::Later);
         }
         let end = log.append_raw(raw, &record);

@@ -8,6 +8,7 @@ use idem_protocol::{Deadline, Lsn, UnixMs};
 use super::Node;
 use crate::log::{Log, Reservation};
 use crate::sabotage::Sabotage;
+use crate::space::Write;
 
 impl Node {
     /// Switches a bug on.
@@ -43,7 +44,7 @@ impl Node {
             value: &value,
         };
         // This record has one more length prefix than the reserved one.
-        if log.reserve(half.encoded_len()) != Reservation::Granted {
+        if log.reserve(Write::Edit, half.encoded_len()) != Reservation::Granted {
             return None;
         }
         self.late.push((db, key.to_vec(), deadline));
@@ -78,7 +79,7 @@ impl Node {
     pub(super) fn append_late_deadlines<L: Log>(&mut self, now: UnixMs, log: &mut L) {
         for (db, key, deadline) in std::mem::take(&mut self.late) {
             let record = Record::DeadlinePut { key: &key, deadline };
-            if log.reserve(record.encoded_len()) == Reservation::Granted {
+            if log.reserve(Write::Edit, record.encoded_len()) == Reservation::Granted {
                 let time = now.max(self.barrier.log_time());
                 self.commit(log, time, db, &record);
             } else {

@@ -8,8 +8,9 @@ use idem_protocol::{Lsn, UnixMs};
 
 use super::Node;
 
-use crate::log::{Admission, Log, Reservation};
+use crate::log::{Log, Reservation};
 use crate::results::{Loads, Lookup};
+use crate::space::{Verdict, Write};
 use crate::transfer::{Backlog, Export, KeyBatch, merged_horizon, shifted};
 
 /// The partitions that one step of a cleanup examines.
@@ -50,7 +51,7 @@ impl Node {
         let record = Record::Ownership {
             body: &ownership.encode(),
         };
-        if log.reserve_essential(horizon_bytes + record.encoded_len()) != Reservation::Granted {
+        if log.reserve(Write::Essential, horizon_bytes + record.encoded_len()) != Reservation::Granted {
             return None;
         }
         if let Some(horizon) = horizon {
@@ -131,10 +132,13 @@ impl Node {
             let record = record.ok_or(Refused("a record does not belong to the move"))?;
             if self.is_out_of_memory() {
                 return Err(Refused("the target has reached maxmemory"));
-            } else if self.admission == Admission::Refuse {
-                return Err(Refused("the target's disk has no room for more results"));
-            } else if self.waits_for_files(true) {
-                return Err(Later);
+            }
+            match self.files_verdict(Write::NewData) {
+                Verdict::Run => {}
+                Verdict::Wait => return Err(Later),
+                Verdict::Fail | Verdict::Half => {
+                    return Err(Refused("the target's disk has no room for more results"));
+                }
             }
             // The source sends a key again when it changes.
             let key = record.key().unwrap_or_default();
@@ -185,7 +189,7 @@ impl Node {
         now: UnixMs,
         log: &mut L,
     ) -> Result<(), NotImported> {
-        match log.reserve(record.encoded_len()) {
+        match log.reserve(Write::NewData, record.encoded_len()) {
             Reservation::Granted => {
                 self.commit(log, now, 0, record);
                 Ok(())
@@ -244,7 +248,7 @@ impl Node {
         for key in &keys {
             let reason = DeleteReason::Moved;
             let record = Record::Delete { reason, key };
-            if log.reserve(record.encoded_len()) != Reservation::Granted {
+            if log.reserve(Write::Edit, record.encoded_len()) != Reservation::Granted {
                 return false;
             }
             self.commit(log, now.max(self.log_time()), 0, &record);

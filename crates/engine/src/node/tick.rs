@@ -5,6 +5,7 @@ use idem_protocol::wal::{RECORD_HEADER_BYTES, Record};
 
 use super::Node;
 use crate::log::{Log, Reservation};
+use crate::space::Write;
 
 /// Minimum interval between Clock records written by ticks.
 const CLOCK_INTERVAL_MS: u64 = 100;
@@ -45,7 +46,9 @@ impl Node {
 
     /// Appends a Clock record to a primary's log, if it fits. It may take the last bytes of a full log.
     pub fn append_clock<L: Log>(&mut self, now: UnixMs, log: &mut L) {
-        if !self.is_replica && log.reserve_essential(RECORD_HEADER_BYTES as u64) == Reservation::Granted {
+        if !self.is_replica
+            && log.reserve(Write::Essential, RECORD_HEADER_BYTES as u64) == Reservation::Granted
+        {
             self.commit(log, now.max(self.log_time()), 0, &Record::Clock);
         }
     }
@@ -61,7 +64,7 @@ impl Node {
             // Do not pile up Clock records while the disk is stalled.
             && last_end <= self.barrier.stable()
             && self.keyspace.due(horizon);
-        if wanted && log.reserve_expiry() == Reservation::Granted {
+        if wanted && log.reserve(Write::Expiry, RECORD_HEADER_BYTES as u64) == Reservation::Granted {
             let end = self.commit(log, now, 0, &Record::Clock);
             self.last_clock_record = (end, now);
         }

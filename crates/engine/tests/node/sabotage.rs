@@ -2,7 +2,9 @@
 
 #![cfg(feature = "sabotage")]
 
-use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Sabotage, Session};
+use idem_engine::{
+    Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Sabotage, Session, Write,
+};
 use idem_protocol::resp::Args;
 use idem_protocol::wal::{Opcode, Record};
 use idem_protocol::{Epoch, Lsn, UnixMs};
@@ -10,7 +12,7 @@ use idem_protocol::{Epoch, Lsn, UnixMs};
 struct OpcodeLog(Vec<Opcode>, u64);
 
 impl Log for OpcodeLog {
-    fn reserve(&mut self, _record_bytes: u64) -> Reservation {
+    fn reserve(&mut self, _: Write, _record_bytes: u64) -> Reservation {
         Reservation::Granted
     }
 

@@ -1,21 +1,15 @@
-//! Implements the engine's [`Log`] trait, and decides which records a full log still takes.
+//! Implements the engine's [`Log`] trait.
 //!
-//! The log keeps one spare for COMPLETE and ABORT, so that a full disk refuses BEGIN first.
-//!
-//! | the record | a completion | any other write |
-//! |---|---|---|
-//! | leaves the completion spare | is granted | is granted |
-//! | needs the completion spare | takes it if no other spare can be allocated | needs another spare |
-//! | finds no completion spare | is granted if it leaves room for essential records | needs a new completion spare |
-//!
-//! EXTEND counts as a completion while more than half of the completion spare is free.
+//! The log keeps one spare for COMPLETE and ABORT, so that a full disk refuses BEGIN first. This module finds out where a
+//! record would fit, and executes the verdict of the [space table](idem_engine::space).
 
 mod spares;
 
-use idem_engine::{Log, Reservation};
+use idem_engine::space::{Evidence, Fit, Members, Verdict};
+use idem_engine::{Log, Reservation, Space, Write};
 use idem_protocol::lsn::Lsn;
 use idem_protocol::time::UnixMs;
-use idem_protocol::wal::{RECORD_HEADER_BYTES, RawRecord, Record};
+use idem_protocol::wal::{RawRecord, Record};
 use idem_wal::batch::{Batch, COMPLETION_BYTES, Group, Headroom, NotReserved};
 
 use self::spares::Spares;
@@ -27,6 +21,8 @@ const CLOSED_BYTES_MAX: usize = 8 << 20;
 
 /// Completions leave this much of the last segment: enough for some hundred starts and Clock records.
 const ESSENTIAL_BYTES: u64 = 16 << 10;
+/// Frame headers can double the size of small records on disk.
+const DISK_BYTES_PER_RECORD_BYTE: u64 = 2;
 
 /// The appending side of the log.
 pub struct StoreLog {
@@ -54,8 +50,13 @@ impl StoreLog {
     pub fn open(batch: Batch, free_bytes: u64) -> StoreLog {
         // The newest segment may be a former completion spare. A BEGIN must not enter it before the first allocation has
         // failed.
-        let expects_failure = |bytes| free_bytes < bytes;
-        let spares = Spares::new(batch.wants_completion_spare().is_some_and(expects_failure));
+        let mut spares = Spares::default();
+        if batch
+            .wants_completion_spare()
+            .is_some_and(|bytes| free_bytes < bytes)
+        {
+            spares.expect_failure();
+        }
         StoreLog::new(batch, spares)
     }
 
@@ -81,6 +82,11 @@ impl StoreLog {
         self.spares.is_waited_for()
     }
 
+    /// The length of a regular segment.
+    pub(crate) fn segment_bytes(&self) -> u64 {
+        self.batch.segment_bytes_for(0)
+    }
+
     /// Changes `wal-segment-bytes`.
     pub fn set_segment_bytes(&mut self, bytes: u64) {
         self.batch.set_segment_bytes(bytes);
@@ -97,15 +103,17 @@ impl StoreLog {
         self.batch.wants_completion_spare().or(self.batch.wants_spare())
     }
 
-    /// Whether the last allocation of a regular spare has failed.
+    /// Whether the last allocation of a regular spare or the completion spare has failed.
     pub(crate) fn has_spare_failed(&self) -> bool {
         self.spares.has_failed_up_to(self.batch.completion_spare_bytes())
     }
 
-    /// Whether a used spare cannot be replaced. The log may still have room for many records.
-    pub(crate) fn lacks_spare(&self) -> bool {
-        self.wants_spare()
-            .is_some_and(|bytes| self.spares.has_failed_up_to(bytes))
+    /// How full the disk is, as far as the log can tell.
+    pub(crate) fn space(&self) -> Space {
+        match self.wants_spare() {
+            Some(bytes) if self.spares.has_failed_up_to(bytes) => Space::NoSpare,
+            _ => Space::Ample,
+        }
     }
 
     /// Whether the last reservation leaves enough space for completions.
@@ -118,35 +126,50 @@ impl StoreLog {
         }
     }
 
-    /// Requests other space for a record that would move the open group into the completion spare.
-    fn need_other_spare(&mut self, record_bytes: u64) -> Reservation {
-        if !self.batch.is_empty() {
-            // The record may fit a smaller spare when it starts the next group.
-            return Reservation::Wait;
-        }
-        self.spares.need(self.batch.segment_bytes_for(record_bytes))
-    }
-
-    /// Reserves space for a record that must leave room for completions.
-    fn reserve_with_headroom(&mut self, record_bytes: u64) -> Reservation {
-        match self.reserve_anywhere(record_bytes) {
-            Reservation::Granted if !self.has_headroom() => match self.batch.wants_completion_spare() {
-                Some(bytes) => self.spares.need(bytes),
-                None => self.need_other_spare(record_bytes),
-            },
-            reservation => reservation,
-        }
-    }
-
-    fn reserve_anywhere(&mut self, record_bytes: u64) -> Reservation {
-        if self.spares.is_stalled() {
-            // Free space in the segment is useless while writes fail.
-            return Reservation::NoSpace;
-        }
+    /// Reserves `record_bytes` in the batch if they fit anywhere. Also returns the length of the spare that would give
+    /// them a better place.
+    fn place(&mut self, record_bytes: u64) -> (Fit, Option<u64>) {
         match self.batch.reserve(record_bytes) {
-            Ok(()) => Reservation::Granted,
-            Err(NotReserved::GroupFull) => Reservation::Wait,
-            Err(NotReserved::NeedsSpare { bytes }) => self.spares.need(bytes),
+            Err(NotReserved::GroupFull) => (Fit::NextGroup, None),
+            Err(NotReserved::NeedsSpare { bytes }) => (Fit::Nowhere, Some(bytes)),
+            Ok(()) if self.has_headroom() => (Fit::Free, None),
+            Ok(()) if !self.has_completion_spare() => {
+                (Fit::WithoutReserve, self.batch.wants_completion_spare())
+            }
+            // The record may fit a smaller spare when it starts the next group.
+            Ok(()) if !self.batch.is_empty() => (Fit::NextGroup, None),
+            Ok(()) => (
+                Fit::TakesReserve,
+                Some(self.batch.segment_bytes_for(record_bytes)),
+            ),
+        }
+    }
+
+    fn has_completion_spare(&self) -> bool {
+        self.batch.wants_completion_spare().is_none()
+    }
+
+    /// The length of the smallest completion spare, if the log has none and the disk may hold that one. A start leaves
+    /// such a disk when it gives up the completion spare for a cut file.
+    fn small_spare_bytes(&self) -> Option<u64> {
+        let bytes = COMPLETION_BYTES.min(self.batch.completion_spare_bytes());
+        (!self.has_completion_spare() && !self.spares.is_refused(bytes)).then_some(bytes)
+    }
+
+    fn half_reserve_bytes(&self) -> u64 {
+        self.batch.completion_spare_bytes() / 2
+    }
+
+    fn members(&self) -> Members {
+        let Some(since) = self.members_lack_space else {
+            return Members::HaveSpace;
+        };
+        // A member does not report its free bytes.
+        let used_bytes = DISK_BYTES_PER_RECORD_BYTE * self.appended().bytes_since(since);
+        if used_bytes >= self.half_reserve_bytes() {
+            Members::HalfUsed
+        } else {
+            Members::LackSpace
         }
     }
 }
@@ -158,57 +181,39 @@ impl AsMut<StoreLog> for StoreLog {
 }
 
 impl Log for StoreLog {
-    fn reserve(&mut self, record_bytes: u64) -> Reservation {
-        if self.members_lack_space.is_some() {
-            return Reservation::NoSpace;
+    fn reserve(&mut self, write: Write, record_bytes: u64) -> Reservation {
+        let kept_bytes = if write == Write::Completion && !self.has_completion_spare() {
+            ESSENTIAL_BYTES
+        } else {
+            0
+        };
+        let (fit, mut spare_bytes) = self.place(record_bytes + kept_bytes);
+        let mut evidence = Evidence {
+            is_log_stalled: self.spares.is_stalled(),
+            members: self.members(),
+            fit,
+            ..Evidence::default()
+        };
+        if spare_bytes.is_some_and(|bytes| self.spares.is_refused(bytes)) {
+            spare_bytes = self.small_spare_bytes();
+            evidence.is_spare_refused = true;
+            evidence.may_get_small_spare = spare_bytes.is_some();
         }
-        self.reserve_with_headroom(record_bytes)
-    }
-
-    /// A member that lacks space gets it back only if its records expire.
-    fn reserve_expiry(&mut self) -> Reservation {
-        self.reserve_with_headroom(RECORD_HEADER_BYTES as u64)
-    }
-
-    fn reserve_extension(&mut self, record_bytes: u64) -> Reservation {
-        let half_bytes = self.batch.completion_spare_bytes() / 2;
-        // A member does not report its free bytes. Frames and seals can double the size of small records.
-        if self
-            .members_lack_space
-            .is_some_and(|since| 2 * self.appended().bytes_since(since) >= half_bytes)
-        {
-            return Reservation::NoSpace;
-        }
-        match self.reserve_with_headroom(record_bytes) {
-            Reservation::NoSpace => match self.reserve_completion(record_bytes) {
-                Reservation::Granted if self.batch.free_bytes() <= half_bytes => Reservation::NoSpace,
+        match evidence.verdict(write) {
+            Verdict::Run => Reservation::Granted,
+            Verdict::Fail => Reservation::NoSpace,
+            Verdict::Wait => {
+                if let Some(bytes) = spare_bytes {
+                    self.spares.request(bytes);
+                }
+                Reservation::Wait
+            }
+            Verdict::Half => match self.reserve(Write::Completion, record_bytes) {
+                Reservation::Granted if self.batch.free_bytes() <= self.half_reserve_bytes() => {
+                    Reservation::NoSpace
+                }
                 reservation => reservation,
             },
-            reservation => reservation,
-        }
-    }
-
-    fn reserve_completion(&mut self, record_bytes: u64) -> Reservation {
-        let kept_bytes = self.batch.wants_completion_spare().map_or(0, |_| ESSENTIAL_BYTES);
-        self.reserve_essential(record_bytes + kept_bytes)
-    }
-
-    fn reserve_essential(&mut self, record_bytes: u64) -> Reservation {
-        let has_spare = self.batch.wants_completion_spare().is_none();
-        match self.reserve_anywhere(record_bytes) {
-            // Taking the spare on a healthy disk would stall every BEGIN until its replacement is ready.
-            Reservation::Granted if has_spare && !self.has_headroom() => {
-                match self.need_other_spare(record_bytes) {
-                    Reservation::NoSpace => Reservation::Granted,
-                    reservation => reservation,
-                }
-            }
-            // A disk without room for a regular spare may still hold a small one. A start leaves such a disk when it
-            // gives up the completion spare for a cut file.
-            Reservation::NoSpace if !has_spare && self.can_write() => self
-                .spares
-                .need(COMPLETION_BYTES.min(self.batch.completion_spare_bytes())),
-            reservation => reservation,
         }
     }
 

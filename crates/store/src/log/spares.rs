@@ -1,4 +1,4 @@
-//! Tracks spare segment allocation and decides whether a command waits or gets `MISCONF`.
+//! Tracks spare segment allocation.
 //!
 //! A record must fit the rest of the current segment or a ready spare. Otherwise the command waits while housekeeping
 //! allocates a spare. If that fails, the command gets `MISCONF`, because the disk may stay full for hours. Failures are
@@ -7,8 +7,6 @@
 //! This module does no I/O. [`Spares::next_spare`] requests work; [`Spares::ready`] and [`Spares::failed`] report results.
 
 use std::time::Duration;
-
-use idem_engine::Reservation;
 
 /// The delay before a failed allocation is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -37,12 +35,9 @@ pub(crate) struct Spares {
 }
 
 impl Spares {
-    /// With `expects_failure`, the start found too little free space for a completion spare.
-    pub(crate) fn new(expects_failure: bool) -> Spares {
-        Spares {
-            expects_failure,
-            ..Spares::default()
-        }
+    /// Notes that the start found too little free space for a completion spare.
+    pub(crate) fn expect_failure(&mut self) {
+        self.expects_failure = true;
     }
 
     /// Whether space was low at the start, and no allocation has succeeded since.
@@ -70,17 +65,20 @@ impl Spares {
         self.reported.is_some_and(|reported| reported <= bytes)
     }
 
-    /// Requests a spare of `bytes` for a command. Returns `NoSpace` if that size recently failed, otherwise `Wait`.
-    pub(crate) fn need(&mut self, bytes: u64) -> Reservation {
-        if self
-            .failure
+    /// Whether an allocation of at most `bytes` has failed, and its retry is not due yet.
+    pub(crate) fn is_refused(&self, bytes: u64) -> bool {
+        self.failure
             .as_ref()
             .is_some_and(|failure| bytes >= failure.bytes)
-        {
-            return Reservation::NoSpace;
-        }
-        self.wanted = Some(self.wanted.map_or(bytes, |wanted| wanted.max(bytes)));
-        Reservation::Wait
+    }
+
+    /// Requests a spare of `bytes` for a waiting command.
+    pub(crate) fn request(&mut self, bytes: u64) {
+        assert!(
+            !self.is_refused(bytes),
+            "a write waits only for a spare that can come"
+        );
+        self.wanted = self.wanted.max(Some(bytes));
     }
 
     /// Whether a command waits for a spare.
@@ -102,11 +100,7 @@ impl Spares {
         }
         let is_urgent = self.wanted.is_some();
         let wanted = self.wanted.take().or(ahead)?;
-        if self
-            .failure
-            .as_ref()
-            .is_some_and(|failure| wanted >= failure.bytes)
-        {
+        if self.is_refused(wanted) {
             return None;
         }
         self.allocating = Some(wanted);
@@ -160,19 +154,16 @@ impl Spares {
 #[cfg(test)]
 mod tests {
     use super::{RETRY_AFTER, Spares};
-    use idem_engine::Reservation;
     use std::time::Duration;
 
     const SEGMENT: u64 = 1 << 20;
     const HUGE: u64 = 100 << 20;
 
     fn check(space: &mut Spares, bytes: u64, waits: bool) {
-        let expected = if waits {
-            Reservation::Wait
-        } else {
-            Reservation::NoSpace
-        };
-        assert_eq!(space.need(bytes), expected, "{bytes} {space:?}");
+        assert_eq!(!space.is_refused(bytes), waits, "{bytes} {space:?}");
+        if waits {
+            space.request(bytes);
+        }
     }
 
     #[test]

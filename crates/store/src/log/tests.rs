@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use idem_engine::Reservation::{Granted, NoSpace, Wait};
+use idem_engine::Write::{Completion, Extension, NewData};
 use idem_wal::batch::{GROUP_BYTES_MAX, Position, Spare};
 
 use super::*;
@@ -41,9 +42,15 @@ fn add_spare(log: &mut StoreLog, bytes: u64) {
 /// Each pair holds the result for another write and for a completion.
 #[track_caller]
 fn check(mut log: StoreLog, bytes: u64, healthy: [Reservation; 2], full: [Reservation; 2]) {
-    assert_eq!([log.reserve(bytes), log.reserve_completion(bytes)], healthy);
+    assert_eq!(
+        [log.reserve(NewData, bytes), log.reserve(Completion, bytes)],
+        healthy
+    );
     log.spares.failed(MIB, Duration::ZERO);
-    assert_eq!([log.reserve(bytes), log.reserve_completion(bytes)], full);
+    assert_eq!(
+        [log.reserve(NewData, bytes), log.reserve(Completion, bytes)],
+        full
+    );
 }
 
 #[test]
@@ -57,7 +64,7 @@ fn only_a_completion_on_a_full_disk_takes_the_last_space() {
     check(log(64, 0, &[64]), 100, [Granted; 2], [NoSpace, Granted]);
     check(log(64, 6, &[]), 100, [Granted; 2], [NoSpace, Granted]);
     let mut restarted = log(64, 60, &[]);
-    restarted.spares = Spares::new(true);
+    restarted.spares.expect_failure();
     check(restarted, 100, [Wait, Granted], [NoSpace, Granted]);
     check(log(64, 5, &[]), 100, [Wait, Granted], [NoSpace, Granted]);
 }
@@ -67,10 +74,10 @@ fn a_write_of_any_size_needs_one_allocation() {
     for spares in [&[5][..], &[1, 1, 5], &[1, 1, 7], &[1, 1, 2, 5]] {
         for bytes in (2..10).map(|size| size * MIB) {
             let mut log = log(1, 0, spares);
-            assert_eq!(log.reserve(bytes), Wait);
+            assert_eq!(log.reserve(NewData, bytes), Wait);
             let wanted = log.spares.next_spare(None, Duration::ZERO).unwrap();
             add_spare(&mut log, wanted);
-            assert_eq!(log.reserve(bytes), Granted, "{spares:?} {bytes}");
+            assert_eq!(log.reserve(NewData, bytes), Granted, "{spares:?} {bytes}");
         }
     }
 }
@@ -79,14 +86,14 @@ fn a_write_of_any_size_needs_one_allocation() {
 fn a_completion_falls_back_to_a_small_spare() {
     let (mut log, now) = (log(64, 0, &[]), Duration::ZERO);
     log.spares.failed(64 * MIB, now);
-    assert_eq!(log.reserve_completion(100), Wait);
+    assert_eq!(log.reserve(Completion, 100), Wait);
     assert_eq!(
         log.spares.next_spare(log.wants_spare(), now),
         Some(COMPLETION_BYTES)
     );
     add_spare(&mut log, COMPLETION_BYTES);
     assert_eq!(
-        [log.reserve(100), log.reserve_completion(100)],
+        [log.reserve(NewData, 100), log.reserve(Completion, 100)],
         [NoSpace, Granted]
     );
 }
@@ -103,9 +110,9 @@ fn an_extension_leaves_half_of_the_completion_spare() {
     ] {
         log.spares.failed(MIB, Duration::ZERO);
         let found = [
-            log.reserve(100),
-            log.reserve_extension(100),
-            log.reserve_completion(100),
+            log.reserve(NewData, 100),
+            log.reserve(Extension, 100),
+            log.reserve(Completion, 100),
         ];
         assert_eq!(found, [NoSpace, expected, Granted]);
     }
@@ -122,12 +129,12 @@ fn an_extension_leaves_half_of_the_spare_of_a_full_member() {
     for expected in [Granted, Granted, NoSpace] {
         log.limit_to_completions(true);
         assert_eq!(
-            [log.reserve(100), log.reserve_extension(100)],
+            [log.reserve(NewData, 100), log.reserve(Extension, 100)],
             [NoSpace, expected]
         );
-        assert_eq!(log.reserve_completion(record.encoded_len()), Granted);
+        assert_eq!(log.reserve(Completion, record.encoded_len()), Granted);
         log.append(UnixMs::ZERO, 0, &record);
     }
     log.limit_to_completions(false);
-    assert_eq!(log.reserve_extension(100), Granted);
+    assert_eq!(log.reserve(Extension, 100), Granted);
 }

@@ -4,12 +4,12 @@ mod events;
 mod queries;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::mem::{replace, take};
+use std::mem::take;
 use std::time::Duration;
 
-use idem_engine::{Admission, Log, Node};
+use idem_engine::{Log, Node, Space};
 use idem_protocol::Lsn;
-use idem_protocol::results::FileId;
+use idem_protocol::results::{FileBuilder, FileId};
 use idem_results::Fault;
 use idem_wal::housekeeping::Task;
 use idem_wal::scrub::LogRepair;
@@ -21,7 +21,7 @@ use crate::messages::{Effect, Event, Inputs};
 use crate::removal::Removal;
 use crate::repair::FileRepairs;
 use crate::snapshots::Snapshots;
-use crate::space::{FreeSpace, Needs, Space};
+use crate::space::{self, FreeSpace, Usage};
 use crate::turn::Turn;
 use crate::writing::Writing;
 
@@ -118,7 +118,7 @@ impl Store {
     ) {
         let (mut effects, was_waiting) = (
             take(&mut self.effects),
-            self.has_waiters || node.waits_for_files(true),
+            self.has_waiters || node.waits_for_files(),
         );
         let turn = &mut Turn {
             node,
@@ -143,7 +143,7 @@ impl Store {
         if self.is_seal_due(turn) {
             self.snapshots.seal(turn);
         }
-        self.compaction.advance(self.space == Space::Ample, turn);
+        self.compaction.advance(turn);
         self.removal.advance(self.space, &self.snapshots, turn);
         // A full replica reads a backlog of expired records span by span, and trims its log after each.
         let may_stop = self.space == Space::Short && turn.node.is_replica() && !inputs.is_member;
@@ -156,13 +156,11 @@ impl Store {
             .advance(is_wanted, self.writing.failure.as_deref(), turn);
         self.writing.advance(self.space, self.free.files, turn);
         self.request_spare(turn);
-        turn.node.set_admission(match self.space {
-            Space::Short => Admission::Refuse,
-            _ => self
-                .writing
-                .admission(turn.node, inputs.settings.result_memory_bytes),
-        });
-        self.has_waiters = turn.node.waits_for_files(true);
+        let limit_bytes = self
+            .writing
+            .backlog_limit_bytes(turn.node, inputs.settings.result_memory_bytes);
+        turn.node.limit_backlog(limit_bytes);
+        self.has_waiters = turn.node.waits_for_files();
         if was_waiting && !self.has_waiters {
             turn.emit(Effect::ResumeClients);
         }
@@ -192,7 +190,7 @@ impl Store {
             idle_ms >= EXPIRY_CLOCK_MS && deadline.has_expired(time) && !deadline.has_expired(log_time);
         // A cluster detects a frozen disk by a late sync, but a command that waits for a spare or for the files causes none.
         // The wait alone proves nothing: a large spare takes long on a healthy disk too.
-        let is_waiting = turn.log.as_mut().waits_for_spare() || turn.node.waits_for_files(true);
+        let is_waiting = turn.log.as_mut().waits_for_spare() || turn.node.waits_for_files();
         let probes = is_waiting
             && turn.inputs.is_member
             && !self.lacks_space()
@@ -221,67 +219,70 @@ impl Store {
             self.compaction.failed.retain(|id| damaged.contains(id));
             // A spare that was being allocated may have made the snapshot fail. Neither a shortage nor a repair should wait a minute.
             let is_urgent = self.lacks_space() || self.log_repair.is_running();
-            let fits = Needs::of(turn.node, turn.log.as_mut(), 0).snapshot <= self.free.files;
+            let fits = space::snapshot_bytes(turn.node) <= self.free.files;
             self.snapshots.retry_at.take_if(|_| is_urgent && fits);
         }
     }
 
+    fn usage(&self, node: &Node, log: &StoreLog) -> Usage {
+        let drafts = || node.catalog().drafts();
+        let draft_bytes: u64 = drafts().map(|draft| draft.file().bytes).sum();
+        let buffered_bytes: u64 = drafts().map(FileBuilder::buffered_bytes).sum();
+        // The index of the open span is smaller than its buffered keys.
+        let index_bytes = buffered_bytes;
+        Usage {
+            free: self.free,
+            result_bytes: self.file_bytes(node) + draft_bytes + buffered_bytes,
+            unwritten_bytes: self.writing.unwritten_bytes() + buffered_bytes + index_bytes,
+            snapshot_bytes: space::snapshot_bytes(node),
+            spare_bytes: space::spare_bytes(log),
+            segment_bytes: log.segment_bytes(),
+            is_snapshot_running: self.snapshots.is_running(),
+            has_write_failed: self.writing.failure.is_some(),
+            log: log.space(),
+            before: self.space,
+        }
+    }
+
     fn judge_space<L: AsMut<StoreLog>>(&mut self, turn: &mut Turn<'_, L>) {
-        let (log, catalog) = (turn.log.as_mut(), turn.node.catalog());
-        let (needs, was_short) = (
-            Needs::of(turn.node, log, self.writing.backlog_bytes()),
-            self.space == Space::Short,
-        );
-        let file_bytes = self.file_bytes(turn.node)
-            + catalog
-                .drafts()
-                .map(|draft| draft.file().bytes + draft.buffered_bytes())
-                .sum::<u64>();
-        // New spares compete for the space, but a few results must not stop a node whose spares are large for its disk.
-        // Without the extra segment, the next write would bring a shortage back.
-        let spares =
-            (needs.spares + u64::from(was_short) * log.batch.segment_bytes_for(0)).min(4 * file_bytes);
-        // A shortage starts snapshots. If a running one ended it, both would repeat forever.
-        let snapshots = if self.snapshots.is_running() && !was_short {
-            1
-        } else {
-            2
-        };
-        let needed = spares + needs.files + snapshots * needs.snapshot;
-        let is_short = file_bytes > 0 && self.free.files < needed;
-        self.room_bytes = needs.room_bytes(self.free);
-        self.space = if is_short || self.writing.failure.is_some() {
-            Space::Short
-        } else if log.lacks_spare() {
-            Space::NoSpare
-        } else if self.room_bytes == 0 {
-            Space::Tight
-        } else {
-            Space::Ample
-        };
-        if is_short && !was_short {
+        let usage = self.usage(turn.node, turn.log.as_mut());
+        self.room_bytes = usage.room_bytes();
+        self.space = usage.space();
+        turn.node.set_space(self.space);
+        if usage.before < Space::Short && !usage.files_fit() {
+            let needed = usage.needed_bytes();
             turn.emit(Effect::Failure(format!(
                 "disk space is short: the log, the result files and the snapshots need {needed} free bytes; this node takes no new \
                  operations until records expire or space is freed"
             )));
-        } else if was_short && self.space < Space::Short {
+        } else if usage.before == Space::Short && self.space < Space::Short {
             turn.emit(Effect::Info("disk space is available again".to_owned()));
         }
-        // The kept log repeats the results. It yields to clients, and to a compaction, which frees space.
+        self.trim_log(&usage, turn);
+    }
+
+    /// The kept log repeats the results. It yields to clients, and to a compaction, which frees space.
+    fn trim_log<L>(&mut self, usage: &Usage, turn: &mut Turn<'_, L>) {
         let trims_from = if self.compaction.is_running() {
             Space::Tight
         } else {
             Space::NoSpare
         };
-        let trims = self.space >= trims_from
-            && (file_bytes > 0 || self.trims)
-            && self.writing.failure.as_ref().is_none_or(|_| is_short);
-        self.trims = trims;
-        self.snapshots
-            .set_shortage(Some(needs.snapshot).filter(|bytes| trims && *bytes <= self.free.files));
+        // A shortage that began with results continues after the last one has expired.
+        let concerns_results = usage.result_bytes > 0 || self.trims;
+        // More space does not help a write that has failed for another reason.
+        let is_other_failure = usage.has_write_failed && usage.files_fit();
+        self.trims = self.space >= trims_from && concerns_results && !is_other_failure;
+        if self.trims && usage.snapshot_bytes <= self.free.files {
+            self.snapshots.note_shortage(usage.snapshot_bytes);
+        } else {
+            self.snapshots.end_shortage();
+        }
         let configured = turn.inputs.settings.wal_keep_bytes;
-        let bytes = if trims { 0 } else { configured };
-        if replace(self.keep_bytes.get_or_insert(configured), bytes) != bytes {
+        let bytes = if self.trims { 0 } else { configured };
+        let bytes_before = self.keep_bytes.unwrap_or(configured);
+        self.keep_bytes = Some(bytes);
+        if bytes != bytes_before {
             let tasks = [
                 Task::SetKeepBytes { bytes },
                 Task::Retain {

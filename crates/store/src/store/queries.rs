@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use idem_engine::{Log, Node, Reservation};
+use idem_engine::{Log, Node, Reservation, Space, Write};
 use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
 use idem_wal::recovery::epoch_start_bytes;
@@ -10,7 +10,6 @@ use idem_wal::recovery::epoch_start_bytes;
 use super::Store;
 use crate::budget::IoBudget;
 use crate::log::StoreLog;
-use crate::space::Space;
 
 impl Store {
     /// Whether [`Store::advance`] has more work at once.
@@ -28,13 +27,20 @@ impl Store {
         self.space
     }
 
-    /// Whether the node lacks room for a received record of this length, or for an EpochStart. The call can request a spare.
+    /// Whether the node cannot append a received record of this length, or an EpochStart. The call can request a spare.
     pub fn is_unwritable(&self, log: &mut StoreLog, record_bytes: Option<u64>) -> bool {
+        if self.stops_reading {
+            return true;
+        }
+        // On a healthy disk, the record only waits.
+        if !log.has_disk_error() {
+            return false;
+        }
         let bytes = record_bytes.unwrap_or(0).max(epoch_start_bytes());
-        self.stops_reading || (log.has_disk_error() && log.reserve_essential(bytes) != Reservation::Granted)
+        log.reserve(Write::Essential, bytes) != Reservation::Granted
     }
 
-    /// Whether a cluster should keep this node's remaining space for completions.
+    /// Whether the disk is full: the node frees what it can, and a cluster keeps the remaining space for completions.
     pub fn lacks_space(&self) -> bool {
         self.space >= Space::NoSpare
     }

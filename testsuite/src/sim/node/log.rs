@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use idem_cluster::role::ControlChange;
-use idem_engine::{Durability, Log, Node, NodeConfig, Reservation};
+use idem_engine::{Durability, Log, Node, NodeConfig, Reservation, Write};
 use idem_protocol::control::Control;
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record, snapshot_name};
@@ -85,24 +85,8 @@ impl AsMut<StoreLog> for SimLog {
 }
 
 impl Log for SimLog {
-    fn reserve(&mut self, record_bytes: u64) -> Reservation {
-        self.tail.reserve(record_bytes)
-    }
-
-    fn reserve_extension(&mut self, record_bytes: u64) -> Reservation {
-        self.tail.reserve_extension(record_bytes)
-    }
-
-    fn reserve_completion(&mut self, record_bytes: u64) -> Reservation {
-        self.tail.reserve_completion(record_bytes)
-    }
-
-    fn reserve_essential(&mut self, record_bytes: u64) -> Reservation {
-        self.tail.reserve_essential(record_bytes)
-    }
-
-    fn reserve_expiry(&mut self) -> Reservation {
-        self.tail.reserve_expiry()
+    fn reserve(&mut self, write: Write, record_bytes: u64) -> Reservation {
+        self.tail.reserve(write, record_bytes)
     }
 
     fn close_group(&mut self) -> bool {

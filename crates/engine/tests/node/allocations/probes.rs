@@ -1,6 +1,6 @@
 //! Commands that write nothing must not allocate, apart from growing the output buffer.
 
-use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Session};
+use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Session, Write};
 use idem_protocol::resp::Args;
 use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs};
@@ -11,7 +11,7 @@ use super::ALLOCATIONS;
 pub(super) struct NullLog(pub(super) u64);
 
 impl Log for NullLog {
-    fn reserve(&mut self, _record_bytes: u64) -> Reservation {
+    fn reserve(&mut self, _: Write, _record_bytes: u64) -> Reservation {
         Reservation::Granted
     }
 

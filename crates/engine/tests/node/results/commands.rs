@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use idem_engine::{Admission, Durability, EvictionPolicy, MemoryLimit, Retry};
+use idem_engine::space::Verdict;
+use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Retry, Space, Write};
 use idem_protocol::command::{self, Flags};
 use idem_wal::storage::Dir;
 
@@ -289,7 +290,7 @@ fn lifetimes_within_a_factor_of_two_share_a_file() {
 #[test]
 fn writes_wait_behind_slow_files_but_not_behind_a_full_disk() {
     let mut world = World::new(Durability::Always);
-    world.node.set_admission(Admission::WaitFrom(4000));
+    world.node.limit_backlog(Some(4000));
     world.line("IDEM first BEGIN f o 60000");
     world.line("IDEM second BEGIN f o 60000");
     assert_eq!(
@@ -301,7 +302,7 @@ fn writes_wait_behind_slow_files_but_not_behind_a_full_disk() {
     assert_eq!(complete_large(&mut world, "first", 4000), Ok(()));
     assert_eq!(complete_large(&mut world, "second", 1), Err(Retry::Later));
     assert_eq!(world.line("EXISTS k0").text(), "1");
-    world.node.set_admission(Admission::Refuse);
+    world.node.set_space(Space::Short);
     check_in(
         &mut world,
         "IDEM new BEGIN f o 9 => -MISCONF\nIDEM second COMPLETE f o r => 1\nDEL k0 => 1",
@@ -309,12 +310,28 @@ fn writes_wait_behind_slow_files_but_not_behind_a_full_disk() {
 }
 
 #[test]
+fn a_short_disk_refuses_a_transaction_only_if_it_adds_data() {
+    let mut world = World::new(Durability::Always);
+    world.line("IDEM known BEGIN f o 60000");
+    world.node.set_space(Space::Short);
+    for (key, is_refused) in [("new", true), ("known", false)] {
+        world.line("MULTI");
+        world.line(&format!("IDEM {key} BEGIN f o 60000"));
+        world.line("IDEM known COMPLETE f o r");
+        assert_eq!(world.line("EXEC").text().contains("MISCONF"), is_refused);
+    }
+}
+
+#[test]
 fn a_compaction_waits_for_slow_files_before_clients_do() {
     let mut world = World::new(Durability::Always);
-    world.node.set_admission(Admission::WaitFrom(4000));
+    world.node.limit_backlog(Some(4000));
     for (key, waits) in [("a", false), ("b", true), ("c", true)] {
         assert_eq!(complete_large(&mut world, key, 1000), Ok(()));
-        assert_eq!(world.node.compaction_waits(), waits);
+        assert_eq!(
+            world.node.files_verdict(Write::Compaction) == Verdict::Wait,
+            waits
+        );
     }
 }
 

@@ -1,6 +1,6 @@
 //! An in-memory log with real record bytes. Tests choose whether it grants, delays or refuses reservations.
 
-use idem_engine::{Log, Reservation};
+use idem_engine::{Log, Reservation, Write};
 use idem_protocol::wal::{RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
 
@@ -81,7 +81,7 @@ impl MemoryLog {
 }
 
 impl Log for MemoryLog {
-    fn reserve(&mut self, record_bytes: u64) -> Reservation {
+    fn reserve(&mut self, _: Write, record_bytes: u64) -> Reservation {
         assert!(record_bytes > 0, "empty reservation");
         match self.mode {
             Mode::Granted => {
