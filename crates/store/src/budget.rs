@@ -50,7 +50,8 @@ mod tests {
     fn per_mille<const N: usize>(tasks: [(Charge, u64); N]) -> [u64; N] {
         let budget = IoBudget::default();
         let steps = tasks.map(|(_, step_ms)| Duration::from_millis(step_ms));
-        let (mut ends, mut worked) = (steps, [Duration::ZERO; N]);
+        let mut ends = steps;
+        let mut worked = [Duration::ZERO; N];
         loop {
             let task = (0..N).min_by_key(|task| ends[*task]).unwrap();
             if ends[task] > Duration::from_secs(1000) {
@@ -80,7 +81,8 @@ mod tests {
 
     #[test]
     fn a_stall_is_paid_after_a_second() {
-        let (stall, step) = (Duration::from_secs(60), Duration::from_millis(1));
+        let stall = Duration::from_secs(60);
+        let step = Duration::from_millis(1);
         for charge in [TASK, SCRUB] {
             let budget = IoBudget::default();
             let pause = charge(&budget, stall, stall);

@@ -20,6 +20,10 @@ const MOVED_ONE_IN: u64 = 20;
 const MEMORY_PER_TOMBSTONE: u64 = 100;
 /// One search counts about this many buckets and tombstones, which takes well under a millisecond.
 const SEARCH_BUDGET: u64 = 50_000;
+/// The least cost of a file in that budget.
+const FILE_COST_MIN: u64 = 64;
+/// A step with at most this many commands beside it needs no pause. The polls of a monitor are not load.
+const IDLE_COMMANDS_MAX: u64 = 1;
 /// The blocks of one step: 256 keys or 512 KiB.
 const STEP_BLOCKS: u64 = 2;
 
@@ -32,6 +36,16 @@ struct Pass {
     /// Keys or a visible item are unreadable, so the file must stay.
     has_doubt: bool,
     has_lost_item: bool,
+}
+
+/// One read of blocks, and the records that log its items again.
+#[derive(Clone, Copy, Debug)]
+struct PassStep {
+    began_at: Duration,
+    /// The node's count of commands at that time.
+    commands: u64,
+    /// The end of the step's last record.
+    end: Lsn,
 }
 
 #[derive(Debug, Default)]
@@ -50,8 +64,8 @@ pub(crate) struct Compaction {
     search_from: FileId,
     pass: Option<Pass>,
     is_reading: bool,
-    /// The last step's start, the count of commands then, and the end of its records.
-    step: Option<(Duration, u64, Lsn)>,
+    /// The last step, until it is committed.
+    step: Option<PassStep>,
     resume_at: Duration,
 }
 
@@ -87,6 +101,7 @@ impl Compaction {
     }
 
     pub(crate) fn read(&mut self, answer: Answer) {
+        assert!(self.is_reading, "the caller answers each read once");
         self.is_reading = false;
         if let Some(pass) = &mut self.pass {
             pass.has_doubt |= !answer.doubts.is_empty();
@@ -96,7 +111,8 @@ impl Compaction {
 
     /// Drops the files that are hidden entirely, and chooses the next pass. Each call examines a few files.
     pub(crate) fn search<L: Log>(&mut self, turn: &mut Turn<'_, L>) {
-        let (mut budget, limit) = (SEARCH_BUDGET, turn.node.memory_limit().bytes);
+        let mut budget = SEARCH_BUDGET;
+        let limit = turn.node.memory_limit().bytes;
         let is_crowded = limit > 0 && turn.node.catalog().tombstones() > limit / MEMORY_PER_TOMBSTONE;
         let ownership = turn.node.keyspace().ownership();
         let is_shard = ownership.is_some();
@@ -115,8 +131,9 @@ impl Compaction {
                 self.lost.retain(|id, _| catalog.file(*id).is_some());
                 return;
             };
-            let (listed, id) = (file.listed, file.listed.id);
-            budget = budget.saturating_sub(file.counters().max(64));
+            let listed = file.listed;
+            let id = listed.id;
+            budget = budget.saturating_sub(file.counters().max(FILE_COST_MIN));
             if file.is_deleted() || !catalog.may_show(id, |_| true) {
                 turn.node.append_drop(id, turn.inputs.time, turn.log);
             } else if self.pass.is_none() && !self.is_reading && id.seal <= catalog.indexed() {
@@ -131,7 +148,8 @@ impl Compaction {
                     || self.to_erase.contains(&id)
                     || (hidden > 0 && is_crowded);
                 let is_futile = self.failed.contains(&id) || self.lost.get(&id) == Some(&hidden);
-                if self.damaged.remove(&id) || (is_due && !is_futile) {
+                let needs_salvage = self.damaged.remove(&id);
+                if needs_salvage || (is_due && !is_futile) {
                     self.pass = Some(Pass {
                         file: listed,
                         next_block: 0,
@@ -148,83 +166,120 @@ impl Compaction {
 
     /// Continues the pass. Without room, it waits at its first visible item.
     pub(crate) fn advance<L: Log>(&mut self, turn: &mut Turn<'_, L>) {
-        let (catalog, is_replica) = (turn.node.catalog(), turn.node.is_replica());
-        if is_replica {
-            (self.is_requested, self.to_erase, self.damaged) = Default::default();
-        } else if self.is_requested && !turn.span_has_items() {
-            (self.is_requested, self.to_erase) = (false, catalog.listed().map(|file| file.id).collect());
-        }
-        self.pass
-            .take_if(|pass| is_replica || catalog.file(pass.file.id).is_none());
-        let Some(pass) = self
-            .pass
-            .as_mut()
-            .filter(|_| !self.is_reading && turn.may_append())
-        else {
+        if turn.node.is_replica() {
+            self.is_requested = false;
+            self.to_erase.clear();
+            self.damaged.clear();
+            self.pass = None;
             return;
-        };
-        let (id, time) = (pass.file.id, turn.inputs.time.max(turn.node.log_time()));
+        }
+        let catalog = turn.node.catalog();
+        if self.is_requested && !turn.span_has_items() {
+            self.is_requested = false;
+            self.to_erase = catalog.listed().map(|file| file.id).collect();
+        }
+        self.pass.take_if(|pass| catalog.file(pass.file.id).is_none());
+        if self.is_reading || !turn.may_append() {
+            return;
+        }
+        self.log_items(turn);
+        match &self.pass {
+            Some(pass) if !pass.items.is_empty() => {}
+            Some(pass) if pass.next_block < pass.file.blocks => self.request_blocks(turn),
+            Some(_) => self.end_pass(turn),
+            None => {}
+        }
+    }
+
+    /// Logs the visible, live items of the last read again, until one must wait for space.
+    fn log_items<L: Log>(&mut self, turn: &mut Turn<'_, L>) {
+        let Some(pass) = &mut self.pass else { return };
+        let time = turn.inputs.time.max(turn.node.log_time());
         while let Some(item) = pass.items.front() {
-            if !item.deadline.has_expired(time)
-                && turn.node.catalog().is_visible(item.db, &item.key, item.place)
-            {
-                let may_write = turn.node.files_verdict(Write::Compaction) == Verdict::Run;
-                match &item.value {
-                    Value::Bytes(value)
-                        if may_write && turn.node.append_again(item, value, time, turn.log) =>
-                    {
-                        self.step = self
-                            .step
-                            .map(|(began, commands, _)| (began, commands, turn.node.appended()));
+            let is_needed = !item.deadline.has_expired(time)
+                && turn.node.catalog().is_visible(item.db, &item.key, item.place);
+            match &item.value {
+                _ if !is_needed => {}
+                Value::Bytes(_) if turn.node.files_verdict(Write::Compaction) != Verdict::Run => return,
+                Value::Bytes(value) => {
+                    let is_appended = turn.node.append_again(item, value, time, turn.log);
+                    if !is_appended {
+                        return;
                     }
-                    Value::Bytes(_) => return,
-                    Value::Skipped(_) | Value::Lost => pass.has_lost_item = true,
+                    if let Some(step) = &mut self.step {
+                        step.end = turn.node.appended();
+                    }
                 }
+                Value::Skipped(_) | Value::Lost => pass.has_lost_item = true,
             }
             pass.items.pop_front();
         }
-        if pass.next_block < pass.file.blocks {
-            self.request_blocks(turn);
-        } else if pass.has_doubt || pass.has_lost_item || turn.node.append_drop(id, time, turn.log) {
-            self.failed.extend(pass.has_doubt.then_some(id));
-            let catalog = turn.node.catalog();
-            if let Some(file) = catalog.file(id).filter(|_| pass.has_lost_item)
-                && self.lost.insert(id, catalog.hidden_items(file)).is_none()
-            {
+    }
+
+    /// Drops the file if the log has all of its items, and begins the next pass.
+    fn end_pass<L: Log>(&mut self, turn: &mut Turn<'_, L>) {
+        let pass = self.pass.as_ref().expect("a pass is running");
+        assert!(
+            pass.items.is_empty() && pass.next_block == pass.file.blocks,
+            "a file is dropped only after its last item"
+        );
+        let id = pass.file.id;
+        // Without the file, an unreadable key would become a miss, and its operation would run again.
+        let must_stay = pass.has_doubt || pass.has_lost_item;
+        if !must_stay {
+            let is_dropped = turn.node.append_drop(id, turn.inputs.time, turn.log);
+            if !is_dropped {
+                return;
+            }
+        }
+        if pass.has_doubt {
+            self.failed.insert(id);
+        }
+        let catalog = turn.node.catalog();
+        if pass.has_lost_item
+            && let Some(file) = catalog.file(id)
+        {
+            let is_news = self.lost.insert(id, catalog.hidden_items(file)).is_none();
+            if is_news {
                 turn.emit(Effect::Failure(format!(
                     "cannot drop results/{id} until its lost results are stored again, deleted or expired"
                 )));
             }
-            (self.pass, self.search_from) = (None, id);
-            self.search(turn);
-            self.request_blocks(turn);
         }
+        self.pass = None;
+        self.search_from = id;
+        self.search(turn);
+        self.request_blocks(turn);
     }
 
     /// Begins a step once the last one is committed. The slowest member thus sets the pace.
     fn request_blocks<L>(&mut self, turn: &mut Turn<'_, L>) {
-        let (now, commands) = (turn.inputs.now, turn.node.counters().commands);
-        if let Some((began, before, _)) = self.step.take_if(|(.., end)| *end <= turn.node.barrier(turn.inputs.time))
-            // The polls of a monitor are not load.
-            && commands.abs_diff(before) > 1
-        {
-            self.resume_at = turn.charge_since(began);
+        let commands = turn.node.counters().commands;
+        if let Some(step) = self.step {
+            if step.end > turn.node.barrier(turn.inputs.time) {
+                return;
+            }
+            self.step = None;
+            if commands.abs_diff(step.commands) > IDLE_COMMANDS_MAX {
+                self.resume_at = turn.charge_since(step.began_at);
+            }
         }
-        if let Some(pass) = self
-            .pass
-            .as_mut()
-            .filter(|_| self.step.is_none() && now >= self.resume_at)
-        {
-            let range = (
-                pass.next_block,
-                pass.file.blocks.min(pass.next_block + STEP_BLOCKS),
-            );
-            (pass.next_block, self.is_reading, self.step) = (range.1, true, Some((now, commands, Lsn::ZERO)));
-            turn.emit(Effect::Read(Read::Blocks {
-                file: Box::new(pass.file),
-                range,
-                select: Select::All,
-            }));
+        let Some(pass) = &mut self.pass else { return };
+        if turn.inputs.now < self.resume_at {
+            return;
         }
+        let first_block = pass.next_block;
+        pass.next_block = pass.file.blocks.min(first_block + STEP_BLOCKS);
+        self.is_reading = true;
+        self.step = Some(PassStep {
+            began_at: turn.inputs.now,
+            commands,
+            end: Lsn::ZERO,
+        });
+        turn.emit(Effect::Read(Read::Blocks {
+            file: Box::new(pass.file),
+            range: (first_block, pass.next_block),
+            select: Select::All,
+        }));
     }
 }

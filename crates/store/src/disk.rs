@@ -1,5 +1,6 @@
 //! The blocking steps that the server and the simulator share: the result files of a start, and the jobs of the state machine.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use idem_engine::Node;
@@ -12,31 +13,37 @@ use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::{Dir, Storage};
 use idem_wal::{FatalError, WriteError};
 
-use crate::messages::{Job, Report};
+use crate::messages::{IndexWork, Job, Report};
+use crate::snapshots::Published;
 use crate::space::FreeSpace;
 use crate::store::Inventory;
 
+/// The least disk space of a file.
 const PAGE_BYTES: u64 = 4096;
 
 /// Runs a job. The caller then takes a new reader from `results`.
 pub fn perform<S: Storage>(results: &mut Results<S>, job: Job) -> Result<Report, FatalError> {
-    job.damaged_indexes
-        .into_iter()
-        .for_each(|number| results.note_fault(number));
+    for number in job.damaged_indexes {
+        results.note_fault(number);
+    }
     if job.begins_scrub {
         results.scrub();
     }
     results.may_merge = job.may_merge;
     let written = retryable(results.apply(job.ops))?;
-    let merged = if job.may_maintain {
-        retryable(results.maintain())?
+    let index = if job.may_maintain {
+        match retryable(results.maintain())? {
+            Ok(true) => IndexWork::MayRemain,
+            Ok(false) => IndexWork::Done,
+            Err(error) => IndexWork::Failed(error),
+        }
     } else {
-        Ok(true)
+        IndexWork::MayRemain
     };
     Ok(Report {
         filters: results.reader(),
         written,
-        merged,
+        index,
         is_index_urgent: results.is_urgent(),
         queued_bytes: results.queued_bytes(),
         merge_bytes: results.merge_bytes(),
@@ -87,13 +94,13 @@ pub fn check<S: Storage>(
     // After a restore, an empty node has its old files in `next/`. Their index is useful again once it has its copy.
     inspection.keeps_unused_indexes = report.end_lsn == Lsn::ZERO;
     let found = Inventory {
-        snapshot: report
-            .snapshot
-            .as_ref()
-            .map(|base| (base.header.start_lsn, base.bytes)),
+        snapshot: report.snapshot.as_ref().map(|base| Published {
+            start: base.header.start_lsn,
+            bytes: base.bytes,
+        }),
         highest_snapshot: list_lsns(storage, Dir::Snap).unwrap_or_default().pop(),
         end: report.end_lsn,
-        dead: Vec::new(),
+        dead: BTreeMap::new(),
         faults: std::mem::take(&mut inspection.faults),
     };
     Ok(Checked {
@@ -124,10 +131,13 @@ impl<S: Storage> Checked<S> {
             self.live.retain(is_live);
             self.inspection.unindexed.retain(is_live);
             let mut dead = results::list(&self.storage).unwrap_or_default();
-            self.live.iter().for_each(|file| _ = dead.remove(&file.id));
+            for file in &self.live {
+                dead.remove(&file.id);
+            }
             // The replay writes the files after the snapshot again.
-            dead.into_iter()
-                .for_each(|id| _ = results::remove(&self.storage, id));
+            for id in dead {
+                let _ = results::remove(&self.storage, id);
+            }
         }
     }
 
@@ -180,7 +190,9 @@ impl Writes {
 /// Releases the items in `index` from the table, down to `limit_bytes` (0 = no limit).
 pub fn release<S: Storage>(node: &mut Node, index: Arc<Reader<S>>, limit_bytes: u64) {
     node.catalog_mut().set_filters(index);
-    while limit_bytes > 0 && node.release(limit_bytes, usize::MAX) {}
+    if limit_bytes > 0 {
+        while node.release(limit_bytes, usize::MAX) {}
+    }
 }
 
 /// Writes the files of the log after the snapshot again.
@@ -202,7 +214,7 @@ impl<S: Storage> Replay<S> {
 
     /// The half of [`Replay::flush`] that waits for the disk. The caller passes the returned index to [`release`].
     pub fn write(&mut self, writes: Writes) -> Result<Arc<Reader<S>>, FatalError> {
-        let start = self.found.snapshot.map_or(Lsn::ZERO, |(start, _)| start);
+        let start = self.found.snapshot.unwrap_or_default().start;
         // A long log can hold more than the disk. Any start from this snapshot writes these files again.
         for file in writes.dead.iter().filter(|file| file.id.seal >= start) {
             let _ = self.storage.remove(Dir::Results, &file.id.name());

@@ -14,8 +14,9 @@
 //!
 //! * An item leaves the table only after its file is synced and indexed.
 //! * A snapshot begins only after the files below its start are synced. It is published only after the log is synced to its end.
-//! * A listed file is removed only while space is short, and only if no failover or crash can revive it.
+//! * A listed file is removed only while the disk lacks space, and never so that a key becomes a miss. `removal.rs` has the rule.
 //! * A write waits only for work that is under way. If that work fails, the write gets `MISCONF` instead.
+//! * At most one job, snapshot, removal, read and repair run at a time, and the caller answers each exactly once.
 
 #![forbid(unsafe_code)]
 

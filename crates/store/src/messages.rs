@@ -68,12 +68,19 @@ pub struct Job {
 pub struct Report {
     pub(crate) filters: Arc<dyn Filters + Send + Sync>,
     pub(crate) written: Result<(), String>,
-    /// Whether the index may have more work.
-    pub(crate) merged: Result<bool, String>,
+    pub(crate) index: IndexWork,
     pub(crate) is_index_urgent: bool,
     pub(crate) queued_bytes: u64,
     pub(crate) merge_bytes: u64,
     pub(crate) faults: Vec<Fault>,
+}
+
+/// The state of the index's upkeep after a [`Job`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum IndexWork {
+    Done,
+    MayRemain,
+    Failed(String),
 }
 
 /// News for the state machine.

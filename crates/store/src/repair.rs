@@ -67,27 +67,39 @@ pub(crate) struct FileRepairs {
 }
 
 impl FileRepairs {
-    /// The damaged files, each with whether an attempt has failed.
-    pub(crate) fn files(&self) -> impl ExactSizeIterator<Item = (FileId, bool)> {
+    /// The damaged files.
+    pub(crate) fn files(&self) -> impl ExactSizeIterator<Item = FileId> {
+        self.damaged.keys().copied()
+    }
+
+    pub(crate) fn is_damaged(&self, id: FileId) -> bool {
+        self.damaged.contains_key(&id)
+    }
+
+    /// Whether the file is still damaged after an attempt.
+    pub(crate) fn has_failed(&self, id: FileId) -> bool {
         self.damaged
-            .iter()
-            .map(|(id, damage)| (*id, !damage.delay.is_zero()))
+            .get(&id)
+            .is_some_and(|damage| !damage.delay.is_zero())
     }
 
     /// Returns whether the damage is news. No read keeps its file, so a file that has died meanwhile does not count.
     pub(crate) fn found<L>(&mut self, id: FileId, turn: &Turn<'_, L>) -> bool {
-        is_needed(id, turn)
-            && !self.damaged.contains_key(&id)
-            && self.damaged.insert(id, Damage::default()).is_none()
+        let is_news = is_needed(id, turn) && !self.is_damaged(id);
+        if is_news {
+            self.damaged.insert(id, Damage::default());
+        }
+        is_news
     }
 
     pub(crate) fn advance<L>(&mut self, turn: &mut Turn<'_, L>) {
         self.damaged.retain(|id, _| is_needed(*id, turn));
+        if self.is_running || turn.inputs.is_stopping {
+            return;
+        }
         let next = self.damaged.iter_mut().min_by_key(|(_, damage)| damage.try_at);
-        let due = next.filter(|(_, damage)| {
-            damage.try_at <= turn.inputs.now && !self.is_running && !turn.inputs.is_stopping
-        });
-        if let Some((id, damage)) = due
+        if let Some((id, damage)) = next
+            && damage.try_at <= turn.inputs.now
             && let Some(file) = turn.node.catalog().file(*id)
         {
             self.is_running = true;
@@ -97,11 +109,13 @@ impl FileRepairs {
 
     /// Ends the attempt for a file that is intact or dead.
     pub(crate) fn finished(&mut self, id: FileId) {
+        assert!(self.is_running, "the caller reports each repair once");
         self.is_running = false;
         self.damaged.remove(&id);
     }
 
     pub(crate) fn failed(&mut self, id: FileId, bad: BadCopies, now: Duration) -> Failure {
+        assert!(self.is_running, "the caller reports each repair once");
         self.is_running = false;
         let damage = self.damaged.get_mut(&id);
         damage.map(|damage| damage.fail(bad, now)).unwrap_or_default()
@@ -125,7 +139,9 @@ mod tests {
             own: Some(FileVersion::default()),
             peers: ["peer:1".to_owned()].into(),
         };
-        let (mut damage, mut reads, mut reports) = (Damage::default(), 0, 0);
+        let mut damage = Damage::default();
+        let mut reads = 0;
+        let mut reports = 0;
         while damage.try_at < Duration::from_secs(86_400) {
             let now = damage.try_at;
             let reads_all = damage.begin_attempt(now) == BadCopies::default();

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use idem_engine::Log;
 use idem_engine::snapshot::SnapshotCursor;
+use idem_engine::{Log, Node};
 use idem_protocol::Lsn;
 use idem_protocol::snapshot::SNAPSHOTS_KEPT;
 use idem_wal::housekeeping::Task;
@@ -21,6 +21,23 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// A snapshot for dead files waits for this multiple of the last snapshot's duration, and at least for `PAUSE_MIN`.
 const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MIN: Duration = Duration::from_millis(500);
+/// A replica waits for its primary's Seal for this many intervals, before it starts a snapshot inside a span.
+const REPLICA_INTERVALS: u64 = 2;
+
+/// A snapshot on disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Published {
+    pub(crate) start: Lsn,
+    pub(crate) bytes: u64,
+}
+
+/// What the other parts of the store ask of the next snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Timing {
+    OnSchedule,
+    /// As soon as a new start exists.
+    Early,
+}
 
 #[derive(Debug, Default)]
 enum Phase {
@@ -29,17 +46,22 @@ enum Phase {
     /// The snapshot with this start waits for the files below it.
     Chosen(Lsn),
     Writing,
-    /// The snapshot waits for the log. The flag says that the sync is requested.
-    Written(FinishedSnapshot, bool),
-    /// Housekeeping publishes the snapshot of this length.
-    Publishing(u64),
+    /// The snapshot waits for the log.
+    Written {
+        file: FinishedSnapshot,
+        is_sync_requested: bool,
+    },
+    /// Housekeeping publishes the snapshot.
+    Publishing {
+        end: Lsn,
+        bytes: u64,
+    },
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
     phase: Phase,
-    /// The start and the length of the newest snapshot.
-    pub(crate) newest: Option<(Lsn, u64)>,
+    pub(crate) newest: Option<Published>,
     /// The start of the snapshot before it, or 0 if this run does not know it.
     older: Lsn,
     /// The snapshots with a new start that this run has published.
@@ -47,9 +69,10 @@ pub(crate) struct Snapshots {
     /// A snapshot with an earlier start does not count. Retention would still keep the one that the start has skipped.
     pub(crate) counts_from: Option<Lsn>,
     is_requested: bool,
-    /// The snapshots that a shortage still asks for, and their expected size when it asked.
+    /// The snapshots that a shortage still asks for.
     owed: u8,
-    shortage: Option<u64>,
+    /// Their expected length when it asked.
+    owed_bytes: Option<u64>,
     began_at: Duration,
     /// The end of the pause after the last snapshot.
     pub(crate) rested_at: Duration,
@@ -66,6 +89,17 @@ impl Snapshots {
         !matches!(self.phase, Phase::Idle | Phase::Chosen(_))
     }
 
+    /// The value of `count` once new snapshots have replaced the kept ones and the running one.
+    pub(crate) fn count_once_replaced(&self) -> u64 {
+        let count = self.count + u64::from(SNAPSHOTS_KEPT);
+        if self.is_running() { count + 1 } else { count }
+    }
+
+    /// Whether a Seal has followed the start of the newest snapshot.
+    pub(crate) fn has_new_span(&self, node: &Node) -> bool {
+        node.catalog().span_start() > self.newest.unwrap_or_default().start
+    }
+
     pub(crate) fn request(&mut self) {
         self.is_requested = true;
         if let Phase::Chosen(_) = self.phase {
@@ -76,31 +110,30 @@ impl Snapshots {
     /// Asks for snapshots that trim the log. `expected_bytes` is the length of the next one.
     pub(crate) fn note_shortage(&mut self, expected_bytes: u64) {
         // A new shortage frees the log between the snapshots. Later, snapshots of half the length replace the larger ones.
-        if self.shortage.is_none_or(|before| expected_bytes < before / 2) {
+        if self.owed_bytes.is_none_or(|before| expected_bytes < before / 2) {
             self.owed = SNAPSHOTS_KEPT;
-            self.shortage = Some(expected_bytes);
+            self.owed_bytes = Some(expected_bytes);
         }
     }
 
     pub(crate) fn end_shortage(&mut self) {
         self.owed = 0;
-        self.shortage = None;
+        self.owed_bytes = None;
     }
 
     /// Whether new snapshots would free more log than one of them takes, and about a segment at least.
     pub(crate) fn hold_log<L: AsMut<StoreLog>>(&self, turn: &mut Turn<'_, L>) -> bool {
-        let worthwhile = turn
-            .log
-            .as_mut()
-            .batch
-            .segment_bytes_for(0)
-            .max(self.newest.unwrap_or_default().1);
+        let segment_bytes = turn.log.as_mut().segment_bytes();
+        let worthwhile = segment_bytes.max(self.newest.unwrap_or_default().bytes);
         turn.node.appended().bytes_since(self.older) >= worthwhile
     }
 
     /// Appends a Seal if this node may, and returns whether it has.
     pub(crate) fn seal<L: Log>(&mut self, turn: &mut Turn<'_, L>) -> bool {
-        let is_sealed = turn.may_append() && turn.node.append_seal(turn.inputs.time, turn.log);
+        if !turn.may_append() {
+            return false;
+        }
+        let is_sealed = turn.node.append_seal(turn.inputs.time, turn.log);
         if is_sealed {
             self.sealed_at = turn.inputs.now;
         }
@@ -116,13 +149,13 @@ impl Snapshots {
         turn.node
             .catalog()
             .span_start()
-            .max(self.newest.unwrap_or_default().0)
+            .max(self.newest.unwrap_or_default().start)
     }
 
-    /// `is_wanted` asks for a snapshot ahead of the schedule. `write_failure` is the error that keeps files from the disk.
+    /// `write_failure` is the error that keeps files from the disk.
     pub(crate) fn advance<L: Log + AsMut<StoreLog>>(
         &mut self,
-        is_wanted: bool,
+        timing: Timing,
         write_failure: Option<&str>,
         turn: &mut Turn<'_, L>,
     ) {
@@ -130,18 +163,17 @@ impl Snapshots {
         self.retry_at.take_if(|at| *at <= turn.inputs.now);
         if turn.inputs.is_stopping && !self.is_running() {
             if self.is_requested {
-                self.end(Err("the server is stopping or restarting".to_owned()), turn);
+                self.fail("the server is stopping or restarting".to_owned(), turn);
             }
             return;
         }
         if matches!(self.phase, Phase::Idle) && (self.is_requested || self.retry_at.is_none()) {
-            self.phase = self
-                .choose_start(is_wanted || self.owed > 0, turn)
-                .map_or(Phase::Idle, Phase::Chosen);
+            self.phase = self.choose_start(timing, turn).map_or(Phase::Idle, Phase::Chosen);
         }
         self.phase = match std::mem::take(&mut self.phase) {
             Phase::Chosen(start) if turn.node.catalog().is_indexed_below(start) => {
-                (self.is_requested, self.began_at) = (false, turn.inputs.now);
+                self.is_requested = false;
+                self.began_at = turn.inputs.now;
                 turn.emit(Effect::WriteSnapshot(
                     start,
                     SnapshotCursor::new(turn.node.keyspace(), start),
@@ -149,88 +181,123 @@ impl Snapshots {
                 Phase::Writing
             }
             Phase::Chosen(_) if self.is_requested && write_failure.is_some() => {
-                return self.end(Err(write_failure.unwrap_or_default().to_owned()), turn);
+                return self.fail(write_failure.unwrap_or_default().to_owned(), turn);
             }
-            Phase::Written(
-                FinishedSnapshot {
+            Phase::Written { file, .. } if file.end <= turn.node.synced() => {
+                let FinishedSnapshot {
                     temporary,
                     start,
                     end,
                     bytes,
-                },
-                _,
-            ) if end <= turn.node.synced() => {
+                } = file;
                 turn.emit(Effect::Housekeep(Task::PublishSnapshot {
                     temporary,
                     start,
                     end,
                 }));
-                Phase::Publishing(bytes)
+                Phase::Publishing { end, bytes }
             }
-            Phase::Written(finished, false) if finished.end <= turn.node.written() => {
+            Phase::Written {
+                file,
+                is_sync_requested: false,
+            } if file.end <= turn.node.written() => {
                 turn.emit(Effect::SyncLog);
-                Phase::Written(finished, true)
+                Phase::Written {
+                    file,
+                    is_sync_requested: true,
+                }
             }
             waiting => waiting,
         };
     }
 
+    /// The start of a snapshot, if one is due. A primary appends a Seal for a snapshot ahead of the schedule.
     fn choose_start<L: Log + AsMut<StoreLog>>(
         &mut self,
-        is_wanted: bool,
+        timing: Timing,
         turn: &mut Turn<'_, L>,
     ) -> Option<Lsn> {
-        let (newest, bytes) = self.newest.unwrap_or_default();
-        let (grown, interval) = (
-            turn.node.appended().bytes_since(newest),
-            turn.inputs.settings.snapshot_wal_bytes.max(bytes),
-        );
-        let is_urgent = is_wanted || self.is_requested;
-        if is_urgent && turn.may_append() && !self.seal(turn) && !turn.log.as_mut().has_disk_error() {
-            return None;
+        let newest = self.newest.unwrap_or_default();
+        let grown_bytes = turn.node.appended().bytes_since(newest.start);
+        let interval_bytes = turn.inputs.settings.snapshot_wal_bytes.max(newest.bytes);
+        let is_early = timing == Timing::Early || self.owed > 0;
+        let is_urgent = is_early || self.is_requested;
+        if is_urgent && turn.may_append() {
+            let is_sealed = self.seal(turn);
+            // A healthy log takes the Seal soon. A full one may need this snapshot first.
+            if !is_sealed && !turn.log.as_mut().has_disk_error() {
+                return None;
+            }
         }
         // A replica cannot append a Seal. A span without items has no file, so a snapshot can start anywhere in it.
-        let is_sealed = self.span_start(turn) > newest && !self.is_requested;
-        let starts_here = !is_sealed
-            && !turn.span_has_items()
-            && (is_urgent || (turn.node.is_replica() && grown / 2 >= interval));
+        let prefers_seal = self.has_new_span(turn.node) && !self.is_requested;
+        let is_overdue = turn.node.is_replica() && grown_bytes / REPLICA_INTERVALS >= interval_bytes;
+        let starts_here = !prefers_seal && !turn.span_has_items() && (is_urgent || is_overdue);
         let start = if starts_here {
             turn.node.appended()
         } else {
             self.span_start(turn)
         };
-        self.lacks_start = is_wanted && start == newest;
-        (self.is_requested || (start > newest && (is_wanted || grown >= interval))).then_some(start)
+        self.lacks_start = is_early && start == newest.start;
+        let is_due = start > newest.start && (is_early || grown_bytes >= interval_bytes);
+        (self.is_requested || is_due).then_some(start)
     }
 
     pub(crate) fn written<L>(&mut self, result: Result<FinishedSnapshot, String>, turn: &mut Turn<'_, L>) {
+        assert!(
+            matches!(self.phase, Phase::Writing),
+            "the caller reports each snapshot once"
+        );
         match result {
-            Ok(finished) => self.phase = Phase::Written(finished, false),
-            Err(reason) => self.end(Err(reason), turn),
+            Ok(file) => {
+                assert!(
+                    turn.node.catalog().is_indexed_below(file.start),
+                    "a snapshot lists only synced files"
+                );
+                self.phase = Phase::Written {
+                    file,
+                    is_sync_requested: false,
+                };
+            }
+            Err(reason) => self.fail(reason, turn),
         }
     }
 
-    /// Ends the snapshot with its start, or with the reason of its failure.
-    pub(crate) fn end<L>(&mut self, result: Result<Lsn, String>, turn: &mut Turn<'_, L>) {
-        let now = turn.inputs.now;
-        self.is_requested &= self.is_running();
-        if let (Phase::Publishing(bytes), Ok(start)) = (std::mem::take(&mut self.phase), &result) {
-            let before = self.newest.replace((*start, bytes)).map(|(before, _)| before);
-            let is_new = before < Some(*start) && self.counts_from <= Some(*start);
-            self.older = before.filter(|_| is_new).unwrap_or(self.older);
-            (self.count, self.owed) = (
-                self.count + u64::from(is_new),
-                self.owed.saturating_sub(is_new.into()),
-            );
-            // A replica must not miss one of the two Seals with which an idle primary frees the same files.
-            let pause_min = if turn.node.is_replica() {
-                Duration::ZERO
-            } else {
-                PAUSE_MIN
-            };
-            self.rested_at = now + (now.saturating_sub(self.began_at) * PAUSE_FACTOR).max(pause_min);
+    pub(crate) fn published<L>(&mut self, start: Lsn, turn: &mut Turn<'_, L>) {
+        let Phase::Publishing { end, bytes } = self.phase else {
+            unreachable!("housekeeping publishes only the store's snapshot");
+        };
+        assert!(
+            end <= turn.node.synced(),
+            "the log is synced to a published snapshot's end"
+        );
+        self.phase = Phase::Idle;
+        let before = self.newest.replace(Published { start, bytes });
+        let has_new_start = before.is_none_or(|before| before.start < start);
+        if has_new_start && self.counts_from.is_none_or(|from| from <= start) {
+            self.older = before.unwrap_or_default().start;
+            self.count += 1;
+            self.owed = self.owed.saturating_sub(1);
         }
-        self.retry_at = result.is_err().then(|| now + RETRY_AFTER);
-        turn.emit(Effect::SnapshotEnded(result));
+        // A replica must not miss one of the two Seals with which an idle primary frees the same files.
+        let pause_min = if turn.node.is_replica() {
+            Duration::ZERO
+        } else {
+            PAUSE_MIN
+        };
+        let took = turn.inputs.now.saturating_sub(self.began_at);
+        self.rested_at = turn.inputs.now + (took * PAUSE_FACTOR).max(pause_min);
+        self.retry_at = None;
+        turn.emit(Effect::SnapshotEnded(Ok(start)));
+    }
+
+    pub(crate) fn fail<L>(&mut self, reason: String, turn: &mut Turn<'_, L>) {
+        // A request that has arrived during a snapshot is for the next one.
+        if !self.is_running() {
+            self.is_requested = false;
+        }
+        self.phase = Phase::Idle;
+        self.retry_at = Some(turn.inputs.now + RETRY_AFTER);
+        turn.emit(Effect::SnapshotEnded(Err(reason)));
     }
 }

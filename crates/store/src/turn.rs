@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use idem_engine::Node;
-use idem_protocol::{Lsn, UnixMs};
+use idem_protocol::UnixMs;
+use idem_protocol::results::ListedFile;
 
 use crate::budget::IoBudget;
 use crate::messages::{Effect, Inputs};
@@ -35,11 +36,6 @@ impl<L> Turn<'_, L> {
         !(self.node.is_replica() || self.inputs.is_paused || self.inputs.is_stopping)
     }
 
-    /// Neither a crash nor a failover undoes the log below this lsn.
-    pub(crate) fn final_lsn(&self) -> Lsn {
-        self.inputs.committed.min(self.node.synced())
-    }
-
     pub(crate) fn span_has_items(&self) -> bool {
         self.node.catalog().drafts().next().is_some()
     }
@@ -51,11 +47,13 @@ impl<L> Turn<'_, L> {
 
     /// Whether a full replica gains by waiting. Only further records free an expired draft, and the log of its span.
     pub(crate) fn awaits_expiry(&self) -> bool {
-        let (catalog, time) = (self.node.catalog(), self.primary_time());
-        catalog
-            .drafts()
-            .all(|draft| !draft.file().last_deadline.has_expired(time))
-            && (self.span_has_items() || catalog.listed().any(|file| !file.last_deadline.has_expired(time)))
+        let catalog = self.node.catalog();
+        let is_live = |file: &ListedFile| !file.last_deadline.has_expired(self.primary_time());
+        if self.span_has_items() {
+            catalog.drafts().all(|draft| is_live(draft.file()))
+        } else {
+            catalog.listed().any(|file| is_live(&file))
+        }
     }
 
     /// The number of live files. Each optional Seal adds files, so its delay grows with this number.

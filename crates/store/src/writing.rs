@@ -7,7 +7,7 @@ use idem_engine::{Node, Space};
 use idem_protocol::Lsn;
 use idem_protocol::results::{FileOp, ListedFile};
 
-use crate::messages::{Effect, Job, Report};
+use crate::messages::{Effect, IndexWork, Job, Report};
 use crate::turn::Turn;
 
 /// The delay after a failed write or merge.
@@ -55,7 +55,10 @@ impl Writing {
 
     pub(crate) fn release<L>(&mut self, turn: &mut Turn<'_, L>) {
         let limit = turn.inputs.settings.result_memory_bytes;
-        self.is_releasing = limit > 0 && turn.node.release(limit, RELEASE_BUDGET);
+        self.is_releasing = match limit {
+            0 => false,
+            _ => turn.node.release(limit, RELEASE_BUDGET),
+        };
     }
 
     /// Starts the next job if one is due.
@@ -85,47 +88,56 @@ impl Writing {
 
     /// Ends the running job, and returns the dead files that it has forgotten.
     pub(crate) fn worked<L>(&mut self, report: Report, turn: &mut Turn<'_, L>) -> Vec<ListedFile> {
+        let forgotten = self.running.take().expect("the caller reports each job once");
         turn.node.catalog_mut().set_filters(report.filters);
-        (self.sent_bytes, self.merge_bytes) = (report.queued_bytes, report.merge_bytes);
-        (self.failure, self.is_index_idle) = (report.written.err(), report.merged == Ok(false));
+        self.sent_bytes = report.queued_bytes;
+        self.merge_bytes = report.merge_bytes;
+        self.failure = report.written.err();
+        self.is_index_idle = report.index == IndexWork::Done;
         self.is_index_urgent = report.is_index_urgent;
-        if let Some(began) = self.charged_from.take().filter(|_| !self.is_index_idle) {
+        let charged_from = self.charged_from.take();
+        if let Some(began) = charged_from
+            && !self.is_index_idle
+        {
             self.resume_at = turn.charge_since(began);
         }
         if let Some(error) = &self.failure {
             self.retry_at = turn.inputs.now + RETRY_AFTER;
             turn.emit(Effect::Failure(format!("cannot write a result file: {error}; this node takes no new operations until a retry succeeds")));
-        } else if let Err(error) = report.merged {
+        } else if let IndexWork::Failed(error) = report.index {
             self.merge_at = turn.inputs.now + RETRY_AFTER;
             turn.emit(Effect::Failure(format!(
                 "cannot merge or rebuild the index: {error}; retrying"
             )));
         }
-        self.running.take().unwrap_or_default()
+        forgotten
     }
 
     /// Whether the open span uses too much memory. `idle` is the time since the last Seal.
     pub(crate) fn is_span_too_large<L>(&self, idle: Duration, turn: &Turn<'_, L>) -> bool {
-        let (catalog, limit) = (turn.node.catalog(), turn.inputs.settings.result_memory_bytes);
-        let (items, bytes) = catalog.drafts().fold((0, 0), |(items, bytes), draft| {
-            (items + draft.file().items, bytes + draft.file().bytes)
-        });
+        let drafts = || turn.node.catalog().drafts();
+        let items: u64 = drafts().map(|draft| draft.file().items).sum();
+        let bytes: u64 = drafts().map(|draft| draft.file().bytes).sum();
+        let limit = turn.inputs.settings.result_memory_bytes;
         let resident = turn.node.keyspace().resident_bytes();
         let is_pressed = limit > 0 && resident > limit && items > 0 && !self.will_release(turn.node);
-        items >= SPAN_ITEMS_MAX
-            || bytes >= SPAN_BYTES_MAX
-            || (is_pressed && (idle >= SMALL_SEAL_EVERY || resident >= LAG_BYTES_MIN / 2))
+        let writes_wait_soon = resident >= LAG_BYTES_MIN / 2;
+        let may_seal_early = idle >= SMALL_SEAL_EVERY || writes_wait_soon;
+        items >= SPAN_ITEMS_MAX || bytes >= SPAN_BYTES_MAX || (is_pressed && may_seal_early)
     }
 
     /// Whether items will leave the table without a further Seal.
     fn will_release(&self, node: &Node) -> bool {
-        self.is_releasing || !node.can_release() || !node.catalog().is_indexed_below(Lsn::MAX)
+        let awaits_barrier = !node.can_release();
+        let awaits_index = !node.catalog().is_indexed_below(Lsn::MAX);
+        self.is_releasing || awaits_barrier || awaits_index
     }
 
     /// The size of the items in the table from which BEGIN waits, if work is under way that ends the wait. `limit` is
     /// `result-memory-bytes`.
     pub(crate) fn backlog_limit_bytes(&self, node: &Node, limit: u64) -> Option<u64> {
         if self.next_bytes + self.sent_bytes > UNWRITTEN_BYTES_MAX {
+            // Completions wait too, because twice this limit is also zero.
             Some(0)
         } else if limit > 0 && self.will_release(node) {
             Some(limit + limit.max(LAG_BYTES_MIN))
@@ -168,7 +180,7 @@ mod tests {
         };
         let empty = inspect(&SimDisk::new().storage(), &[], Params::new([0; 16]));
         let mut report = disk::perform(&mut Results::open(empty).unwrap(), Job::default()).unwrap();
-        report.merged = Ok(true);
+        report.index = IndexWork::MayRemain;
 
         let mut writing = Writing::default();
         writing.advance(Space::Ample, u64::MAX, turn);

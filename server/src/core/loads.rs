@@ -131,8 +131,8 @@ async fn await_repair(shared: &Shared, faults: Vec<Fault>, deadline: Instant) ->
             .borrow()
             .state
             .store
-            .damaged_results()
-            .any(|(id, has_failed)| !has_failed && is_met(id))
+            .newly_damaged_results()
+            .any(is_met)
     };
     let has_to_wait = is_repairing();
     while is_repairing() && Instant::now() < deadline {

@@ -325,7 +325,7 @@ pub(super) fn restore_lost_files(env: &mut Env<'_>, machines: &[Machine]) {
             .filter_map(|machine| Some((&machine.disk, machine.process.as_ref()?)))
     };
     for (disk, process) in running() {
-        for (id, _) in process.workers.store.damaged_results() {
+        for id in process.workers.store.damaged_results() {
             if let Some(file) = process.engine.catalog().file(id)
                 && running().all(|(other, _)| files::check(&other.storage(), &file.listed).is_err())
             {

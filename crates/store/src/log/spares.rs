@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn one_spare_at_a_time_and_the_waiting_command_first() {
-        let (mut space, now) = (Spares::default(), Duration::ZERO);
+        let mut space = Spares::default();
+        let now = Duration::ZERO;
         assert_eq!(space.next_spare(None, now), None);
         assert_eq!(space.next_spare(Some(SEGMENT), now), Some(SEGMENT));
         check(&mut space, HUGE, true);
@@ -182,7 +183,8 @@ mod tests {
 
     #[test]
     fn a_failed_size_is_refused_until_the_retry() {
-        let (mut space, now) = (Spares::default(), Duration::ZERO);
+        let mut space = Spares::default();
+        let now = Duration::ZERO;
         check(&mut space, HUGE, true);
         assert_eq!(space.next_spare(None, now), Some(HUGE));
         assert!(space.failed(HUGE, now));
@@ -200,7 +202,8 @@ mod tests {
 
     #[test]
     fn a_new_segment_size_is_tried_immediately() {
-        let (mut space, now) = (Spares::default(), Duration::ZERO);
+        let mut space = Spares::default();
+        let now = Duration::ZERO;
         assert_eq!(space.next_spare(Some(HUGE), now), Some(HUGE));
         space.failed(HUGE, now);
         space.forget_failures();
@@ -219,7 +222,8 @@ mod tests {
 
     #[test]
     fn preallocation_is_retried_every_second() {
-        let (mut space, mut now) = (Spares::default(), Duration::ZERO);
+        let mut space = Spares::default();
+        let mut now = Duration::ZERO;
         for round in 0..3 {
             assert_eq!(space.next_spare(Some(SEGMENT), now), Some(SEGMENT));
             assert_eq!(space.failed(SEGMENT, now), round == 0);

@@ -84,7 +84,8 @@ fn a_write_of_any_size_needs_one_allocation() {
 
 #[test]
 fn a_completion_falls_back_to_a_small_spare() {
-    let (mut log, now) = (log(64, 0, &[]), Duration::ZERO);
+    let mut log = log(64, 0, &[]);
+    let now = Duration::ZERO;
     log.spares.failed(64 * MIB, now);
     assert_eq!(log.reserve(Completion, 100), Wait);
     assert_eq!(

@@ -51,9 +51,10 @@ impl Store {
                 let had_failed = log.spares.has_failed();
                 log.spares.ready(spare.bytes);
                 log.batch.spare_ready(spare);
-                let superseded = std::iter::from_fn(|| log.batch.take_superseded_spare());
-                turn.effects
-                    .extend(superseded.map(|spare| Effect::Housekeep(Task::RemoveSpare(spare))));
+                while let Some(superseded) = log.batch.take_superseded_spare() {
+                    turn.effects
+                        .push_back(Effect::Housekeep(Task::RemoveSpare(superseded)));
+                }
                 // A small spare does not clear the failure of a larger one.
                 if had_failed && !log.spares.has_failed() {
                     turn.emit(Effect::Info(format!(
@@ -72,11 +73,11 @@ impl Store {
                 turn.emit(Effect::ResumeClients);
             }
             TaskEvent::SnapshotPublished { start, .. } => {
-                self.snapshots.end(Ok(start), turn);
+                self.snapshots.published(start, turn);
                 self.log_repair.published(start);
                 self.removal.is_due = true;
             }
-            TaskEvent::SnapshotFailed { reason, .. } => self.snapshots.end(Err(reason), turn),
+            TaskEvent::SnapshotFailed { reason, .. } => self.snapshots.fail(reason, turn),
             TaskEvent::SegmentsRemoved => {}
             TaskEvent::MovedAside(file) => {
                 turn.emit(Effect::Info(format!(
@@ -86,7 +87,10 @@ impl Store {
             }
             TaskEvent::ResultsRemoved(ids) => {
                 self.removal.removed(&ids, &self.snapshots, turn);
-                self.snapshots.retry_at.take_if(|_| !ids.is_empty());
+                // A snapshot that has failed may fit now.
+                if !ids.is_empty() {
+                    self.snapshots.retry_at = None;
+                }
             }
             TaskEvent::Failed { what } => turn.emit(Effect::Failure(what)),
         }
@@ -95,10 +99,13 @@ impl Store {
     fn note_fault<L>(&mut self, fault: Fault, turn: &mut Turn<'_, L>) {
         match fault {
             Fault::File(id, reason) => self.note_damage(DataFile::Results(id), &reason, turn),
-            Fault::Index(number, _) if self.last_damaged_index.replace(number) == Some(number) => {}
-            Fault::Index(..) => turn.emit(Effect::Damage(format!(
-                "{fault}. The server rebuilds this index from the result files"
-            ))),
+            Fault::Index(number, _) if self.last_damaged_index == Some(number) => {}
+            Fault::Index(number, _) => {
+                self.last_damaged_index = Some(number);
+                turn.emit(Effect::Damage(format!(
+                    "{fault}. The server rebuilds this index from the result files"
+                )));
+            }
             Fault::Transient(error) => turn.emit(Effect::Failure(format!(
                 "cannot read {error}; its keys get IOERR meanwhile"
             ))),
@@ -107,13 +114,22 @@ impl Store {
 
     fn note_damage<L>(&mut self, file: DataFile, reason: &str, turn: &mut Turn<'_, L>) {
         let action = match file {
-            DataFile::Results(id) if self.repairs.found(id, turn) => "looks for an intact copy",
-            DataFile::Segment(_) | DataFile::Snapshot(_) if self.log_repair.found(file) => {
+            DataFile::Results(id) => {
+                let is_news = self.repairs.found(id, turn);
+                if !is_news {
+                    return;
+                }
+                "looks for an intact copy"
+            }
+            DataFile::Segment(_) | DataFile::Snapshot(_) => {
+                let is_news = self.log_repair.found(file);
+                if !is_news {
+                    return;
+                }
                 turn.emit(Effect::Housekeep(Task::NoteDamage(file)));
                 self.snapshots.retry_at = None;
                 "replaces it with two new snapshots. Do not restart it meanwhile"
             }
-            _ => return,
         };
         turn.emit(Effect::Damage(format!(
             "{file} is damaged: {reason}. The server {action}; see \"A file is damaged\" in runbook.md"

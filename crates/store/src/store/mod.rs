@@ -3,7 +3,7 @@
 mod events;
 mod queries;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::time::Duration;
 
@@ -20,13 +20,13 @@ use crate::log::StoreLog;
 use crate::messages::{Effect, Event, Inputs};
 use crate::removal::Removal;
 use crate::repair::FileRepairs;
-use crate::snapshots::Snapshots;
+use crate::snapshots::{Published, Snapshots, Timing};
 use crate::space::{self, FreeSpace, Usage};
 use crate::turn::Turn;
 use crate::writing::Writing;
 
-/// The interval of the work that visits files.
-const TICK_EVERY: Duration = Duration::from_millis(100);
+/// The interval of the work that visits files. It is below the caller's 100 ms, so that no call misses its tick.
+const TICK_EVERY: Duration = Duration::from_millis(90);
 /// The interval between two attempts of the work that a pin or an error has stopped.
 const RETRY_EVERY: Duration = Duration::from_secs(10);
 /// An idle primary appends a Clock record at this interval. A replica's reads and snapshots depend on the log.
@@ -38,17 +38,19 @@ const EXPIRY_CLOCK_MS: u64 = 1000;
 /// The interval between two Seals for a repair or for another node, and its growth per live file.
 const ASKED_SEAL_EVERY: Duration = Duration::from_millis(500);
 const ASKED_SEAL_DELAY_PER_FILE: Duration = Duration::from_millis(2);
+/// An imported result takes space in the log and in its file.
+const COPIES_PER_IMPORT: u64 = 2;
 
 /// What a start has found on the disk.
 #[derive(Debug, Default)]
 pub struct Inventory {
-    /// The start and the length of the loaded snapshot.
-    pub snapshot: Option<(Lsn, u64)>,
+    /// The loaded snapshot.
+    pub(crate) snapshot: Option<Published>,
     /// The highest start of any snapshot. The server skips a snapshot whose result files are missing.
     pub(crate) highest_snapshot: Option<Lsn>,
     pub(crate) end: Lsn,
     /// The dead files, with their lengths.
-    pub(crate) dead: Vec<(FileId, u64)>,
+    pub(crate) dead: BTreeMap<FileId, u64>,
     pub(crate) faults: Vec<Fault>,
 }
 
@@ -116,10 +118,8 @@ impl Store {
         inputs: &Inputs,
         measure: impl FnOnce() -> FreeSpace,
     ) {
-        let (mut effects, was_waiting) = (
-            take(&mut self.effects),
-            self.has_waiters || node.waits_for_files(),
-        );
+        let was_waiting = self.has_waiters || node.waits_for_files();
+        let mut effects = take(&mut self.effects);
         let turn = &mut Turn {
             node,
             log,
@@ -127,10 +127,11 @@ impl Store {
             budget: self.budget.clone(),
             effects: &mut effects,
         };
-        let (is_tick, has_news) = (inputs.now >= self.tick_at, !self.events.is_empty());
-        take(&mut self.events)
-            .into_iter()
-            .for_each(|event| self.apply(event, turn));
+        let is_tick = inputs.now >= self.tick_at;
+        let has_news = !self.events.is_empty();
+        for event in take(&mut self.events) {
+            self.apply(event, turn);
+        }
         if is_tick || has_news {
             self.free = measure();
             self.judge_space(turn);
@@ -144,16 +145,20 @@ impl Store {
             self.snapshots.seal(turn);
         }
         self.compaction.advance(turn);
-        self.removal.advance(self.space, &self.snapshots, turn);
+        self.removal.remove_unlisted(self.space, &self.snapshots, turn);
         // A full replica reads a backlog of expired records span by span, and trims its log after each.
         let may_stop = self.space == Space::Short && turn.node.is_replica() && !inputs.is_member;
-        let has_new_span = turn.node.catalog().span_start() > self.newest_snapshot().unwrap_or_default();
-        let is_wanted = self.log_repair.advance(&mut turn.log.as_mut().batch)
-            || (may_stop && has_new_span)
-            || (self.trims && self.snapshots.hold_log(turn))
-            || self.removal.wants_snapshot(&self.snapshots, turn);
+        let has_new_span = self.snapshots.has_new_span(turn.node);
+        let repairs_log = self.log_repair.advance(&mut turn.log.as_mut().batch);
+        let frees_log = (may_stop && has_new_span) || (self.trims && self.snapshots.hold_log(turn));
+        let frees_files = self.removal.wants_snapshot(&self.snapshots, turn);
+        let timing = if repairs_log || frees_log || frees_files {
+            Timing::Early
+        } else {
+            Timing::OnSchedule
+        };
         self.snapshots
-            .advance(is_wanted, self.writing.failure.as_deref(), turn);
+            .advance(timing, self.writing.failure.as_deref(), turn);
         self.writing.advance(self.space, self.free.files, turn);
         self.request_spare(turn);
         let limit_bytes = self
@@ -161,6 +166,10 @@ impl Store {
             .backlog_limit_bytes(turn.node, inputs.settings.result_memory_bytes);
         turn.node.limit_backlog(limit_bytes);
         self.has_waiters = turn.node.waits_for_files();
+        assert!(
+            !self.has_waiters || self.writing.failure.is_none(),
+            "no write waits for a file that has failed"
+        );
         if was_waiting && !self.has_waiters {
             turn.emit(Effect::ResumeClients);
         }
@@ -179,11 +188,33 @@ impl Store {
     }
 
     fn tick<L: Log + AsMut<StoreLog>>(&mut self, turn: &mut Turn<'_, L>) {
-        let Inputs { now, time, .. } = *turn.inputs;
-        // The caller's timer has the same interval, and must not miss every second tick.
-        self.tick_at = now + TICK_EVERY * 9 / 10;
-        let (catalog, log_time) = (turn.node.catalog(), turn.node.log_time());
-        let (idle_ms, deadline) = (time.get().saturating_sub(log_time.get()), catalog.next_deadline());
+        let now = turn.inputs.now;
+        self.tick_at = now + TICK_EVERY;
+        if turn.may_append() && self.is_clock_due(turn) {
+            turn.node.append_clock(turn.inputs.time, turn.log);
+        }
+        if self.lacks_space() {
+            self.removal.remove_listed(self.space, turn);
+            turn.emit(Effect::BreakPins);
+        }
+        let import_bytes = self.room_bytes / COPIES_PER_IMPORT;
+        self.import_limit = turn
+            .node
+            .appended()
+            .checked_plus(import_bytes)
+            .unwrap_or(Lsn::MAX);
+        self.compaction.search(turn);
+        if now >= self.retry_at {
+            self.retry_at = now + RETRY_EVERY;
+            self.retry(turn);
+        }
+    }
+
+    fn is_clock_due<L: AsMut<StoreLog>>(&self, turn: &mut Turn<'_, L>) -> bool {
+        let time = turn.inputs.time;
+        let log_time = turn.node.log_time();
+        let idle_ms = time.get().saturating_sub(log_time.get());
+        let deadline = turn.node.catalog().next_deadline();
         let is_idle = needs_idle_clock(idle_ms, turn) && !turn.log.as_mut().has_spare_failed();
         // A full log refuses the Clock records of the engine. Without this one, the file would stay, and so would the shortage.
         let ends_file =
@@ -195,32 +226,19 @@ impl Store {
             && turn.inputs.is_member
             && !self.lacks_space()
             && turn.node.synced() == turn.node.appended();
-        if (is_idle || ends_file || probes) && turn.may_append() {
-            turn.node.append_clock(time, turn.log);
-        }
-        if self.lacks_space() {
-            let is_stuck = (self.space == Space::Short && !turn.inputs.is_member)
-                || turn.log.as_mut().has_spare_failed();
-            self.removal.discard(is_stuck, turn);
-            turn.emit(Effect::BreakPins);
-        }
-        // An imported result takes space in the log and in its file.
-        self.import_limit = turn
-            .node
-            .appended()
-            .checked_plus(self.room_bytes / 2)
-            .unwrap_or(Lsn::MAX);
-        self.compaction.search(turn);
-        if now >= self.retry_at {
-            self.retry_at = now + RETRY_EVERY;
-            self.removal.retry();
-            turn.emit(Effect::CheckPins);
-            let damaged = BTreeSet::from_iter(self.repairs.files().map(|(id, _)| id));
-            self.compaction.failed.retain(|id| damaged.contains(id));
-            // A spare that was being allocated may have made the snapshot fail. Neither a shortage nor a repair should wait a minute.
-            let is_urgent = self.lacks_space() || self.log_repair.is_running();
-            let fits = space::snapshot_bytes(turn.node) <= self.free.files;
-            self.snapshots.retry_at.take_if(|_| is_urgent && fits);
+        is_idle || ends_file || probes
+    }
+
+    /// Repeats the work that a pin or an error has stopped.
+    fn retry<L>(&mut self, turn: &mut Turn<'_, L>) {
+        self.removal.retry();
+        turn.emit(Effect::CheckPins);
+        self.compaction.failed.retain(|id| self.repairs.is_damaged(*id));
+        // A spare that was being allocated may have made the snapshot fail. Neither a shortage nor a repair should wait a minute.
+        let is_urgent = self.lacks_space() || self.log_repair.is_running();
+        let fits = space::snapshot_bytes(turn.node) <= self.free.files;
+        if is_urgent && fits {
+            self.snapshots.retry_at = None;
         }
     }
 
@@ -294,7 +312,8 @@ impl Store {
     }
 
     fn request_spare<L: AsMut<StoreLog>>(&self, turn: &mut Turn<'_, L>) {
-        let (log, now) = (turn.log.as_mut(), turn.inputs.now);
+        let log = turn.log.as_mut();
+        let now = turn.inputs.now;
         let ahead = log.wants_spare().filter(|_| !turn.inputs.is_log_unused);
         let Some(bytes) = log.spares.next_spare(ahead, now) else {
             return;

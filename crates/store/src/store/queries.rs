@@ -52,12 +52,11 @@ impl Store {
 
     /// The files that a member must copy intact: all live ones, until their repair has failed or a full disk can stop it.
     pub fn repairable_files(&self, node: &Node) -> BTreeSet<FileId> {
-        let live = node.catalog().listed().filter(|_| self.space < Space::Short);
-        let mut files = BTreeSet::from_iter(live.map(|file| file.id));
-        for (id, _) in self.repairs.files().filter(|(_, has_failed)| *has_failed) {
-            files.remove(&id);
+        if self.space == Space::Short {
+            return BTreeSet::new();
         }
-        files
+        let live = node.catalog().listed().map(|file| file.id);
+        live.filter(|id| !self.repairs.has_failed(*id)).collect()
     }
 
     /// The end of the log up to which an import fitted at the last tick.
@@ -84,7 +83,7 @@ impl Store {
 
     /// The start of the newest snapshot.
     pub fn newest_snapshot(&self) -> Option<Lsn> {
-        self.snapshots.newest.map(|(start, _)| start)
+        self.snapshots.newest.map(|newest| newest.start)
     }
 
     /// The number of sealed files, including the dead ones that are not removed yet.
@@ -112,8 +111,13 @@ impl Store {
         self.log_repair.is_log_damaged()
     }
 
-    /// The damaged result files, each with whether a repair has failed.
-    pub fn damaged_results(&self) -> impl Iterator<Item = (FileId, bool)> {
+    /// The damaged result files.
+    pub fn damaged_results(&self) -> impl Iterator<Item = FileId> {
         self.repairs.files()
+    }
+
+    /// The damaged result files whose first repair has not ended.
+    pub fn newly_damaged_results(&self) -> impl Iterator<Item = FileId> {
+        self.repairs.files().filter(|id| !self.repairs.has_failed(*id))
     }
 }
