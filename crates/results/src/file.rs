@@ -15,6 +15,15 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::sync::Arc;
 
+/// The memory of a key in an answer, apart from its bytes.
+const KEY_OVERHEAD_BYTES: usize = 16;
+/// An item begins with its length.
+const ITEM_LENGTH_BYTES: u64 = 4;
+/// Two neighbouring offsets of the directory: the start and the end of a block.
+const BLOCK_RANGE_BYTES: usize = 16;
+/// No block or item is longer.
+const READ_BYTES_MAX: u64 = 2 * RECORD_BYTES_MAX;
+
 /// Reads a file's counts block.
 pub fn read_counts<S: Storage>(storage: &S, file: &ListedFile) -> Result<Counts, Fault> {
     let opened = ResultFile::open(storage, file)?;
@@ -101,7 +110,7 @@ impl<S: Storage> ResultFile<S> {
                     return file.read_values(&keys, budget, &mut answer.items);
                 }
                 for entry in &keys {
-                    answer.is_truncated = !spend(&mut budget.key_bytes, entry.key.len() + 16);
+                    answer.is_truncated = !spend(&mut budget.key_bytes, entry.key.len() + KEY_OVERHEAD_BYTES);
                     if answer.is_truncated {
                         break;
                     }
@@ -128,12 +137,15 @@ impl<S: Storage> ResultFile<S> {
         budget: &mut Budget,
         items: &mut Vec<Stored>,
     ) -> Result<(), Fault> {
-        let (end, mut all) = (keys.last().map_or(0, end_of), None);
+        let end = keys.last().map_or(0, end_of);
+        // One read serves all items from the first one that fits the budget.
+        let mut common_read = None;
         for entry in keys {
             let mut value = Value::Skipped(entry.value_bytes);
             if spend(&mut budget.value_bytes, entry.value_bytes as usize) {
                 let at = entry.offset;
-                let (start, bytes) = all.get_or_insert_with(|| (at, self.read(at..end).unwrap_or_default()));
+                let (start, bytes) =
+                    common_read.get_or_insert_with(|| (at, self.read(at..end).unwrap_or_default()));
                 let check = |bytes: &[u8]| match self.parse(at, bytes)? {
                     (found, item) if found == *entry => Ok(Value::Bytes(item.value.to_vec())),
                     _ => Err(self.fault(at, "the item differs from its key block")),
@@ -166,20 +178,27 @@ impl<S: Storage> ResultFile<S> {
             }
             let mut stored = self.stored(&entry, Value::Bytes(Vec::new()));
             // The value ends the item. A copy would double the memory of all running reads.
-            let (end, length) = (narrow(entry.item_bytes()), item.value.len());
+            let end = narrow(entry.item_bytes());
+            let value_start = end - item.value.len();
             bytes.truncate(end);
-            bytes.drain(..end - length);
+            bytes.drain(..value_start);
             if let Value::Bytes(value) = &mut stored.value {
                 *value = bytes;
             }
             Ok(stored)
         });
-        if let Some(stored) = self.tolerate(read)? {
-            return Ok(stored);
+        match self.tolerate(read)? {
+            Some(stored) => Ok(stored),
+            None => self.find_lost_item(offset, is_expected),
         }
+    }
+
+    /// Searches the key blocks for the damaged item at `offset`, so that only its own key gets an error.
+    fn find_lost_item(&self, offset: u64, is_expected: impl Fn(u8, &[u8]) -> bool) -> Result<Stored, Fault> {
         let mut blocks = 0..self.listed.blocks;
         while !blocks.is_empty() {
-            let (middle, mut bytes) = (blocks.start.midpoint(blocks.end), Vec::new());
+            let middle = blocks.start.midpoint(blocks.end);
+            let mut bytes = Vec::new();
             let keys = self.key_block(middle, &mut bytes)?;
             match keys.binary_search_by_key(&offset, |entry| entry.offset) {
                 Ok(at) if is_expected(keys[at].db, keys[at].key) => {
@@ -216,7 +235,7 @@ impl<S: Storage> ResultFile<S> {
                 items = self.items_of(block)?;
                 let keys = items
                     .iter()
-                    .map(|(offset, bytes)| Ok(self.parse(*offset, bytes)?.0));
+                    .map(|(offset, bytes)| self.parse(*offset, bytes).map(|(entry, _)| entry));
                 keys.collect::<Result<_, Fault>>()?
             }
         };
@@ -237,9 +256,12 @@ impl<S: Storage> ResultFile<S> {
         for earlier in self.walked.blocks..block {
             self.with_keys(earlier, &mut |_, _| Ok(()))?;
         }
-        let (mut items, mut end) = (Vec::new(), self.walked.bytes);
+        let mut items = Vec::new();
+        let mut end = self.walked.bytes;
         for _ in self.walked.items..self.listed.items {
-            items.push((end, self.next_item(&mut end)?));
+            let start = end;
+            let bytes = self.next_item(&mut end)?;
+            items.push((start, bytes));
             if FileBuilder::is_block_full(items.len(), end - self.walked.bytes) {
                 break;
             }
@@ -249,7 +271,7 @@ impl<S: Storage> ResultFile<S> {
 
     fn next_item(&self, offset: &mut u64) -> Result<Vec<u8>, Fault> {
         let start = *offset;
-        *offset += RawRecord::declared_len(&self.read(start..start + 4)?).unwrap_or(0);
+        *offset += RawRecord::declared_len(&self.read(start..start + ITEM_LENGTH_BYTES)?).unwrap_or(0);
         self.read(start..*offset)
     }
 
@@ -265,12 +287,14 @@ impl<S: Storage> ResultFile<S> {
 
     /// Checks that the items give the listed file.
     fn encode_again(&self) -> Result<(), Fault> {
-        let (mut builder, mut ops, mut offset) = (FileBuilder::default(), Vec::new(), 0);
+        let mut builder = FileBuilder::default();
+        let mut ops = Vec::new();
+        let mut offset = 0;
         for _ in 0..self.listed.items {
-            builder.push(
-                &self.parse(offset, &self.next_item(&mut offset)?)?.1,
-                &mut Vec::new(),
-            );
+            let start = offset;
+            let bytes = self.next_item(&mut offset)?;
+            let (_, item) = self.parse(start, &bytes)?;
+            builder.push(&item, &mut Vec::new());
         }
         if builder.finish(self.listed.id, &mut ops) == self.listed {
             return Ok(());
@@ -279,7 +303,7 @@ impl<S: Storage> ResultFile<S> {
         let Some(FileOp::Write { bytes, .. }) = ops.pop() else {
             unreachable!("a file ends with its directory")
         };
-        let start = block_range(&bytes[bytes.len() - 16..]).start;
+        let start = block_range(&bytes[bytes.len() - BLOCK_RANGE_BYTES..]).start;
         self.counts(start..self.listed.directory_offset(0)).map(drop)
     }
 
@@ -308,7 +332,7 @@ impl<S: Storage> ResultFile<S> {
 
     fn locate(&self, block: u64) -> Result<Range<u64>, Fault> {
         let at = self.listed.directory_offset(block);
-        let range = block_range(&self.read(at..at + 16)?);
+        let range = block_range(&self.read(at..at + BLOCK_RANGE_BYTES as u64)?);
         if range.is_empty() || range.end > at {
             return Err(self.fault(at, "the directory is damaged or missing"));
         }
@@ -318,7 +342,7 @@ impl<S: Storage> ResultFile<S> {
     /// A range that no block or item can have gives no bytes. Their decoding then fails.
     fn read(&self, range: Range<u64>) -> Result<Vec<u8>, Fault> {
         let length = range.end.min(self.listed.bytes).saturating_sub(range.start);
-        let length = if length > 2 * RECORD_BYTES_MAX { 0 } else { length };
+        let length = if length > READ_BYTES_MAX { 0 } else { length };
         read_up_to(&*self.file, range.start, length)
             .map_err(|error| self.fault(range.start, &error).caused_by(&error))
     }
@@ -332,7 +356,8 @@ impl<S: Storage> ResultFile<S> {
     }
 
     fn stored(&self, entry: &KeyEntry<'_>, value: Value) -> Stored {
-        let (position, class) = (entry.position, self.listed.id.class);
+        let position = entry.position;
+        let class = self.listed.id.class;
         Stored {
             db: entry.db,
             key: entry.key.into(),
@@ -375,5 +400,9 @@ fn end_of(entry: &KeyEntry<'_>) -> u64 {
 
 /// Subtracts `bytes` from the budget if they fit.
 pub(crate) fn spend(budget: &mut usize, bytes: usize) -> bool {
-    budget.checked_sub(bytes).map(|left| *budget = left).is_some()
+    let fits = bytes <= *budget;
+    if fits {
+        *budget -= bytes;
+    }
+    fits
 }

@@ -8,6 +8,9 @@ use xorf::BinaryFuse16;
 
 /// One absent key in 32,768 passes a filter.
 const FINGERPRINT_MASK: u16 = 0x7fff;
+const PARITY_BIT: u16 = !FINGERPRINT_MASK;
+/// xorf takes the place of a key's second cell from the hash above this bit.
+const SECOND_CELL_SHIFT: u32 = 18;
 
 /// The default has no cells, and may contain every key.
 #[derive(Default)]
@@ -21,9 +24,12 @@ impl Filter {
     /// `hashes` must be distinct. Returns `None` if the construction fails, or if xorf has changed its layout.
     pub(crate) fn build(hashes: &[u64]) -> Option<Filter> {
         let built = BinaryFuse16::try_from(hashes).ok()?;
-        let (shape, mut cells) = (built.descriptor, built.fingerprints);
+        let shape = built.descriptor;
+        let mut cells = built.fingerprints;
         for cell in &mut cells {
-            *cell ^= u16::from(!is_odd(*cell)) << 15;
+            if !is_odd(*cell) {
+                *cell ^= PARITY_BIT;
+            }
         }
         let shapes = [[
             shape.seed,
@@ -34,32 +40,29 @@ impl Filter {
     }
 
     pub(crate) fn may_contain(&self, hash: u64) -> bool {
-        self.sum(hash)
-            .is_none_or(|(sum, print)| (sum ^ print) & FINGERPRINT_MASK == 0)
+        // A damaged filter may contain every key.
+        self.matches(hash).unwrap_or(true)
     }
 
-    /// The XOR of a key's cells, and the key's fingerprint. `None` if the filter is damaged.
+    /// Whether a key's cells XOR to its fingerprint. `None` if the filter is damaged.
     #[expect(clippy::cast_possible_truncation, reason = "the fingerprint is the low bits")]
-    fn sum(&self, hash: u64) -> Option<(u16, u16)> {
-        let [seed, segment, starts] = Some(self.shapes[0]).filter(|shape| *shape == self.shapes[1])?;
-        // MurmurHash3's finalizer.
-        let round = |bits: u64, factor: u64| (bits ^ bits >> 33).wrapping_mul(factor);
-        let mixed = [0xff51_afd7_ed55_8ccd, 0xc4ce_b9fe_1a85_ec53, 1]
-            .into_iter()
-            .fold(hash.wrapping_add(seed), round);
-        let (first, mask) = (
-            ((u128::from(mixed) * u128::from(starts)) >> 64) as u64,
-            segment.checked_sub(1)?,
-        );
-        let cell = |number: u64, bits: u64| {
-            self.cells
-                .get((first.wrapping_add(segment.wrapping_mul(number)) ^ bits & mask) as usize)
-                .filter(|cell| is_odd(**cell))
+    fn matches(&self, hash: u64) -> Option<bool> {
+        let [shape, copy] = self.shapes;
+        if shape != copy {
+            return None;
+        }
+        let [seed, segment_cells, starts] = shape;
+        let mixed = mix(hash.wrapping_add(seed));
+        let first = ((u128::from(mixed) * u128::from(starts)) >> u64::BITS) as u64;
+        let segment_mask = segment_cells.checked_sub(1)?;
+        // The three cells lie in consecutive segments.
+        let cell = |segment: u64, bits: u64| {
+            let place = first.wrapping_add(segment_cells.wrapping_mul(segment)) ^ (bits & segment_mask);
+            self.cells.get(place as usize).filter(|cell| is_odd(**cell))
         };
-        Some((
-            cell(0, 0)? ^ cell(1, mixed >> 18)? ^ cell(2, mixed)?,
-            (mixed ^ mixed >> 32) as u16,
-        ))
+        let sum = cell(0, 0)? ^ cell(1, mixed >> SECOND_CELL_SHIFT)? ^ cell(2, mixed)?;
+        let fingerprint = (mixed ^ (mixed >> u32::BITS)) as u16;
+        Some((sum ^ fingerprint) & FINGERPRINT_MASK == 0)
     }
 
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
@@ -76,16 +79,18 @@ impl Filter {
     pub(crate) fn read(bytes: &mut Cursor<'_>) -> Result<Filter, Short> {
         let mut shape = || Ok([bytes.u64()?, bytes.u64()?, bytes.u64()?]);
         let shapes = [shape()?, shape()?];
-        let cells = bytes
-            .rest()
-            .as_chunks()
-            .0
-            .iter()
-            .copied()
-            .map(u16::from_le_bytes)
-            .collect();
+        let (cells, _) = bytes.rest().as_chunks();
+        let cells = cells.iter().copied().map(u16::from_le_bytes).collect();
         Ok(Filter { shapes, cells })
     }
+}
+
+/// MurmurHash3's finalizer, which xorf applies to each key.
+fn mix(bits: u64) -> u64 {
+    let fold = |bits: u64| bits ^ (bits >> 33);
+    let bits = fold(bits).wrapping_mul(0xff51_afd7_ed55_8ccd);
+    let bits = fold(bits).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
+    fold(bits)
 }
 
 fn is_odd(bits: u16) -> bool {

@@ -1,7 +1,7 @@
 //! One immutable index: its header, and its parts.
 
 use crate::fault::{Fault, narrow};
-use crate::pages::{PageWriter, Pages};
+use crate::pages::{PageWriter, Pages, UNIT_BYTES};
 use crate::part::{Entry, Part};
 use idem_protocol::cursor::{Cursor, Short};
 use idem_protocol::results::ListedFile;
@@ -38,7 +38,8 @@ impl Params {
         let mut hasher = SipHasher13::new_with_key(&self.hash_key);
         hasher.write_u8(db);
         hasher.write(key);
-        hasher.finish() & !u64::MAX.unbounded_shr(self.hash_bits)
+        let unused_bits = u64::MAX.unbounded_shr(self.hash_bits);
+        hasher.finish() & !unused_bits
     }
 }
 
@@ -98,7 +99,7 @@ impl<S: Storage> Index<S> {
         let [MAGIC, length] = pages.read_pair(0)? else {
             return Ok(None);
         };
-        let Ok((count @ 1.., names)) = decode_header(&pages.read(16, length)?, params) else {
+        let Ok((count @ 1.., names)) = decode_header(&pages.read(UNIT_BYTES, length)?, params) else {
             return Err(pages.fault(0));
         };
         if !is_wanted(params, &names) {
@@ -110,12 +111,12 @@ impl<S: Storage> Index<S> {
         {
             return Ok(Some(Arc::clone(kept)));
         }
-        let mut parts: Vec<Part> = Vec::new();
+        let mut parts = Vec::new();
+        let mut at = UNIT_BYTES + length.next_multiple_of(UNIT_BYTES);
         for _ in 0..count {
-            let at = parts
-                .last()
-                .map_or(16 + length.next_multiple_of(16), |part| part.end);
-            parts.push(Part::load(&pages, at)?);
+            let part = Part::load(&pages, at)?;
+            at = part.end;
+            parts.push(part);
         }
         Ok(Some(Arc::new(Index { pages, names, parts })))
     }
@@ -136,8 +137,10 @@ impl<S: Storage> Index<S> {
 }
 
 fn decode_header(header: &[u8], params: &mut Params) -> Result<(u64, Names), Short> {
-    let (mut header, mut names) = (Cursor::new(header), Names::default());
-    (params.hash_key, params.hash_bits) = (header.array()?, header.u32()?);
+    let mut header = Cursor::new(header);
+    let mut names = Names::default();
+    params.hash_key = header.array()?;
+    params.hash_bits = header.u32()?;
     let parts = header.u64()?;
     for _ in 0..header.u64()? {
         names.push(&ListedFile::read(&mut header)?);
@@ -193,6 +196,11 @@ impl<S: Storage> IndexWriter<S> {
         assert_eq!(
             self.written_keys, self.names.keys,
             "an index has all keys of its files"
+        );
+        assert_eq!(
+            self.parts.len() as u64,
+            self.part_count,
+            "a lookup finds its part by the number of parts"
         );
         Ok(Index {
             pages: self.out.publish()?,

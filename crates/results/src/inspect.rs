@@ -36,7 +36,9 @@ pub fn inspect_again<S: Storage>(
     mut params: Params,
     earlier: Option<&Reader<S>>,
 ) -> Inspection<S> {
-    let (mut unknown, mut faults, mut indexes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut unknown = Vec::new();
+    let mut faults = Vec::new();
+    let mut indexes = Vec::new();
     let mut unindexed: BTreeSet<ListedFile> = live.iter().copied().collect();
     let names = storage.list(Dir::Index).unwrap_or_else(|error| {
         faults.push(Fault::Transient(format!("index/: {error}")));
@@ -55,6 +57,7 @@ pub fn inspect_again<S: Storage>(
             .map(|active| &active.index);
         match Index::load(storage, number, kept, &mut stored, is_wanted) {
             Ok(Some(index)) => {
+                // The index serves the files that no index with a higher number has taken.
                 indexes.push(ActiveIndex::new(index, |file| unindexed.remove(file)));
                 params = stored;
             }
@@ -74,7 +77,10 @@ pub fn inspect_again<S: Storage>(
             Ok(())
         });
         if let Err(fault) = checked {
-            unknown.extend(needs_keys.then(|| (*listed, transient.as_ref().unwrap_or(&fault).clone())));
+            if needs_keys {
+                let reason = transient.as_ref().unwrap_or(&fault);
+                unknown.push((*listed, reason.clone()));
+            }
             faults.push(fault);
         }
     }

@@ -6,6 +6,7 @@ use crate::part::Entry;
 use crate::reader::{ActiveIndex, Reader};
 use idem_wal::WriteError;
 use idem_wal::storage::Storage;
+use std::ops::{ControlFlow, RangeInclusive};
 
 pub(crate) struct Merge<S: Storage> {
     /// The inputs at the start. A file that is forgotten later keeps its entries, because the header names it.
@@ -24,10 +25,12 @@ impl<S: Storage> Merge<S> {
         number: u64,
         inputs: Vec<ActiveIndex<S>>,
     ) -> Result<Self, WriteError> {
-        let (mut files, mut names) = (
-            Vec::from_iter(inputs.iter().flat_map(ActiveIndex::files)),
-            Names::default(),
+        assert!(
+            inputs.iter().all(|input| input.number() < number),
+            "a start must prefer a merge to its inputs"
         );
+        let mut files = Vec::from_iter(inputs.iter().flat_map(ActiveIndex::files));
+        let mut names = Names::default();
         files.sort_by_key(|file| file.first);
         files.into_iter().for_each(|file| names.push(file));
         let draft = IndexWriter::create(&view.storage, number, &view.params, names)?;
@@ -46,22 +49,30 @@ impl<S: Storage> Merge<S> {
         self.inputs.iter().any(|input| input.number() == number)
     }
 
+    /// The hashes of the next step.
+    fn next_hashes(&self) -> RangeInclusive<u64> {
+        let steps = u128::from(self.steps_per_part * self.draft.part_count);
+        let start_of = |step: u64| (u128::from(step) << u64::BITS).div_ceil(steps);
+        let to_hash = |bound| u64::try_from(bound).expect("a step remains");
+        to_hash(start_of(self.steps_done))..=to_hash(start_of(self.steps_done + 1) - 1)
+    }
+
     /// The first half of a step.
     pub(crate) fn read(&mut self) -> Result<(), Fault> {
-        let steps = u128::from(self.steps_per_part * self.draft.part_count);
-        let start_of = |step: u64| (u128::from(step) << 64).div_ceil(steps);
-        let [low, high] = [start_of(self.steps_done), start_of(self.steps_done + 1) - 1]
-            .map(|hash| u64::try_from(hash).expect("a step remains"));
+        let hashes = self.next_hashes();
         for input in &self.inputs {
-            let (index, names) = (&input.index, &self.draft.names);
+            let index = &input.index;
+            let names = &self.draft.names;
+            // Each file's address in the new index. A dead file has no address, so its entries are dropped.
             let base = |file| Some(names.bases[names.find(input.file(file)?.first)?]);
             let bases: Vec<_> = (0..index.names.files.len()).map(base).collect();
-            for part in index.part_of(low)..=index.part_of(high) {
-                index.parts[part].scan(&index.pages, &(low..=high), &mut |entry| {
+            for part in index.part_of(*hashes.start())..=index.part_of(*hashes.end()) {
+                index.parts[part].scan(&index.pages, &hashes, &mut |entry| {
                     let (file, offset) = index.names.locate(entry);
-                    self.entries
-                        .extend(bases[file].map(|base| entry.with_address(base + offset)));
-                    true
+                    if let Some(base) = bases[file] {
+                        self.entries.push(entry.with_address(base + offset));
+                    }
+                    ControlFlow::Continue(())
                 })?;
             }
         }

@@ -64,7 +64,8 @@ impl<S: Storage> Output<S> {
 
     /// Drops the synced bytes from the page cache.
     pub(crate) fn evict(&mut self) {
-        if std::mem::replace(&mut self.evicted_bytes, self.synced_bytes) < self.synced_bytes {
+        if self.evicted_bytes < self.synced_bytes {
+            self.evicted_bytes = self.synced_bytes;
             self.file.evict(self.synced_bytes);
         }
     }
@@ -87,6 +88,10 @@ impl<S: Storage> Output<S> {
                 }
                 other => other?,
             }
+            assert_eq!(
+                self.synced_bytes, self.bytes,
+                "a file is synced before it gets its name"
+            );
             self.name = name;
         }
         Ok(())

@@ -13,6 +13,14 @@ const PAGE_BYTES: u64 = 4096;
 const TRAILER_BYTES: usize = 16;
 /// The bytes of the stream in one page.
 pub(crate) const PAYLOAD_BYTES: u64 = PAGE_BYTES - TRAILER_BYTES as u64;
+/// The length of an entry, and of a pair of numbers. Everything in the stream is padded to a multiple of it.
+pub(crate) const UNIT_BYTES: u64 = 16;
+/// The CRC follows the salt and the page number in a trailer.
+const CRC_AT: usize = 12;
+/// The length of one write.
+const WRITE_BYTES: u64 = 64 * PAGE_BYTES;
+/// A name with a higher number is not an index, so that counting on from a stray file cannot overflow.
+const NUMBER_MAX: u64 = u64::MAX / 2;
 
 pub(crate) fn index_name(number: u64) -> String {
     format!("{number:020}.idx")
@@ -20,15 +28,15 @@ pub(crate) fn index_name(number: u64) -> String {
 
 pub(crate) fn index_number(name: &str) -> Option<u64> {
     let number = name.strip_suffix(".idx")?.parse().ok()?;
-    (index_name(number) == name && number < 1 << 63).then_some(number)
+    (index_name(number) == name && number <= NUMBER_MAX).then_some(number)
 }
 
 fn trailer(salt: u64, page: u64, payload: &[u8]) -> [u8; TRAILER_BYTES] {
-    let mut trailer = (u128::from(page) << 64 | u128::from(salt)).to_le_bytes();
+    let mut trailer = (u128::from(page) << u64::BITS | u128::from(salt)).to_le_bytes();
     let mut crc = crc32fast::Hasher::new();
     crc.update(payload);
-    crc.update(&trailer[..12]);
-    trailer[12..].copy_from_slice(&crc.finalize().to_le_bytes());
+    crc.update(&trailer[..CRC_AT]);
+    trailer[CRC_AT..].copy_from_slice(&crc.finalize().to_le_bytes());
     trailer
 }
 
@@ -50,7 +58,8 @@ impl<S: Storage> Pages<S> {
                 .open(Dir::Index, &index_name(number))
                 .map_err(failed(number))?,
         );
-        let (bytes, mut salt) = (file.len().map_err(failed(number))?, [0; 8]);
+        let bytes = file.len().map_err(failed(number))?;
+        let mut salt = [0; 8];
         let at = bytes.min(PAGE_BYTES).saturating_sub(TRAILER_BYTES as u64);
         read_exact_or_end(&*file, at, &mut salt).map_err(failed(number))?;
         Ok(Pages {
@@ -64,7 +73,7 @@ impl<S: Storage> Pages<S> {
     /// Whether `reopened` is this file, with the same header. The salt is a hash of the header.
     pub(crate) fn is_same(&self, reopened: &Self, storage: &S) -> bool {
         let is_linked = storage.is_still_linked(Dir::Index, &index_name(self.number), &self.file, self.bytes);
-        (self.salt, self.bytes) == (reopened.salt, reopened.bytes) && is_linked.unwrap_or(false)
+        self.salt == reopened.salt && self.bytes == reopened.bytes && is_linked.unwrap_or(false)
     }
 
     /// Reads `length` bytes of the stream with one call.
@@ -74,7 +83,8 @@ impl<S: Storage> Pages<S> {
         }
         let (offset, count) = Self::extent(&(start..start + length));
         let mut bytes = read_up_to(&*self.file, offset, count).map_err(failed(self.number))?;
-        let (skipped, filled) = (narrow(start % PAYLOAD_BYTES), self.unpack(offset, &mut bytes)?);
+        let skipped = narrow(start % PAYLOAD_BYTES);
+        let filled = self.unpack(offset, &mut bytes)?;
         if filled < skipped + narrow(length) {
             return Err(self.fault(start));
         }
@@ -85,8 +95,9 @@ impl<S: Storage> Pages<S> {
 
     /// Reads the two numbers that begin the stream or a part.
     pub(crate) fn read_pair(&self, start: u64) -> Result<[u64; 2], Fault> {
-        let bytes = self.read(start, 16)?;
-        Ok([0, 1].map(|at| u64::from_le_bytes(bytes.as_chunks().0[at])))
+        let bytes = self.read(start, UNIT_BYTES)?;
+        let (numbers, _) = bytes.as_chunks();
+        Ok([numbers[0], numbers[1]].map(u64::from_le_bytes))
     }
 
     /// Checks a range of the stream as the next start would find it: by name, and past the page cache.
@@ -112,8 +123,10 @@ impl<S: Storage> Pages<S> {
     /// Checks the pages, moves their payloads to the front, and returns the length of those.
     fn unpack(&self, offset: u64, bytes: &mut [u8]) -> Result<usize, Fault> {
         let mut filled = 0;
-        for (page, at) in (offset / PAGE_BYTES..).zip((0..bytes.len()).step_by(narrow(PAGE_BYTES))) {
-            let length = match bytes[at..bytes.len().min(at + narrow(PAGE_BYTES))].split_last_chunk() {
+        for at in (0..bytes.len()).step_by(narrow(PAGE_BYTES)) {
+            let page = (offset + at as u64) / PAGE_BYTES;
+            let end = bytes.len().min(at + narrow(PAGE_BYTES));
+            let length = match bytes[at..end].split_last_chunk() {
                 Some((payload, found)) if *found == trailer(self.salt, page, payload) => payload.len(),
                 _ => return Err(self.fault(page * PAYLOAD_BYTES)),
             };
@@ -156,16 +169,17 @@ impl<S: Storage> PageWriter<S> {
         })
     }
 
-    /// Appends `bytes`, padded to a multiple of 16.
+    /// Appends `bytes`, padded to a multiple of [`UNIT_BYTES`].
     pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<(), WriteError> {
-        for chunk in bytes.chunks(16) {
+        for chunk in bytes.chunks(narrow(UNIT_BYTES)) {
             self.pending.extend_from_slice(chunk);
-            self.pending.resize(self.pending.len().next_multiple_of(16), 0);
-            self.end += 16;
+            self.pending
+                .resize(self.pending.len().next_multiple_of(narrow(UNIT_BYTES)), 0);
+            self.end += UNIT_BYTES;
             if self.end.is_multiple_of(PAYLOAD_BYTES) {
                 self.end_page();
             }
-            if self.pending.len() == narrow(64 * PAGE_BYTES) {
+            if self.pending.len() == narrow(WRITE_BYTES) {
                 self.output.append(&self.pending)?;
                 self.pending.clear();
             }

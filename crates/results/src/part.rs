@@ -1,16 +1,23 @@
 //! The entries of an index in one range of hashes. Their filter and their fences stay in memory.
 
-use crate::fault::Fault;
+use crate::fault::{Fault, narrow};
 use crate::filter::Filter;
-use crate::pages::{PAYLOAD_BYTES, PageWriter, Pages};
+use crate::pages::{PAYLOAD_BYTES, PageWriter, Pages, UNIT_BYTES};
 use idem_protocol::cursor::{Cursor, Short};
 use idem_wal::WriteError;
 use idem_wal::storage::Storage;
-use std::ops::{Range, RangeInclusive};
+use std::ops::{ControlFlow, Range, RangeInclusive};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The most pages that a scan reads with one call.
 const READ_PAGES: usize = 32;
+/// A load looks up this many fences in the filter. That detects a filter from a build with another layout.
+const PROBED_FENCES: usize = 8;
+/// The lowest bits of an entry hold the size hint, which is a small floating-point number.
+const HINT_BITS: u32 = 8;
+/// The hint keeps this many bits of the length, after its leading one.
+const MANTISSA_BITS: u32 = 3;
+const LEADING_ONE: u64 = 1 << MANTISSA_BITS;
 
 /// Entries sort by hash, then by file, then by offset.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,9 +25,22 @@ pub(crate) struct Entry(u128);
 
 impl Entry {
     pub(crate) fn new(hash: u64, address: u64, item_bytes: u64) -> Entry {
-        let shift = item_bytes.ilog2() - 3;
-        let hint = u64::from(shift) << 3 | (item_bytes >> shift) & 7;
-        Entry(u128::from(hash) << 64 | u128::from(address << 8 | hint))
+        let exponent = item_bytes.ilog2() - MANTISSA_BITS;
+        let mantissa = (item_bytes >> exponent) - LEADING_ONE;
+        Entry::pack(hash, address, (u64::from(exponent) << MANTISSA_BITS) | mantissa)
+    }
+
+    fn pack(hash: u64, address: u64, hint: u64) -> Entry {
+        Entry((u128::from(hash) << u64::BITS) | u128::from((address << HINT_BITS) | hint))
+    }
+
+    #[expect(clippy::cast_possible_truncation, reason = "the hash is cut off")]
+    fn address_and_hint(self) -> u64 {
+        self.0 as u64
+    }
+
+    fn hint(self) -> u64 {
+        self.address_and_hint() % (1 << HINT_BITS)
     }
 
     pub(crate) fn hash(self) -> u64 {
@@ -28,17 +48,19 @@ impl Entry {
     }
 
     pub(crate) fn address(self) -> u64 {
-        (self.0 << 64 >> 72) as u64
+        self.address_and_hint() >> HINT_BITS
     }
 
     pub(crate) fn with_address(self, address: u64) -> Entry {
-        Entry(self.0 ^ u128::from(self.address() ^ address) << 8)
+        Entry::pack(self.hash(), address, self.hint())
     }
 
     /// At most an eighth more than the item's length.
     pub(crate) fn item_bytes_max(self) -> u64 {
-        let hint = self.0.to_le_bytes()[0];
-        u64::from(9 + hint % 8) << (hint / 8)
+        let exponent = self.hint() >> MANTISSA_BITS;
+        let mantissa = self.hint() % LEADING_ONE;
+        // The hint has rounded the length down.
+        (LEADING_ONE + mantissa + 1) << exponent
     }
 }
 
@@ -61,9 +83,13 @@ pub(crate) struct Part {
 impl Part {
     /// Appends a part with these sorted entries.
     pub(crate) fn write<S: Storage>(out: &mut PageWriter<S>, entries: &[Entry]) -> Result<Part, WriteError> {
+        assert!(
+            entries.is_sorted(),
+            "the fences would lead a lookup past an unsorted entry"
+        );
         let mut hashes: Vec<u64> = entries.iter().map(|entry| entry.hash()).collect();
-        let start = out.end + 16;
-        let offsets = (start..).step_by(16).zip(&hashes);
+        let start = out.end + UNIT_BYTES;
+        let offsets = (start..).step_by(narrow(UNIT_BYTES)).zip(&hashes);
         let fences = offsets.filter(|(at, _)| *at == start || at.is_multiple_of(PAYLOAD_BYTES));
         let fences: Box<[u64]> = fences.map(|(_, hash)| *hash).collect();
         hashes.dedup();
@@ -84,27 +110,25 @@ impl Part {
             .iter()
             .try_for_each(|entry| out.append(&entry.0.to_le_bytes()))?;
         out.append(&summary)?;
-        (part.end, part.crc) = (out.end, crc32fast::hash(&summary));
+        part.end = out.end;
+        part.crc = crc32fast::hash(&summary);
         Ok(part)
     }
 
     /// Loads the part at offset `at` of the stream.
     pub(crate) fn load<S: Storage>(pages: &Pages<S>, at: u64) -> Result<Part, Fault> {
         let [count, length] = pages.read_pair(at)?;
-        let entries = at + 16..count.saturating_mul(16).saturating_add(at + 16);
+        let start = at + UNIT_BYTES;
+        let entries = start..start.saturating_add(count.saturating_mul(UNIT_BYTES));
         let summary = pages.read(entries.end, length)?;
         let mut part = Part::decode(&mut Cursor::new(&summary)).map_err(|_| pages.fault(at))?;
-        // Some known hashes detect a filter from a build with another layout.
-        if !part
-            .fences
-            .iter()
-            .take(8)
-            .all(|hash| part.filter.may_contain(*hash))
-        {
+        let mut known_hashes = part.fences.iter().take(PROBED_FENCES);
+        if !known_hashes.all(|hash| part.filter.may_contain(*hash)) {
             return Err(pages.fault(at));
         }
-        part.end = entries.end + length.next_multiple_of(16);
-        (part.entries, part.crc) = (entries, crc32fast::hash(&summary));
+        part.end = entries.end + length.next_multiple_of(UNIT_BYTES);
+        part.entries = entries;
+        part.crc = crc32fast::hash(&summary);
         Ok(part)
     }
 
@@ -147,15 +171,16 @@ impl Part {
         (size_of::<Part>() + size_of_val(&*self.fences) + size_of_val(&*self.filter.cells)) as u64
     }
 
-    /// Visits the entries with these hashes in descending order, until `visit` returns false.
+    /// Visits the entries with these hashes in descending order, until `visit` breaks.
     pub(crate) fn scan<S: Storage>(
         &self,
         pages: &Pages<S>,
         hashes: &RangeInclusive<u64>,
-        visit: &mut impl FnMut(Entry) -> bool,
+        visit: &mut impl FnMut(Entry) -> ControlFlow<()>,
     ) -> Result<(), Fault> {
         if self.is_bad.load(Relaxed) || xor(&self.fences) != self.fence_sum {
-            return Part::load(pages, self.entries.start - 16)?.scan(pages, hashes, visit);
+            // The summary in memory is damaged, so the one on disk serves.
+            return Part::load(pages, self.entries.start - UNIT_BYTES)?.scan(pages, hashes, visit);
         }
         let offset = |fence: usize| {
             let page = self.entries.start / PAYLOAD_BYTES + fence as u64;
@@ -169,17 +194,15 @@ impl Part {
         let end = self.fences.partition_point(|fence| fence <= hashes.end());
         for from in (first..end).step_by(READ_PAGES).rev() {
             let bytes = pages.read(offset(from), offset(end.min(from + READ_PAGES)) - offset(from))?;
-            let entries = bytes
-                .as_chunks()
-                .0
+            let (entries, _) = bytes.as_chunks();
+            let entries = entries
                 .iter()
-                .map(|bytes| Entry(u128::from_le_bytes(*bytes)));
-            if !entries
                 .rev()
-                .filter(|entry| hashes.contains(&entry.hash()))
-                .all(&mut *visit)
-            {
-                break;
+                .map(|bytes| Entry(u128::from_le_bytes(*bytes)));
+            for entry in entries.filter(|entry| hashes.contains(&entry.hash())) {
+                if visit(entry).is_break() {
+                    return Ok(());
+                }
             }
         }
         Ok(())

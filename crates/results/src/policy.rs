@@ -4,6 +4,17 @@ use std::ops::Range;
 
 /// A miss asks at most this many filters.
 pub(crate) const INDEXES_MAX: usize = 40;
+/// A merge multiplies the size of a key's index by this factor, which bounds how often a key is written.
+pub(crate) const GROWTH: u64 = 4;
+/// A merge holds the old and the new filters in memory. It thus takes at most one in this many keys, or `CAP_PARTS_MIN` parts.
+const CAP_ONE_IN: u64 = 6;
+const CAP_PARTS_MIN: u64 = 32;
+/// An index is rewritten alone above this many dead keys per 100 live ones.
+const DEAD_PERCENT_MAX: u64 = 100;
+/// Mixed lifetimes can leave many indexes partly dead for long. Above one dead key for this many live ones in all
+/// indexes, `WASTEFUL_DEAD_PERCENT` suffices.
+const WASTEFUL_ONE_IN: u64 = 12;
+const WASTEFUL_DEAD_PERCENT: u64 = 8;
 
 /// The keys of an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,22 +27,25 @@ pub(crate) struct Size {
 /// The inputs of the next merge among the sorted `idle` indexes, with at most `limit` live keys.
 /// `total` counts the live keys of all indexes.
 pub(crate) fn choose(idle: &[Size], total: u64, part_keys: u64, limit: u64) -> Option<Range<usize>> {
-    // A merge holds the old and the new filters, so its size bounds the peak of memory.
-    let cap = (total / 6).max(32 * part_keys);
+    let cap = (total / CAP_ONE_IN).max(CAP_PARTS_MIN * part_keys);
     for (last, largest) in idle.iter().enumerate().rev() {
-        let (mut first, mut sum) = (last + 1, 0);
+        let mut first = last + 1;
+        let mut sum = 0;
         while first > 0 && sum + idle[first - 1].live <= cap.min(limit) {
             first -= 1;
             sum += idle[first].live;
         }
-        // Each merge quadruples the size of a key's index. The last one may gain less, because the cap is near.
-        if sum >= 4 * largest.live || (2 * sum > cap && 2 * sum >= 3 * largest.live) {
+        // The last merge of a key may gain less, because the cap is near.
+        let is_last = sum > cap / 2;
+        let gains_half = 2 * sum >= 3 * largest.live;
+        if sum >= GROWTH * largest.live || (is_last && gains_half) {
             return Some(first..last + 1);
         }
     }
-    // Mixed lifetimes can leave many indexes partly dead for long.
-    let is_wasteful = idle.iter().map(|size| size.dead).sum::<u64>() > (total / 12).max(part_keys);
+    let dead: u64 = idle.iter().map(|size| size.dead).sum();
+    let is_wasteful = dead > (total / WASTEFUL_ONE_IN).max(part_keys);
     let small = idle.iter().enumerate().filter(|(_, size)| size.live <= limit);
     let (percent, worst) = small.map(|(at, size)| (100 * size.dead / size.live, at)).max()?;
-    (percent > 100 || (is_wasteful && percent >= 8)).then_some(worst..worst + 1)
+    let is_due = percent > DEAD_PERCENT_MAX || (is_wasteful && percent >= WASTEFUL_DEAD_PERCENT);
+    is_due.then_some(worst..worst + 1)
 }

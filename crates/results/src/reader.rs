@@ -8,6 +8,7 @@ use idem_protocol::Lsn;
 use idem_protocol::results::{Answer, Budget, Filters, ListedFile, Read, Stored, Value};
 use idem_wal::storage::Storage;
 use std::fmt;
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
 /// An index, and the files that it serves.
@@ -54,13 +55,18 @@ impl<S: Storage> ActiveIndex<S> {
         (0..self.served.len()).filter_map(|number| self.file(number))
     }
 
-    /// Stops serving the file with this first position. Returns `None` if the index did not serve it.
-    pub(crate) fn release(&mut self, first: u64) -> Option<()> {
-        let number = self.index.names.find(first)?;
-        self.live_keys -= self.file(number)?.items;
+    /// Stops serving the file with this first position. Returns false if the index did not serve it.
+    pub(crate) fn release(&mut self, first: u64) -> bool {
+        let Some(number) = self.index.names.find(first) else {
+            return false;
+        };
+        let Some(file) = self.file(number) else {
+            return false;
+        };
+        self.live_keys -= file.items;
         self.served[number] = false;
         self.trim();
-        Some(())
+        true
     }
 
     fn part(&self, hash: u64) -> &Part {
@@ -90,7 +96,7 @@ impl<S: Storage> Reader<S> {
                 let hash = self.params.hash(*db, key);
                 for active in &self.indexes {
                     if !is_superseded(active.newest, &answer.items) && active.part(hash).may_contain(hash) {
-                        self.search(active, (*db, key), hash, &mut answer, faults);
+                        self.search(active, *db, key, hash, &mut answer, faults);
                     }
                 }
                 answer
@@ -98,13 +104,20 @@ impl<S: Storage> Reader<S> {
                     .retain(|file| !is_superseded(file.seal, &answer.items));
                 if let Some(item) = answer.items.first_mut()
                     && let Value::Bytes(bytes) = &item.value
-                    && !spend(&mut budget.value_bytes, bytes.len())
                 {
-                    item.value = Value::Skipped(u32::try_from(bytes.len()).expect("a value fits one record"));
+                    let fits = spend(&mut budget.value_bytes, bytes.len());
+                    if !fits {
+                        item.value =
+                            Value::Skipped(u32::try_from(bytes.len()).expect("a value fits one record"));
+                    }
                 }
             }
-            Read::Blocks { file, range, select } => match ResultFile::open(&self.storage, file) {
-                Ok(mut file) => file.read_blocks(range.0..range.1, select, budget, &mut answer, faults),
+            Read::Blocks {
+                file,
+                range: (start, end),
+                select,
+            } => match ResultFile::open(&self.storage, file) {
+                Ok(mut file) => file.read_blocks(*start..*end, select, budget, &mut answer, faults),
                 Err(fault) => {
                     faults.push(fault);
                     answer.doubts.push(file.id);
@@ -118,37 +131,40 @@ impl<S: Storage> Reader<S> {
     fn search(
         &self,
         active: &ActiveIndex<S>,
-        key: (u8, &[u8]),
+        db: u8,
+        key: &[u8],
         hash: u64,
         answer: &mut Answer,
         faults: &mut Vec<Fault>,
     ) {
         // The entries of a file follow each other. Its first match or doubt settles it.
-        let (mut open, mut settled) = (None::<ResultFile<S>>, None);
+        let mut open = None::<ResultFile<S>>;
+        let mut settled = None;
         let scanned = active
             .part(hash)
             .scan(&active.index.pages, &(hash..=hash), &mut |entry| {
                 let (number, offset) = active.index.names.locate(entry);
                 let Some(listed) = active.file(number).filter(|_| settled != Some(number)) else {
-                    return true;
+                    return Continue(());
                 };
                 if is_superseded(listed.id.seal, &answer.items) {
-                    return false;
+                    return Break(());
                 }
                 let kept = open.take().filter(|file| file.listed.id == listed.id);
                 let opened = kept.map_or_else(|| ResultFile::open(&self.storage, listed), Ok);
                 let found = opened.and_then(|file| {
-                    let (file, range) = (open.insert(file), offset..offset + entry.item_bytes_max());
+                    let file = open.insert(file);
+                    let range = offset..offset + entry.item_bytes_max();
                     let item = file.read_item(range, |db, key| self.params.hash(db, key) == hash)?;
                     faults.extend(file.damage.take());
-                    if (item.db, &*item.key) == key {
+                    if item.db == db && *item.key == *key {
                         return Ok(Some(item));
                     }
                     // Another key proves a collision only in the right file.
                     file.identify().map(|()| None)
                 });
                 match found {
-                    Ok(None) => return true,
+                    Ok(None) => return Continue(()),
                     Ok(Some(item)) if is_superseded(Lsn::new(item.place.position), &answer.items) => {}
                     Ok(Some(item)) => answer.items = vec![item],
                     Err(fault) => {
@@ -157,7 +173,7 @@ impl<S: Storage> Reader<S> {
                     }
                 }
                 settled = Some(number);
-                true
+                Continue(())
             });
         if let Err(fault) = scanned {
             faults.push(fault);

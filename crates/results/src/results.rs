@@ -6,8 +6,8 @@ use crate::inspect::Inspection;
 use crate::output::{is_temporary, retry};
 use crate::pages::index_number;
 use crate::policy::INDEXES_MAX;
-use crate::reader::Reader;
-use crate::upkeep::{Batch, Upkeep};
+use crate::reader::{ActiveIndex, Reader};
+use crate::upkeep::{Batch, Upkeep, Urgency};
 use crate::writer::Writer;
 use idem_protocol::results::FileOp;
 use idem_wal::WriteError;
@@ -33,7 +33,10 @@ impl<S: Storage> Results<S> {
         if let Some((file, _)) = inspection.unknown.first() {
             return Err(Fault::File(file.id, "the keys are unreadable".into()).into());
         }
-        let (storage, mut last_number) = (inspection.reader.storage.clone(), 0);
+        let storage = inspection.reader.storage.clone();
+        // A loaded index keeps its number, even if an operator has removed its file since.
+        let loaded = inspection.reader.indexes.iter().map(ActiveIndex::number);
+        let mut last_number = loaded.max().unwrap_or(0);
         for dir in [Dir::Results, Dir::Index] {
             for name in storage.list(dir).map_err(|error| retry(dir, "", &error))? {
                 let number = index_number(&name).filter(|_| dir == Dir::Index);
@@ -53,10 +56,12 @@ impl<S: Storage> Results<S> {
             unchecked: BTreeMap::new(),
             faults: Vec::new(),
         };
-        let (mut files, mut batch) = (Vec::from_iter(inspection.unindexed), Batch::default());
+        let mut files = Vec::from_iter(inspection.unindexed);
+        let mut batch = Batch::default();
         files.sort_by_key(|file| file.first);
         for file in &files {
-            if upkeep.collect(&mut batch, ResultFile::open(&storage, file)?)? {
+            upkeep.collect(&mut batch, ResultFile::open(&storage, file)?)?;
+            if batch.is_full(&upkeep.view.params) {
                 upkeep.add(take(&mut batch))?;
             }
         }
@@ -76,8 +81,11 @@ impl<S: Storage> Results<S> {
     pub fn apply(&mut self, ops: Vec<FileOp>) -> Result<(), WriteError> {
         let upkeep = &mut self.upkeep;
         for op in ops {
-            if matches!(op, FileOp::Forget(first) if upkeep.release(first)) {
-                upkeep.remove_unused();
+            if let FileOp::Forget(first) = op {
+                let was_served = upkeep.release(first);
+                if was_served {
+                    upkeep.remove_unused();
+                }
             }
             self.writer.push(op);
         }
@@ -91,7 +99,10 @@ impl<S: Storage> Results<S> {
             Ok(())
         });
         // The queue needs the space of partial merges.
-        performed.inspect_err(|_| upkeep.merges.clear())
+        if performed.is_err() {
+            upkeep.merges.clear();
+        }
+        performed
     }
 
     /// The bytes that wait for a retry. A waiting Seal has no bytes.
@@ -111,12 +122,20 @@ impl<S: Storage> Results<S> {
         if self.writer.is_stuck() {
             return Ok(has_scrubbed);
         }
-        // A rebuild adds indexes, and must leave room for those of Seals.
-        let is_crowded = self.may_merge && upkeep.view.index_files() > CROWDED_INDEXES;
-        Ok((is_crowded && upkeep.merge_step(false)?)
-            || upkeep.rebuild_step()?
-            || (self.may_merge && upkeep.merge_step(false)?)
-            || has_scrubbed)
+        // A rebuild comes before a merge, because keys get errors until it ends. But it adds indexes, and must leave room
+        // for those of Seals.
+        let merges_first = self.may_merge && upkeep.view.index_files() > CROWDED_INDEXES;
+        let mut has_written = false;
+        if merges_first {
+            has_written = upkeep.merge_step(Urgency::Background)?;
+        }
+        if !has_written {
+            has_written = upkeep.rebuild_step()?;
+        }
+        if !has_written && self.may_merge {
+            has_written = upkeep.merge_step(Urgency::Background)?;
+        }
+        Ok(has_written || has_scrubbed)
     }
 
     /// Whether clients depend on [`Results::maintain`]: for a rebuild, or for a merge that makes room for the next Seals.

@@ -2,11 +2,11 @@
 
 use crate::fault::Fault;
 use crate::file::ResultFile;
-use crate::index::{Index, IndexWriter, Names};
+use crate::index::{Index, IndexWriter, Names, Params};
 use crate::merge::Merge;
 use crate::pages::index_name;
 use crate::part::Entry;
-use crate::policy::{INDEXES_MAX, Size, choose};
+use crate::policy::{GROWTH, INDEXES_MAX, Size, choose};
 use crate::reader::{ActiveIndex, Reader};
 use idem_wal::WriteError;
 use idem_wal::storage::durable::sync_directory;
@@ -20,12 +20,37 @@ use std::sync::Arc;
 const BATCH_FILES: usize = 1024;
 /// An entry, and its share of the filter, the fences and the trailers.
 const DISK_BYTES_PER_KEY: u64 = 19;
+/// An urgent merge tries this many sizes, each [`GROWTH`] times the one before. The last exceeds any real index.
+const URGENT_SIZES: u32 = 20;
+
+/// Why a merge runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    Background,
+    /// A Seal or a start waits, so the merge is as small as possible.
+    Urgent,
+}
+
+/// The source of a new index's entries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// Files that were just read, and are thus all live.
+    Files,
+    /// Other indexes. A file that has died during the merge must not be served again.
+    Merge,
+}
 
 /// The keys of some files, for a new index.
 #[derive(Default)]
 pub(crate) struct Batch {
     names: Names,
     entries: Vec<Entry>,
+}
+
+impl Batch {
+    pub(crate) fn is_full(&self, params: &Params) -> bool {
+        self.entries.len() >= params.part_keys
+    }
 }
 
 pub(crate) struct Upkeep<S: Storage> {
@@ -41,17 +66,22 @@ pub(crate) struct Upkeep<S: Storage> {
 }
 
 impl<S: Storage> Upkeep<S> {
-    /// Adds all keys of `file` or none. Files must come by first position. Returns true if the batch is full.
-    pub(crate) fn collect(&mut self, batch: &mut Batch, mut file: ResultFile<S>) -> Result<bool, Fault> {
-        let (params, before) = (&self.view.params, batch.entries.len());
+    /// Adds all keys of `file` or none. Files must come by first position.
+    pub(crate) fn collect(&mut self, batch: &mut Batch, mut file: ResultFile<S>) -> Result<(), Fault> {
+        let params = &self.view.params;
+        let before = batch.entries.len();
         let read = file.each_key(|key| {
-            let (hash, address) = (params.hash(key.db, key.key), batch.names.end + key.offset);
+            let hash = params.hash(key.db, key.key);
+            let address = batch.names.end + key.offset;
             batch.entries.push(Entry::new(hash, address, key.item_bytes()));
         });
-        read.inspect_err(|_| batch.entries.truncate(before))?;
+        if let Err(fault) = read {
+            batch.entries.truncate(before);
+            return Err(fault);
+        }
         batch.names.push(&file.listed);
         self.faults.extend(file.damage);
-        Ok(batch.entries.len() >= params.part_keys)
+        Ok(())
     }
 
     /// Publishes an index of the batch.
@@ -68,17 +98,24 @@ impl<S: Storage> Upkeep<S> {
             batch.names,
         )?;
         batch.entries.sort_unstable();
-        (0..draft.part_count).try_fold(&*batch.entries, |rest, _| draft.write_part(rest))?;
-        self.install(draft.publish()?, true)
+        let mut rest = &*batch.entries;
+        for _ in 0..draft.part_count {
+            rest = draft.write_part(rest)?;
+        }
+        self.install(draft.publish()?, Source::Files)
     }
 
-    /// Moves the files of `index` from their present indexes to it. `is_all_live` also adds the files without one.
-    fn install(&mut self, index: Index<S>, is_all_live: bool) -> Result<(), WriteError> {
+    /// Moves the files of `index` from their present indexes to it.
+    fn install(&mut self, index: Index<S>, source: Source) -> Result<(), WriteError> {
+        assert!(
+            self.view.find(index.pages.number).is_none(),
+            "a new index does not overwrite one that serves"
+        );
         let mut is_replacement = false;
         let active = ActiveIndex::new(Arc::new(index), |file| {
             let was_served = self.release(file.first);
             is_replacement |= was_served;
-            was_served || is_all_live
+            was_served || source == Source::Files
         });
         let view = Arc::make_mut(&mut self.view);
         view.indexes.push(active);
@@ -93,8 +130,12 @@ impl<S: Storage> Upkeep<S> {
 
     /// Stops serving a file. Returns false if no index served it.
     pub(crate) fn release(&mut self, first: u64) -> bool {
-        let indexes = &mut Arc::make_mut(&mut self.view).indexes;
-        indexes.iter_mut().any(|active| active.release(first).is_some())
+        for active in &mut Arc::make_mut(&mut self.view).indexes {
+            if active.release(first) {
+                return true;
+            }
+        }
+        false
     }
 
     pub(crate) fn remove_unused(&mut self) {
@@ -113,11 +154,13 @@ impl<S: Storage> Upkeep<S> {
         });
     }
 
-    /// The inputs of the merge that should start now. An urgent merge is as small as possible, because a Seal waits.
-    fn next_merge(&self, is_urgent: bool) -> Option<Vec<Size>> {
-        let (mut idle, mut total) = (Vec::new(), 0);
+    /// The inputs of the merge that should start now.
+    fn next_merge(&self, urgency: Urgency) -> Option<Vec<Size>> {
+        let mut idle = Vec::new();
+        let mut total = 0;
         for active in &self.view.indexes {
-            let (live, number) = (active.live_keys, active.number());
+            let live = active.live_keys;
+            let number = active.number();
             let dead = active.index.names.keys - live;
             total += live;
             if !self.damaged.contains_key(&number) && !self.merges.iter().any(|merge| merge.has_input(number))
@@ -126,16 +169,17 @@ impl<S: Storage> Upkeep<S> {
             }
         }
         idle.sort_unstable();
+        // Only a much smaller merge may interrupt the running one.
         let limit = self
             .merges
             .last()
-            .map_or(u64::MAX, |merge| merge.draft.names.keys / 4);
+            .map_or(u64::MAX, |merge| merge.draft.names.keys / GROWTH);
         let part_keys = self.view.params.part_keys as u64;
         let within = |keys: u64| choose(&idle, total, part_keys, keys.min(limit));
-        let chosen = if is_urgent {
+        let chosen = if urgency == Urgency::Urgent {
             let pair = (self.merges.is_empty() && idle.len() > 1).then_some(0..2);
-            (0..20)
-                .find_map(|power| within(part_keys.saturating_mul(1 << (2 * power))))
+            (0..URGENT_SIZES)
+                .find_map(|power| within(part_keys.saturating_mul(GROWTH.pow(power))))
                 .or(pair)
         } else {
             within(limit)
@@ -144,7 +188,11 @@ impl<S: Storage> Upkeep<S> {
     }
 
     pub(crate) fn merge_bytes(&self) -> u64 {
-        let next = self.next_merge(false).into_iter().flatten().map(|size| size.live);
+        let next = self
+            .next_merge(Urgency::Background)
+            .into_iter()
+            .flatten()
+            .map(|size| size.live);
         let running = self
             .merges
             .iter()
@@ -153,13 +201,18 @@ impl<S: Storage> Upkeep<S> {
     }
 
     pub(crate) fn merge_down_to(&mut self, count: usize) -> Result<(), WriteError> {
-        while self.view.indexes.len() > count && self.merge_step(true)? {}
+        while self.view.indexes.len() > count {
+            let has_merged = self.merge_step(Urgency::Urgent)?;
+            if !has_merged {
+                break;
+            }
+        }
         Ok(())
     }
 
     /// Returns false if no merge is due.
-    pub(crate) fn merge_step(&mut self, is_urgent: bool) -> Result<bool, WriteError> {
-        if let Some(sizes) = self.next_merge(is_urgent) {
+    pub(crate) fn merge_step(&mut self, urgency: Urgency) -> Result<bool, WriteError> {
+        if let Some(sizes) = self.next_merge(urgency) {
             let inputs = sizes
                 .iter()
                 .filter_map(|size| self.view.find(size.number).cloned());
@@ -173,8 +226,14 @@ impl<S: Storage> Upkeep<S> {
         match merge.read() {
             Err(fault) if fault.is_transient() => return Err(fault.into()),
             Err(fault) => self.report(fault),
-            Ok(()) if merge.write()? => self.install(merge.draft.publish()?, false)?,
-            Ok(()) => self.merges.push(merge),
+            Ok(()) => {
+                let is_complete = merge.write()?;
+                if is_complete {
+                    self.install(merge.draft.publish()?, Source::Merge)?;
+                } else {
+                    self.merges.push(merge);
+                }
+            }
         }
         Ok(true)
     }
@@ -202,7 +261,9 @@ impl<S: Storage> Upkeep<S> {
         let Some((&number, untried)) = self.damaged.iter().find(|(_, untried)| !untried.is_empty()) else {
             return Ok(false);
         };
-        let (mut untried, mut batch, view) = (untried.clone(), Batch::default(), self.view.clone());
+        let mut untried = untried.clone();
+        let mut batch = Batch::default();
+        let view = self.view.clone();
         let active = view.find(number).expect("a removed index is not rebuilt");
         for listed in untried
             .by_ref()
@@ -210,8 +271,8 @@ impl<S: Storage> Upkeep<S> {
             .take(BATCH_FILES)
         {
             match ResultFile::open(&view.storage, listed).and_then(|file| self.collect(&mut batch, file)) {
-                Ok(true) => break,
-                Ok(false) => {}
+                Ok(()) if batch.is_full(&view.params) => break,
+                Ok(()) => {}
                 Err(fault) => self.report(fault),
             }
         }

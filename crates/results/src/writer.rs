@@ -106,12 +106,15 @@ impl<S: Storage> Writer<S> {
                     }
                     if !files.is_empty() {
                         sync_directory(&self.storage, Dir::Results)?;
-                        if !std::mem::replace(&mut self.is_root_synced, true) {
+                        if !self.is_root_synced {
                             sync_directory(&self.storage, Dir::Root)?;
+                            self.is_root_synced = true;
                         }
                     }
                     sealed(*lsn, named)?;
-                    files.iter().for_each(|file| drop(self.open.remove(&file.first)));
+                    for file in files {
+                        self.open.remove(&file.first);
+                    }
                 }
             }
             self.queue.pop_front();

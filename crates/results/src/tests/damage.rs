@@ -129,7 +129,8 @@ fn items_and_key_blocks_replace_each_other_in_a_long_file() {
         .apply(model.seal((0..400).map(|number| (number, 10, if number == 140 { 270_000 } else { 1 }))))
         .unwrap();
     let (file, items) = model.files.first_key_value().unwrap();
-    let (name, end) = (file.id.name(), usize::try_from(file.bytes).unwrap());
+    let name = file.id.name();
+    let end = usize::try_from(file.bytes).unwrap();
     assert!(crate::read_counts(&disk.storage(), file).is_ok());
     for at in (end - 12_000..end - 1400)
         .step_by(350)
@@ -194,7 +195,8 @@ fn a_scrub_bypasses_and_heals_a_filter_whose_parity_hides_its_damage() {
         .cells
         .iter_mut()
         .for_each(|cell| *cell ^= 3);
-    let (reader, names) = (results.reader(), disk.names(Dir::Index));
+    let reader = results.reader();
+    let names = disk.names(Dir::Index);
     assert_eq!(lookup(&reader, 0).0.items, []);
     results.scrub();
     settle(&mut results);

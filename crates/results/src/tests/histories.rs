@@ -11,10 +11,12 @@ fn history(seed: u64, rounds: usize, arm: impl Fn(&SimDisk, usize, &mut SplitMix
     let mut rng = SplitMix(seed);
     let mut params = params(if seed.is_multiple_of(2) { 64 } else { 3 }, 4 + rng.below(30));
     let (disk, mut model, mut results) = start(params);
-    let (mut has_failed, mut checkpoint) = (false, model.clone());
+    let mut has_failed = false;
+    let mut checkpoint = model.clone();
     for round in 0..rounds {
         arm(&disk, round, &mut rng);
-        let (before, old_reader) = (model.clone(), results.reader());
+        let before = model.clone();
+        let old_reader = results.reader();
         let count = 1 + rng.below(20);
         let mut ops =
             model.seal((0..count).map(|_| (rng.below(100), [10, 20, 30][rng.below(3)], rng.below(50))));
@@ -189,7 +191,8 @@ fn reads_select_and_respect_the_budget() {
     results
         .apply(model.seal((0..300).map(|number| (number, 10, 10))))
         .unwrap();
-    let (file, reader) = (model.live()[0], results.reader());
+    let file = model.live()[0];
+    let reader = results.reader();
     let read = |read: &Read, value_bytes, key_bytes| {
         reader.read(
             read,
@@ -219,7 +222,8 @@ fn reads_select_and_respect_the_budget() {
 
 #[test]
 fn a_seal_and_a_scrub_survive_the_removal_of_real_directories() {
-    let (root, mut model) = (tempfile::tempdir().unwrap(), Model::default());
+    let root = tempfile::tempdir().unwrap();
+    let mut model = Model::default();
     let storage = idem_wal::storage::DiskStorage::open(root.path()).unwrap();
     let mut results = Results::open(inspect(&storage, &[], params(64, 300))).unwrap();
     let mut ops = model.seal((0..1000).map(|number| (number, 10, 300)));

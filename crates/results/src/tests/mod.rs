@@ -37,7 +37,8 @@ impl Model {
         for (number, class, length) in puts {
             self.position += 1;
             let ((db, key), position) = (key(number), self.position);
-            let (time, deadline) = (UnixMs::new(0), Deadline::at(1 << class));
+            let time = UnixMs::new(0);
+            let deadline = Deadline::at(1 << class);
             let value = vec![position.to_le_bytes()[0]; length];
             let (builder, items) = open.entry(class).or_default();
             builder.push(
@@ -66,7 +67,9 @@ impl Model {
             });
         }
         self.position += 1;
-        let (seal, nonce, mut files) = (Lsn::new(self.position), self.nonce, Vec::new());
+        let seal = Lsn::new(self.position);
+        let nonce = self.nonce;
+        let mut files = Vec::new();
         for (class, (builder, items)) in open {
             let file = builder.finish(FileId { class, seal, nonce }, &mut ops);
             self.files.insert(file, items);
@@ -122,7 +125,8 @@ fn params(hash_bits: u32, part_keys: usize) -> Params {
 }
 
 fn start(params: Params) -> (SimDisk, Model, Results<SimStorage>) {
-    let (disk, model) = (SimDisk::with_page_bytes(1024), Model::default());
+    let disk = SimDisk::with_page_bytes(1024);
+    let model = Model::default();
     let results = model.open(&disk, params);
     (disk, model, results)
 }

@@ -11,8 +11,12 @@ const SEAL_KEYS: u64 = 86_400_000 / SEALS_PER_DAY;
 fn two_months(classes: &[(u64, u64)]) {
     // Each index has its files' deaths and keys, in descending order.
     let mut indexes: Vec<(Size, Vec<(u64, u64)>)> = Vec::new();
-    let (mut written, mut count_max, mut count_sum, mut held_max, mut peak, mut live_max) =
-        (0, 0, 0, 0, 0, 0);
+    let mut written = 0;
+    let mut count_max = 0;
+    let mut count_sum = 0;
+    let mut held_max = 0;
+    let mut peak = 0;
+    let mut live_max = 0;
     let index = |mut files: Vec<(u64, u64)>| {
         files.sort_by(|a, b| b.cmp(a));
         let live = files.iter().map(|file| file.1).sum();
@@ -25,7 +29,8 @@ fn two_months(classes: &[(u64, u64)]) {
             files,
         )
     };
-    let (seals, mut rng) = (60 * SEALS_PER_DAY, SplitMix(1));
+    let seals = 60 * SEALS_PER_DAY;
+    let mut rng = SplitMix(1);
     for now in 0..seals {
         let keys = SEAL_KEYS - 5000 + rng.next_u64() % 10_000;
         let files = classes
@@ -35,7 +40,8 @@ fn two_months(classes: &[(u64, u64)]) {
         written += keys;
         indexes.retain_mut(|(size, files)| {
             while let Some((_, keys)) = files.pop_if(|file| file.0 <= now) {
-                (size.live, size.dead) = (size.live - keys, size.dead + keys);
+                size.live -= keys;
+                size.dead += keys;
             }
             size.live > 0
         });
@@ -45,7 +51,8 @@ fn two_months(classes: &[(u64, u64)]) {
             let sizes: Vec<Size> = indexes.iter().map(|index| index.0).collect();
             let live: u64 = sizes.iter().map(|size| size.live).sum();
             let held: u64 = sizes.iter().map(|size| size.live + size.dead).sum();
-            (live_max, held_max) = (live_max.max(live), held_max.max(held));
+            live_max = live_max.max(live);
+            held_max = held_max.max(held);
             let Some(inputs) = choose(&sizes, live, 1 << 19, u64::MAX) else {
                 break;
             };
@@ -56,8 +63,10 @@ fn two_months(classes: &[(u64, u64)]) {
         }
         count_sum += indexes.len() as u64;
     }
-    let (count, writes) = (count_sum / seals, written as f64 / (seals * SEAL_KEYS) as f64);
-    let (held, peak) = (100 * held_max / live_max, 100 * peak / live_max);
+    let count = count_sum / seals;
+    let writes = written as f64 / (seals * SEAL_KEYS) as f64;
+    let held = 100 * held_max / live_max;
+    let peak = 100 * peak / live_max;
     println!(
         "{classes:?}: {live_max} keys, {count} indexes (at most {count_max}), {writes:.1} writes per key, memory {held} % (peak {peak} %)"
     );
@@ -73,7 +82,8 @@ fn merges_bound_indexes_writes_and_memory_for_two_months() {
 
 #[test]
 fn a_full_part_needs_little_memory_and_disk() {
-    let (disk, mut rng) = (SimDisk::new(), SplitMix(1));
+    let disk = SimDisk::new();
+    let mut rng = SplitMix(1);
     let keys = Params::new([0; 16]).part_keys as u64;
     let entries = Vec::from_iter((0..keys).map(|at| Entry::new(at << 40 | rng.next_u64() >> 24, 0, 50)));
     let mut out = crate::pages::PageWriter::create(&disk.storage(), 1, 0).unwrap();

@@ -22,8 +22,10 @@ fn bytes_read_by<T>(work: impl FnOnce() -> T) -> usize {
 #[test]
 fn the_reads_do_not_grow_with_the_keys() {
     for keys in [20_000, 80_000] {
-        let (root, mut model) = (tempfile::tempdir().unwrap(), Model::default());
-        let (storage, params) = (DiskStorage::open(root.path()).unwrap(), Params::new([7; 16]));
+        let root = tempfile::tempdir().unwrap();
+        let mut model = Model::default();
+        let storage = DiskStorage::open(root.path()).unwrap();
+        let params = Params::new([7; 16]);
         let mut results = Results::open(inspect(&storage, &[], params)).unwrap();
         results
             .apply(model.seal((0..keys).map(|number| (number, 10, 1))))
