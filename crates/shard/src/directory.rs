@@ -32,7 +32,7 @@ impl Peer {
 
     /// Whether both have one address for clients. A restored shard can have the address of the dead one.
     pub(crate) fn shares_address(&self, other: &Peer) -> bool {
-        (&self.host, self.port) == (&other.host, other.port)
+        self.host == other.host && self.port == other.port
     }
 }
 
@@ -56,17 +56,17 @@ pub struct NodeRow {
     pub failure: Option<String>,
     /// The node is the primary, and accepts commands.
     pub is_serving: bool,
-    /// Its client ports without and with TLS. A port is 0 if it is closed or unknown.
-    pub ports: [u16; 2],
+    /// Its client port without TLS, or 0 if that is closed or unknown.
+    pub plain_port: u16,
+    /// Its client port with TLS, or 0 likewise.
+    pub tls_port: u16,
 }
 
 impl NodeRow {
     /// The port for a client that has connected with or without TLS.
     pub fn port(&self, is_tls: bool) -> u16 {
-        match self.ports[usize::from(is_tls)] {
-            0 => self.peer.port,
-            port => port,
-        }
+        let port = if is_tls { self.tls_port } else { self.plain_port };
+        if port == 0 { self.peer.port } else { port }
     }
 }
 
@@ -100,7 +100,10 @@ impl Directory {
     pub(crate) fn note(&mut self, peer: &Peer, outcome: Result<Hint, String>) {
         let report = self.reports.entry(peer.clone()).or_default();
         match outcome {
-            Ok(hint) => (report.hint, report.failure) = (Some(hint), None),
+            Ok(hint) => {
+                report.hint = Some(hint);
+                report.failure = None;
+            }
             Err(reason) => report.failure = Some(reason),
         }
     }
@@ -114,31 +117,40 @@ impl Directory {
         self.reports.retain(|peer, _| peers.contains(peer));
     }
 
-    /// The nodes of a shard, its primary first. `own` is this node with its hint.
-    pub(crate) fn nodes(&self, shard: ShardId, entry: &ShardEntry, own: (&Peer, &Hint)) -> Vec<NodeRow> {
+    /// The nodes of a shard, its primary first. `own` is this node.
+    pub(crate) fn nodes(
+        &self,
+        shard: ShardId,
+        entry: &ShardEntry,
+        own: &Peer,
+        own_hint: &Hint,
+    ) -> Vec<NodeRow> {
         // A witness is not among the nodes, but it knows its primary.
-        let mut newest = Some(own.1).filter(|hint| hint.shard == shard);
-        let mut rows = Vec::from_iter(entry.nodes.iter().map(|node| {
+        let mut newest = Some(own_hint).filter(|hint| hint.shard == shard);
+        let mut rows = Vec::new();
+        for node in &entry.nodes {
             let peer = Peer::new(shard, node);
-            let is_myself = peer == *own.0 || (shard, node.id) == (own.1.shard, own.1.node);
+            let is_myself = peer == *own || (shard == own_hint.shard && node.id == own_hint.node);
             let report = self.reports.get(&peer).filter(|_| !is_myself);
             let hint = if is_myself {
-                Some(own.1)
+                Some(own_hint)
             } else {
                 report.and_then(|report| report.hint.as_ref())
             };
             newest = hint.into_iter().chain(newest).max_by_key(|hint| hint.epoch);
             let failure = report.and_then(|report| report.failure.clone());
-            NodeRow {
+            rows.push(NodeRow {
                 id: hint.map_or(node.id, |hint| hint.node),
                 is_serving: failure.is_none() && hint.is_some_and(|hint| hint.is_serving),
-                ports: hint.map_or([0; 2], |hint| [hint.plain_port, hint.tls_port]),
+                plain_port: hint.map_or(0, |hint| hint.plain_port),
+                tls_port: hint.map_or(0, |hint| hint.tls_port),
                 peer,
                 is_myself,
                 failure,
-            }
-        }));
-        rows.sort_by_key(|row| newest.is_some_and(|hint| hint.primary != row.id));
+            });
+        }
+        let is_replica = |row: &NodeRow| newest.is_some_and(|hint| hint.primary != row.id);
+        rows.sort_by_key(is_replica);
         rows
     }
 }

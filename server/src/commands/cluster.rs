@@ -167,10 +167,9 @@ fn shard_entry<'a>(row: &ShardRow) -> Reply<'a> {
 fn node_entry<'a>(node: &NodeRow, is_primary: bool) -> Reply<'a> {
     let mut fields = vec![("id", text(long_id(node.id)))];
     // A node that has sent no hint has only its announced port.
-    let ports = if node.ports == [0; 2] {
-        [node.peer.port; 2]
-    } else {
-        node.ports
+    let ports = match [node.plain_port, node.tls_port] {
+        [0, 0] => [node.peer.port; 2],
+        ports => ports,
     };
     let open = ["port", "tls-port"]
         .into_iter()

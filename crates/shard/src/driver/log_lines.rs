@@ -4,7 +4,8 @@ use idem_protocol::shard::{Change, Ownership};
 
 /// The log line for a record that this node has appended.
 pub(super) fn describe(record: &Ownership, before: Option<&Ownership>) -> Option<String> {
-    let (change, owned) = (record.change.name(), record.owned.len());
+    let change = record.change.name();
+    let owned = record.owned.len();
     let open = record
         .open
         .as_ref()

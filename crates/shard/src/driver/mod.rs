@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use idem_engine::{Log, Node};
 use idem_protocol::UnixMs;
-use idem_protocol::shard::{Hint, MoveId, Ownership, ShardId, ShardNode, SlotSet};
+use idem_protocol::shard::{Change, Hint, MoveId, Ownership, ShardId, ShardNode, SlotSet};
 
 use self::log_lines::{describe, describe_loss};
 pub use self::routing::Route;
@@ -66,9 +66,9 @@ struct Pending {
     since: Option<Duration>,
 }
 
-/// A state that usually ends within milliseconds. Many clients pass `CLUSTERDOWN` to their caller, so commands wait first.
+/// The reason for an [`Outage`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outage {
+enum Cause {
     /// The node has not tried all other shards since its start. One of them may have adopted its slots meanwhile.
     Starting,
     /// The register names this node, but it is not the primary yet.
@@ -77,13 +77,39 @@ enum Outage {
     HandingOver(MoveId),
 }
 
+/// A state that usually ends within milliseconds. Many clients pass `CLUSTERDOWN` to their caller, so commands wait first.
+#[derive(Clone, Copy, Debug)]
+struct Outage {
+    cause: Cause,
+    since: Duration,
+    /// It has lasted for [`PAUSE_MAX`], so commands no longer wait.
+    is_long: bool,
+}
+
+impl Outage {
+    fn new(cause: Cause, since: Duration) -> Outage {
+        Outage {
+            cause,
+            since,
+            is_long: false,
+        }
+    }
+}
+
+/// This node's end of a transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Side {
+    Source,
+    Target,
+}
+
 /// The part of a transfer that the machine does not know.
 #[derive(Debug)]
 struct Copying {
     id: MoveId,
     /// The keyspace's count at the start. A flush names no keys, so it would leave the two copies different.
     flushes: u64,
-    is_source: bool,
+    side: Side,
     /// Since this time, commands for the slots wait.
     paused_since: Option<Duration>,
 }
@@ -107,9 +133,8 @@ pub struct Shard {
     /// The slots whose commands run now.
     open_slots: SlotSet,
     peers: Vec<Peer>,
-    /// The reason why commands wait, apart from a transfer, and its start.
-    outage: Option<(Outage, Duration)>,
-    is_outage_long: bool,
+    /// The reason why commands wait, apart from a transfer.
+    outage: Option<Outage>,
     copying: Option<Copying>,
     cleanup_position: u64,
     last_failure: Option<String>,
@@ -133,8 +158,7 @@ impl Shard {
             view: None,
             open_slots: SlotSet::default(),
             peers: Vec::new(),
-            outage: Some((Outage::Starting, now)),
-            is_outage_long: false,
+            outage: Some(Outage::new(Cause::Starting, now)),
             copying: None,
             cleanup_position: 0,
             last_failure: None,
@@ -172,7 +196,8 @@ impl Shard {
 
     /// Sets the data nodes of this shard.
     pub fn set_nodes(&mut self, nodes: Vec<ShardNode>) {
-        (self.nodes, self.is_dirty) = (nodes, true);
+        self.nodes = nodes;
+        self.is_dirty = true;
     }
 
     /// Takes a node's hint, or the reason why its link has ended.
@@ -180,10 +205,9 @@ impl Shard {
         if let Some(hint) = outcome.as_ref().ok().filter(|hint| hint.shard != peer.shard) {
             outcome = Err(format!("it belongs to the shard {}", hint.shard));
         }
-        let hint = outcome.as_mut().ok();
-        if let Some(record) = hint
-            .and_then(|hint| hint.record.take())
-            .filter(|record| record.shard == peer.shard)
+        let record = outcome.as_mut().ok().and_then(|hint| hint.record.take());
+        if let Some(record) = record
+            && record.shard == peer.shard
         {
             self.is_dirty |= self.machine.hear(&record);
         }
@@ -202,7 +226,8 @@ impl Shard {
     /// Appends the records that are due, and updates the routes. Without news, it costs a few comparisons.
     pub fn advance<L: Log>(&mut self, node: &mut Node, log: &mut L, inputs: Inputs) {
         if self.own.shard != inputs.hint.shard {
-            (self.own.shard, self.is_dirty) = (inputs.hint.shard, true);
+            self.own.shard = inputs.hint.shard;
+            self.is_dirty = true;
         }
         self.observe(node, inputs.time);
         self.check_transfer(node, inputs.now);
@@ -210,15 +235,7 @@ impl Shard {
         self.begin_export(node);
         if self.is_dirty {
             self.report_loss();
-            // A record that does not fit is tried again after the next event.
-            self.is_dirty = loop {
-                let Some(record) = self.machine.next_record(facts(self.own.shard, &self.nodes, node)) else {
-                    break false;
-                };
-                if !self.append(record, node, log, &inputs) {
-                    break true;
-                }
-            };
+            self.append_due_records(node, log, &inputs);
             self.check_transfer(node, inputs.now);
             self.update_view();
         }
@@ -228,6 +245,10 @@ impl Shard {
             ..inputs.hint
         };
         if hint != self.hint {
+            assert!(
+                hint.record == self.hint.record || !node.is_replica(),
+                "only a primary announces a new record"
+            );
             self.hint = hint.clone();
             self.effects.push_back(Effect::Publish(hint));
         }
@@ -247,16 +268,50 @@ impl Shard {
         });
     }
 
+    /// A record that does not fit leaves the shard dirty, so it is tried again after the next event.
+    fn append_due_records<L: Log>(&mut self, node: &mut Node, log: &mut L, inputs: &Inputs) {
+        while let Some(record) = self.machine.next_record(facts(self.own.shard, &self.nodes, node)) {
+            let is_appended = self.append(record, node, log, inputs);
+            if !is_appended {
+                return;
+            }
+        }
+        self.is_dirty = false;
+    }
+
+    /// Returns whether the log has taken the record.
     fn append<L: Log>(&mut self, record: Ownership, node: &mut Node, log: &mut L, inputs: &Inputs) -> bool {
+        self.assert_may_follow(&record);
         let before = self.machine.record().cloned();
-        let is_appended = inputs.may_append && node.append_ownership(record, inputs.time, log).is_some();
+        let end = if inputs.may_append {
+            node.append_ownership(record, inputs.time, log)
+        } else {
+            None
+        };
+        // This also ends the transfer of a `Moving` record that was not appended.
         self.observe(node, inputs.time);
-        let line = self.machine.record().filter(|_| is_appended);
-        self.effects.extend(
-            line.and_then(|record| describe(record, before.as_deref()))
-                .map(Effect::Info),
-        );
-        is_appended
+        if end.is_some()
+            && let Some(record) = self.machine.record()
+        {
+            self.effects
+                .extend(describe(record, before.as_deref()).map(Effect::Info));
+        }
+        end.is_some()
+    }
+
+    /// Checks a record that this node has decided. The conditions hold whatever the earlier record and the hints contain.
+    fn assert_may_follow(&self, next: &Ownership) {
+        assert!(self.machine.is_primary(), "only a primary decides a record");
+        let Some(open) = &next.open else { return };
+        if let Some(before) = self.machine.record().and_then(|record| record.open.as_ref()) {
+            assert_eq!(before.id, open.id, "a shard takes part in one move at a time");
+        }
+        if next.change == Change::Given {
+            assert!(
+                self.open_slots.within(&open.slots).is_empty(),
+                "a source gives only slots whose commands are paused"
+            );
+        }
     }
 
     /// Serves the requests in order. Each is answered when its record is committed.
@@ -274,7 +329,9 @@ impl Shard {
                     Err(Refusal::Uncommitted)
                 }
                 Ok(is_appended) => {
-                    pending.request.take_if(|_| is_appended);
+                    if is_appended {
+                        pending.request = None;
+                    }
                     return self.requests.push_front(pending);
                 }
             };
@@ -332,13 +389,11 @@ impl Shard {
         if let Some(view) = &self.view {
             let partner = view.open.as_ref().map(|open| open.partner);
             for id in view.layout.current().map(|(id, _)| id).chain(partner) {
-                let entry = view.layout.shards.get(&id).filter(|_| id != view.shard);
-                peers.extend(
-                    entry
-                        .iter()
-                        .flat_map(|entry| &entry.nodes)
-                        .map(|node| Peer::new(id, node)),
-                );
+                if id != view.shard
+                    && let Some(entry) = view.layout.shards.get(&id)
+                {
+                    peers.extend(entry.nodes.iter().map(|node| Peer::new(id, node)));
+                }
             }
         }
         peers.retain(|peer| *peer != self.own);

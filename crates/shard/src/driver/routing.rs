@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use idem_protocol::shard::{ShardEntry, ShardId, SlotSet, Step};
 
-use super::{Copying, Effect, Outage, PAUSE_MAX, Shard};
+use super::{Cause, Copying, Effect, Outage, PAUSE_MAX, Shard};
 use crate::directory::{NodeRow, ShardRow};
 
 const NO_SLOTS: &str = "CLUSTERDOWN This shard belongs to no deployment yet; see `idemctl shards --help`";
@@ -41,7 +41,7 @@ impl Shard {
             return Route::Down(NO_SLOTS);
         };
         let wait_or = |error| match self.outage {
-            Some(_) if !self.is_outage_long => Route::Wait,
+            Some(outage) if !outage.is_long => Route::Wait,
             _ => Route::Down(error),
         };
         let owner = view.layout.slots.get(slot).owner;
@@ -50,10 +50,13 @@ impl Shard {
             let is_given = view
                 .move_at(&[Step::Given])
                 .is_some_and(|open| open.slots.contains(slot));
-            return match (is_owned, is_given) {
-                (true, _) => Route::Wait,
-                (false, true) => wait_or(NOT_TAKEN),
-                (false, false) => Route::Down(NO_OWNER),
+            return if is_owned {
+                // A start or a transfer has paused the slot, and ends that pause in time.
+                Route::Wait
+            } else if is_given {
+                wait_or(NOT_TAKEN)
+            } else {
+                Route::Down(NO_OWNER)
             };
         } else if is_owned && is_replica_read {
             return Route::Run;
@@ -69,7 +72,7 @@ impl Shard {
     pub(super) fn primary_of(&self, shard: ShardId) -> Option<NodeRow> {
         let entry = self.view.as_ref()?.layout.shards.get(&shard)?;
         self.directory
-            .nodes(shard, entry, (&self.own, &self.hint))
+            .nodes(shard, entry, &self.own, &self.hint)
             .into_iter()
             .next()
     }
@@ -78,7 +81,7 @@ impl Shard {
     /// lists only itself.
     pub fn rows(&self) -> Vec<ShardRow> {
         let row = |id, entry: &_, slots, version| ShardRow {
-            nodes: self.directory.nodes(id, entry, (&self.own, &self.hint)),
+            nodes: self.directory.nodes(id, entry, &self.own, &self.hint),
             id,
             slots,
             version,
@@ -88,16 +91,16 @@ impl Shard {
             let alone = (!self.nodes.is_empty()).then(|| row(self.own.shard, &entry, SlotSet::default(), 0));
             return alone.into_iter().collect();
         };
-        let (layout, table) = (&view.layout, &view.layout.slots);
+        let layout = &view.layout;
+        let table = &view.layout.slots;
         // A removed shard still lists itself, because clients look for the flag `myself`.
         let is_listed = |id| id == view.shard || layout.current().any(|(current, _)| current == id);
-        let mut rows = Vec::from_iter(layout.shards.iter().filter(|(id, _)| is_listed(**id)).map(
-            |(id, entry)| {
-                let slots = table.slots_of(*id);
-                let version = table.version_of(&slots);
-                row(*id, entry, slots, version)
-            },
-        ));
+        let mut rows = Vec::new();
+        for (id, entry) in layout.shards.iter().filter(|(id, _)| is_listed(**id)) {
+            let slots = table.slots_of(*id);
+            let version = table.version_of(&slots);
+            rows.push(row(*id, entry, slots, version));
+        }
         rows.sort_by_key(|row| row.slots.iter().next().unwrap_or(u16::MAX));
         rows
     }
@@ -108,12 +111,13 @@ impl Shard {
     }
 
     pub(super) fn update_open_slots(&mut self) {
-        let is_open = self.machine.is_primary() && !matches!(self.outage, Some((Outage::Starting, _)));
-        // The view can lag behind a record that was just appended.
-        let both = self.machine.record().zip(self.view.as_ref()).filter(|_| is_open);
-        let mut slots = both
-            .map(|(record, view)| record.owned.within(&view.owned))
-            .unwrap_or_default();
+        let is_starting = self.outage.is_some_and(|outage| outage.cause == Cause::Starting);
+        let is_open = self.machine.is_primary() && !is_starting;
+        let mut slots = match (self.machine.record(), &self.view) {
+            // The view can lag behind a record that was just appended.
+            (Some(record), Some(view)) if is_open => record.owned.within(&view.owned),
+            _ => SlotSet::default(),
+        };
         if self.copying.as_ref().is_some_and(Copying::is_paused)
             && let Some(open) = self.machine.record().and_then(|record| record.open.as_ref())
         {
@@ -125,24 +129,31 @@ impl Shard {
         }
     }
 
+    fn outage_cause(&self, now: Duration) -> Option<Cause> {
+        let has_just_started = self
+            .outage
+            .is_some_and(|outage| outage.cause == Cause::Starting && now < outage.since + PAUSE_MAX);
+        if has_just_started && !self.peers.iter().all(|peer| self.directory.has_tried(peer)) {
+            Some(Cause::Starting)
+        } else if self.machine.is_primary() {
+            let given = self.view.as_ref()?.move_at(&[Step::Given])?;
+            Some(Cause::HandingOver(given.id))
+        } else {
+            (self.hint.primary == self.hint.node).then_some(Cause::Electing)
+        }
+    }
+
     pub(super) fn check_outage(&mut self, now: Duration) {
-        let is_long = |since| now >= since + PAUSE_MAX;
-        let given = self.view.as_ref().and_then(|view| view.move_at(&[Step::Given]));
-        let outage = match self.outage {
-            Some((Outage::Starting, since))
-                if !is_long(since) && !self.peers.iter().all(|peer| self.directory.has_tried(peer)) =>
-            {
-                Some(Outage::Starting)
-            }
-            _ if self.machine.is_primary() => given.map(|open| Outage::HandingOver(open.id)),
-            _ => (self.hint.primary == self.hint.node).then_some(Outage::Electing),
-        };
-        if outage != self.outage.map(|(outage, _)| outage) {
-            (self.outage, self.is_outage_long) = (outage.map(|outage| (outage, now)), false);
+        let cause = self.outage_cause(now);
+        if cause != self.outage.map(|outage| outage.cause) {
+            self.outage = cause.map(|cause| Outage::new(cause, now));
             self.update_open_slots();
             self.effects.push_back(Effect::ResumeClients);
-        } else if !self.is_outage_long && self.outage.is_some_and(|(_, since)| is_long(since)) {
-            self.is_outage_long = true;
+        } else if let Some(outage) = &mut self.outage
+            && !outage.is_long
+            && now >= outage.since + PAUSE_MAX
+        {
+            outage.is_long = true;
             self.effects.push_back(Effect::ResumeClients);
         }
     }

@@ -7,13 +7,15 @@ use idem_engine::{Log, Node, NotImported};
 use idem_protocol::UnixMs;
 use idem_protocol::shard::{MoveId, ShardId, SlotSet, Step};
 
-use super::{Copying, Effect, PAUSE_MAX, Shard};
+use super::{Copying, Effect, PAUSE_MAX, Shard, Side};
 use crate::machine::Stage;
 
 /// Commands for the moving slots wait while this much must be sent again. Writes can therefore neither outrun the copy
 /// nor fill the memory, and the final pause has little to send.
 const BACKLOG_KEYS_MAX: usize = 4096;
 const BACKLOG_BYTES_MAX: u64 = 4 << 20;
+/// The source stops pausing between batches at one part in this many of those limits.
+const URGENT_ONE_IN: usize = 4;
 
 const ENDED: &str = "the target has given up the move after a failover or a flush";
 
@@ -42,25 +44,33 @@ impl Shard {
             .is_some_and(|transfer| transfer.stage == Stage::Offered)
     }
 
-    fn begin_copying(&mut self, id: MoveId, is_source: bool, node: &Node) {
+    fn begin_copying(&mut self, id: MoveId, side: Side, node: &Node) {
         self.last_failure = None;
         self.copying = Some(Copying {
             id,
             flushes: node.keyspace().flushes(),
-            is_source,
+            side,
             paused_since: None,
         });
     }
 
     /// Begins the copy, if this node has just committed its `Moving` record.
     pub(super) fn begin_export(&mut self, node: &mut Node) {
-        let transfer = self.machine.transfer();
-        if !transfer.is_some_and(|transfer| self.machine.finish_stage(transfer.id, Stage::Opening)) {
+        let Some(transfer) = self.machine.transfer() else {
+            return;
+        };
+        let has_opened = self.machine.finish_stage(transfer.id, Stage::Opening);
+        if !has_opened {
             return;
         }
         let open = self.machine.record().and_then(|record| record.open.clone());
         let open = open.expect("the record has opened a move");
-        self.begin_copying(open.id, true, node);
+        let announced = self.machine.announced().and_then(|record| record.open.as_ref());
+        assert!(
+            announced.is_some_and(|announced| announced.id == open.id),
+            "a move's id leaves the source only after its commit"
+        );
+        self.begin_copying(open.id, Side::Source, node);
         node.begin_export(open.slots);
         match self.primary_of(open.partner) {
             Some(target) => self.effects.push_back(Effect::Export(open.id, target.peer)),
@@ -80,13 +90,15 @@ impl Shard {
         self.effects.push_back(Effect::Warn(format!(
             "the move {id} has failed: {reason}; the source keeps its slots"
         )));
-        (self.last_failure, self.is_dirty) = (Some(reason.to_owned()), true);
+        self.last_failure = Some(reason.to_owned());
+        self.is_dirty = true;
     }
 
     /// Ends a transfer that cannot continue, and pauses or resumes its slots.
     pub(super) fn check_transfer(&mut self, node: &mut Node, now: Duration) {
         let Some(copying) = &self.copying else { return };
-        let (id, was_paused) = (copying.id, copying.is_paused());
+        let id = copying.id;
+        let was_paused = copying.is_paused();
         if self.stage(id).is_some() {
             if copying.flushes != node.keyspace().flushes() {
                 self.abandon(id, "a client has flushed the keys");
@@ -99,11 +111,8 @@ impl Shard {
             .export_backlog()
             .is_some_and(|backlog| backlog.keys >= BACKLOG_KEYS_MAX || backlog.bytes >= BACKLOG_BYTES_MAX);
         let is_paused = stage == Some(Stage::Paused) || (stage == Some(Stage::Sending) && is_behind);
-        if self
-            .copying
-            .take_if(|_| stage.is_none())
-            .is_some_and(|ended| ended.is_source)
-        {
+        let ended = self.copying.take_if(|_| stage.is_none());
+        if ended.is_some_and(|ended| ended.side == Side::Source) {
             node.end_export();
         }
         if let Some(copying) = &mut self.copying {
@@ -132,8 +141,8 @@ impl Shard {
     pub fn is_export_urgent(&self, node: &Node) -> bool {
         node.export_backlog().is_some_and(|backlog| {
             backlog.is_pass_done
-                || backlog.keys >= BACKLOG_KEYS_MAX / 4
-                || backlog.bytes >= BACKLOG_BYTES_MAX / 4
+                || backlog.keys >= BACKLOG_KEYS_MAX / URGENT_ONE_IN
+                || backlog.bytes >= BACKLOG_BYTES_MAX / URGENT_ONE_IN as u64
         })
     }
 
@@ -150,7 +159,7 @@ impl Shard {
     ) -> Result<(), &'static str> {
         self.check_transfer(node, now);
         self.machine.offer(source, id)?;
-        self.begin_copying(id, false, node);
+        self.begin_copying(id, Side::Target, node);
         self.is_dirty = true;
         Ok(())
     }
@@ -160,10 +169,14 @@ impl Shard {
     /// # Errors
     /// The reason for `Refused`.
     pub fn is_ready(&mut self, id: MoveId, node: &Node) -> Result<bool, &'static str> {
-        (self.stage(id) == Some(Stage::Offered))
-            .then_some(())
-            .ok_or(ENDED)?;
-        Ok(self.dispensable_slots(node).is_none() && self.machine.finish_stage(id, Stage::Offered))
+        if self.stage(id) != Some(Stage::Offered) {
+            return Err(ENDED);
+        }
+        // A leftover key would come back to life with the slots.
+        if self.dispensable_slots(node).is_some() {
+            return Ok(false);
+        }
+        Ok(self.machine.finish_stage(id, Stage::Offered))
     }
 
     /// Handles `Keys`; see [`Node::import`].
@@ -188,29 +201,26 @@ impl Shard {
     /// The reason for `Refused`.
     pub fn finish_import(&mut self, id: MoveId) -> Result<(), &'static str> {
         self.is_dirty = true;
-        self.machine
-            .finish_stage(id, Stage::Receiving)
-            .then_some(())
-            .ok_or(ENDED)
+        let is_complete = self.machine.finish_stage(id, Stage::Receiving);
+        if is_complete { Ok(()) } else { Err(ENDED) }
     }
 
     /// The slots whose keys the primary must remove now.
     fn dispensable_slots(&self, node: &Node) -> Option<SlotSet> {
-        let open = node
-            .keyspace()
-            .ownership()?
-            .open
-            .as_ref()
-            .filter(|_| !node.is_replica())?;
+        if node.is_replica() {
+            return None;
+        }
+        let open = node.keyspace().ownership()?.open.as_ref()?;
         let is_due = open.step == Step::Cleaning || (open.step == Step::Importing && self.is_offered());
         (is_due && node.keyspace().keys_in(&open.slots) > 0).then(|| open.slots.clone())
     }
 
     /// The part of the keyspace that the running copy or cleanup has passed, from 0 to 2^32.
     pub fn progress(&self, node: &Node) -> u64 {
-        node.export_backlog()
-            .map_or(self.cleanup_position, |backlog| backlog.position)
-            >> 32
+        let position = node
+            .export_backlog()
+            .map_or(self.cleanup_position, |backlog| backlog.position);
+        position >> u32::BITS
     }
 
     /// Whether the caller should call [`Shard::clean`].
@@ -221,13 +231,15 @@ impl Shard {
 
     /// Removes some keys of a move. Returns true if it can continue at once, and false if it must wait for an event.
     pub fn clean<L: Log>(&mut self, node: &mut Node, log: &mut L, time: UnixMs) -> bool {
-        let slots = self.dispensable_slots(node);
-        let has_room =
-            slots.is_some_and(|slots| node.remove_keys(&slots, &mut self.cleanup_position, time, log));
+        let can_continue = match self.dispensable_slots(node) {
+            Some(slots) => node.remove_keys(&slots, &mut self.cleanup_position, time, log),
+            None => false,
+        };
         // The last keys can also expire.
         if self.dispensable_slots(node).is_none() {
-            (self.cleanup_position, self.is_dirty) = (0, true);
+            self.cleanup_position = 0;
+            self.is_dirty = true;
         }
-        has_room
+        can_continue
     }
 }

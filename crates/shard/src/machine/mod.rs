@@ -46,6 +46,14 @@ pub struct Facts<'a> {
     pub move_has_keys: bool,
 }
 
+/// A node's time as the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Lead {
+    epoch: Epoch,
+    /// The barrier at which the newest record counts as committed.
+    commits_at: Lsn,
+}
+
 /// One node's state. A restart begins with the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Machine {
@@ -53,8 +61,8 @@ pub struct Machine {
     record: Option<Arc<Ownership>>,
     /// The newest announced record of each shard.
     heard: BTreeMap<ShardId, Arc<Ownership>>,
-    /// On a primary: its epoch, and the barrier at which `record` counts as committed.
-    lead: Option<(Epoch, Lsn)>,
+    /// Present on a primary.
+    lead: Option<Lead>,
     announced: Option<Arc<Ownership>>,
     transfer: Option<Transfer>,
 }
@@ -63,17 +71,20 @@ impl Machine {
     /// Takes the log's state. Call it after each change of the role, of the record and of the barrier. Returns whether
     /// the role or the record is new.
     pub fn observe(&mut self, log: LogState<'_>) -> bool {
-        let is_new_role = self.lead.map(|(epoch, _)| epoch) != log.epoch;
+        let is_new_role = self.lead.map(|lead| lead.epoch) != log.epoch;
         let is_new = is_new_role || self.record.as_ref().map(|own| own.lsn) != log.record.map(|new| new.lsn);
         if is_new {
             self.record = log.record.cloned();
             // An inherited record is committed only with the EpochStart. Until then, a failover can still remove it.
-            self.lead = log.epoch.map(|epoch| (epoch, log.appended));
+            self.lead = log.epoch.map(|epoch| Lead {
+                epoch,
+                commits_at: log.appended,
+            });
         }
         if is_new_role || !self.is_transfer_open() {
             self.transfer = None;
         }
-        if self.lead.is_some_and(|(_, end)| log.committed >= end) {
+        if self.lead.is_some_and(|lead| log.committed >= lead.commits_at) {
             self.announced.clone_from(&self.record);
         }
         is_new
@@ -143,7 +154,9 @@ impl Machine {
     /// Merges the hints and the operator's layout into `record`.
     fn learn(&self, record: &Ownership, given: Option<&Layout>) -> Ownership {
         let mut next = record.clone();
-        given.inspect(|given| next.layout.merge(given));
+        if let Some(given) = given {
+            next.layout.merge(given);
+        }
         for heard in self.heard.values() {
             if matches!(
                 next.layout.standing(heard.shard),
@@ -163,7 +176,10 @@ impl Machine {
 
     /// The record that a primary should append now.
     pub fn next_record(&self, facts: Facts<'_>) -> Option<Ownership> {
-        self.successor(self.record.as_ref().filter(|_| self.is_primary())?, None, facts)
+        if !self.is_primary() {
+            return None;
+        }
+        self.successor(self.record.as_ref()?, None, facts)
     }
 
     /// `record` after the hints and one step of its move, if that changes anything.
@@ -177,6 +193,11 @@ impl Machine {
             entry.nodes_version = entry.nodes_version.saturating_add(1);
         }
         let change = steps::take_step(&mut next, &self.heard, self.transfer, facts.move_has_keys);
+        let may_gain_slots = matches!(change, Some(Change::Owned | Change::Reclaimed));
+        assert!(
+            may_gain_slots || next.owned.without(&record.owned).is_empty(),
+            "a hint gives no slot"
+        );
         (next != *record).then(|| Ownership {
             lsn: facts.appended,
             change: change.unwrap_or(Change::Learned),
@@ -213,20 +234,21 @@ impl Machine {
     pub fn finish_stage(&mut self, id: MoveId, from: Stage) -> bool {
         let has_move = self.record.as_ref().is_some_and(|record| record.open.is_some());
         let announced = self.announced.as_ref().and_then(|record| record.open.as_ref());
-        let transfer = self
-            .transfer
-            .as_mut()
-            .filter(|own| has_move && (own.id, own.stage) == (id, from));
-        let next = match from {
-            Stage::Opening if announced.is_some_and(|open| (open.id, open.step) == (id, Step::Moving)) => {
-                Stage::Sending
-            }
+        let is_announced = announced.is_some_and(|open| open.id == id && open.step == Step::Moving);
+        let Some(transfer) = &mut self.transfer else {
+            return false;
+        };
+        if !has_move || transfer.id != id || transfer.stage != from {
+            return false;
+        }
+        transfer.stage = match from {
+            Stage::Opening if is_announced => Stage::Sending,
             Stage::Sending => Stage::Paused,
             Stage::Offered => Stage::Receiving,
             Stage::Receiving => Stage::Complete,
             Stage::Opening | Stage::Paused | Stage::Complete => return false,
         };
-        transfer.map(|transfer| transfer.stage = next).is_some()
+        true
     }
 
     /// Ends the transfer after a failure. A source then cancels the move, and a target waits for that.

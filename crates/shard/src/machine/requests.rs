@@ -11,6 +11,12 @@ use super::steps::acquire;
 use super::transfer::{Stage, Transfer};
 use super::{Facts, Machine};
 
+/// The version of a slot that has never moved.
+const FIRST_VERSION: u64 = 1;
+
+const HAS_KEYS: &str =
+    "this shard has keys, so it must be the only shard of `idemctl shards create`; add the others afterwards";
+
 /// One subcommand of SHARDS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
@@ -101,10 +107,9 @@ impl Machine {
         for (id, entry) in &new.layout.shards {
             let is_busy = !new.layout.slots.slots_of(*id).is_empty()
                 || partner.is_some_and(|partner| [partner, new.shard].contains(id));
-            if entry.standing == Standing::Removed
-                && record.layout.standing(*id) == Some(Standing::Active)
-                && is_busy
-            {
+            let is_being_removed =
+                entry.standing == Standing::Removed && record.layout.standing(*id) == Some(Standing::Active);
+            if is_being_removed && is_busy {
                 return Err(Invalid(format!(
                     "the shard {id} owns slots or takes part in a move; drain it first"
                 )));
@@ -169,23 +174,32 @@ fn check_size(layout: &Layout) -> Result<(), Refusal> {
 }
 
 /// Checks that a shard without a record may enter `layout`.
-fn check_new(layout: &Layout, facts: Facts<'_>, may_have_keys: bool) -> Result<(), Refusal> {
+fn check_new(layout: &Layout, facts: Facts<'_>) -> Result<(), Refusal> {
     check_size(layout)?;
     let problem = if layout.standing(facts.shard) != Some(Standing::Active) {
         "the layout does not list this shard"
     } else if facts.has_other_databases {
         "this shard has keys outside database 0; start it without cluster-enabled, and flush those databases"
-    } else if facts.has_keys && !may_have_keys {
-        "this shard has keys, so it must be the only shard of `idemctl shards create`; add the others afterwards"
     } else {
         return Ok(());
     };
     Err(Invalid(problem.to_owned()))
 }
 
+/// A shard that does not get all slots would keep keys that no command can reach.
+fn check_empty(facts: Facts<'_>) -> Result<(), Refusal> {
+    if facts.has_keys {
+        return Err(Invalid(HAS_KEYS.to_owned()));
+    }
+    Ok(())
+}
+
 fn create(layout: &Layout, facts: Facts<'_>) -> Decided {
-    check_new(layout, facts, layout.shards.len() == 1)?;
-    if layout.slots.version_of(&SlotSet::all()) != 1 {
+    check_new(layout, facts)?;
+    if layout.shards.len() > 1 {
+        check_empty(facts)?;
+    }
+    if layout.slots.version_of(&SlotSet::all()) != FIRST_VERSION {
         return Err(Invalid("the layout is not that of a new deployment".to_owned()));
     }
     Ok(Some(Ownership {
@@ -200,7 +214,7 @@ fn check_repeated_create(layout: &Layout, record: &Ownership) -> Decided {
     let is_same = own.deployment == layout.deployment
         && layout.shards.keys().all(|id| own.shards.contains_key(id))
         && own.slots.ranges().all(|(mut slots, assignment)| {
-            assignment.version > 1 || slots.all(|slot| layout.slots.get(slot) == assignment)
+            assignment.version > FIRST_VERSION || slots.all(|slot| layout.slots.get(slot) == assignment)
         });
     match record.restored_from {
         Some(old) => Err(Invalid(format!(
@@ -214,7 +228,8 @@ fn check_repeated_create(layout: &Layout, record: &Ownership) -> Decided {
 }
 
 fn join(layout: &Layout, facts: Facts<'_>) -> Decided {
-    check_new(layout, facts, false)?;
+    check_new(layout, facts)?;
+    check_empty(facts)?;
     if !layout.slots.slots_of(facts.shard).is_empty() {
         return Err(Invalid(
             "the layout gives this shard slots; repeat `idemctl shards create`".to_owned(),
@@ -262,6 +277,7 @@ fn adopt(dead: ShardId, mut own: Ownership, facts: Facts<'_>) -> Decided {
         partner: dead,
         slots: own.owned.complement(),
     });
-    (own.change, own.restored_from) = (Change::Adopted, None);
+    own.change = Change::Adopted;
+    own.restored_from = None;
     Ok(Some(own))
 }

@@ -12,7 +12,7 @@ type Heard = BTreeMap<ShardId, Arc<Ownership>>;
 /// The step of `record` in the move `id` with `partner`.
 pub(super) fn step_in(record: &Ownership, partner: ShardId, id: MoveId) -> Option<Step> {
     let open = record.open.as_ref();
-    open.filter(|open| (open.partner, open.id) == (partner, id))
+    open.filter(|open| open.partner == partner && open.id == id)
         .map(|open| open.step)
 }
 
@@ -43,12 +43,13 @@ pub(super) fn take_step(
     let is_cancelled = partner.is_some_and(|source| source.lsn >= open.id.lsn)
         && !matches!(partner_step, Some(Step::Moving | Step::Given));
 
+    let owns_all_slots = open.slots.without(&own.owned).is_empty();
+    let can_send = stage.is_some() && is_partner_active && owns_all_slots;
+    let target_version = open.id.version.saturating_add(1);
+
+    // The first arm that applies decides, so each reason to stop stands above the step that it prevents.
     let (step, change) = match open.step {
-        Step::Moving
-            if stage.is_none() || !is_partner_active || !open.slots.without(&own.owned).is_empty() =>
-        {
-            (None, Change::Cancelled)
-        }
+        Step::Moving if !can_send => (None, Change::Cancelled),
         Step::Moving if stage == Some(Stage::Paused) && partner_step == Some(Step::Received) => {
             own.owned = own.owned.without(&open.slots);
             (Some(Step::Given), Change::Given)
@@ -56,7 +57,7 @@ pub(super) fn take_step(
         Step::Given if has_new_owner => (Some(Step::Cleaning), Change::Taken),
         Step::Given if is_partner_replaced => {
             // The target's backup lacks these keys. The target may have taken the next version before it died.
-            acquire(own, &open.slots, open.id.version.saturating_add(2));
+            acquire(own, &open.slots, target_version.saturating_add(1));
             (None, Change::Reclaimed)
         }
         // The operator may need the keys.
@@ -66,7 +67,7 @@ pub(super) fn take_step(
         }
         Step::Importing if stage == Some(Stage::Complete) => (Some(Step::Received), Change::Received),
         Step::Received if partner_step == Some(Step::Given) => {
-            acquire(own, &open.slots, open.id.version.saturating_add(1));
+            acquire(own, &open.slots, target_version);
             (None, Change::Owned)
         }
         Step::Cleaning if !move_has_keys => (None, Change::Done),
@@ -85,15 +86,16 @@ fn begin_import(own: &mut Ownership, heard: &Heard, offer: Transfer) -> Option<C
         && source.layout.deployment == own.layout.deployment
         && own.layout.slots.version_of(slots) == offer.id.version
         && own.owned.within(slots).is_empty();
-    is_valid.then(|| {
-        own.open = Some(Move {
-            id: offer.id,
-            step: Step::Importing,
-            partner: offer.partner,
-            slots: slots.clone(),
-        });
-        Change::Importing
-    })
+    if !is_valid {
+        return None;
+    }
+    own.open = Some(Move {
+        id: offer.id,
+        step: Step::Importing,
+        partner: offer.partner,
+        slots: slots.clone(),
+    });
+    Some(Change::Importing)
 }
 
 /// Makes the shard the owner of `slots`.

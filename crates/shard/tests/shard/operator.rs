@@ -99,7 +99,8 @@ fn one_of_two_owners_of_a_version_stops() {
     let [mut low, mut high] = [3, 4].map(Primary::new);
     for shard in [&mut low, &mut high] {
         let mut record = Ownership::clone(shard.record());
-        (record.owned, record.lsn) = ("0".parse().unwrap(), shard.facts.appended);
+        record.owned = "0".parse().unwrap();
+        record.lsn = shard.facts.appended;
         record.layout.slots.assign(
             &record.owned,
             Assignment {

@@ -185,7 +185,8 @@ impl Search {
         if let Some(known) = self.known.get(&(number, message)) {
             return Rc::clone(known);
         }
-        let (before, fault) = (self.shards.get(number), self.fault);
+        let before = self.shards.get(number);
+        let fault = self.fault;
         let mut events = Vec::new();
         let mut event = |name, change: &dyn Fn(&mut Shard) -> Option<Option<Message>>| {
             let mut after = Shard::clone(&before);
@@ -301,11 +302,9 @@ type Event<'a> = &'a mut dyn FnMut(&'static str, &dyn Fn(&mut Shard) -> Option<O
 
 /// The events that need no message. A closure returns `None` if its event is impossible.
 fn act(before: &Shard, fault: Option<Fault>, event: Event<'_>) {
-    let (transfer, value, me) = (
-        before.machine.transfer(),
-        before.newest().value,
-        before.committed.record.shard,
-    );
+    let transfer = before.machine.transfer();
+    let value = before.newest().value;
+    let me = before.committed.record.shard;
     let stage = transfer.map(|transfer| transfer.stage);
     event("commit", &|shard| {
         let count = std::mem::take(&mut shard.inherited).max(1);
@@ -319,7 +318,8 @@ fn act(before: &Shard, fault: Option<Fault>, event: Event<'_>) {
             event("failover", &|shard| {
                 shard.lost_tail = std::mem::replace(&mut shard.tail, tail[..kept].to_vec());
                 shard.append(None, shard.newest().value);
-                (shard.inherited, shard.machine) = (shard.tail.len(), Machine::default());
+                shard.inherited = shard.tail.len();
+                shard.machine = Machine::default();
                 Some(None)
             });
         }
@@ -450,7 +450,8 @@ fn start(fault: Option<Fault>, [moves, writes, failovers]: [u8; 3]) -> (Search, 
 fn search(fault: Option<Fault>, bounds: [u8; 3]) -> Result<usize, String> {
     let ((mut search, first), mut worlds) = (start(fault, bounds), Numbers::new());
     worlds.of(first);
-    let (mut parents, mut sources) = (vec![("", 0)], vec![Vec::new()]);
+    let mut parents = vec![("", 0)];
+    let mut sources = vec![Vec::new()];
     let trace = |parents: &[(&str, u32)], mut at: u32| {
         let steps = std::iter::from_fn(|| {
             (at > 0)
@@ -459,7 +460,8 @@ fn search(fault: Option<Fault>, bounds: [u8; 3]) -> Result<usize, String> {
         });
         Vec::from_iter(Vec::from_iter(steps).into_iter().rev().map(|(name, _)| name)).join(", ")
     };
-    let (mut at, mut settled) = (0, Vec::new());
+    let mut at = 0;
+    let mut settled = Vec::new();
     while (at as usize) < parents.len() {
         assert!(parents.len() < WORLDS_MAX, "the search is too large");
         let world = worlds.get(at);
@@ -495,7 +497,8 @@ fn walk(fault: Option<Fault>, bounds: [u8; 3], seed: u32) -> Result<usize, Strin
     let ((mut search, mut world), mut trace) = (start(fault, bounds), Vec::new());
     let random =
         |input: (usize, &str, usize)| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, input));
-    let (mut owner, mut changes) = (0, 0);
+    let mut owner = 0;
+    let mut changes = 0;
     while world.moves > 0 || !search.is_settled(&world) {
         // Each kind of event draws one number, so that many old hints do not crowd out the others. Faults are rare.
         let rank = |(index, (name, _)): &(usize, (&str, World))| {
@@ -531,7 +534,8 @@ fn walk(fault: Option<Fault>, bounds: [u8; 3], seed: u32) -> Result<usize, Strin
             .owned
             .contains(SLOT)
         {
-            (owner, changes) = (1 - owner, changes + 1);
+            owner = 1 - owner;
+            changes += 1;
         }
     }
     Ok(changes)
@@ -544,7 +548,8 @@ fn is_long() -> bool {
 
 #[test]
 fn no_order_of_events_loses_a_write_or_a_slot() {
-    let (small, large) = ([[1, 1, 1], [2, 1, 0]], [[1, 1, 2], [2, 1, 1]]);
+    let small = [[1, 1, 1], [2, 1, 0]];
+    let large = [[1, 1, 2], [2, 1, 1]];
     for bounds in if is_long() { large } else { small } {
         eprintln!(
             "{bounds:?} moves, writes and failovers: {} worlds",
