@@ -79,7 +79,7 @@ fn a_skipped_snapshot_keeps_no_dead_file() {
     run_seeds([6896, 4549 | EAGER], false);
 }
 
-/// In this seed, a disk stalls for six seconds during a snapshot. The pause before the next one lasts almost a minute.
+/// In this seed, a disk stalls for six seconds during a snapshot. Without its cap, the pause before the next one would last almost a minute.
 #[test]
 fn dead_files_are_removed_after_a_stalled_snapshot() {
     run_seeds([198_302_621_191_559 | EAGER], false);

@@ -18,9 +18,11 @@ use crate::turn::Turn;
 
 /// The delay of the next automatic snapshot after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
-/// A snapshot for dead files waits for this multiple of the last snapshot's duration, and at least for `PAUSE_MIN`.
+/// A snapshot for dead files waits for this multiple of the last snapshot's duration, within the two limits.
 const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MIN: Duration = Duration::from_millis(500);
+/// A stalled disk stretches a snapshot, and must not keep dead files for nine times as long.
+const PAUSE_MAX: Duration = Duration::from_secs(20);
 /// A replica waits for its primary's Seal for this many intervals, before it starts a snapshot inside a span.
 const REPLICA_INTERVALS: u64 = 2;
 
@@ -286,7 +288,7 @@ impl Snapshots {
             PAUSE_MIN
         };
         let took = turn.inputs.now.saturating_sub(self.began_at);
-        self.rested_at = turn.inputs.now + (took * PAUSE_FACTOR).max(pause_min);
+        self.rested_at = turn.inputs.now + (took * PAUSE_FACTOR).clamp(pause_min, PAUSE_MAX);
         self.retry_at = None;
         turn.emit(Effect::SnapshotEnded(Ok(start)));
     }

@@ -90,10 +90,8 @@ impl<'a> Deployment<'a> {
     fn calm_down(&mut self) -> Result<(), Violation> {
         let check = |deployment: &Self| deployment.worlds.iter().try_for_each(World::check_files);
         self.callers.clients.is_idle = true;
-        let began = self.now;
-        self.run_until(u64::MAX, |deployment| {
-            let is_late = |world: &World<'_>| deployment.now >= began + files_settle::limit_ms(&world.env);
-            check(deployment).is_ok() || deployment.worlds.iter().all(is_late)
+        self.run_until(self.now + files_settle::LIMIT_MS, |deployment| {
+            check(deployment).is_ok()
         })?;
         self.callers.clients.is_idle = false;
         check(self)

@@ -124,8 +124,6 @@ pub(super) struct Env<'a> {
     pub(super) doubt: Option<String>,
     /// The disks from which a repair can read.
     pub(super) served_disks: [Option<SimStorage>; MACHINES],
-    /// The longest time that any node has taken for a snapshot.
-    pub(super) longest_snapshot_ms: u64,
     /// The upper half of the seed.
     pub(super) variation: u64,
     pub(super) coverage: &'a mut Coverage,
@@ -172,7 +170,6 @@ impl<'a> Env<'a> {
             replaced_logs: BTreeMap::new(),
             originals: SimDisk::new(),
             has_damage: false,
-            longest_snapshot_ms: 0,
             damaged_bytes: BTreeSet::new(),
             doubt: None,
             served_disks: Default::default(),

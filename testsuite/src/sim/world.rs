@@ -141,11 +141,9 @@ impl<'a> World<'a> {
 
     /// The clients pause until the files have settled. The disks are large afterwards.
     fn calm_down(&mut self, callers: &mut Callers) -> Result<(), Violation> {
-        let began = self.env.now;
+        let deadline = self.env.now + files_settle::LIMIT_MS;
         callers.clients.is_idle = true;
-        while self.env.now < began + files_settle::limit_ms(&self.env)
-            && !(self.is_complete() && self.check_files().is_ok())
-        {
+        while self.env.now < deadline && !(self.is_complete() && self.check_files().is_ok()) {
             self.run_until(callers, self.env.now + 300, |_, _| false)?;
         }
         (callers.clients.is_idle, self.env.mix.store.capacities) = (false, None);

@@ -10,18 +10,13 @@ use idem_store::{Space, Store};
 use idem_wal::results;
 use idem_wal::storage::sim::SimStorage;
 
-use crate::sim::env::Env;
 use crate::sim::machine::Machine;
 use crate::sim::mix::name;
 use crate::sim::node::files;
 
-/// The limit allows for the back-off of a repair, and for a late scrub pass.
-///
-/// A store also pauses for nine times the duration of a snapshot, which a stalled disk can stretch to seconds. A fixed limit
-/// for that case would exceed the minute between two idle Clock records, and hide a store that needs them.
-pub(in crate::sim) fn limit_ms(env: &Env<'_>) -> u64 {
-    50_000 + 9 * env.longest_snapshot_ms
-}
+/// The limit allows for the back-off of a repair, and for a late scrub pass. It stays below the minute between two idle
+/// Clock records, so that it exposes a store that needs them.
+pub(in crate::sim) const LIMIT_MS: u64 = 50_000;
 
 pub(in crate::sim) fn in_cluster(data_nodes: &[Machine]) -> Result<(), String> {
     let primary = data_nodes

@@ -60,7 +60,6 @@ pub(in crate::sim) struct Workers {
     task_events: VecDeque<TaskEvent>,
     /// With their due times.
     steps: Vec<(u64, Step)>,
-    snapshot_began_at: Option<u64>,
 }
 
 impl Workers {
@@ -87,7 +86,6 @@ impl Workers {
             tasks: VecDeque::new(),
             task_events: VecDeque::new(),
             steps: Vec::new(),
-            snapshot_began_at: None,
         }
     }
 
@@ -117,7 +115,6 @@ impl Workers {
                     self.schedule(env, Step::Housekeep);
                 }
                 Effect::WriteSnapshot(start, cursor) => {
-                    self.snapshot_began_at = Some(env.now);
                     self.schedule(env, Step::BeginSnapshot(start, cursor))
                 }
                 Effect::Read(read) => self.schedule(env, Step::Read(self.index.clone(), read)),
@@ -126,8 +123,6 @@ impl Workers {
                 // The log syncs every group, and no copy has a pin.
                 Effect::SyncLog | Effect::CheckPins | Effect::BreakPins => {}
                 Effect::SnapshotEnded(result) => {
-                    let took_ms = self.snapshot_began_at.take().map_or(0, |at| env.now - at);
-                    env.longest_snapshot_ms = env.longest_snapshot_ms.max(took_ms);
                     env.note(format_args!("store {machine} ends a snapshot: {result:?}"))
                 }
                 Effect::Info(text) | Effect::Failure(text) => {
