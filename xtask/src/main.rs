@@ -12,6 +12,7 @@ mod ci;
 mod conformance;
 mod demo;
 mod failure;
+mod linearizability;
 mod package;
 mod search;
 mod tidy;
@@ -60,6 +61,13 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// Let Porcupine check the replies of real clusters under faults. `cargo xtask linearizability --help` lists the options.
+    #[command(disable_help_flag = true)]
+    Linearizability {
+        /// Arguments for the runner.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
     /// Build every artifact of a release, with checksums, into target/package.
     Package(package::Options),
     /// Check for import circles, violations of the server's floors, dead links, unused dependencies and differing versions.
@@ -80,6 +88,7 @@ fn main() -> ExitCode {
         Some(Task::Demo) => demo::run(),
         Some(Task::Bench { arguments }) => bench::run(&arguments),
         Some(Task::Conformance { arguments }) => conformance::run(&arguments),
+        Some(Task::Linearizability { arguments }) => linearizability::run(&arguments),
         Some(Task::Package(options)) => package::run(&options).map(drop),
         Some(Task::Tidy { fix: false }) => tidy::run(),
         Some(Task::Tidy { fix: true }) => tidy::fix().and_then(|()| tidy::run()),
