@@ -119,7 +119,7 @@ impl Control {
     /// Selects the valid copy with the highest sequence number.
     ///
     /// # Errors
-    /// `NewerFormat` if any copy has a newer format, because the other copy may be stale. `Damaged` if no copy is valid.
+    /// `OtherFormat` if any copy has an unsupported format, because the other copy may be stale. `Damaged` if no copy is valid.
     pub fn from_copies(
         copies: impl IntoIterator<Item = Result<ControlCopy, HeaderError>>,
     ) -> Result<Self, HeaderError> {

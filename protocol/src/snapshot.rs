@@ -27,7 +27,7 @@ pub const SNAPSHOT_HEADER_BYTES: usize = 44;
 pub const TRAILER_MARK: u32 = u32::MAX;
 /// The size of the trailer's mark and length.
 pub const TRAILER_PREFIX_BYTES: usize = 8;
-/// These opcodes never appear in a log. Version 0.1.0 used 64.
+/// These opcodes never appear in a log. Opcode 64 is retired.
 const FILE_OPCODE: u8 = 65;
 const TOMBSTONE_OPCODE: u8 = 66;
 const HIDDEN_OPCODE: u8 = 67;

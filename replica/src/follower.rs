@@ -196,10 +196,10 @@ impl Follower {
             }
             (_, Message::Refuse { text, .. }) => return Err(LinkError::Refused(sanitize(&text))),
             (Phase::Hello, Message::Hello(hello)) if hello.format < self.local.format => {
-                return Err(LinkError::Rejected(
-                    "the primary runs version 0.1.0; stop it, run `walctl convert`, and upgrade it"
-                        .to_owned(),
-                ));
+                return Err(LinkError::Rejected(format!(
+                    "the primary has the older log format {}; upgrade it",
+                    hello.format
+                )));
             }
             // The bound keeps the arithmetic on lsns from overflowing.
             (Phase::Hello, Message::Hello(hello)) if hello.durable.get() < 1 << 63 => {

@@ -331,7 +331,7 @@ fn a_repair_accepts_only_the_listed_checksum() {
 #[test]
 fn either_side_refuses_an_older_peer() {
     let (primary, dir) = (Primary::new(0), tempdir().unwrap());
-    for (format, advice) in [(1, "upgrade the replica"), (u32::MAX, "walctl convert")] {
+    for (format, advice) in [(1, "upgrade the replica"), (u32::MAX, "older log format")] {
         let error = primary
             .copy_as(&dir, Hello { format, ..no_log() }, SEGMENT_BYTES)
             .unwrap_err();

@@ -1,4 +1,4 @@
-//! Goal: this build reads or converts the data directories of every release.
+//! Goal: this build reads the data directories of every release, and refuses any other format.
 //!
 //! Method: `releases/VERSION.tar.gz` has directories that the release has written, and the replies that it gave for them.
 //! `IDEM_BLESS=1` adds the archive of a new version. **Nobody changes an existing archive.**
@@ -7,6 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use idem_protocol::control::SLOT_BYTES;
+use idem_protocol::wal::{FORMAT_VERSION, SECOND_COPY_OFFSET};
 use idem_testsuite::cluster::{Cluster, Lan};
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::process::Idemd;
@@ -146,82 +148,63 @@ fn check_replies(file: PathBuf, primary: &Node) {
     assert_eq!(primary.ask(replies), ":1; [acquired]; OK");
 }
 
-/// Replaces a directory of version 0.1.0, with the command that the server prints.
-fn convert(data: &Path) -> walctl::Output {
-    let (before, new) = (files::tree(data), data.with_added_extension("converted"));
-    let command = format!("walctl convert {} --into {}", data.display(), new.display());
-    let Err(refusal) = Idemd::try_start(data, &options()) else {
-        panic!("a server has started on old data")
-    };
-    assert!(refusal.stderr.contains(&command), "{refusal:?}");
-    assert_eq!(walctl::verify(data).last()["next_command"], command);
+/// Changes the format number in the header at `start`, whose CRC follows after `length` bytes.
+fn set_format(file: &Path, start: usize, length: usize, format: u32) {
+    let mut header = fs::read(file).unwrap()[start..start + length].to_vec();
+    header[8..12].copy_from_slice(&format.to_le_bytes());
+    header.extend(crc32fast::hash(&header).to_le_bytes());
+    files::overwrite(file, start as u64, &header);
+}
+
+#[track_caller]
+fn assert_refused(node: &Node, format: u32) {
+    let before = files::tree(&node.data);
+    let reason = format!("has format {format}, this version reads");
+    let refusal = Idemd::try_start(&node.data, &options()).unwrap_err();
+    assert!(refusal.stderr.contains(&reason), "{refusal:?}");
+    assert_eq!(walctl::verify(&node.data).letter(), "H");
+    let new = node.dir.path().join("new");
     let into = ["--into", new.to_str().unwrap()];
-    for (name, flags) in [("dump", &[][..]), ("replay", &[]), ("restore", &into)] {
-        let output = walctl::run(name, data, flags);
-        assert!(output.code == 6 && output.stderr.contains(&command), "{output:?}");
+    for (name, flags) in [
+        ("dump", &[][..]),
+        ("pending", &[]),
+        ("replay", &[]),
+        ("restore", &into),
+    ] {
+        let output = walctl::run(name, &node.data, flags);
+        assert!(
+            output.code == 6 && output.stderr.contains(&reason),
+            "{name}: {output:?}"
+        );
     }
-    let report = walctl::run("convert", data, &into);
-    assert!(report.code == 0 && files::tree(data) == before, "{report:?}");
-    assert_eq!(
-        walctl::run("replay", &new, &[]).last()["digest"],
-        report.last()["digest"]
-    );
-    fs::remove_dir_all(data).unwrap();
-    fs::rename(new, data).unwrap();
-    report
+    assert!(files::tree(&node.data) == before && !new.exists());
 }
 
 #[test]
-fn a_conversion_loses_no_key_to_damage() {
-    require::program("tar");
-    let mut node = Node::new("server", options());
-    tar(
-        "-xzf",
-        &Path::new(RELEASES).join("0.1.0.tar.gz"),
-        node.dir.path(),
-        &["server"],
-    );
-    node.data = node.dir.path().join("server");
-    files::result_files(&node.data)
-        .iter()
-        .for_each(|file| files::flip(file, 30));
-
-    // The log replaces a damaged snapshot, and with it the results. A backup stays one.
-    let [backup, new, refused] = ["backup", "new", "refused"].map(|name| node.dir.path().join(name));
-    files::copy(&node.data, &backup);
-    fs::write(backup.join("backup.txt"), "").unwrap();
-    files::flip(&files::snapshots(&backup)[0], 100);
-    let whole = walctl::run("convert", &backup, &["--into", new.to_str().unwrap()]);
-    assert!(whole.last()["lost_results"].is_null() && new.join("backup.txt").exists());
-    files::flip(&files::segments(&backup)[0], 4150);
-    assert_eq!(
-        walctl::run("convert", &backup, &["--into", refused.to_str().unwrap()]).code,
-        4
-    );
-
-    let report = convert(&node.data);
-    assert_eq!(
-        (&report.last()["lost_results"], &report.last()["keys"]),
-        (&1.into(), &whole.last()["keys"])
-    );
-    node.start();
-    assert!(node.ask("IDEM {snapshot}done BEGIN f x 1").starts_with("-IOERR"));
-    assert_eq!(node.ask("HORIZON"), "nil");
+fn a_directory_in_an_older_or_newer_format_is_refused() {
+    for format in [2, FORMAT_VERSION + 1] {
+        let node = Node::primary(options());
+        assert_eq!(node.ask("IDEM k BEGIN f o 600000"), "[acquired]");
+        node.kill();
+        for segment in files::segments(&node.data) {
+            set_format(&segment, 0, 100, format);
+            set_format(&segment, SECOND_COPY_OFFSET, 100, format);
+        }
+        let control = node.data.join("control");
+        for start in [0, SLOT_BYTES] {
+            let body_bytes = fs::read(&control).unwrap()[start + 12];
+            set_format(&control, start, 16 + usize::from(body_bytes), format);
+        }
+        assert_refused(&node, format);
+        fs::remove_file(control).unwrap();
+        assert_refused(&node, format);
+    }
 }
 
 fn check_archive(archive: &Path) {
     let dir = TestDir::new("release", 0);
     tar("-xzf", archive, dir.path(), &[]);
-    let mut kept = &NODES[..];
-    if archive.ends_with("0.1.0.tar.gz") {
-        // The steps of docs/guides/upgrade.md. The three nodes have stopped with equal logs.
-        kept = &["server", "node-1"];
-        kept.iter().for_each(|name| _ = convert(&dir.path().join(name)));
-        ["node-0", "node-2"]
-            .iter()
-            .for_each(|name| fs::remove_dir_all(dir.path().join(name)).unwrap());
-    }
-    for name in kept {
+    for name in NODES {
         let verdict = walctl::run("verify", dir.path().join(name), &["--deep"]);
         assert_eq!(verdict.code, 0, "{} {name}: {verdict:?}", archive.display());
     }

@@ -5,7 +5,7 @@ use clap::{Parser, Subcommand};
 use crate::cmd;
 
 const HELP: &str = "\
-No command writes into its source, and every command but convert works beside a running server. Data goes to stdout, everything \
+No command writes into its source, and every command works beside a running server. Data goes to stdout, everything \
 else to stderr. In output and arguments, unprintable bytes are written \\xNN and a backslash is doubled.
 
 Examples:
@@ -59,6 +59,4 @@ pub(crate) enum Command {
     Diff(cmd::diff::Args),
     /// Keep a continuous backup of a server, a cluster or a shard.
     Fetch(cmd::fetch::Args),
-    /// Convert a data directory or backup of version 0.1.0.
-    Convert(cmd::convert::Args),
 }

@@ -88,7 +88,6 @@ fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
         Some(Command::RebuildSegment(args)) => cmd::rebuild_segment::run(args, out),
         Some(Command::Diff(args)) => cmd::diff::run(args, out),
         Some(Command::Fetch(args)) => cmd::fetch::run(args, out),
-        Some(Command::Convert(args)) => cmd::convert::run(args, out),
         None => Err(Error::usage("no command given; see walctl --help")),
     }
 }

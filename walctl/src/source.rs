@@ -10,9 +10,7 @@ use idem_protocol::{ClusterId, Lsn, NodeId};
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::is_locked;
 use idem_wal::reader::HeaderPage;
-use idem_wal::recovery::restore::convert_command;
 use idem_wal::recovery::rewind::Rewind;
-use idem_wal::recovery::{NullSink, VerifyOptions, verify_log};
 use idem_wal::results;
 use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
@@ -73,22 +71,30 @@ impl Source {
         Ok(Source::new(path, disk, Some((name, header.first_lsn))))
     }
 
-    /// Opens a directory, unless it needs `walctl convert`.
+    /// Opens a directory, unless its format is too old or too new. Such a directory could pass for an empty one.
     pub(crate) fn directory(path: &Path) -> Result<Source> {
         let source = Source::of_any_version(path)?;
-        if source.needs_conversion() {
+        if let Some(error @ HeaderError::OtherFormat(_)) = source.header_error() {
             let message = format!(
-                "version 0.1.0 has written this data; convert it:\n  {}",
-                convert_command(path)
+                "{} has {error}; use the walctl of the version that wrote it",
+                path.display()
             );
             return Err(Error::Failed(Exit::Foreign, message));
         }
         Ok(source)
     }
 
-    pub(crate) fn needs_conversion(&self) -> bool {
-        self.identity().is_none()
-            && verify_log(self, &VerifyOptions::default(), &mut NullSink).needs_conversion
+    /// Why the control file is unusable or, without an intact one, the header of the newest segment.
+    fn header_error(&self) -> Option<HeaderError> {
+        match self.read_control() {
+            Err(HeaderError::Damaged) => {}
+            intact => return intact.err(),
+        }
+        let newest = segment_name(self.segments().ok()?.pop()?);
+        HeaderPage::read(&self.open(Dir::Wal, &newest).ok()?)
+            .ok()?
+            .header()
+            .err()
     }
 
     pub(crate) fn of_any_version(path: &Path) -> Result<Source> {
@@ -247,8 +253,15 @@ impl Source {
 
     /// The control file, unless it is missing or damaged.
     pub(crate) fn control(&self) -> Option<Control> {
-        let copies = read_copies(&self.open(Dir::Root, CONTROL_NAME).ok()?);
-        Control::from_copies(copies.map(|copy| copy.unwrap_or(Err(HeaderError::Damaged)))).ok()
+        self.read_control().ok()
+    }
+
+    /// A missing or unreadable file counts as damaged.
+    fn read_control(&self) -> std::result::Result<Control, HeaderError> {
+        let file = self
+            .open(Dir::Root, CONTROL_NAME)
+            .map_err(|_| HeaderError::Damaged)?;
+        Control::from_copies(read_copies(&file).map(|copy| copy.unwrap_or(Err(HeaderError::Damaged))))
     }
 
     /// The truncation that a cluster node has begun. The log may still contain the records that it removes.

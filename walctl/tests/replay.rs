@@ -69,7 +69,7 @@ fn points_outside_the_log_or_after_damage_are_refused() {
         ("missing-segment", "--to-lsn 8576", 5, "lsn 3148 to 5845"),
         ("missing-control", "--to-lsn 8576", 0, "HOLE"),
         ("newer-format", "--to-lsn 5845", 0, "FOREIGN"),
-        ("newer-format", "--to-lsn 8576", 6, "newer format"),
+        ("newer-format", "--to-lsn 8576", 6, "unsupported format"),
         ("foreign-node", "--to-lsn 8576", 6, "another node"),
         ("new-empty", "", 1, "contains no log"),
     ] {

@@ -58,12 +58,9 @@ pub enum HeaderError {
     /// Wrong magic, checksum or layout.
     #[error("damaged header")]
     Damaged,
-    /// Undamaged, written by a newer version.
-    #[error("format {0}, this version reads up to {FORMAT_VERSION}")]
-    NewerFormat(u32),
-    /// Undamaged, written by version 0.1.0.
-    #[error("format {0} of version 0.1.0; convert the data with `walctl convert`")]
-    OlderFormat(u32),
+    /// Undamaged, but too old or too new.
+    #[error("format {0}, this version reads {OLDEST_FORMAT} to {FORMAT_VERSION}")]
+    OtherFormat(u32),
 }
 
 impl HeaderError {
@@ -71,8 +68,7 @@ impl HeaderError {
     pub(crate) fn of_format(format: u32) -> HeaderError {
         match format {
             0 => HeaderError::Damaged,
-            1..OLDEST_FORMAT => HeaderError::OlderFormat(format),
-            _ => HeaderError::NewerFormat(format),
+            _ => HeaderError::OtherFormat(format),
         }
     }
 }

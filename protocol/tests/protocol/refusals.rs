@@ -207,10 +207,10 @@ fn reports_other_formats_and_treats_version_0_as_damage() {
         let newer = 5;
         for (version, expected) in [
             (0, HeaderError::Damaged),
-            (1, HeaderError::OlderFormat(1)),
-            (2, HeaderError::OlderFormat(2)),
-            (newer, HeaderError::NewerFormat(newer)),
-            (u32::MAX, HeaderError::NewerFormat(u32::MAX)),
+            (1, HeaderError::OtherFormat(1)),
+            (2, HeaderError::OtherFormat(2)),
+            (newer, HeaderError::OtherFormat(newer)),
+            (u32::MAX, HeaderError::OtherFormat(u32::MAX)),
         ] {
             let mut bytes = bytes(file, name);
             bytes[8..12].copy_from_slice(&version.to_le_bytes());

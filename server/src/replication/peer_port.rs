@@ -173,7 +173,7 @@ impl PeerPort {
             LinkKind::Shard if hello.format < FORMAT_VERSION => {
                 let error = io::Error::new(
                     ErrorKind::InvalidData,
-                    "it runs version 0.1.0; upgrade all shards",
+                    "it has an older log format; upgrade all shards",
                 );
                 self.log_rejection(&handshake, source.ip(), &error);
             }

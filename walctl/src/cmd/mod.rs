@@ -1,6 +1,5 @@
 //! One module per command. Each has its options (`Args`) and a `run` function.
 
-pub(crate) mod convert;
 pub(crate) mod diff;
 pub(crate) mod dump;
 pub(crate) mod fetch;

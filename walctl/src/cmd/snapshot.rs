@@ -141,9 +141,7 @@ fn describe_problem(problem: &SnapshotProblem) -> (Exit, Object) {
     let (exit, offset, crcs) = match problem {
         SnapshotProblem::Damaged { offset, crcs, .. } => (Exit::Rot, Some(offset), *crcs),
         SnapshotProblem::Unreadable { offset, .. } => (Exit::ReadError, Some(offset), None),
-        SnapshotProblem::NewerFormat(_)
-        | SnapshotProblem::OlderFormat(_)
-        | SnapshotProblem::OtherCluster(_) => (Exit::Foreign, None, None),
+        SnapshotProblem::OtherFormat(_) | SnapshotProblem::OtherCluster(_) => (Exit::Foreign, None, None),
     };
     let (expected, found) = crcs.unzip();
     (

@@ -27,12 +27,10 @@ pub(super) fn diagnose(
         let file = source.open(Dir::Wal, segment)?;
         let (cause, message) = match error {
             None => match HeaderPage::read(&file)?.header() {
-                Err(HeaderError::OlderFormat(_)) => {
-                    (Cause::Foreign, "the segment has a format of version 0.1.0")
-                }
-                Err(HeaderError::NewerFormat(_)) => {
-                    (Cause::Foreign, "the segment has a newer format; upgrade walctl")
-                }
+                Err(HeaderError::OtherFormat(_)) => (
+                    Cause::Foreign,
+                    "the segment has an unsupported format; use the walctl of its version",
+                ),
                 _ if is_zero_from(&file, SEGMENT_HEADER_BYTES as u64)? => {
                     (Cause::Missing, "the segment is empty")
                 }

@@ -140,7 +140,7 @@ pub(crate) enum Cause {
     Corrupt,
     Missing,
     Unreadable,
-    /// A newer format, or a segment of another node. The iterator never continues after it.
+    /// An unsupported format, or a segment of another node. The iterator never continues after it.
     Foreign,
     /// The running server removed old segments before the iterator reached them. This is not damage.
     Retention,

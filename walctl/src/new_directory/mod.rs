@@ -1,4 +1,4 @@
-//! Turns a state into a new data directory, for `restore` and `convert`.
+//! Turns a state into a new data directory, for `restore`.
 
 mod origin;
 pub(crate) mod staging;

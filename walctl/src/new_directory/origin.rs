@@ -39,11 +39,11 @@ pub(crate) fn origin(
     })
 }
 
-/// Inserts an epoch whose log is not kept. It has positions for this many items and their Seals.
+/// Inserts an epoch whose log is not kept.
 ///
 /// Any other node of the cluster then needs a full copy. It must not resume, because the new log refers to result files
 /// that only this directory has, such as those of the open span.
-pub(crate) fn skip_epoch(origin: &mut Origin, items: u64) -> Result<()> {
+pub(crate) fn skip_epoch(origin: &mut Origin) -> Result<()> {
     origin.highest_epoch = origin.highest_epoch.saturating_add(1);
     let epoch = Epoch {
         number: origin.highest_epoch,
@@ -54,6 +54,6 @@ pub(crate) fn skip_epoch(origin: &mut Origin, items: u64) -> Result<()> {
         node: origin.node,
         first_lsn: origin.lsn,
     });
-    origin.lsn = origin.lsn.plus(epoch_start_bytes() + 2 * items);
+    origin.lsn = origin.lsn.plus(epoch_start_bytes());
     Ok(())
 }

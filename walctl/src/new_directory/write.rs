@@ -90,7 +90,7 @@ fn chunks(state: &State, at: Lsn, cursor: &mut SnapshotCursor) -> impl Iterator<
     })
 }
 
-pub(crate) fn random() -> Result<[u8; 16]> {
+pub(super) fn random() -> Result<[u8; 16]> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).context("reading random bytes")?;
     Ok(bytes)

@@ -16,6 +16,6 @@ mod target;
 pub(crate) use base::load_snapshot;
 pub(crate) use builder::{Built, build};
 pub(crate) use data::{State, idem_record};
-pub(crate) use keys::{Key, Totals, string};
+pub(crate) use keys::{Totals, string};
 pub(crate) use loss::Loss;
 pub(crate) use target::{Point, Target};

@@ -59,12 +59,9 @@ pub enum SnapshotProblem {
         /// How far the file was read.
         offset: u64,
     },
-    /// The header is intact, but has a newer format.
-    #[error("format {0} is newer than this version reads")]
-    NewerFormat(u32),
-    /// The header is intact, but has a format of version 0.1.0.
-    #[error("it has {}", HeaderError::OlderFormat(*.0))]
-    OlderFormat(u32),
+    /// The header is intact, but its format is too old or too new.
+    #[error("it has {}", HeaderError::OtherFormat(*.0))]
+    OtherFormat(u32),
     /// The header is intact, but belongs to another cluster.
     #[error("it belongs to cluster {0}")]
     OtherCluster(ClusterId),
@@ -113,8 +110,7 @@ pub(crate) fn read_file_list(file: impl StorageFile) -> Result<Vec<ListedFile>, 
 
 fn decode_header(bytes: &[u8]) -> Result<SnapshotHeader, SnapshotProblem> {
     SnapshotHeader::decode(bytes).map_err(|error| match error {
-        HeaderError::NewerFormat(format) => SnapshotProblem::NewerFormat(format),
-        HeaderError::OlderFormat(format) => SnapshotProblem::OlderFormat(format),
+        HeaderError::OtherFormat(format) => SnapshotProblem::OtherFormat(format),
         HeaderError::Damaged => damaged("damaged header", 0),
     })
 }

@@ -122,18 +122,6 @@ pub(super) fn is_new<S: Storage>(
     }
 }
 
-/// Whether the log has a format of version 0.1.0. One old file in a newer log does not count.
-pub(super) fn needs_conversion(control: &ControlStatus, segments: &[SegmentFile]) -> bool {
-    let error = match control {
-        ControlStatus::Valid(_) => None,
-        ControlStatus::OtherFormat(error) => Some(*error),
-        _ => segments
-            .last()
-            .and_then(|newest| newest.read.as_ref().ok()?.1.header().err()),
-    };
-    matches!(error, Some(HeaderError::OlderFormat(_)))
-}
-
 /// The expected node and cluster ids: from the control file, or else from the newest valid segment header.
 pub(super) fn identity(control: &ControlStatus, segments: &[SegmentFile]) -> Option<(NodeId, ClusterId)> {
     match control {
@@ -222,9 +210,9 @@ fn snapshot_finding(name: &str, problem: &SnapshotProblem) -> Finding {
     let (kind, offset, crcs) = match *problem {
         SnapshotProblem::Damaged { offset, crcs, .. } => (FindingKind::Warning, offset, crcs),
         SnapshotProblem::Unreadable { offset, .. } => (FindingKind::Warning, offset, None),
-        SnapshotProblem::NewerFormat(_)
-        | SnapshotProblem::OlderFormat(_)
-        | SnapshotProblem::OtherCluster(_) => (FindingKind::Row(Row::H), 0, None),
+        SnapshotProblem::OtherFormat(_) | SnapshotProblem::OtherCluster(_) => {
+            (FindingKind::Row(Row::H), 0, None)
+        }
     };
     Finding::new(kind, format!("snapshot cannot be used: {problem}"))
         .at(Dir::Snap, name, offset)

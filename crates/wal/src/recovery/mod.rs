@@ -20,7 +20,7 @@
 //! | row | found | verdict |
 //! |---|---|---|
 //! | I | a read fails | `IO_ERROR`, refuse |
-//! | H | a newer format, another cluster or node, an unknown opcode | `FOREIGN`, refuse |
+//! | H | an unsupported format, another cluster or node, an unknown opcode | `FOREIGN`, refuse |
 //! | G | a required file is missing, misnamed or too short | `HOLE`, refuse |
 //! | J | valid checksums, contradictory contents | `BUG`, refuse |
 //! | F | data that was durable is damaged | `ROT`, refuse |

@@ -240,8 +240,6 @@ pub struct LogReport {
     pub end: Option<LogEnd>,
     /// The name of an uninitialized newest segment. The verdict ignores it, and a start moves it aside.
     pub(crate) uninitialized: Option<String>,
-    /// Version 0.1.0 has written the directory. The verdict is FOREIGN.
-    pub needs_conversion: bool,
     /// The end of each DropFile record.
     pub(super) dropped: BTreeMap<FileId, Lsn>,
     /// The lsn below which no failover can truncate the log, and the time of the last scanned record below it.

@@ -29,14 +29,8 @@ use crate::snapshot::{FinishedSnapshot, SnapshotWriter};
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
 
-/// The next steps after `dir` was refused with `report`. The last line is the [`restore_command`] or the [`convert_command`].
+/// The next steps after `dir` was refused with `report`. The last line is the [`restore_command`].
 pub fn refusal_advice(report: &LogReport, dir: &Path) -> String {
-    if report.needs_conversion {
-        return format!(
-            "Next: convert this data of version 0.1.0. In a cluster, stop all nodes and convert only the last primary:\n  {}",
-            convert_command(dir)
-        );
-    }
     let advice = match report.verdict {
         Verdict::Foreign => {
             "use the version that wrote these files, or move the foreign files away. If damage remains"
@@ -84,28 +78,23 @@ fn is_mount_point(dir: &Path) -> bool {
 
 /// The shell command that repairs `dir` into an unused directory beside it. The server and `walctl verify` print it.
 pub fn restore_command(dir: &Path) -> String {
-    command("restore", dir, "restored")
-}
-
-/// The same for a directory or an archive of version 0.1.0.
-pub fn convert_command(dir: &Path) -> String {
-    command("convert", dir, "converted")
-}
-
-fn command(verb: &str, dir: &Path, extension: &str) -> String {
     // Paths such as `.` have no name to extend, and a leading `-` would be parsed as an option.
     let dir = if dir.file_name().is_none() || dir.to_string_lossy().starts_with('-') {
         dir.canonicalize().unwrap_or_else(|_| dir.to_owned())
     } else {
         dir.to_owned()
     };
-    let mut new = dir.with_added_extension(extension);
+    let mut new = dir.with_added_extension("restored");
     for number in 2..100 {
         if new.exists() {
-            new = dir.with_added_extension(format!("{extension}-{number}"));
+            new = dir.with_added_extension(format!("restored-{number}"));
         }
     }
-    format!("walctl {verb} {} --into {}", shell_quote(&dir), shell_quote(&new))
+    format!(
+        "walctl restore {} --into {}",
+        shell_quote(&dir),
+        shell_quote(&new)
+    )
 }
 
 fn shell_quote(path: &Path) -> String {

@@ -69,7 +69,7 @@ impl Model {
 pub(crate) enum Policy {
     Always,
     Everysec,
-    /// No sync between rotations, as `appendfsync no` of version 0.1.0 did. It leaves the longest unsynced tails.
+    /// No sync between rotations. It leaves the longest unsynced tails.
     No,
 }
 

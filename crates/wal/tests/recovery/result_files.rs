@@ -1,13 +1,10 @@
-//! Starts with missing or dead result files, and with data of version 0.1.0.
-
-use std::path::Path;
+//! Starts with missing or dead result files, and with a log in an older format.
 
 use idem_protocol::control::Role;
 use idem_protocol::results::{Bucket, FileId, ListedFile, Place};
 use idem_protocol::snapshot::{SnapshotItem, SnapshotTrailer};
 use idem_protocol::wal::{Record, segment_name, snapshot_name};
 use idem_protocol::{Deadline, Lsn, UnixMs};
-use idem_wal::recovery::restore::refusal_advice;
 use idem_wal::recovery::{LogReport, Verdict, remove_dead_files};
 use idem_wal::results;
 use idem_wal::snapshot::SnapshotWriter;
@@ -199,7 +196,7 @@ fn a_cluster_node_removes_only_files_whose_death_is_committed() {
 }
 
 #[test]
-fn an_older_log_is_foreign_and_gets_the_command_that_converts_it() {
+fn an_older_log_is_foreign() {
     let (disk, ..) = history();
     let set_format = |bytes: &mut Vec<u8>, length: usize| {
         bytes[8] = 1;
@@ -207,18 +204,13 @@ fn an_older_log_is_foreign_and_gets_the_command_that_converts_it() {
         bytes.truncate(length);
         bytes.extend(crc.to_le_bytes());
     };
-    let advises_conversion = || {
-        let report = verify(&disk);
-        assert_eq!(report.verdict, Verdict::Foreign);
-        refusal_advice(&report, Path::new("old")).ends_with("\n  walctl convert old --into old.converted")
-    };
     disk.change(Dir::Wal, &segment_name(Lsn::ZERO), |bytes| set_format(bytes, 100));
-    assert!(!advises_conversion());
+    assert_eq!(verify(&disk).verdict, Verdict::Foreign);
     disk.change(Dir::Root, "control", |bytes| {
         let length = 16 + usize::from(bytes[12]);
         set_format(bytes, length);
     });
-    assert!(advises_conversion());
+    assert_eq!(verify(&disk).verdict, Verdict::Foreign);
     disk.remove(Dir::Root, "control");
-    assert!(advises_conversion());
+    assert_eq!(verify(&disk).verdict, Verdict::Foreign);
 }

@@ -60,7 +60,7 @@ pub(super) fn prepare(args: &Args, source: &Source, mut bad_files: BTreeSet<File
             .apply(state.lsn, state.time, 0, &Record::Ownership { body });
     }
     if args.same_cluster && !state.keyspace.catalog().is_empty() {
-        skip_epoch(&mut origin, 0)?;
+        skip_epoch(&mut origin)?;
     }
     if args.verify {
         bad_files.extend(plan::find_damaged(source, &state));

@@ -2,7 +2,7 @@
 
 use idem_cli::text::Time;
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::recovery::restore::{convert_command, restore_command};
+use idem_wal::recovery::restore::restore_command;
 use idem_wal::recovery::{Finding, FindingKind, Location, LogReport, Row};
 use idem_wal::storage::Dir;
 
@@ -102,10 +102,7 @@ fn meaning(report: &LogReport) -> &'static str {
         }
         Row::F => "synced data is corrupt; the server refuses to start",
         Row::G => "a required file is missing, too short or unusable; the server refuses to start",
-        Row::H if report.needs_conversion => {
-            "version 0.1.0 has written this data; the server refuses to start"
-        }
-        Row::H => "a file is from another node, cluster or newer version; the server refuses to start",
+        Row::H => "a file is from another node, cluster or version; the server refuses to start",
         Row::I => "a read failed; the server refuses to start",
         Row::J => "checksums are valid but the contents contradict each other; the server refuses to start",
     }
@@ -284,9 +281,7 @@ fn has_lost_keys(report: &LogReport) -> bool {
 
 /// The command that makes a usable directory from a refused one.
 fn next_command(source: &Source, report: &LogReport) -> String {
-    if report.needs_conversion {
-        convert_command(source.path())
-    } else if has_lost_keys(report) {
+    if has_lost_keys(report) {
         // Without the flag, restore would link the damaged file.
         format!("{} --verify", restore_command(source.path()))
     } else {

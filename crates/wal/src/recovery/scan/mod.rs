@@ -56,7 +56,6 @@ impl<S: Storage> Scan<'_, S> {
             Err(error) => self.read_failed("the only segment", Dir::Wal, &segments[0].name, &error),
         }
         self.check_control(&control);
-        self.needs_conversion = inventory::needs_conversion(&control, &segments);
         if let ControlStatus::Valid(control) = &control
             && control.role == Role::ClusterNode
         {
@@ -191,7 +190,6 @@ impl<S: Storage> Scan<'_, S> {
             epochs: self.epochs,
             end,
             uninitialized: None,
-            needs_conversion: self.needs_conversion && row == Row::H,
             dropped: self.dropped,
             committed: self.committed,
         }

@@ -42,8 +42,7 @@ pub(in crate::recovery) struct Scan<'a, S: Storage> {
     pub(super) last_record_crc: u32,
     /// The snapshot trailers to compare with the log.
     pub(super) ends: Vec<SnapshotEnd>,
-    /// These three fields go into the report.
-    pub(super) needs_conversion: bool,
+    /// These two fields go into the report.
     pub(super) dropped: BTreeMap<FileId, Lsn>,
     pub(super) committed: (Lsn, UnixMs),
 }
@@ -105,7 +104,6 @@ impl<'a, S: Storage> Scan<'a, S> {
             mark: Lsn::ZERO,
             last_record_crc: 0,
             ends: Vec::new(),
-            needs_conversion: false,
             dropped: BTreeMap::new(),
             committed: (Lsn::MAX, UnixMs::ZERO),
         }
