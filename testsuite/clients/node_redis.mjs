@@ -43,7 +43,7 @@ async function checkConnect() {
     if (resp === 3) {
       // idemd does not support client-side caching. It must reject the request, or the client would read stale data.
       const options = { clientSideCache: { ttl: 0 }, RESP: 3, socket: { reconnectStrategy: false } };
-      await fails(connect(options), "client-side caching");
+      await fails(connect(options), "unknown subcommand 'TRACKING'");
       opened.pop();
     }
   }

@@ -66,7 +66,7 @@ def check_connect():
     if TARGET == "idemd" and RESP == 3:
         # idemd does not support client-side caching. It must reject the request, or the client would read stale data.
         cached = connect(cache_config=CacheConfig())
-        raises(redis.ResponseError, "client-side caching", lambda: cached.get("a"))
+        raises(redis.ResponseError, "unknown subcommand 'TRACKING'", lambda: cached.get("a"))
     equal(client.role()[0] in (b"master", "master"), True)
     raises(redis.ResponseError, "unknown command", lambda: client.execute_command("NOSUCHCOMMAND", "a"))
     raises(redis.ResponseError, "cluster support disabled", lambda: client.execute_command("CLUSTER", "INFO"))

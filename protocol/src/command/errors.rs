@@ -5,7 +5,6 @@
 
 use std::borrow::Cow;
 
-use super::removed::removed;
 use super::spec::CommandSpec;
 use crate::resp::Args;
 
@@ -23,15 +22,8 @@ pub fn wrong_arguments(full_name: &str) -> Text {
     format!("ERR wrong number of arguments for '{full_name}' command").into()
 }
 
-/// An unknown command, quoted with its first arguments. A removed command gets its advice instead.
+/// An unknown command, quoted with its first arguments.
 pub fn unknown_command(args: Args<'_>) -> Text {
-    if let Some(advice) = removed(args.name()) {
-        return format!(
-            "ERR unknown command '{}'. {advice}",
-            quoted(args.name(), QUOTED_BYTES)
-        )
-        .into();
-    }
     let mut text = format!(
         "ERR unknown command '{}', with args beginning with: ",
         quoted(args.name(), QUOTED_BYTES)
@@ -53,9 +45,8 @@ pub fn unknown_command(args: Args<'_>) -> Text {
 /// An unknown subcommand of `container`.
 pub fn unknown_subcommand(container: &CommandSpec, word: &[u8]) -> Text {
     let word = quoted(word, QUOTED_BYTES);
-    let help = format!("Try {} HELP.", container.name.to_ascii_uppercase());
-    let advice = removed(format!("{}|{word}", container.name).as_bytes()).unwrap_or(&help);
-    format!("ERR unknown subcommand '{word}'. {advice}").into()
+    let container = container.name.to_ascii_uppercase();
+    format!("ERR unknown subcommand '{word}'. Try {container} HELP.").into()
 }
 
 /// An invalid order or combination of arguments.

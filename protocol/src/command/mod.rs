@@ -21,14 +21,12 @@ pub mod errors;
 mod flags;
 mod glob;
 mod keys;
-mod removed;
 mod route;
 mod spec;
 mod table;
 
 pub use flags::{Categories, Flags};
 pub use keys::keys;
-pub use removed::removed;
 pub use route::{Route, is_http, resolve};
 pub use spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 pub use table::{all, lookup, spec};

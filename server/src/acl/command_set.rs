@@ -46,13 +46,7 @@ impl CommandSet {
 
     /// Applies `+target` or `-target`. The target is `@category`, `command` or `command|subcommand`.
     pub(super) fn apply(&mut self, allows: bool, target: &[u8]) -> Result<(), &'static str> {
-        let mut target = String::from_utf8_lossy(target).to_ascii_lowercase();
-        // Nothing checks the subcommands of a removed container. Their rules must not grow without bound.
-        if let Some((container, _)) = target.split_once('|')
-            && command::removed(container.as_bytes()).is_some()
-        {
-            target.truncate(container.len());
-        }
+        let target = String::from_utf8_lossy(target).to_ascii_lowercase();
         if target == "@all" {
             *self = CommandSet::new(allows);
             return Ok(());
@@ -70,12 +64,6 @@ impl CommandSet {
         self.rules.push((allows, target));
         Ok(())
     }
-
-    /// The targets that name a removed command, each with its advice.
-    pub(super) fn removed(&self) -> impl Iterator<Item = (&str, &'static str)> {
-        let targets = self.rules.iter().map(|(_, target)| target.as_str());
-        targets.filter_map(|target| Some((target, command::removed(target.as_bytes())?)))
-    }
 }
 
 impl fmt::Display for CommandSet {
@@ -89,10 +77,6 @@ impl fmt::Display for CommandSet {
 }
 
 fn select(target: &str) -> Result<Vec<Route>, &'static str> {
-    // A users file of an earlier version must not stop the start.
-    if command::removed(target.as_bytes()).is_some() {
-        return Ok(Vec::new());
-    }
     if target.starts_with('@') {
         let category = Categories::by_name(target.as_bytes()).ok_or(UNKNOWN)?;
         return Ok(routes()
@@ -127,16 +111,6 @@ mod tests {
                 let is_named = route.full_name() == target || route.spec.name == target;
                 assert_eq!(set.contains(route), is_named, "+{target}: {}", route.full_name());
             }
-        }
-    }
-
-    #[test]
-    fn a_rule_for_a_removed_command_changes_no_permission() {
-        for is_full in [false, true] {
-            let mut set = CommandSet::new(is_full);
-            set.apply(!is_full, b"SCRIPT|kill").unwrap();
-            assert!(routes().all(|route| set.contains(route) == is_full));
-            assert_eq!(set.removed().count(), 1);
         }
     }
 

@@ -14,11 +14,10 @@ use super::user::User;
 use super::users::{Users, check_protected_mode};
 use crate::config::Options;
 
-/// Reads all users, and warns about unprotected ones and outdated rules. The error names the file and its first invalid line.
+/// Reads all users, and warns about unprotected ones. The error names the file and its first invalid line.
 pub(crate) fn load(path: &Path, options: &Options) -> Result<Users, String> {
     let users = parse(path, options)?;
     warn_if_unprotected(&users);
-    users.iter().for_each(|user| user.warn_about_removed_commands());
     Ok(users)
 }
 

@@ -114,22 +114,6 @@ impl User {
         Ok(())
     }
 
-    /// Logs one line for all rules that name a removed command.
-    pub(crate) fn warn_about_removed_commands(&self) {
-        let rules = Vec::from_iter(
-            self.commands
-                .removed()
-                .map(|(target, advice)| format!("`{target}`: {advice}")),
-        );
-        if !rules.is_empty() {
-            tracing::warn!(
-                "the user `{}` has rules without effect, because their commands were removed. {}",
-                self.name,
-                rules.join(" ")
-            );
-        }
-    }
-
     pub(super) fn accepts(&self, password: Digest) -> bool {
         self.passwords.accepts(password) && self.is_enabled
     }

@@ -1,7 +1,6 @@
 //! `ACL`. LOAD and SAVE block all clients while they use the disk.
 
 use std::path::PathBuf;
-use std::time::Instant;
 
 use idem_engine::request::{count, excerpt};
 use idem_engine::{Request, limits};
@@ -14,7 +13,6 @@ use super::access::users_changed;
 use super::context::Context;
 use super::reply::{CommandResult, int, text, unknown_arguments};
 use crate::acl::{self, DEFAULT_USER, DenialLog, User, Users};
-use crate::clients::ClientLine;
 
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
     let users = &context.state.acl.users;
@@ -61,10 +59,6 @@ fn set_user<'a>(request: Request<'_>, context: &mut Context<'_>) -> CommandResul
     {
         return Err("ERR The peer port of this node would still need no password. Restart the nodes with cluster-secret-file first".into());
     }
-    let log = &mut context.state.client_log;
-    log.write(ClientLine::UsersChanged, Instant::now(), || {
-        user.warn_about_removed_commands()
-    });
     users
         .insert(user, context.state.config.options())
         .map_err(|error| format!("ERR {error}"))?;

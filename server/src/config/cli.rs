@@ -10,7 +10,7 @@ use idem_replica::Address;
 
 use super::Options;
 use super::error::ConfigError;
-use super::table::{Kind, OPTIONS, removed_option};
+use super::table::{Kind, OPTIONS};
 
 /// The definition of the command line.
 pub fn command() -> Command {
@@ -115,12 +115,6 @@ fn config_file_error(first: &OsString) -> Option<clap::Error> {
     Some(command().error(ErrorKind::UnknownArgument, message))
 }
 
-fn removed_flag_error(argument: &OsString) -> Option<clap::Error> {
-    let name = argument.to_str()?.strip_prefix("--")?.split('=').next()?;
-    let message = format!("unexpected argument '--{name}'{}", removed_option(name)?);
-    Some(command().error(ErrorKind::UnknownArgument, message))
-}
-
 /// The parsed command line, not yet applied.
 pub struct Flags {
     matches: clap::ArgMatches,
@@ -140,7 +134,6 @@ impl Flags {
         let matches = command().try_get_matches_from(&arguments).map_err(|error| {
             let specific = arguments.windows(3).find_map(split_address_error);
             specific
-                .or_else(|| arguments.iter().find_map(removed_flag_error))
                 .or_else(|| config_file_error(arguments.get(1)?))
                 .filter(|_| error.kind() == ErrorKind::UnknownArgument)
                 .unwrap_or(error)

@@ -75,22 +75,6 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_option_or_value_gets_advice() {
-        for (line, advice) in [
-            ("appendfsync = 'no'", "use everysec"),
-            ("maxmemory-policy = 'allkeys-lru'", "use allkeys-random"),
-            ("maxmemory-policy = 'volatile-lru'", "use volatile-ttl"),
-            ("enable-debug-command = 'local'", "use no"),
-            ("latency-monitor-threshold = 1", "use slowlog-log-slower-than"),
-        ] {
-            let error = apply_text("f", line, &mut Options::default())
-                .unwrap_err()
-                .to_string();
-            assert!(error.contains("was removed") && error.contains(advice), "{error}");
-        }
-    }
-
-    #[test]
     fn only_a_regular_file_of_bounded_length_is_read() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);

@@ -78,10 +78,7 @@ macro_rules! options {
             kind: kind(&$syntax, |options: &Options| &options.$field$(.$part)?),
             at_run_time: $at_run_time,
             choices: || choices(&$syntax, |options: &Options| &options.$field$(.$part)?),
-            set: |options, text| match removed_value($name, text) {
-                Some(advice) => Err(format!("`{text}` was removed; {advice}")),
-                None => $syntax.parse(text).map(|value| options.$field$(.$part)? = value),
-            },
+            set: |options, text| $syntax.parse(text).map(|value| options.$field$(.$part)? = value),
             get: |options| $syntax.format(&options.$field$(.$part)?),
         }),*];
     };

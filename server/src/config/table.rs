@@ -318,29 +318,9 @@ pub fn option(name: &str) -> Option<&'static OptionRow> {
     OPTIONS.iter().find(|row| row.name == name)
 }
 
-/// The advice for an option of an earlier version, as the end of an error message.
-pub(super) fn removed_option(name: &str) -> Option<&'static str> {
-    (name == "latency-monitor-threshold")
-        .then_some("; it was removed with LATENCY, use slowlog-log-slower-than")
-}
-
-/// The advice for a value of an earlier version.
-fn removed_value(name: &str, value: &str) -> Option<&'static str> {
-    Some(match (name, value) {
-        ("appendfsync", "no") => "use everysec, whose replies also do not wait for a sync",
-        ("maxmemory-policy", "allkeys-lru") => "use allkeys-random",
-        ("maxmemory-policy", "volatile-lru") => "use volatile-ttl or volatile-random",
-        ("enable-debug-command", "local") => "use no, or yes if only trusted clients can reach the server",
-        _ => return None,
-    })
-}
-
 /// The option that the unknown `name` probably means, as the end of an error message.
 pub(super) fn suggestion(name: &str) -> Option<String> {
     let name = name.to_ascii_lowercase().replace('_', "-");
-    if let Some(advice) = removed_option(&name) {
-        return Some(advice.to_owned());
-    }
     let likeness = |row: &OptionRow| {
         // A name without its prefix or its unit is as likely as a typing error.
         let is_part = name.len() >= 6 && row.name.contains(&name);

@@ -120,26 +120,3 @@ fn a_start_and_a_load_warn_about_unprotected_users() {
     logged("need no password");
     logged("placeholder passwords of these users: b");
 }
-
-#[test]
-fn a_rule_for_a_removed_command_only_logs_a_warning() {
-    let node = start(&format!(
-        "{USERS}\nuser old on nopass ~* +get +MSET -config|rewrite"
-    ));
-    let log = node.server().stderr();
-    assert!(log.contains("the user `old` has rules without effect"), "{log}");
-    assert!(
-        log.contains("Use SET in MULTI.") && log.contains("Edit the configuration file"),
-        "{log}"
-    );
-    check(
-        &mut node.client(),
-        "AUTH old x; GET k; MSET k v; SET k v",
-        "OK; nil; -ERR; -NOPERM",
-    );
-    // Each change of the user repeats the warning, so the log must throttle it.
-    let changes = vec!["ACL SETUSER old +publish"; 500].join("; ");
-    assert!(!ask(&mut log_in(&node, "admin"), &changes).contains('-'));
-    let warnings = node.server().stderr().matches("Use a message broker").count();
-    assert!((1..250).contains(&warnings), "{warnings}");
-}
