@@ -141,11 +141,8 @@ impl Primary {
             Some(session) => session,
             None => {
                 let (connection, info) = self.deployment.connect(address, RESPONSE_TIMEOUT).await?;
-                // The node could get another id while the connection lasts. A shard of 0.1.0 has slots and no id.
-                if self.deployment.identity.get().is_some()
-                    && info.deployment().is_none()
-                    && info.number("shard_slots") == 0
-                {
+                // The node could get another id while the connection lasts.
+                if self.deployment.identity.get().is_some() && info.deployment().is_none() {
                     return Err(std::io::Error::other("the node has no deployment id yet").into());
                 }
                 let source = Rc::new(Source {

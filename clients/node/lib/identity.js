@@ -20,7 +20,7 @@ class Identity {
   /** Rejects unless the server belongs to the deployment. A server's id never changes during a connection. */
   async check(connection) {
     const id = await connection.send(["DEPLOYMENT"]).then(String, (error) => {
-      // Version 0.1.0 lacks the command.
+      // A server that is not idemd lacks the command.
       if (!error.message?.startsWith("ERR unknown command")) throw error;
     });
     if (id !== undefined && !ID.test(id)) throw new Error("unexpected reply to DEPLOYMENT; check that the server is idemd");

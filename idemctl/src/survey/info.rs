@@ -52,11 +52,8 @@ impl Info {
         self.0.keys().filter_map(move |name| name.strip_prefix(prefix))
     }
 
-    /// Version 0.1.0 lacks the field. Without shards, the replication id of its primary begins with the same id.
     pub(crate) fn deployment(&self) -> Option<ClusterId> {
-        let is_whole = self.is_serving() && self.is("cluster_enabled", "0");
-        let old = || self.get("master_replid").filter(|_| is_whole)?.get(..32);
-        self.get("deployment_id").or_else(old)?.parse().ok()
+        self.get("deployment_id")?.parse().ok()
     }
 
     /// The role and the figures of a loading server describe an empty log.

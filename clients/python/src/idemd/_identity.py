@@ -32,7 +32,7 @@ class Identity:
         try:
             seen = connection.read_response(disable_decoding=True).decode()
         except redis.ResponseError as error:
-            # Version 0.1.0 has no id, and this error has no code of its own.
+            # A server that is not idemd has no id, and this error has no code of its own.
             if not str(error).startswith("unknown command"):
                 raise
             seen = None
