@@ -34,6 +34,10 @@ pub const SLOT_BYTES: usize = 64 << 10;
 /// Bytes before the body: magic, format, length.
 const PREFIX_BYTES: usize = 16;
 
+/// The pending change after REPLICAOF: the replica may resync from a primary that lacks its epoch.
+pub const PENDING_RESYNC: u8 = 1;
+/// The pending change of a new copy. Its detail names the old log's directory in `diverged/`.
+pub const PENDING_INSTALL: u8 = 2;
 /// The pending change of a cluster node that is truncating a diverged tail. The next start completes the truncation.
 pub const PENDING_REWIND: u8 = 4;
 /// The pending change of a restored directory until its first start. The detail is the restore's UTC date, as `YYYY-MM-DD`.

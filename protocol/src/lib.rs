@@ -22,6 +22,7 @@
 
 #![forbid(unsafe_code)]
 
+mod address;
 pub mod command;
 pub mod control;
 pub mod cursor;
@@ -42,6 +43,7 @@ pub mod snapshot;
 pub mod time;
 pub mod wal;
 
+pub use address::{Address, NodeAddress};
 pub use ids::{ClusterId, DeploymentId, Epoch, HistoryEntry, NodeId};
 pub use lsn::Lsn;
 pub use time::{Deadline, UnixMs};

@@ -3,11 +3,10 @@
 use std::io;
 use std::ops::Range;
 
+use idem_link::feeder::CHUNK_BYTES;
 use idem_protocol::Lsn;
 use idem_wal::reader::LogTail;
 use idem_wal::storage::DiskStorage;
-
-use crate::feeder::CHUNK_BYTES;
 
 pub(crate) enum Cursor {
     Open(Box<LogTail<DiskStorage>>),

@@ -5,14 +5,13 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use idem_link::feeder::{CHUNK_BYTES, Feeder};
+use idem_link::{LinkError, Progress};
 use idem_protocol::wal::FRAME_HEADER_BYTES;
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::batch::{GROUP_BYTES_MAX, Group};
 
-use crate::error::LinkError;
-use crate::feeder::{CHUNK_BYTES, Feeder};
 use crate::link::Link;
-use crate::progress::Progress;
 
 /// A group is dropped once this much log follows it.
 const BACKLOG_BYTES: u64 = 2 << 20;

@@ -6,11 +6,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use idem_protocol::control::{Control, Role};
+use idem_link::follower::{Follower, Step};
+use idem_link::history::{hello, newest_epoch};
+use idem_link::{LinkError, NodeList};
+use idem_protocol::control::{Control, PENDING_INSTALL, Role};
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{RawRecord, Record, scan, snapshot_name};
-use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
+use idem_protocol::{Address, Epoch, Lsn, NodeId, UnixMs};
 use idem_transport::Dialer;
 use idem_wal::batch::{NotReserved, Spare};
 use idem_wal::control::ControlFile;
@@ -21,13 +24,8 @@ use idem_wal::storage::durable::{sync_directory, sync_file};
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 use idem_wal::{FatalError, WriteError};
 
-use crate::Address;
-use crate::error::LinkError;
-use crate::follower::{Follower, Step};
-use crate::history::{hello, newest_epoch};
 use crate::install::{self, Keep};
 use crate::link::LinkHandle;
-use crate::node_list::NodeList;
 use crate::receiver::Receiver;
 use crate::result_files::Transfer;
 
@@ -69,7 +67,7 @@ impl Copied {
         let name = install::unused_name(&self.dir, epoch, end);
         Ok(self.control.publish(|control| {
             control.newest_epoch = control.newest_epoch.max(old_epoch);
-            (control.pending_change, control.pending_detail) = (install::PENDING_INSTALL, name)
+            (control.pending_change, control.pending_detail) = (PENDING_INSTALL, name)
         })?)
     }
 }

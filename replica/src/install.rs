@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use idem_protocol::control::Control;
+use idem_protocol::control::{Control, PENDING_INSTALL};
 use idem_protocol::wal::segment_name;
 use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
 use idem_wal::control::CONTROL_NAME;
@@ -22,12 +22,6 @@ use idem_wal::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX};
 use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::{Dir, DiskStorage};
 use idem_wal::{FatalError, WriteError, results};
-
-/// The control file's pending change after REPLICAOF: the replica may resync from a primary that lacks its epoch.
-pub const PENDING_RESYNC: u8 = 1;
-
-/// The pending change of a new copy. Its detail names the old log's directory in `diverged/`.
-pub(crate) const PENDING_INSTALL: u8 = 2;
 
 /// The name in `diverged/` of a log that is not kept, because the copy has all its records.
 const UNKEPT_NAME: &str = "0-0";

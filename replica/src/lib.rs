@@ -6,7 +6,7 @@
 //!  the owner ◀─── acks ◀──────┘                                     └─▶ first_copy ─▶ next/ ─▶ install
 //! ```
 //!
-//! [`feeder`], [`follower`] and [`history`] hold the rules and do no I/O. [`sender`] and [`receiver`] drive
+//! [`feeder`], [`follower`] and [`history`] come from `idem-link`, and hold the rules. [`sender`] and [`receiver`] drive
 //! them on one thread per link, because reading the log and writing a copy block on the disk. The server takes over a link that needs
 //! no disk: a streaming [`receiver`], and a [`direct`] sender of a cluster.
 //!
@@ -14,8 +14,6 @@
 //!
 //! * `replica durable ≤ sent ≤ the primary's barrier`. A replica never holds a record that the sync policy has not released.
 //!   Only the nodes of a cluster receive records earlier, because the barrier waits for them.
-//! * A replica continues only if its log is a prefix of the primary's log. Both sides check this.
-//! * The follower passes on only whole records with a valid CRC, layout, lsn and time.
 //! * A slow replica reads from the log on disk. It costs the primary one frame and one message of memory.
 //! * A copy is committed only if it has every result file that is live at its end.
 //! * After a full resync, an old log that has more than the copy moves to `diverged/`.
@@ -28,32 +26,17 @@
 
 mod cursor;
 pub mod direct;
-mod error;
-mod event;
-pub mod feeder;
 pub mod first_copy;
-pub mod follower;
-pub mod history;
-mod inbox;
 pub mod install;
 mod link;
-mod node_list;
-mod progress;
 pub mod receiver;
-mod reconnect;
 pub mod repair;
 mod result_files;
 pub mod sender;
 
-pub use error::LinkError;
-pub use event::LinkEvent;
-pub use follower::Fence;
-pub use idem_transport::Address;
-pub use inbox::Inbox;
+pub use idem_link::{Fence, Inbox, LinkError, LinkEvent, NodeList, Progress, feeder, follower, history};
+pub use idem_protocol::Address;
 pub use link::{Link, LinkHandle};
-pub use node_list::NodeList;
-pub use progress::Progress;
-pub use reconnect::reconnect_delay;
 
 /// A file with this name marks a directory as a backup. walctl writes it, and the server refuses to start beside it.
 pub const BACKUP_MARKER: &str = "backup.txt";

@@ -7,14 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
-use idem_protocol::Lsn;
+use idem_link::{LinkError, Refusal};
 use idem_protocol::repl::{self, Message};
+use idem_protocol::{Address, Lsn};
 use idem_transport::{Dialer, Stream};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::io::Errno;
-
-use crate::Address;
-use crate::error::LinkError;
 
 /// The minimum free space for one read.
 const READ_BYTES: usize = 256 << 10;
@@ -261,15 +259,6 @@ fn must_wait(error: &io::Error) -> bool {
         error.kind(),
         io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
     )
-}
-
-/// The codes of a refuse message.
-#[derive(Clone, Copy)]
-pub(crate) enum Refusal {
-    NotPrimary = 1,
-    OlderFormat = 2,
-    /// The text has the reason.
-    Other = 3,
 }
 
 #[cfg(test)]

@@ -2,20 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use idem_protocol::Lsn;
+use idem_link::feeder::HEARTBEAT_EVERY;
+use idem_link::follower::{Follower, Step};
+use idem_link::history::{Relation, compare};
+use idem_link::{LinkError, Progress};
 use idem_protocol::repl::{Hello, Message};
+use idem_protocol::{Address, Lsn};
 use idem_transport::Dialer;
 use idem_wal::WriteError;
 use idem_wal::storage::durable::{sync_file, write_all_at};
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage};
 
-use crate::Address;
-use crate::error::LinkError;
-use crate::feeder::HEARTBEAT_EVERY;
-use crate::follower::{Follower, Step};
-use crate::history::{Relation, compare};
 use crate::link::{Link, LinkHandle};
-use crate::progress::Progress;
 
 /// The replica drops a link after this long without a byte: one hundred missed heartbeats.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
 
+use idem_link::{LinkError, sanitize};
 use idem_protocol::repl::{Hello, LinkKind, Message};
 use idem_protocol::results::ListedFile;
 use idem_transport::{Address, Dialer, Stream};
@@ -15,7 +16,6 @@ use idem_wal::scrub;
 use idem_wal::storage::durable::{sync_directory, sync_file, write_all_at};
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
-use crate::error::{LinkError, sanitize};
 use crate::link::{Link, LinkHandle};
 use crate::receiver::SYNC_EVERY_BYTES;
 

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, thread};
 
+use idem_link::LinkError;
+use idem_link::follower::Step;
 use idem_protocol::Lsn;
 use idem_protocol::repl::Message;
 use idem_protocol::results::{FileId, ListedFile};
@@ -15,8 +17,6 @@ use idem_wal::results::{self, marks};
 use idem_wal::storage::durable::{sync_directory, sync_file};
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage};
 
-use crate::error::LinkError;
-use crate::follower::Step;
 use crate::install;
 use crate::receiver::Receiver;
 

@@ -6,8 +6,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
-use idem_transport::{Address, NodeAddress};
+use idem_protocol::{Address, ClusterId, Lsn, NodeAddress, NodeId, UnixMs};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
 /// Names the primary and the nodes that count for replies. Raft keeps it.

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use idem_tls_errors::{TLS_REQUIRED, looks_like_tls};
 
-use crate::address::Address;
+use crate::Address;
 use crate::certificates::Tls;
 use crate::connect::connect_any;
 use crate::names::Names;

@@ -18,7 +18,6 @@
 
 #![forbid(unsafe_code)]
 
-mod address;
 mod async_stream;
 mod certificates;
 mod connect;
@@ -30,10 +29,10 @@ mod session;
 mod stream;
 mod uses;
 
-pub use address::{Address, NodeAddress};
 pub use async_stream::AsyncStream;
 pub use certificates::{ClientAuth, Tls, TlsFiles, read_roots};
 pub use dial::{Dialer, Login};
+pub use idem_protocol::{Address, NodeAddress};
 pub use idem_tls_errors::looks_like_tls;
 pub use peer::{Handshake, PEER_MAGIC, PeerAuth, Secrets};
 pub use stream::Stream;

@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
+use idem_link::feeder::HEARTBEAT_EVERY;
+use idem_link::history::{Relation, compare, newest_epoch};
+use idem_link::{LinkError, Refusal, SourceRole};
 use idem_protocol::repl::{Hello, LinkKind, Message};
 use idem_protocol::results::FileId;
 use idem_protocol::wal::snapshot_name;
@@ -14,27 +17,12 @@ use idem_wal::retention::{Pin, Pins};
 use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
-use crate::Address;
-use crate::error::LinkError;
-use crate::feeder::HEARTBEAT_EVERY;
-use crate::history::{Relation, compare, newest_epoch};
-use crate::link::{Link, Refusal};
+use crate::link::Link;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A pin may always hold this much new log, however small the copy is.
 const PINNED_BYTES_MIN: u64 = 1 << 30;
-
-/// The role of the node that accepted a link.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SourceRole {
-    /// A primary that does not wait for this replica. The sender times the heartbeats.
-    Primary,
-    /// A cluster's primary that serves one of its nodes. [`LinkHandle::send_read_index`] causes the heartbeats.
-    ClusterPrimary,
-    /// A replica, with its primary if that is known. The sender refuses the link.
-    Replica(Option<Address>),
-}
 
 /// The node that accepted a link.
 pub struct Source {

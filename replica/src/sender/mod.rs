@@ -7,10 +7,13 @@ use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
 
-use idem_protocol::Lsn;
+use idem_link::feeder::{CHUNK_BYTES, Feeder, HEARTBEAT_EVERY};
+use idem_link::history::newest_epoch;
+use idem_link::{LinkError, LinkEvent};
 use idem_protocol::repl::{LinkKind, Message};
 use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::snapshot_name;
+use idem_protocol::{Address, Lsn};
 use idem_transport::Stream;
 use idem_wal::reader::LogTail;
 use idem_wal::results;
@@ -19,18 +22,14 @@ use idem_wal::storage::durable::read_exact_or_end;
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use self::handshake::{cannot_start, choose_start, exchange_hellos, pin_copy, unreadable};
-use crate::Address;
 use crate::cursor::Cursor;
 use crate::direct::DirectSender;
-use crate::error::LinkError;
-use crate::event::LinkEvent;
-use crate::feeder::{CHUNK_BYTES, Feeder, HEARTBEAT_EVERY};
-use crate::history::newest_epoch;
 use crate::link::{Link, LinkHandle};
 use crate::repair;
 use crate::result_files::BATCH_FILES;
 
-pub use self::handshake::{Source, SourceRole};
+pub use self::handshake::Source;
+pub use idem_link::SourceRole;
 
 /// A link that has returned to its thread stays there this long. Each return reads up to one segment.
 const LEND_AFTER: Duration = Duration::from_secs(1);

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use idem_link::Progress;
 use idem_protocol::{Lsn, NodeId};
-use idem_replica::Progress;
 
 use super::election::Election;
 use super::health::Health;

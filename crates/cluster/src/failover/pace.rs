@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idem_replica::Progress;
+use idem_link::Progress;
 
 /// A node is slow once most of its acks have been behind for this long.
 const SLOW_AFTER: Duration = Duration::from_secs(1);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idem_replica::Progress;
+use idem_link::Progress;
 
 use super::backoff::Backoff;
 use super::inputs::Timeouts;

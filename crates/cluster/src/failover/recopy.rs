@@ -3,13 +3,13 @@
 //! The node keeps its id. A primary of the stored epoch or a later one has every record that this node has acknowledged,
 //! except for those that can no longer commit. The finished copy is thus as good as the lost log.
 
+use idem_link::LinkError;
+use idem_link::follower::Fence;
+use idem_link::history::check_committed;
 use idem_protocol::control::Control;
 use idem_protocol::repl::{Hello, HelloEpoch};
 use idem_protocol::wal::{EpochReason, Record};
 use idem_protocol::{Epoch, Lsn, UnixMs};
-use idem_replica::LinkError;
-use idem_replica::follower::Fence;
-use idem_replica::history::check_committed;
 
 use crate::register::{ClockReport, NodeStatus, Problem, Topology, Voter};
 
@@ -155,7 +155,7 @@ mod tests {
                 epoch: epoch(number),
                 first_lsn: Lsn::new(first),
             };
-            let mut primary = idem_replica::history::hello(OTHER, LinkKind::Replica, String::new(), None);
+            let mut primary = idem_link::history::hello(OTHER, LinkKind::Replica, String::new(), None);
             (primary.history, primary.durable) = (epochs.iter().map(entry).collect(), Lsn::new(end));
             assert_eq!(
                 Recopy(&control()).check(&primary).is_ok(),

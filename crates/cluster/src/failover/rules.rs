@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use idem_link::{Fence, Progress};
 use idem_protocol::{Lsn, NodeId};
-use idem_replica::{Fence, Progress};
 
 use crate::register::Register;
 

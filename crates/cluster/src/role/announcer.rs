@@ -1,7 +1,6 @@
 //! Notices the changes of the living primary that Sentinel clients must learn of.
 
-use idem_protocol::NodeId;
-use idem_replica::Address;
+use idem_protocol::{Address, NodeId};
 
 use super::effect::{Announcement, Effect};
 use super::local::Local;

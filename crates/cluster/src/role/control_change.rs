@@ -1,9 +1,8 @@
 //! The updates of the control file that the state machine asks for.
 
 use idem_protocol::Epoch;
-use idem_protocol::control::{Control, Role};
+use idem_protocol::control::{Control, PENDING_RESYNC, Role};
 use idem_protocol::horizon::HorizonCause;
-use idem_replica::install::PENDING_RESYNC;
 
 /// An update of the control file.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use idem_protocol::{Lsn, NodeId};
-use idem_replica::{Address, LinkError, LinkEvent, Progress};
+use idem_link::{LinkError, LinkEvent, Progress};
+use idem_protocol::{Address, Lsn, NodeId};
 
 use super::effect::{Effect, Level};
 use super::event::LinkId;

@@ -1,11 +1,10 @@
 //! The outputs of the state machine.
 
+use idem_link::follower::Follower;
+use idem_link::{Fence, NodeList, Progress, SourceRole};
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::repl::Hello;
-use idem_protocol::{ClusterId, Lsn, UnixMs};
-use idem_replica::follower::Follower;
-use idem_replica::sender::SourceRole;
-use idem_replica::{Address, Fence, NodeList, Progress};
+use idem_protocol::{Address, ClusterId, Lsn, UnixMs};
 
 use super::control_change::ControlChange;
 use super::event::LinkId;

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
-use idem_replica::LinkEvent;
-use idem_transport::Address;
+use idem_link::LinkEvent;
+use idem_protocol::{Address, Epoch, Lsn, NodeId, UnixMs};
 
 use super::control_change::ControlChange;
 use crate::failover::{LogState, Timeouts};

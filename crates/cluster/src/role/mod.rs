@@ -32,12 +32,10 @@ mod upstream;
 
 use std::time::Duration;
 
-use idem_protocol::NodeId;
-use idem_protocol::control::{self, Control};
+use idem_link::{LinkEvent, NodeList, Progress, SourceRole};
+use idem_protocol::control::{self, Control, PENDING_RESYNC};
 use idem_protocol::horizon::HorizonCause;
-use idem_replica::install::PENDING_RESYNC;
-use idem_replica::sender::SourceRole;
-use idem_replica::{Address, LinkEvent, NodeList, Progress};
+use idem_protocol::{Address, NodeId};
 
 use self::cluster_node::ClusterNode;
 pub use self::cluster_node::{

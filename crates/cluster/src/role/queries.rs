@@ -1,7 +1,7 @@
 //! The questions that commands and connections ask the state machine. Only a required read index changes it.
 
-use idem_protocol::{Lsn, NodeId, UnixMs};
-use idem_replica::{Address, NodeList};
+use idem_link::NodeList;
+use idem_protocol::{Address, Lsn, NodeId, UnixMs};
 
 use super::cluster_node::{Access, Admission, ClusterNode, Overview};
 use super::control_change::ControlChange;

@@ -3,8 +3,8 @@
 use std::io;
 use std::time::Duration;
 
-use idem_protocol::{Epoch, Lsn, UnixMs};
-use idem_replica::{Address, LinkError, LinkEvent, NodeList, Progress, reconnect_delay};
+use idem_link::{LinkError, LinkEvent, NodeList, Progress, reconnect_delay};
+use idem_protocol::{Address, Epoch, Lsn, UnixMs};
 
 use super::control_change::ControlChange;
 use super::effect::{Effect, Level, Terms};

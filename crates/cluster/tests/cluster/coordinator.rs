@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use idem_cluster::failover::{Coordinator, LogState, Rules, Service, SwitchoverError, Timeouts};
 use idem_cluster::register::{NodeStatus, Problem, Register, Voter};
+use idem_link::Progress;
 use idem_protocol::{Lsn, NodeId};
-use idem_replica::Progress;
 
 /// A is the node under test.
 const A: NodeId = NodeId([1; 16]);

@@ -7,11 +7,9 @@ use std::time::Duration;
 
 use idem_cluster::failover::Timeouts;
 use idem_cluster::role::{Effect, Event, Inputs, LinkId, RoleMachine, Terms};
-use idem_protocol::control::{Control, Role};
-use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
-use idem_replica::install::PENDING_RESYNC;
-use idem_replica::sender::SourceRole;
-use idem_replica::{Address, LinkError, LinkEvent, NodeList};
+use idem_link::{LinkError, LinkEvent, NodeList, SourceRole};
+use idem_protocol::control::{Control, PENDING_RESYNC, Role};
+use idem_protocol::{Address, Epoch, Lsn, NodeId, UnixMs};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use idem_cluster::failover::{Coordinator, LogState, Removal, Rules, Timeouts};
 use idem_cluster::register::{NodeStatus, Problem, Register, Voter, minimum_members};
+use idem_link::Progress;
 use idem_protocol::{Lsn, NodeId};
-use idem_replica::Progress;
 
 /// A is the primary.
 const A: usize = 0;

@@ -21,7 +21,7 @@ use ring::hmac::{self, HMAC_SHA256, Key};
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::secrets::Secrets;
-use crate::address::Address;
+use crate::Address;
 
 /// The first bytes of a greeting.
 pub const PEER_MAGIC: &[u8; 8] = b"IDEMPEER";

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use self::handshake::{Handshake, PEER_MAGIC};
 pub use self::secrets::Secrets;
-use crate::address::Address;
+use crate::Address;
 
 /// A stranger chooses its own name, so the remembered rejections need a bound.
 const REJECTIONS_MAX: usize = 64;

@@ -5,9 +5,9 @@ mod proposals;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use idem_link::Progress;
+use idem_link::feeder::HEARTBEAT_EVERY;
 use idem_protocol::NodeId;
-use idem_replica::Progress;
-use idem_replica::feeder::HEARTBEAT_EVERY;
 
 use super::inputs::{LogState, Timeouts};
 use super::pace::Pace;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use idem_link::Progress;
 use idem_protocol::NodeId;
-use idem_replica::Progress;
 
 use super::{Supervisor, Switchover};
 use crate::failover::inputs::LogState;

@@ -1,8 +1,7 @@
 //! The replication links of a cluster node: which role an incoming link gets, and which acks count.
 
+use idem_link::{LinkEvent, NodeList, SourceRole};
 use idem_protocol::NodeId;
-use idem_replica::sender::SourceRole;
-use idem_replica::{LinkEvent, NodeList};
 
 use super::ClusterNode;
 use crate::role::downstream::{Downstream, Peer};

@@ -10,9 +10,9 @@ mod time_vote;
 
 use std::time::Duration;
 
+use idem_link::NodeList;
 use idem_protocol::control::{self, Control};
-use idem_protocol::{Epoch, NodeId};
-use idem_replica::{Address, NodeList};
+use idem_protocol::{Address, Epoch, NodeId};
 
 pub use self::admission::{Access, Admission};
 use self::floor::Floor;

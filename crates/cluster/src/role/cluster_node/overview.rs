@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use idem_protocol::{Lsn, NodeId};
-use idem_replica::Address;
+use idem_protocol::{Address, Lsn, NodeId};
 
 use crate::failover::{Coordinator, Removal, Service};
 use crate::register::{NodeStatus, Topology, Voter};

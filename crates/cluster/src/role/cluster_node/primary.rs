@@ -1,6 +1,6 @@
 //! The steps of a cluster's primary, from its EpochStart to its demotion.
 
-use idem_replica::Progress;
+use idem_link::Progress;
 
 use super::{ClusterNode, ClusterRole};
 use crate::failover::Service;

@@ -10,8 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use idem_protocol::{NodeId, UnixMs};
-use idem_replica::Address;
+use idem_protocol::{Address, NodeId, UnixMs};
 
 use crate::register::{ClockReport, Topology};
 use crate::role::effect::Level;

@@ -1,8 +1,8 @@
 //! A log of at most 15 records in one word. An lsn is a number of records.
 
+use idem_link::history;
 use idem_protocol::repl::{Hello, HelloEpoch, LinkKind};
 use idem_protocol::{Epoch, Lsn, NodeId};
-use idem_replica::history;
 
 /// A lower record is the EpochStart with that number. Each write has a value of its own, from here to [`LAST_WRITE`].
 pub(crate) const FIRST_WRITE: u8 = 10;

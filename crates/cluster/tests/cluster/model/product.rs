@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use idem_cluster::failover::{Fault, Rules};
 use idem_cluster::register::Register;
+use idem_link::Progress;
+use idem_link::history::common_prefix;
 use idem_protocol::{Lsn, NodeId};
-use idem_replica::Progress;
-use idem_replica::history::common_prefix;
 
 use super::log::Log;
 use super::state::{NODES, NodeSet, RegisterId, RulesId, mix};

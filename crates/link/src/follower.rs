@@ -12,9 +12,8 @@ use idem_protocol::results::FileId;
 use idem_protocol::wal::{RawRecord, Record, RecordError};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
-use crate::error::{LinkError, sanitize};
+use crate::error::{LinkError, Refusal, sanitize};
 use crate::history::{Relation, check_committed, common_prefix, compare, has_client_records, newest_epoch};
-use crate::link::Refusal;
 use crate::node_list::NodeList;
 
 /// The only source from which a cluster node takes records, a truncation or a full resync.

@@ -4,11 +4,10 @@ use std::io;
 
 use idem_protocol::repl::ReplError;
 use idem_protocol::results::FileId;
-use idem_protocol::{ClusterId, Epoch, Lsn};
+use idem_protocol::{Address, ClusterId, Epoch, Lsn};
 use idem_wal::recovery::OpenError;
 use idem_wal::{FatalError, WriteError};
 
-use crate::Address;
 use crate::node_list::NodeList;
 
 /// The reason why a link ended. Each message is one line for the operator.
@@ -90,17 +89,19 @@ pub enum LinkError {
     /// A sync failed. The process must exit.
     #[error(transparent)]
     Fatal(#[from] FatalError),
-    /// The owner called [`LinkHandle::stop`](crate::LinkHandle::stop).
+    /// The owner has stopped the link.
     #[error("the link was stopped")]
     Stopped,
 }
 
 impl LinkError {
-    pub(crate) fn timeout(text: &'static str) -> LinkError {
+    /// The other node was silent for too long.
+    pub fn timeout(text: &'static str) -> LinkError {
         io::Error::new(io::ErrorKind::TimedOut, text).into()
     }
 
-    pub(crate) fn unexpected_message() -> LinkError {
+    /// The other node sent a valid message at the wrong moment.
+    pub fn unexpected_message() -> LinkError {
         LinkError::Protocol("a message arrived out of sequence".to_owned())
     }
 }
@@ -129,7 +130,18 @@ impl From<OpenError> for LinkError {
     }
 }
 
+/// The codes of a refuse message.
+#[derive(Clone, Copy)]
+pub enum Refusal {
+    /// The node is not a working primary.
+    NotPrimary = 1,
+    /// The replica cannot read the format of the log.
+    OlderFormat = 2,
+    /// The text has the reason.
+    Other = 3,
+}
+
 /// Makes a peer's text safe for a log line or an INFO field.
-pub(crate) fn sanitize(text: &str) -> String {
+pub fn sanitize(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(512).collect()
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::Address;
+use idem_protocol::Address;
+
 use crate::error::LinkError;
 use crate::node_list::NodeList;
 

@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
+use idem_link::feeder::{Feeder, TIMEOUT};
+use idem_link::follower::{Follower, Step};
+use idem_link::history::{self, Relation, compare, newest_epoch};
+use idem_link::{Fence, LinkError};
 use idem_protocol::repl::{self, Hello, HelloEpoch, LinkKind, Message};
 use idem_protocol::wal::{EpochReason, Record, scan};
 use idem_protocol::{ClusterId, Deadline, Epoch, Lsn, NodeId, UnixMs};
-use idem_replica::feeder::{Feeder, TIMEOUT};
-use idem_replica::follower::{Follower, Step};
-use idem_replica::history::{self, Relation, compare, newest_epoch};
-use idem_replica::{Fence, LinkError};
 
 /// Builds a log from a script: `w` is a write, and any other letter begins an epoch. Equal scripts give equal bytes.
 fn log(script: &str) -> (Hello, Vec<u8>) {

@@ -3,9 +3,8 @@
 //! A cluster node appends its voters to the address in its hello: `OWN,VOTER,VOTER,VOTER`. The replica appends them to
 //! the primary's address in its control file. Outside a cluster, both fields hold one address.
 
+use idem_protocol::Address;
 use idem_protocol::repl::Hello;
-
-use crate::Address;
 
 /// Further addresses are ignored, so that the list fits the control file.
 const NODES_MAX: usize = 16;

@@ -3,9 +3,8 @@
 use std::time::Instant;
 
 use idem_protocol::repl::Hello;
-use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
+use idem_protocol::{Address, Epoch, Lsn, NodeId, UnixMs};
 
-use crate::Address;
 use crate::error::LinkError;
 use crate::history::newest_epoch;
 use crate::node_list::NodeList;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use idem_protocol::repl::Message;
-use idem_protocol::{Epoch, Lsn, UnixMs};
+use idem_protocol::{Address, Epoch, Lsn, UnixMs};
 
 use crate::error::{LinkError, sanitize};
 use crate::progress::Progress;
@@ -18,7 +18,18 @@ pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The size of one message. It bounds the work that the replica does between two client commands.
-pub(crate) const CHUNK_BYTES: usize = 128 << 10;
+pub const CHUNK_BYTES: usize = 128 << 10;
+
+/// The role of the node that accepted a link.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SourceRole {
+    /// A primary that does not wait for this replica. The sender times the heartbeats.
+    Primary,
+    /// A cluster's primary that serves one of its nodes. Each new read index causes a heartbeat.
+    ClusterPrimary,
+    /// A replica, with its primary if that is known. The sender refuses the link.
+    Replica(Option<Address>),
+}
 
 /// The stream to one replica.
 #[derive(Debug)]
@@ -46,7 +57,8 @@ impl Feeder {
         }
     }
 
-    pub(crate) fn sent(&self) -> Lsn {
+    /// The end of the bytes that [`Feeder::data`] has wrapped.
+    pub fn sent(&self) -> Lsn {
         self.sent
     }
 
@@ -85,7 +97,7 @@ impl Feeder {
     }
 
     /// The time until the next heartbeat.
-    pub(crate) fn heartbeat_in(&self, now: Duration) -> Duration {
+    pub fn heartbeat_in(&self, now: Duration) -> Duration {
         self.heartbeat_at.saturating_sub(now)
     }
 
