@@ -1,6 +1,6 @@
-//! Unused dependencies of each crate, and unused entries of `[workspace.dependencies]`.
+//! Unused dependencies of each crate, unused entries of `[workspace.dependencies]`, and dependencies that lead upwards.
 //!
-//! The check searches the text for the crate's name, as cargo-machete does. A local module of the same name can
+//! The check for use searches the text for the crate's name, as cargo-machete does. A local module of the same name can
 //! therefore hide an unused dependency.
 
 use std::collections::BTreeSet;
@@ -46,6 +46,37 @@ pub(super) fn check(repository: &Repository) -> Result<Vec<Finding>, Failure> {
             findings.push(place.finding(format!(
                 "no crate uses {name}; remove it from [workspace.dependencies]"
             )));
+        }
+    }
+    Ok(findings)
+}
+
+/// The libraries in `crates/` lie below the programs and `replica`, so neither they nor their tests may depend on those.
+pub(super) fn check_direction(repository: &Repository) -> Result<Vec<Finding>, Failure> {
+    let (lower, upper): (Vec<_>, Vec<_>) = repository
+        .members()?
+        .into_iter()
+        .partition(|member| member == "protocol" || member.starts_with("crates/"));
+    let mut upper_names = BTreeSet::new();
+    for member in upper {
+        let manifest = repository.manifest(&format!("{member}/Cargo.toml"))?;
+        let name = manifest
+            .get("package")
+            .and_then(|package| package.get("name")?.as_str());
+        upper_names.extend(name.map(str::to_owned));
+    }
+    let mut findings = Vec::new();
+    for member in lower {
+        let file = format!("{member}/Cargo.toml");
+        let manifest = repository.manifest(&file)?;
+        for (table, _) in TABLES {
+            for (name, _, place) in entries(&file, &manifest, manifest.get(table)) {
+                if upper_names.contains(name) {
+                    findings.push(place.finding(format!(
+                        "{name} lies above {member}; move the shared code into protocol or crates/"
+                    )));
+                }
+            }
         }
     }
     Ok(findings)
@@ -122,6 +153,29 @@ mod tests {
         let manifest = "[dev-dependencies]\na-b = { workspace = true }";
         assert_eq!(findings(manifest, "", "use a_b::X;"), [""; 0]);
         assert_eq!(findings(manifest, "", "").len(), 1);
+    }
+
+    #[test]
+    fn no_dependency_leads_upwards() {
+        let files = [
+            (
+                "Cargo.toml",
+                "[workspace]\nmembers = ['protocol', 'crates/c', 'replica']",
+            ),
+            ("protocol/Cargo.toml", "[package]\nname = 'p'"),
+            (
+                "crates/c/Cargo.toml",
+                "[package]\nname = 'c'\n[dependencies]\np = '1'\nr = '1'",
+            ),
+            (
+                "replica/Cargo.toml",
+                "[package]\nname = 'r'\n[dependencies]\nc = '1'",
+            ),
+        ];
+        assert_eq!(
+            check_direction(&Repository::of(&files)).unwrap(),
+            ["crates/c/Cargo.toml:5: r lies above crates/c; move the shared code into protocol or crates/"]
+        );
     }
 
     #[test]

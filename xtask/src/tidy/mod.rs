@@ -32,6 +32,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     }
     findings.extend(links::check(&repository));
     findings.extend(dependencies::check(&repository)?);
+    findings.extend(dependencies::check_direction(&repository)?);
     findings.extend(copies::check(&repository)?);
     report(&findings)
 }
