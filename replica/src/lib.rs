@@ -8,7 +8,7 @@
 //!
 //! [`feeder`], [`follower`] and [`history`] come from `idem-link`, and hold the rules. [`sender`] and [`receiver`] drive
 //! them on one thread per link, because reading the log and writing a copy block on the disk. The server takes over a link that needs
-//! no disk: a streaming [`receiver`], and a [`direct`] sender of a cluster.
+//! no disk: a streaming [`receiver`], and a [`direct`] sender of a cluster. [`log_stream`] decides when a sender changes threads.
 //!
 //! # Invariants
 //!
@@ -24,16 +24,19 @@
 
 #![forbid(unsafe_code)]
 
+mod backlog;
 mod cursor;
 pub mod direct;
 pub mod first_copy;
 pub mod install;
 mod link;
+pub mod log_stream;
 pub mod receiver;
 pub mod repair;
 mod result_files;
 pub mod sender;
 
+pub use backlog::Backlog;
 pub use idem_link::{Fence, Inbox, LinkError, LinkEvent, NodeList, Progress, feeder, follower, history};
 pub use idem_protocol::Address;
 pub use link::{Link, LinkHandle};

@@ -14,6 +14,8 @@ use idem_transport::{Dialer, Stream};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::io::Errno;
 
+use crate::log_stream::Socket;
+
 /// The minimum free space for one read.
 const READ_BYTES: usize = 256 << 10;
 
@@ -104,6 +106,16 @@ pub struct Link {
 impl AsFd for Link {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.stream.as_fd()
+    }
+}
+
+impl Socket for Link {
+    fn queue(&mut self, message: &Message<'_>) {
+        Link::queue(self, message);
+    }
+
+    fn flush(&mut self) -> io::Result<bool> {
+        Link::flush(self)
     }
 }
 

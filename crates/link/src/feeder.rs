@@ -17,9 +17,6 @@ pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
 /// The primary drops a replica that makes no progress for this long.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The size of one message. It bounds the work that the replica does between two client commands.
-pub const CHUNK_BYTES: usize = 128 << 10;
-
 /// The role of the node that accepted a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SourceRole {

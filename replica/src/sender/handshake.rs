@@ -1,17 +1,15 @@
-//! The primary's side of the handshake: it accepts or refuses a link, and chooses the start of the stream.
+//! The primary's side of the handshake: it accepts or refuses a link.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
 use idem_link::feeder::HEARTBEAT_EVERY;
-use idem_link::history::{Relation, compare, newest_epoch};
 use idem_link::{LinkError, Refusal, SourceRole};
 use idem_protocol::repl::{Hello, LinkKind, Message};
 use idem_protocol::results::FileId;
 use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::reader::LogTail;
 use idem_wal::results;
 use idem_wal::retention::{Pin, Pins};
 use idem_wal::storage::durable::list_lsns;
@@ -111,31 +109,6 @@ pub(super) fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello,
     };
     link.refuse(code, text.clone(), primary_address);
     Err(LinkError::Rejected(text))
-}
-
-/// Opens the log where the stream begins. Also returns the reason if the replica must resync.
-pub(super) fn choose_start(
-    replica: &Hello,
-    source: &Source,
-) -> io::Result<(LogTail<DiskStorage>, Option<String>)> {
-    let end = replica.durable;
-    let reason = match compare(replica, &source.hello) {
-        Relation::Empty => "the replica has no log".to_owned(),
-        Relation::OtherCluster => "the replica's log belongs to another cluster".to_owned(),
-        Relation::UnknownEpoch => format!("the primary's history lacks epoch {}", newest_epoch(replica)),
-        Relation::Ahead(shared) => {
-            format!("the primary lacks the replica's records from lsn {shared} to {end}")
-        }
-        Relation::Prefix => match LogTail::open(&source.storage, end) {
-            Ok((tail, crc)) if crc.is_none_or(|crc| crc == replica.durable_crc) => return Ok((tail, None)),
-            Ok(_) => format!("the records that end at lsn {end} differ"),
-            // An error of the operating system, such as a lack of descriptors, says nothing about the replica's log.
-            Err(error) if error.raw_os_error().is_some() => return Err(error),
-            Err(error) => format!("the primary cannot continue at lsn {end}: {error}"),
-        },
-    };
-    let (tail, _) = LogTail::open(&source.storage, source.snapshot.unwrap_or(Lsn::ZERO))?;
-    Ok((tail, Some(reason)))
 }
 
 /// Reports a failure to open the snapshot or its log. Retention may have removed both since the link was accepted, but

@@ -7,32 +7,31 @@ use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
 
-use idem_link::feeder::{CHUNK_BYTES, Feeder, HEARTBEAT_EVERY};
+use idem_link::feeder::HEARTBEAT_EVERY;
 use idem_link::history::newest_epoch;
-use idem_link::{LinkError, LinkEvent};
+use idem_link::{LinkError, LinkEvent, Progress};
 use idem_protocol::repl::{LinkKind, Message};
 use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Address, Lsn};
 use idem_transport::Stream;
-use idem_wal::reader::LogTail;
 use idem_wal::results;
 use idem_wal::retention::Pin;
 use idem_wal::storage::durable::read_exact_or_end;
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
-use self::handshake::{cannot_start, choose_start, exchange_hellos, pin_copy, unreadable};
-use crate::cursor::Cursor;
+use self::handshake::{cannot_start, exchange_hellos, pin_copy, unreadable};
 use crate::direct::DirectSender;
 use crate::link::{Link, LinkHandle};
+use crate::log_stream::{LogStream, choose_start};
 use crate::repair;
 use crate::result_files::BATCH_FILES;
 
 pub use self::handshake::Source;
 pub use idem_link::SourceRole;
 
-/// A link that has returned to its thread stays there this long. Each return reads up to one segment.
-const LEND_AFTER: Duration = Duration::from_secs(1);
+/// The size of one message. It bounds the work that the replica does between two client commands.
+const CHUNK_BYTES: usize = 128 << 10;
 
 /// An observer acknowledges each sync. The owner gets at most one report per interval.
 const BACKUP_REPORT_EVERY: Duration = Duration::from_millis(250);
@@ -54,8 +53,8 @@ pub fn serve(
     if replica.kind == LinkKind::Repair {
         return repair::answer(link, &source.storage);
     }
-    let (tail, full_resync) =
-        choose_start(&replica, source).map_err(|error| cannot_start(&mut link, source, &error))?;
+    let (tail, full_resync) = choose_start(&replica, &source.hello, &source.storage, source.snapshot)
+        .map_err(|error| cannot_start(&mut link, source, &error))?;
     let mut joined = None;
     if replica.kind == LinkKind::Replica {
         let address = match replica
@@ -75,10 +74,11 @@ pub fn serve(
     }
     let name = format!("{peer} {}", replica.address);
     let resumed = source.pins.resume(&name).filter(|_| full_resync.is_none());
+    let epoch = newest_epoch(&source.hello);
     let mut sender = Sender {
         pin: resumed.or_else(|| full_resync.is_some().then(|| pin_copy(source))),
         returning: (full_resync.is_some() && !replica.address.is_empty()).then_some(name),
-        feeder: Feeder::new(newest_epoch(&source.hello), tail.lsn(), Duration::ZERO),
+        stream: LogStream::new(tail, epoch, &source.role, CHUNK_BYTES, Duration::ZERO),
         requests: VecDeque::new(),
         began: Instant::now(),
         backup_goal: (replica.kind == LinkKind::Observer).then(|| (link.handle.position(), Instant::now())),
@@ -93,13 +93,13 @@ pub fn serve(
             .snapshot
             .map_or(Ok(()), |start| sender.send_snapshot(start))?;
     }
-    sender.send_log(tail, lend)
+    sender.send_log(lend)
 }
 
 struct Sender<'a> {
     link: Link,
     source: &'a Source,
-    feeder: Feeder,
+    stream: LogStream<DiskStorage>,
     began: Instant,
     /// Reported with the first ack. A replica that refuses this primary never joins.
     joined: Option<LinkEvent>,
@@ -212,39 +212,20 @@ impl Sender<'_> {
 
     fn send_log(
         mut self,
-        tail: LogTail<DiskStorage>,
         lend: &dyn Fn(DirectSender) -> Option<DirectSender>,
     ) -> Result<Infallible, LinkError> {
-        self.link.queue(&Message::Continue { lsn: tail.lsn() });
-        let (mut cursor, mut chunk, mut lend_at) = (Cursor::Open(Box::new(tail)), Vec::new(), Duration::ZERO);
+        self.link.queue(&Message::Continue {
+            lsn: self.stream.sent(),
+        });
         loop {
-            let (now, time, read_index) = (
-                self.began.elapsed(),
-                (self.source.clock)(),
-                self.link.handle.read_index(),
-            );
-            let (heartbeat, idle) = if self.source.role == SourceRole::ClusterPrimary {
-                // The stream must begin with a heartbeat. Read index 1 began with the epoch.
-                (
-                    self.feeder.send_read_index(read_index.max(1), time),
-                    HEARTBEAT_EVERY,
-                )
-            } else {
-                (self.feeder.heartbeat(now, time), self.feeder.heartbeat_in(now))
-            };
-            if let Some(heartbeat) = heartbeat {
-                self.link.queue(&heartbeat);
-            }
-            chunk.clear();
-            let read = cursor.read(
-                &self.source.storage,
-                self.feeder.sent()..self.link.handle.position(),
-                &mut chunk,
-            );
-            if !chunk.is_empty() {
-                self.link.queue(&self.feeder.data(&chunk));
-            }
-            let sent = self.feeder.sent();
+            let now = self.began.elapsed();
+            let time = (self.source.clock)();
+            let position = self.position();
+            let storage = &self.source.storage;
+            let read = self
+                .stream
+                .queue_from_disk(&mut self.link, storage, position, now, time);
+            let sent = self.stream.sent();
             self.move_pin(sent);
             self.drain()?;
             read.map_err(|error| match error.kind() {
@@ -252,30 +233,39 @@ impl Sender<'_> {
                 io::ErrorKind::NotFound => self.link.fail(LinkError::FellBehind(sent)),
                 _ => unreadable(&mut self.link, &error),
             })?;
-            let is_current =
-                sent == self.link.handle.position() && self.pin.is_none() && self.joined.is_none();
-            if self.source.role == SourceRole::ClusterPrimary
-                && is_current
-                && now >= lend_at
-                && self.backup_goal.is_none()
-            {
+            // Only the thread moves a pin and reports a backup.
+            let needs_thread = self.pin.is_some() || self.backup_goal.is_some();
+            if !needs_thread && self.stream.lend(self.link.handle.position(), now) {
                 let direct = DirectSender {
                     link: self.link,
-                    feeder: self.feeder,
+                    stream: self.stream,
                     began: self.began,
-                    boundary: sent,
                 };
-                // An open segment would keep its space after its removal.
-                drop(cursor);
-                let direct = lend(direct).ok_or(LinkError::Stopped)?;
-                (self.link, self.feeder, cursor) =
-                    (direct.link, direct.feeder, Cursor::Closed(direct.boundary));
-                lend_at = self.began.elapsed() + LEND_AFTER;
+                let returned = lend(direct).ok_or(LinkError::Stopped)?;
+                self.link = returned.link;
+                self.stream = returned.stream;
+                self.stream.take_back(self.began.elapsed());
                 continue;
             }
-            // `drain` may have consumed the owner's wake-up.
-            let is_behind = sent < self.link.handle.position() || read_index < self.link.handle.read_index();
-            self.wait(if is_behind { Duration::ZERO } else { idle })?;
+            // `drain` may have consumed the owner's wake-up, so the position is read again.
+            let reached = Progress {
+                lsn: sent,
+                ..position
+            };
+            let timeout = if reached.covers(self.position()) {
+                self.stream.idle_time(now)
+            } else {
+                Duration::ZERO
+            };
+            self.wait(timeout)?;
+        }
+    }
+
+    /// The lsn and the read index up to which the owner lets this link send.
+    fn position(&self) -> Progress {
+        Progress {
+            read_index: self.link.handle.read_index(),
+            lsn: self.link.handle.position(),
         }
     }
 
@@ -294,7 +284,7 @@ impl Sender<'_> {
         while let Some(message) = self.link.next_message()? {
             match message {
                 Message::WantFile(id) if self.requests.len() < BATCH_FILES => self.requests.push_back(id),
-                message => newest = Some(self.feeder.receive(&message, now)?),
+                message => newest = Some(self.stream.receive(&message, now)?),
             }
         }
         match (newest, self.backup_goal) {
@@ -312,6 +302,6 @@ impl Sender<'_> {
             }
             _ => {}
         }
-        self.feeder.check_timeout(now)
+        self.stream.check_timeout(now)
     }
 }

@@ -5,9 +5,9 @@ use std::os::fd::AsFd;
 use std::task::Context;
 
 use idem_protocol::UnixMs;
-use idem_replica::direct::Backlog;
 use idem_replica::follower::Step;
-use idem_replica::{LinkError, LinkEvent};
+use idem_replica::log_stream::WaitsFor;
+use idem_replica::{Backlog, LinkError, LinkEvent};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
@@ -78,8 +78,11 @@ impl DirectLink {
     /// Sends all that is due. Returns false if the link must return to its thread.
     pub(super) fn send(&mut self, backlog: &Backlog, time: UnixMs) -> bool {
         match &mut self.end {
-            // The thread meets the error again, and reports it.
-            End::Sending(sender, _) => sender.send(backlog, time).unwrap_or(false),
+            End::Sending(sender, _) => match sender.send(backlog, time) {
+                Ok(WaitsFor::NextGroup | WaitsFor::Socket) => true,
+                // The thread meets an error again, and reports it.
+                Ok(WaitsFor::Disk) | Err(_) => false,
+            },
             End::Receiving(receiver) => {
                 receiver.acknowledge();
                 true

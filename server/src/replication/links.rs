@@ -8,11 +8,10 @@ use std::task::Context;
 
 use idem_cluster::role::LinkId;
 use idem_protocol::{Epoch, Lsn, UnixMs};
-use idem_replica::direct::Backlog;
 use idem_replica::first_copy::{Copied, CopyParams};
 use idem_replica::follower::Follower;
 use idem_replica::sender::{self, Source};
-use idem_replica::{Inbox, LinkError, LinkEvent, LinkHandle, Progress};
+use idem_replica::{Backlog, Inbox, LinkError, LinkEvent, LinkHandle, Progress};
 use idem_transport::Stream;
 use idem_wal::batch::Group;
 use idem_wal::storage::DiskStorage;

@@ -1,0 +1,213 @@
+//! Decides which bytes of the log a link sends, and whether they come from the disk or from memory.
+//!
+//! The caller supplies the socket, the disk and the time, so the server and the simulator run the same code.
+//!
+//! ```text
+//!                     lend: the replica is current
+//!  the link's thread ──────────────────────────────▶ the core loop
+//!  queue_from_disk   ◀────────────────────────────── send_from_backlog
+//!                     take_back: the backlog lacks the next record
+//! ```
+
+use std::io;
+use std::time::Duration;
+
+use idem_link::feeder::{Feeder, HEARTBEAT_EVERY};
+use idem_link::history::{Relation, compare, newest_epoch};
+use idem_link::{LinkError, Progress, SourceRole};
+use idem_protocol::repl::{Hello, Message};
+use idem_protocol::{Epoch, Lsn, UnixMs};
+use idem_wal::reader::LogTail;
+use idem_wal::storage::Storage;
+
+use crate::backlog::Backlog;
+use crate::cursor::Cursor;
+
+/// A link that has returned to its thread stays there this long. Each return reads up to one segment.
+const LEND_AFTER: Duration = Duration::from_secs(1);
+
+/// The sending half of a connection. No call blocks.
+pub trait Socket {
+    /// Adds `message` to the output.
+    fn queue(&mut self, message: &Message<'_>);
+
+    /// Writes as much as the connection accepts. Returns true if no output is left.
+    fn flush(&mut self) -> io::Result<bool>;
+}
+
+/// The reason why [`LogStream::send_from_backlog`] has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitsFor {
+    /// The link has taken the whole backlog.
+    NextGroup,
+    /// The socket is full.
+    Socket,
+    /// The backlog lacks the next record, so the link must return to its thread.
+    Disk,
+}
+
+/// The log and the heartbeats on their way to one replica. Each `now` is measured from the same fixed start.
+pub struct LogStream<S: Storage> {
+    feeder: Feeder,
+    cursor: Cursor<S>,
+    chunk: Vec<u8>,
+    chunk_bytes: usize,
+    is_within_cluster: bool,
+    has_acknowledged: bool,
+    is_lent: bool,
+    lend_at: Duration,
+}
+
+impl<S: Storage> LogStream<S> {
+    /// Begins at `tail`, on the link's thread. A message carries at most `chunk_bytes` of the log.
+    pub fn new(tail: LogTail<S>, epoch: Epoch, role: &SourceRole, chunk_bytes: usize, now: Duration) -> Self {
+        LogStream {
+            feeder: Feeder::new(epoch, tail.lsn(), now),
+            cursor: Cursor::Open(Box::new(tail)),
+            chunk: Vec::new(),
+            chunk_bytes,
+            is_within_cluster: *role == SourceRole::ClusterPrimary,
+            has_acknowledged: false,
+            is_lent: false,
+            lend_at: now,
+        }
+    }
+
+    /// The lsn of the next byte to send.
+    pub fn sent(&self) -> Lsn {
+        self.feeder.sent()
+    }
+
+    /// Queues a heartbeat if one is due, and the next chunk below `position`. The log must be written up to there.
+    ///
+    /// # Errors
+    /// Those of [`LogTail::read`]. The bytes before the failure are queued.
+    pub fn queue_from_disk(
+        &mut self,
+        socket: &mut impl Socket,
+        storage: &S,
+        position: Progress,
+        now: Duration,
+        time: UnixMs,
+    ) -> io::Result<()> {
+        assert!(!self.is_lent, "the core loop never waits for the disk");
+        let heartbeat = if self.is_within_cluster {
+            // The stream must begin with a heartbeat. Read index 1 began with the epoch.
+            self.feeder.send_read_index(position.read_index.max(1), time)
+        } else {
+            self.feeder.heartbeat(now, time)
+        };
+        if let Some(heartbeat) = heartbeat {
+            socket.queue(&heartbeat);
+        }
+        self.chunk.clear();
+        let unsent = self.sent()..position.lsn;
+        let read = self
+            .cursor
+            .read(storage, unsent, self.chunk_bytes, &mut self.chunk);
+        if !self.chunk.is_empty() {
+            socket.queue(&self.feeder.data(&self.chunk));
+            assert!(self.sent() <= position.lsn, "a link sends only released records");
+        }
+        read
+    }
+
+    /// The time for which the thread may sleep if its position stays.
+    pub(crate) fn idle_time(&self, now: Duration) -> Duration {
+        if self.is_within_cluster {
+            HEARTBEAT_EVERY
+        } else {
+            self.feeder.heartbeat_in(now)
+        }
+    }
+
+    /// Returns true if the thread must now pass the link to the core loop. A record ends at `position`.
+    pub fn lend(&mut self, position: Lsn, now: Duration) -> bool {
+        // The thread reports with the first ack that the replica has joined.
+        let is_current = self.has_acknowledged && self.sent() == position;
+        self.is_lent = self.is_within_cluster && is_current && now >= self.lend_at;
+        if self.is_lent {
+            // An open segment would keep its space after its removal.
+            self.cursor = Cursor::Closed(position);
+        }
+        self.is_lent
+    }
+
+    /// Sends the heartbeat of `read_index` and the unsent records, as far as the socket accepts them.
+    pub fn send_from_backlog(
+        &mut self,
+        socket: &mut impl Socket,
+        backlog: &Backlog,
+        read_index: u64,
+        time: UnixMs,
+    ) -> io::Result<WaitsFor> {
+        assert!(
+            self.is_lent,
+            "only a current cluster node gets records before their write"
+        );
+        while socket.flush()? {
+            if let Some(heartbeat) = self.feeder.send_read_index(read_index, time) {
+                socket.queue(&heartbeat);
+            }
+            let Some((group_start, unsent)) = backlog.rest_of_group(self.sent()) else {
+                socket.flush()?;
+                let is_current = self.sent() >= backlog.end();
+                return Ok(if is_current {
+                    WaitsFor::NextGroup
+                } else {
+                    WaitsFor::Disk
+                });
+            };
+            // A chunk can end inside a record, where the thread could not open the log.
+            self.cursor = Cursor::Closed(group_start);
+            let chunk = &unsent[..unsent.len().min(self.chunk_bytes)];
+            socket.queue(&self.feeder.data(chunk));
+        }
+        Ok(WaitsFor::Socket)
+    }
+
+    /// The core loop has returned the link to its thread.
+    pub fn take_back(&mut self, now: Duration) {
+        self.is_lent = false;
+        self.lend_at = now + LEND_AFTER;
+    }
+
+    /// Handles an ack. See [`Feeder::receive`].
+    pub fn receive(&mut self, message: &Message<'_>, now: Duration) -> Result<Progress, LinkError> {
+        let progress = self.feeder.receive(message, now)?;
+        self.has_acknowledged = true;
+        Ok(progress)
+    }
+
+    /// See [`Feeder::check_timeout`].
+    pub fn check_timeout(&self, now: Duration) -> Result<(), LinkError> {
+        self.feeder.check_timeout(now)
+    }
+}
+
+/// Opens the log where the stream begins. Also returns the reason if the replica must resync from `snapshot`.
+pub fn choose_start<S: Storage>(
+    replica: &Hello,
+    primary: &Hello,
+    storage: &S,
+    snapshot: Option<Lsn>,
+) -> io::Result<(LogTail<S>, Option<String>)> {
+    let end = replica.durable;
+    let reason = match compare(replica, primary) {
+        Relation::Empty => "the replica has no log".to_owned(),
+        Relation::OtherCluster => "the replica's log belongs to another cluster".to_owned(),
+        Relation::UnknownEpoch => format!("the primary's history lacks epoch {}", newest_epoch(replica)),
+        Relation::Ahead(shared) => {
+            format!("the primary lacks the replica's records from lsn {shared} to {end}")
+        }
+        Relation::Prefix => match LogTail::open(storage, end) {
+            Ok((tail, crc)) if crc.is_none_or(|crc| crc == replica.durable_crc) => return Ok((tail, None)),
+            Ok(_) => format!("the records that end at lsn {end} differ"),
+            // An error of the operating system, such as a lack of descriptors, says nothing about the replica's log.
+            Err(error) if error.raw_os_error().is_some() => return Err(error),
+            Err(error) => format!("the primary cannot continue at lsn {end}: {error}"),
+        },
+    };
+    let (tail, _) = LogTail::open(storage, snapshot.unwrap_or(Lsn::ZERO))?;
+    Ok((tail, Some(reason)))
+}
