@@ -113,6 +113,8 @@ fn no_seed_breaks_an_invariant() {
     let coverage = run_seeds(seeds_from(rng::seed(200), seeds), false);
     let rare = [
         coverage.deposed_requests,
+        coverage.returns_to_disk,
+        coverage.unwritten_on_replicas,
         coverage.truncations,
         coverage.copies,
         coverage.wipes,
@@ -137,6 +139,7 @@ fn no_seed_breaks_an_invariant() {
     ];
     assert!(coverage.replies > 100 * seeds && coverage.epochs > 2 * seeds);
     assert!(coverage.tokens.min(coverage.extensions).min(coverage.abandoned) > seeds);
+    assert!(coverage.direct_sends > 50 * seeds);
     assert!(rare.iter().all(|count| *count > seeds / 20));
     assert!(coverage.copies_after_refusal > 0);
     assert!(coverage.ended_shortages < 5 * seeds, "the shortages flap");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use idem_cluster::failover::Timeouts;
 use idem_cluster::register::Topology;
-use idem_protocol::UnixMs;
+use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_wal::storage::sim::{SimDisk, SimStorage};
 
 use super::mix::{EAGER, EAGER_TIMEOUTS, MACHINES, Mix, SHORT_TIMEOUTS, Slowness};
@@ -30,6 +30,12 @@ pub struct Coverage {
     pub abandoned: u64,
     /// EpochStart records.
     pub epochs: u64,
+    /// Sends from the backlog, of records that the primary had not written yet.
+    pub direct_sends: u64,
+    /// Links that have returned to their thread, because the backlog lacked their next record.
+    pub returns_to_disk: u64,
+    /// Killed primaries that never wrote a record which a replica has synced.
+    pub unwritten_on_replicas: u64,
     /// Rewinds of a diverged log.
     pub truncations: u64,
     /// Whole copies that replaced a log with records.
@@ -124,6 +130,8 @@ pub(super) struct Env<'a> {
     pub(super) doubt: Option<String>,
     /// The disks from which a repair can read.
     pub(super) served_disks: [Option<SimStorage>; MACHINES],
+    /// The epoch and the end of the written log of the last primary that was killed before a write.
+    pub(super) killed_before_write: Option<(Epoch, Lsn)>,
     /// The upper half of the seed.
     pub(super) variation: u64,
     pub(super) coverage: &'a mut Coverage,
@@ -173,6 +181,7 @@ impl<'a> Env<'a> {
             damaged_bytes: BTreeSet::new(),
             doubt: None,
             served_disks: Default::default(),
+            killed_before_write: None,
             variation: (seed & !EAGER) >> 32,
             coverage,
             stepped_back_ms: [0; MACHINES],

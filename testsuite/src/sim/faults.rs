@@ -13,6 +13,8 @@ use super::node::{Process, Shutdown};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     Kill,
+    /// A primary dies after it has sent a group, and before it writes that group.
+    KillBeforeWrite,
     Restart,
     PowerLoss,
     PowerLossOfAll,
@@ -248,7 +250,15 @@ impl Faults {
         };
         let factor = if SLOW.contains(&fault) { 4 } else { 1 };
         let until = HEALED_AT.min(env.now + factor * env.rng.between(low, high));
-        inject(env, machines, fault, target, until);
+        // A random moment rarely falls between the send and the write, so most of a primary's kills wait for it.
+        let kills_primary =
+            matches!(fault, Fault::Kill | Fault::Restart) && machines[target].primary().is_some();
+        if kills_primary && env.rng.chance(70) {
+            let until = if fault == Fault::Restart { 0 } else { until };
+            inject(env, machines, Fault::KillBeforeWrite, target, until);
+        } else {
+            inject(env, machines, fault, target, until);
+        }
         if env.rng.chance(env.mix.noise.damage_percent) {
             let target = if env.rng.chance(60) {
                 target
@@ -317,6 +327,7 @@ fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usi
     };
     match fault {
         Fault::Kill => machine.kill(env, until),
+        Fault::KillBeforeWrite => machine.kill_before_write = Some(until),
         Fault::Restart => machine.kill(env, 0),
         Fault::PowerLoss => machine.lose_power(env, until),
         Fault::PowerLossOfAll => {

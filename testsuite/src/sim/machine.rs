@@ -6,7 +6,7 @@ use idem_wal::storage::sim::{Image, SimDisk};
 
 use super::disks;
 use super::env::{Actor, Env};
-use super::mix::MACHINES;
+use super::mix::{HEALED_AT, MACHINES, name};
 use super::network::Packet;
 use super::node::log::{DiskResult, Replay, empty_disk};
 use super::node::recopy::Recopying;
@@ -40,6 +40,8 @@ pub(super) struct Machine {
     pub(super) stalled_until: u64,
     pub(super) full_until: u64,
     pub(super) damaged_until: u64,
+    /// The process dies between sending its next group and writing it, and stays down until this time.
+    pub(super) kill_before_write: Option<u64>,
     /// The node has started from an old copy, and has not caught up since.
     pub(super) is_rolled_back: bool,
     wipes: u8,
@@ -75,6 +77,7 @@ impl Machine {
             stalled_until: 0,
             full_until: 0,
             damaged_until: 0,
+            kill_before_write: None,
             is_rolled_back: false,
             wipes: 0,
             backup: None,
@@ -117,6 +120,10 @@ impl Machine {
         if env.now < self.paused_until {
             return Ok(());
         }
+        if self.kill_if_write_is_next(env) {
+            // The invariants must see the machine without a process before the next one starts.
+            return Ok(());
+        }
         let has_disk = env.now >= self.stalled_until;
         // After a replacement, the disk counts as lost.
         if let Some((_, saved)) = self.unmounted.take_if(|(until, _)| env.now >= *until)
@@ -157,7 +164,33 @@ impl Machine {
         let result = process.step(env, has_disk);
         self.is_rolled_back &= !process.overview().status().has_caught_up;
         self.topology_index = process.topology_index;
+        if let Some((epoch, written)) = env.killed_before_write
+            && process.engine.epoch() == epoch
+            && process.engine.synced() > written
+        {
+            env.killed_before_write = None;
+            env.coverage.unwritten_on_replicas += 1;
+        }
         result
+    }
+
+    /// Returns true if it has killed the process.
+    fn kill_if_write_is_next(&mut self, env: &mut Env<'_>) -> bool {
+        if let Some(until) = self.kill_before_write
+            && env.now < HEALED_AT
+            && let Some(primary) = self.primary()
+            && let Some(group) = primary.log.submitted.first()
+        {
+            env.note(format_args!(
+                "{} dies before it writes lsn {}",
+                name(self.id),
+                group.first
+            ));
+            env.killed_before_write = Some((primary.engine.epoch(), group.first));
+            self.kill(env, until);
+            return true;
+        }
+        false
     }
 
     fn recopy(&mut self, env: &mut Env<'_>) -> DiskResult {
@@ -301,6 +334,7 @@ impl Machine {
     fn stop(&mut self, env: &mut Env<'_>, until: u64) {
         (self.left_on_disk, self.recopying) = (self.synced_log().to_vec(), None);
         self.kept_index = None;
+        self.kill_before_write = None;
         // The next start installs a copy that was committed.
         if let Some(Restart::Install(copy)) = self.process.take().and_then(|process| process.restart) {
             self.disk = copy;

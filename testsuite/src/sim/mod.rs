@@ -27,8 +27,8 @@
 //! The server's decisions: `RoleMachine` with the failover rules, `Recopy`, and the checks of `Register`. The engine's `Node`
 //! and the server's `Clock`. The log's batch, writer, reader, control file, recovery and rewind on a simulated disk.
 //! `Store` and `StoreLog`, with result files, indexes, snapshots and retention.
-//! The replication codec, `Feeder`, `Follower` and `Inbox`. `Shard`, with the engine's
-//! export, import and removal of keys.
+//! The replication codec, `Feeder`, `Follower` and `Inbox`. `LogStream` and `Backlog`, which send before the primary's write.
+//! `Shard`, with the engine's export, import and removal of keys.
 //!
 //! # Not simulated
 //!

@@ -42,6 +42,13 @@ pub(super) struct Channel {
     pub(super) packets: VecDeque<(u64, Packet)>,
 }
 
+impl Channel {
+    /// Whether a cut or a paused receiver holds a packet back.
+    pub(super) fn is_stuck(&self, now: u64) -> bool {
+        matches!(self.packets.front(), Some((arrival, _)) if *arrival < now)
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Network {
     /// By receiver. Each one has two per sender.

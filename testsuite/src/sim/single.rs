@@ -48,6 +48,7 @@ impl Server {
         let Server {
             node, log, workers, ..
         } = self;
+        log.submit();
         workers.step_log(node, log).expect("no sync fails");
         workers.step(env, node, log).expect("no sync fails");
         while env.now.is_multiple_of(TIMER_MS) && node.tick(inputs.time, log) {}

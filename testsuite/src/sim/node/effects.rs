@@ -45,7 +45,7 @@ impl Process {
             log: LogState {
                 epoch: engine.epoch().number,
                 appended: engine.appended(),
-                written: engine.written(),
+                written: engine.written().max(self.backlog.end()),
                 synced: engine.synced(),
                 is_unwritable,
                 lacks_space: self.lacks_space || store.lacks_space(),
@@ -164,7 +164,7 @@ impl Process {
 
     pub(super) fn close(&mut self, env: &mut Env<'_>, link: LinkId) {
         if let Some(sender) = self.senders.remove(&link) {
-            sender.close(env, self.machine);
+            sender.socket.close(env);
         } else if self
             .receiver
             .as_ref()

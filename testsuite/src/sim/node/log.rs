@@ -10,6 +10,7 @@ use idem_protocol::wal::{RawRecord, Record, snapshot_name};
 use idem_protocol::{Lsn, NodeId, UnixMs};
 use idem_store::{StoreLog, disk};
 use idem_wal::WriteError;
+use idem_wal::batch::Group;
 use idem_wal::control::ControlFile;
 use idem_wal::recovery::{self, LogReport, OpenParams, Opened, RecordLocation, Sink, VerifyOptions};
 use idem_wal::storage::durable::read_exact_or_end;
@@ -28,6 +29,8 @@ pub(in crate::sim) type DiskResult<T = ()> = Result<T, Box<dyn Error>>;
 
 pub(in crate::sim) struct SimLog {
     pub(super) tail: StoreLog,
+    /// The groups that the wal thread has got and not yet written.
+    pub(in crate::sim) submitted: Vec<Group>,
     pub(super) writer: LogWriter<SimStorage>,
     pub(super) control: ControlFile<SimStorage>,
     pub(in crate::sim) storage: SimStorage,
@@ -39,6 +42,7 @@ impl SimLog {
     pub(super) fn new(opened: Opened<SimStorage>, storage: SimStorage, bytes: Vec<u8>) -> SimLog {
         SimLog {
             tail: StoreLog::open(opened.batch, disk::measure(&storage).log),
+            submitted: Vec::new(),
             writer: opened.writer,
             control: opened.control,
             storage,
@@ -54,18 +58,41 @@ impl SimLog {
         self.prefix(self.writer.synced())
     }
 
-    /// Writes the waiting groups without a sync. A group that fails keeps waiting.
-    pub(in crate::sim) fn write(&mut self) -> Result<(), WriteError> {
-        self.tail.closed.extend(self.tail.batch.take(Vec::new()));
-        while let Some(group) = self.tail.closed.first_mut() {
+    /// Passes the waiting groups to the wal thread, unless it is busy. Returns their number.
+    pub(in crate::sim) fn submit(&mut self) -> usize {
+        if self.is_busy() || !self.tail.has_group() {
+            return 0;
+        }
+        self.take_groups();
+        self.submitted.len()
+    }
+
+    fn take_groups(&mut self) {
+        self.submitted.append(&mut self.tail.closed);
+        self.submitted.extend(self.tail.batch.take(Vec::new()));
+    }
+
+    /// Writes the submitted groups without a sync. A group that fails stays submitted.
+    pub(super) fn write_submitted(&mut self) -> Result<(), WriteError> {
+        while let Some(group) = self.submitted.first_mut() {
             self.writer.write(group)?;
-            self.tail.closed.remove(0);
+            self.submitted.remove(0);
         }
         Ok(())
     }
 
+    /// Writes all appended records without a sync.
+    pub(in crate::sim) fn write(&mut self) -> Result<(), WriteError> {
+        self.take_groups();
+        self.write_submitted()
+    }
+
+    fn is_busy(&self) -> bool {
+        self.writer.is_dirty() || !self.submitted.is_empty()
+    }
+
     pub(in crate::sim) fn has_work(&self) -> bool {
-        self.writer.is_dirty() || self.tail.has_group()
+        self.is_busy() || self.tail.has_group()
     }
 
     pub(in crate::sim) fn close(&mut self) -> DiskResult {

@@ -16,6 +16,7 @@ mod sender;
 mod sending;
 mod shard_effects;
 pub(super) mod sharding;
+mod socket;
 pub(super) mod start;
 mod storing;
 pub(super) mod workers;
@@ -29,13 +30,13 @@ use idem_cluster::role::{Change, ClusterSettings, Event, LinkId, Overview, RoleM
 use idem_engine::Node;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
-use idem_replica::history;
+use idem_replica::{Backlog, history};
 use idem_server::os::clock::Clock;
 use idem_wal::storage::sim::SimDisk;
 
 use self::log::{DiskResult, SimLog};
 use self::receiver::Receiver;
-use self::sender::Sender;
+use self::sender::{Sender, small_backlog};
 use self::sharding::Sharding;
 use self::workers::{Index, Workers};
 use super::clients::{Reply, Request};
@@ -96,6 +97,7 @@ pub(super) struct Process {
     loading: Vec<(u64, Option<Index>, Request)>,
     waiting: Vec<Reply>,
     pub(super) workers: Workers,
+    backlog: Backlog,
     senders: BTreeMap<LinkId, Sender>,
     receiver: Option<Receiver>,
     /// A received copy, and the time at which it is synced.
@@ -154,6 +156,7 @@ impl Process {
             loading: Vec::new(),
             waiting: Vec::new(),
             workers,
+            backlog: small_backlog(),
             senders: BTreeMap::new(),
             receiver: None,
             finished_copy: None,
@@ -194,6 +197,7 @@ impl Process {
         if has_disk {
             self.workers.step(env, &self.engine, &self.log)?;
         }
+        self.submit(env)?;
         self.work(env)?;
         if env.now >= self.timer_at {
             self.timer(env)?;

@@ -1,4 +1,4 @@
-//! The link threads that serve replicas: the real `Feeder` and `LogTail` on simulated connections.
+//! One link to a replica: the real `LogStream` on a simulated socket.
 
 use std::time::Duration;
 
@@ -6,27 +6,46 @@ use idem_protocol::repl::{self, Hello, Message};
 use idem_protocol::results::FileId;
 use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
-use idem_replica::feeder::Feeder;
-use idem_replica::history::{Relation, compare, newest_epoch};
+use idem_replica::history::newest_epoch;
+use idem_replica::log_stream::{LogStream, Socket, WaitsFor, choose_start};
 use idem_replica::sender::SourceRole;
-use idem_replica::{LinkEvent, Progress};
-use idem_wal::reader::LogTail;
+use idem_replica::{Backlog, LinkEvent, Progress};
 use idem_wal::results;
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimStorage;
 
 use super::log::{DiskResult, read_file};
+use super::socket::SimSocket;
 use crate::sim::env::Env;
 use crate::sim::mix::address;
-use crate::sim::network::Packet;
 
-/// Small messages split the records of a backlog.
-const CHUNK_BYTES: usize = 700;
+/// Small messages split records.
+const CHUNK_BYTES: usize = 100;
+
+/// A replica that misses a few groups needs the disk, and so does a group with large results.
+pub(super) fn small_backlog() -> Backlog {
+    Backlog::new(300, 2000)
+}
+
+/// The part of the server that has the link.
+#[derive(Clone, Copy)]
+pub(super) enum Owner {
+    Thread,
+    /// The link waits among the core loop's events, so it can miss groups.
+    EventQueue,
+    CoreLoop,
+}
+
+/// The primary's log, in both places from which a link can send it.
+pub(super) struct Sources<'a> {
+    pub(super) storage: &'a SimStorage,
+    pub(super) written: Lsn,
+    pub(super) backlog: &'a Backlog,
+}
 
 pub(super) struct Sender {
-    pub(super) connection: u64,
-    /// The replica's machine and hello.
-    pub(super) machine: usize,
+    pub(super) socket: SimSocket,
+    pub(super) owner: Owner,
     pub(super) replica: Hello,
     pub(super) hello: Hello,
     /// The newest snapshot when the link arrived.
@@ -34,7 +53,7 @@ pub(super) struct Sender {
     pub(super) role: SourceRole,
     pub(super) position: Progress,
     /// Present once the position has reached the end that `hello` names.
-    pub(super) stream: Option<(Feeder, LogTail<SimStorage>)>,
+    pub(super) stream: Option<LogStream<SimStorage>>,
     /// Reported with the first ack.
     pub(super) joined: Option<LinkEvent>,
     /// The result files that a copy has found missing. The store must repair them, or every attempt fails.
@@ -43,89 +62,117 @@ pub(super) struct Sender {
 
 impl Sender {
     pub(super) fn uses(&self, connection: u64) -> bool {
-        self.connection == connection
+        self.socket.connection == connection
     }
 
     pub(super) fn advance(&mut self, position: Progress) {
         self.position = position;
     }
 
-    pub(super) fn close(self, env: &mut Env<'_>, from: usize) {
-        env.send(from, self.machine, Packet::Close(self.connection));
-    }
-
     pub(super) fn has_timed_out(&self, now: Duration) -> bool {
         self.stream
             .as_ref()
-            .is_some_and(|(feeder, _)| feeder.check_timeout(now).is_err())
+            .is_some_and(|stream| stream.check_timeout(now).is_err())
     }
 
     pub(super) fn is_refused(&self) -> bool {
         matches!(self.role, SourceRole::Replica(_))
     }
 
-    fn begin_stream(&mut self, env: &mut Env<'_>, storage: &SimStorage, out: &mut Vec<u8>) -> DiskResult {
-        repl::encode(&Message::Hello(self.hello.clone()), out);
-        let relation = compare(&self.replica, &self.hello);
-        let is_copying = relation != Relation::Prefix
-            || env.rng.chance(env.mix.noise.copy_percent)
-            || LogTail::open(storage, self.replica.durable).is_err();
-        let mut lsn = self.replica.durable;
-        if is_copying {
-            let reason = format!("{relation:?}");
-            repl::encode(&Message::FullResync { reason }, out);
-            self.missing = self
-                .snapshot
-                .map_or(Ok(Vec::new()), |start| encode_files(storage, start, out))?;
-            lsn = self.snapshot.unwrap_or_default();
+    /// Gives the link's owner one turn.
+    pub(super) fn run(&mut self, env: &mut Env<'_>, log: &Sources<'_>, time: UnixMs) -> DiskResult {
+        self.socket.poll(env);
+        let result = match self.owner {
+            Owner::Thread => self.run_on_thread(env, log, time),
+            Owner::EventQueue if env.rng.chance(50) => Ok(()),
+            Owner::EventQueue | Owner::CoreLoop => {
+                self.owner = Owner::CoreLoop;
+                self.run_in_core_loop(env, log, time)
+            }
+        };
+        self.socket.transmit(env);
+        result
+    }
+
+    fn run_on_thread(&mut self, env: &mut Env<'_>, log: &Sources<'_>, time: UnixMs) -> DiskResult {
+        if self.is_refused() {
+            // The server sends its hello before it refuses. The replica must not act on that hello.
+            self.socket.queue(&Message::Hello(self.hello.clone()));
+            self.socket.flush()?;
+            return Ok(());
         }
-        repl::encode(&Message::Continue { lsn }, out);
-        let feeder = Feeder::new(newest_epoch(&self.hello), lsn, env.boot_time());
-        self.stream = Some((feeder, LogTail::open(storage, lsn)?.0));
-        self.joined = Some(LinkEvent::Joined {
-            node: self.replica.node,
-            address: address(self.machine),
-            is_copying,
-            had_log: relation != Relation::Empty,
-        });
+        let position = Progress {
+            lsn: self.position.lsn.min(log.written),
+            ..self.position
+        };
+        if self.stream.is_none() && position.lsn >= self.hello.durable {
+            self.begin_stream(env, log.storage)?;
+        }
+        let Some(stream) = &mut self.stream else {
+            return Ok(());
+        };
+        let now = env.boot_time();
+        let mut has_room = self.socket.flush()?;
+        while has_room {
+            stream.queue_from_disk(&mut self.socket, log.storage, position, now, time)?;
+            has_room = self.socket.flush()?;
+            if stream.sent() >= position.lsn {
+                break;
+            }
+        }
+        if has_room && stream.lend(position.lsn, now) {
+            self.owner = Owner::EventQueue;
+        }
         Ok(())
     }
 
-    /// Sends everything that the position allows.
-    pub(super) fn run(
-        &mut self,
-        env: &mut Env<'_>,
-        from: usize,
-        storage: &SimStorage,
-        time: UnixMs,
-    ) -> DiskResult {
-        let mut out = Vec::new();
-        if self.is_refused() {
-            // The server sends its hello before it refuses. The replica must not act on that hello.
-            repl::encode(&Message::Hello(self.hello.clone()), &mut out);
-            env.send(from, self.machine, Packet::Bytes(self.connection, out));
-            return Ok(());
+    fn run_in_core_loop(&mut self, env: &mut Env<'_>, log: &Sources<'_>, time: UnixMs) -> DiskResult {
+        let stream = self.stream.as_mut().expect("only a stream is lent");
+        let before = stream.sent();
+        let waits_for =
+            stream.send_from_backlog(&mut self.socket, log.backlog, self.position.read_index, time)?;
+        env.coverage.direct_sends += u64::from(stream.sent() > before.max(log.written));
+        if waits_for == WaitsFor::Disk {
+            let (machine, lsn) = (self.socket.to, stream.sent());
+            env.note(format_args!(
+                "the link to machine {machine} returns to the disk at lsn {lsn}"
+            ));
+            env.coverage.returns_to_disk += 1;
+            stream.take_back(env.boot_time());
+            self.owner = Owner::Thread;
         }
-        if self.stream.is_none() && self.position.lsn >= self.hello.durable {
-            self.begin_stream(env, storage, &mut out)?;
+        Ok(())
+    }
+
+    fn begin_stream(&mut self, env: &mut Env<'_>, storage: &SimStorage) -> DiskResult {
+        self.socket.queue(&Message::Hello(self.hello.clone()));
+        let had_log = !self.replica.history.is_empty();
+        if env.rng.chance(env.mix.noise.copy_percent) {
+            // The primary sends a copy to a replica that seems to have no log.
+            self.replica.history.clear();
         }
-        let Some((feeder, tail)) = &mut self.stream else {
-            return Ok(());
-        };
-        let heartbeat = match self.role {
-            SourceRole::ClusterPrimary => feeder.send_read_index(self.position.read_index.max(1), time),
-            _ => feeder.heartbeat(env.boot_time(), time),
-        };
-        if let Some(heartbeat) = heartbeat {
-            repl::encode(&heartbeat, &mut out);
-            env.send(from, self.machine, Packet::Bytes(self.connection, out));
+        let (tail, full_resync) = choose_start(&self.replica, &self.hello, storage, self.snapshot)?;
+        self.joined = Some(LinkEvent::Joined {
+            node: self.replica.node,
+            address: address(self.socket.to),
+            is_copying: full_resync.is_some(),
+            had_log,
+        });
+        if let Some(reason) = full_resync {
+            self.socket.queue(&Message::FullResync { reason });
+            if let Some(start) = self.snapshot {
+                self.missing = encode_files(storage, start, &mut self.socket.output)?;
+            }
         }
-        while tail.lsn() < self.position.lsn {
-            let (mut chunk, mut out) = (Vec::new(), Vec::new());
-            tail.read(self.position.lsn, CHUNK_BYTES, &mut chunk)?;
-            repl::encode(&feeder.data(&chunk), &mut out);
-            env.send(from, self.machine, Packet::Bytes(self.connection, out));
-        }
+        self.socket.queue(&Message::Continue { lsn: tail.lsn() });
+        let epoch = newest_epoch(&self.hello);
+        self.stream = Some(LogStream::new(
+            tail,
+            epoch,
+            &self.role,
+            CHUNK_BYTES,
+            env.boot_time(),
+        ));
         Ok(())
     }
 }

@@ -9,7 +9,8 @@ use idem_replica::{LinkEvent, Progress};
 
 use super::Process;
 use super::log::DiskResult;
-use super::sender::Sender;
+use super::sender::{Owner, Sender, Sources};
+use super::socket::SimSocket;
 use crate::sim::env::Env;
 use crate::sim::network::Packet;
 
@@ -26,8 +27,8 @@ impl Process {
         };
         let (link, peer) = (self.role.new_link(), Some(replica.node));
         let sender = Sender {
-            connection,
-            machine,
+            socket: SimSocket::new(connection, self.machine, machine),
+            owner: Owner::Thread,
             replica,
             hello: self.hello(),
             snapshot: self.workers.store.newest_snapshot(),
@@ -48,6 +49,19 @@ impl Process {
             .role = role;
     }
 
+    /// Passes the waiting groups to a free wal thread. A primary sends each one before that thread writes it.
+    pub(super) fn submit(&mut self, env: &mut Env<'_>) -> DiskResult {
+        let count = self.log.submit();
+        if self.engine.is_replica() {
+            return Ok(());
+        }
+        for index in 0..count {
+            self.backlog.push(&self.log.submitted[index]);
+            self.run_senders(env)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn run_senders(&mut self, env: &mut Env<'_>) -> DiskResult {
         let time = self.time(env);
         let is_new = |sender: &Sender| sender.stream.is_none() && !sender.is_refused();
@@ -55,12 +69,17 @@ impl Process {
         if self.is_damaged {
             self.end_senders(env, "unreadable", is_new)?;
         }
+        let log = Sources {
+            storage: &self.log.storage,
+            written: self.engine.written(),
+            backlog: &self.backlog,
+        };
         let mut overtaken = Vec::new();
         for sender in self.senders.values_mut() {
-            match sender.run(env, self.machine, &self.log.storage, time) {
+            match sender.run(env, &log, time) {
                 // Retention has removed the snapshot or the segment.
                 Err(error) if error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::NotFound) => {
-                    overtaken.push(sender.connection)
+                    overtaken.push(sender.socket.connection)
                 }
                 result => result?,
             }
@@ -70,7 +89,7 @@ impl Process {
         }
         if !overtaken.is_empty() {
             self.end_senders(env, "fell behind", |sender| {
-                overtaken.contains(&sender.connection)
+                overtaken.contains(&sender.socket.connection)
             })?;
         }
         self.end_senders(env, "refused", Sender::is_refused)
@@ -91,9 +110,9 @@ impl Process {
             env.send(self.machine, from, Packet::Close(connection));
             return Ok(());
         };
-        let (feeder, _) = sender.stream.as_mut().expect("an ack follows the handshake");
+        let stream = sender.stream.as_mut().expect("an ack follows the handshake");
         let (message, _) = repl::decode(bytes)?.expect("a packet holds whole messages");
-        let progress = feeder.receive(&message, env.boot_time())?;
+        let progress = stream.receive(&message, env.boot_time())?;
         for event in sender
             .joined
             .take()

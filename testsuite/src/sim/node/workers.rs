@@ -160,9 +160,9 @@ impl Workers {
     pub(in crate::sim) fn step_log(&mut self, node: &mut Node, log: &mut SimLog) -> DiskResult {
         if log.writer.is_dirty() {
             log.writer.sync()?;
-        } else if log.has_work() {
+        } else if !log.submitted.is_empty() {
             // A segment without records grows with its first group, and a full disk can stall that.
-            let is_stalled = match log.write() {
+            let is_stalled = match log.write_submitted() {
                 Err(WriteError::Fatal(error)) => return Err(error.into()),
                 written => written.is_err(),
             };
