@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use idem_cluster::failover::Timeouts;
 use idem_engine::Durability;
 use idem_transport::{Address, NodeAddress};
 
@@ -19,6 +20,16 @@ pub(crate) fn is_loopback(address: &Address) -> bool {
 }
 
 impl Options {
+    /// The times after which a cluster acts on a silent or slow node.
+    pub fn cluster_timeouts(&self) -> Timeouts {
+        Timeouts::from_millis(
+            self.member_timeout_ms,
+            self.failover_timeout_ms,
+            self.member_lag_ms,
+            self.member_rejoin_ms,
+        )
+    }
+
     /// Whether a cluster node or a shard announces its TLS port.
     pub fn announces_tls(&self) -> bool {
         self.tls_port.is_some() && (self.tls_replication || self.port.is_none())

@@ -4,7 +4,7 @@ use idem_store::Event as StoreEvent;
 use idem_wal::scrub::DataFile;
 use std::time::Instant;
 
-use idem_cluster::failover::{LogState, Timeouts};
+use idem_cluster::failover::LogState;
 use idem_cluster::register::VoterChange;
 use idem_cluster::role::{Effect, Event as RoleEvent, Inputs, Level, LinkId, Terms};
 use idem_engine::NotReplicated;
@@ -90,12 +90,7 @@ impl Serving<'_> {
             log_time: node.log_time(),
             barrier: node.barrier(time),
             inbox_bytes: self.backend.links.inbox().map_or(0, Inbox::bytes),
-            timeouts: Timeouts::from_millis(
-                options.member_timeout_ms,
-                options.failover_timeout_ms,
-                options.member_lag_ms,
-                options.member_rejoin_ms,
-            ),
+            timeouts: options.cluster_timeouts(),
         }
     }
 

@@ -10,7 +10,7 @@ use idem_cluster::register::Topology;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_wal::storage::sim::{SimDisk, SimStorage};
 
-use super::mix::{EAGER, EAGER_TIMEOUTS, MACHINES, Mix, SHORT_TIMEOUTS, Slowness};
+use super::mix::{EAGER, MACHINES, Mix, Slowness, timeouts};
 use super::network::{Network, Packet, Plane};
 use super::rule::Rule;
 use crate::rng::Rng;
@@ -171,7 +171,7 @@ impl<'a> Env<'a> {
             without,
             shard,
             network: Network::default(),
-            timeouts: if is_eager { EAGER_TIMEOUTS } else { SHORT_TIMEOUTS },
+            timeouts: timeouts(seed),
             slow_disks: Default::default(),
             slow_links: Default::default(),
             topologies: Vec::new(),

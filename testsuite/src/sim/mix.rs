@@ -1,8 +1,11 @@
 //! The character of one run, drawn from its seed.
 
+use std::time::Duration;
+
 use idem_cluster::failover::Timeouts;
 use idem_protocol::NodeId;
 use idem_replica::Address;
+use idem_server::config::Options;
 use idem_store::Settings;
 
 use crate::rng::Rng;
@@ -13,12 +16,31 @@ pub(super) const MACHINES: usize = 3;
 /// All random faults end by this time.
 pub(super) const HEALED_AT: u64 = 15_000;
 
-/// The guide's short timeouts, and the server's defaults for slow nodes.
-pub(super) const SHORT_TIMEOUTS: Timeouts = Timeouts::from_millis(600, 900, 25, 10_000);
-
 /// In a seed with this bit, no node is slow and removed nodes rejoin at once. Their frequent changes test the safety rules harder.
 pub const EAGER: u64 = 1 << 63;
-pub(super) const EAGER_TIMEOUTS: Timeouts = Timeouts::from_millis(1000, 2000, 0, 0);
+
+/// The server's default timeouts, which detect slow members. Two kinds of seeds differ.
+pub(super) fn timeouts(seed: u64) -> Timeouts {
+    let defaults = Options::default().cluster_timeouts();
+    let lower_half = seed % (1 << 32);
+    if seed & EAGER != 0 {
+        // By default, a removed node stays out for most of a run, and the register rarely changes again.
+        Timeouts {
+            lag: Duration::ZERO,
+            rejoin: Duration::ZERO,
+            ..defaults
+        }
+    } else if lower_half % 7 == 6 {
+        // The guide offers these values for a faster failover, so they need seeds too.
+        Timeouts {
+            member: Duration::from_millis(600),
+            failover: Duration::from_millis(900),
+            ..defaults
+        }
+    } else {
+        defaults
+    }
+}
 
 /// A constant delay of a disk or a link.
 #[derive(Clone, Copy, Default)]

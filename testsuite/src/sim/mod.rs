@@ -17,7 +17,8 @@
 //!
 //! In every sixteenth seed, large results fill small disks. In a third of the seeds, faults damage result files and indexes.
 //!
-//! The nodes have short timeouts, and every third seed has slow disks and links. [`EAGER`] seeds are the exception.
+//! The nodes have the server's default timeouts and detect slow members. Every third seed has slow disks and links.
+//! The exceptions are the [`EAGER`] seeds, and every seventh seed with the guide's short timeouts.
 //!
 //! A run with shards has two such clusters. `deployment` describes it. [`Single`] runs a primary outside a cluster.
 //! [`forgetting`] loses records on purpose.

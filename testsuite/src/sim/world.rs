@@ -164,7 +164,8 @@ impl<'a> World<'a> {
     pub(super) fn heal(&mut self) {
         self.env.note(format_args!("all faults have ended"));
         self.env.mix.noise = Noise::default();
-        // Some mixes have a disk that is always slow. Simulated waits are expensive, so only seeds with slow nodes keep them.
+        // Some mixes have a disk that is always slow. Its node must become a member too, so the detection pauses until
+        // the lasting fault. Simulated waits are expensive, so only seeds with slow nodes keep them.
         (self.env.timeouts.lag, self.env.timeouts.rejoin) = Default::default();
         self.machines
             .iter()
