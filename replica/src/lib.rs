@@ -27,6 +27,7 @@
 mod backlog;
 mod cursor;
 pub mod direct;
+mod download;
 pub mod first_copy;
 pub mod install;
 mod link;

@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 
 /// A copied file is synced at this interval. One large sync at the end could outlast the primary's timeout.
-pub(crate) const SYNC_EVERY_BYTES: u64 = 64 << 20;
+const SYNC_EVERY_BYTES: u64 = 64 << 20;
 
 /// The receiving end of a link. Its owner reports the synced lsn through the [`LinkHandle`].
 pub struct Receiver {
@@ -112,7 +112,7 @@ impl Receiver {
         self.is_copying || self.follower.end() <= self.link.handle.position().plus(UNSYNCED_BYTES_MAX)
     }
 
-    /// Writes the `size` bytes that the last step has announced into a new file. The caller syncs it.
+    /// Writes the first `size` bytes that the last step has announced into a new file. The caller syncs it.
     pub(crate) fn receive_file(
         &mut self,
         storage: &DiskStorage,
@@ -123,9 +123,10 @@ impl Receiver {
         let file = storage.create(dir, name).map_err(WriteError::Retry)?;
         let (mut offset, mut synced) = (0, 0);
         while offset < size {
-            let Step::FileData(bytes) = self.next_step()? else {
+            let Step::FileData(mut bytes) = self.next_step()? else {
                 return Err(LinkError::unexpected_message());
             };
+            bytes.truncate(usize::try_from(size - offset).unwrap_or(usize::MAX));
             write_all_at(&file, offset, &bytes).map_err(WriteError::Retry)?;
             offset += bytes.len() as u64;
             if offset - synced >= SYNC_EVERY_BYTES {
@@ -194,7 +195,7 @@ impl Receiver {
         if is_alive {
             self.heard_at = Instant::now();
         } else if is_overdue {
-            return Err(LinkError::timeout("the primary sent no data for 10 seconds"));
+            return Err(LinkError::timeout("the other node sent no data for 10 seconds"));
         }
         Ok(())
     }

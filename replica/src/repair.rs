@@ -6,20 +6,22 @@ use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
 
+use idem_link::follower::Follower;
 use idem_link::{LinkError, sanitize};
-use idem_protocol::repl::{Hello, LinkKind, Message};
-use idem_protocol::results::ListedFile;
+use idem_protocol::repl::{Hello, Message};
+use idem_protocol::results::{FileId, ListedFile};
 use idem_transport::{Address, Dialer, Stream};
 use idem_wal::WriteError::Retry;
 use idem_wal::results::{self, BadCopies, FileVersion, marks};
 use idem_wal::scrub;
-use idem_wal::storage::durable::{sync_directory, sync_file, write_all_at};
+use idem_wal::storage::durable::{sync_directory, sync_file};
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
+use crate::download::{download, no_space};
 use crate::link::{Link, LinkHandle};
-use crate::receiver::SYNC_EVERY_BYTES;
+use crate::receiver::Receiver;
 
-/// Either side gives up after this long without progress.
+/// The sender gives up after this long without progress.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Makes `file` intact and durable, and clears its mark. Asks `peers` in order, unless an operator has put the file back.
@@ -35,28 +37,12 @@ pub fn fetch(
     bad: &mut BadCopies,
 ) -> Result<(), LinkError> {
     let name = file.id.name();
-    if let Err(damage) = check_own_copy(storage, file, bad) {
-        let (mut peers, mut failures) = (peers.iter(), format!("results/{name}: {damage}"));
-        loop {
-            let peer = peers.next().ok_or_else(|| LinkError::Disk(failures.clone()))?;
-            if bad.peers.contains(&peer.0.to_string()) {
-                continue;
-            }
-            match download(storage, file, peer, hello, bad) {
-                Ok(()) => break,
-                Err(fatal @ LinkError::Fatal(_)) => return Err(fatal),
-                Err(error) => failures += &format!("; {}: {error}", peer.0),
-            }
-            // The next start repeats a failed removal.
-            let _ = storage.remove(Dir::Results, &results::incoming_name(file.id));
+    match check_own_copy(storage, file, bad) {
+        Ok(()) => {
+            let restored = storage.open(Dir::Results, &name).map_err(Retry)?;
+            sync_file(storage, &restored, Dir::Results, &name)?;
         }
-    } else {
-        sync_file(
-            storage,
-            &storage.open(Dir::Results, &name).map_err(Retry)?,
-            Dir::Results,
-            &name,
-        )?;
+        Err(damage) => ask_peers(storage, file, &damage, peers, hello, bad)?,
     }
     sync_directory(storage, Dir::Results)?;
     sync_directory(storage, Dir::Root)?;
@@ -76,7 +62,32 @@ fn check_own_copy(storage: &DiskStorage, file: &ListedFile, bad: &mut BadCopies)
     })
 }
 
-fn download(
+/// The error names the own `damage` and the failure of each peer.
+fn ask_peers(
+    storage: &DiskStorage,
+    file: &ListedFile,
+    damage: &io::Error,
+    peers: &[(Address, Dialer)],
+    hello: &Hello,
+    bad: &mut BadCopies,
+) -> Result<(), LinkError> {
+    let mut failures = format!("results/{}: {damage}", file.id.name());
+    for peer @ (address, _) in peers {
+        if bad.peers.contains(&address.to_string()) {
+            continue;
+        }
+        match ask_peer(storage, file, peer, hello, bad) {
+            Ok(()) => return Ok(()),
+            Err(fatal @ LinkError::Fatal(_)) => return Err(fatal),
+            Err(error) => failures += &format!("; {address}: {error}"),
+        }
+        // The next start repeats a failed removal.
+        let _ = storage.remove(Dir::Results, &results::incoming_name(file.id));
+    }
+    Err(LinkError::Disk(failures))
+}
+
+fn ask_peer(
     storage: &DiskStorage,
     listed: &ListedFile,
     (address, dialer): &(Address, Dialer),
@@ -88,43 +99,16 @@ fn download(
         .available_bytes_in(Dir::Results)
         .is_ok_and(|free| free < listed.bytes)
     {
-        return Err(Retry(rustix::io::Errno::NOSPC.into()).into());
+        return Err(no_space());
     }
-    let mut link = Link::connect(address, dialer, TIMEOUT, LinkHandle::new()?)?;
-    link.queue(&Message::Hello(Hello {
-        kind: LinkKind::Repair,
-        ..hello.clone()
-    }));
-    link.queue(&Message::WantFile(Some(listed.id)));
-    let size = wait_for(&mut link, |message| match message {
-        Message::ResultFile { id, size } if id == listed.id => Some(size.min(listed.bytes)),
-        _ => None,
-    })?;
-    let name = results::incoming_name(listed.id);
+    let follower = Follower::for_repair(hello.clone());
+    let mut receiver = Receiver::connect(address, dialer, follower, LinkHandle::new()?)?;
     storage.create_dir(Dir::Results).map_err(Retry)?;
-    let (file, mut offset) = (storage.create(Dir::Results, &name).map_err(Retry)?, 0);
-    while offset < size {
-        wait_until(&mut link, true, |link| Ok(!link.input().is_empty()))?;
-        let count = link
-            .input()
-            .len()
-            .min(usize::try_from(size - offset).unwrap_or(usize::MAX));
-        write_all_at(&file, offset, &link.input()[..count]).map_err(Retry)?;
-        link.consume(count);
-        offset += count as u64;
-        if offset % SYNC_EVERY_BYTES < count as u64 {
-            sync_file(storage, &file, Dir::Results, &name)?;
-        }
-    }
-    drop(link);
-    sync_file(storage, &file, Dir::Results, &name)?;
-    if let Err(damage) = results::check(file, listed, &mut || {}) {
+    download(&mut receiver, storage, &[*listed], |damaged| {
         bad.peers.insert(address.to_string());
-        return Err(damage.into());
-    }
-    Ok(storage
-        .rename(Dir::Results, &name, &listed.id.name())
-        .map_err(Retry)?)
+        Err(damaged.reason.into())
+    })?;
+    Ok(())
 }
 
 /// Serves a link of the peer port until it ends. `input` holds the bytes after the handshake.
@@ -133,54 +117,39 @@ pub fn serve(stream: Stream, input: Vec<u8>, storage: &DiskStorage) -> Result<In
 }
 
 pub(crate) fn answer(mut link: Link, storage: &DiskStorage) -> Result<Infallible, LinkError> {
-    let id = wait_for(&mut link, |message| match message {
-        Message::WantFile(id) => id,
-        _ => None,
-    })?;
+    let id = next_request(&mut link)?;
     let opened = storage.open(Dir::Results, &id.name());
     let file = opened.map_err(|error| link.fail(error.into()))?;
     let size = file.len()?;
     link.queue(&Message::ResultFile { id, size });
     for chunk in results::chunks(&file, size) {
         link.queue_raw(&chunk);
-        wait_until(&mut link, false, |link| Ok(link.flush()?))?;
-    }
-    // The other node closes the link.
-    wait_for(&mut link, |_| None)
-}
-
-/// Returns what `select` takes from the next message other than a hello.
-fn wait_for<T>(link: &mut Link, select: impl Fn(Message<'_>) -> Option<T>) -> Result<T, LinkError> {
-    let mut selected = None;
-    wait_until(link, true, |link| {
-        loop {
-            selected = match link.next_message()? {
-                None => return Ok(false),
-                Some(Message::Hello(_)) => continue,
-                Some(Message::Refuse { text, .. }) => return Err(LinkError::Refused(sanitize(&text))),
-                Some(message) => select(message),
-            };
-            return Ok(true);
+        let deadline = Instant::now() + TIMEOUT;
+        while !link.flush()? {
+            link.wait(false, time_until(deadline)?)?;
         }
-    })?;
-    selected.ok_or_else(LinkError::unexpected_message)
+    }
+    // The other node closes the link, which ends this wait with an error.
+    next_request(&mut link)?;
+    Err(LinkError::unexpected_message())
 }
 
-fn wait_until(
-    link: &mut Link,
-    read: bool,
-    mut is_done: impl FnMut(&mut Link) -> Result<bool, LinkError>,
-) -> Result<(), LinkError> {
+fn next_request(link: &mut Link) -> Result<FileId, LinkError> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         link.flush()?;
-        if is_done(link)? {
-            return Ok(());
+        match link.next_message()? {
+            Some(Message::WantFile(Some(id))) => return Ok(id),
+            Some(Message::Hello(_)) => {}
+            Some(Message::Refuse { text, .. }) => return Err(LinkError::Refused(sanitize(&text))),
+            Some(_) => return Err(LinkError::unexpected_message()),
+            None => _ = link.wait(true, time_until(deadline)?)?,
         }
-        let left = deadline.checked_duration_since(Instant::now());
-        link.wait(
-            read,
-            left.ok_or_else(|| LinkError::timeout("the other node was silent for 5 seconds"))?,
-        )?;
     }
+}
+
+fn time_until(deadline: Instant) -> Result<Duration, LinkError> {
+    deadline
+        .checked_duration_since(Instant::now())
+        .ok_or_else(|| LinkError::timeout("the other node was silent for 5 seconds"))
 }

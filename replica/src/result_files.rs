@@ -3,30 +3,35 @@
 //! A hard link needs no space, and leaves the old log complete. Neither log can remove a file of the other one.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::Path;
-use std::{fs, thread};
 
 use idem_link::LinkError;
-use idem_link::follower::Step;
 use idem_protocol::Lsn;
 use idem_protocol::repl::Message;
 use idem_protocol::results::{FileId, ListedFile};
 use idem_results::has_keys;
 use idem_wal::WriteError::Retry;
 use idem_wal::results::{self, marks};
-use idem_wal::storage::durable::{sync_directory, sync_file};
-use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage};
+use idem_wal::storage::durable::sync_directory;
+use idem_wal::storage::{Dir, DiskStorage, Storage};
 
+use crate::download::{BATCH_FILES, Damaged, download, no_space};
 use crate::install;
 use crate::receiver::Receiver;
 
-/// Small files share one round trip, and are synced together. A batch ends with the file that reaches either limit.
-pub(crate) const BATCH_FILES: usize = 32;
+/// Small files share one round trip, and are synced together. A batch ends with the file that reaches this size.
 const BATCH_BYTES: u64 = 1 << 20;
 /// An entry of the index, and its share of the filter.
 const INDEX_BYTES_PER_ITEM: u64 = 20;
 
 type Files = BTreeMap<FileId, ListedFile>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnDamage {
+    AskAgain,
+    KeepAndMark,
+}
 
 /// The transfer of the files that one snapshot lists.
 pub(crate) struct Transfer<'a> {
@@ -70,8 +75,8 @@ impl Transfer<'_> {
         }
         if !listed.is_empty() {
             // The second request shows whether the link or the primary's disk has caused a damage.
-            self.fetch_all(&mut lacking, index_bytes, false)?;
-            self.fetch_all(&mut lacking, index_bytes, true)?;
+            self.fetch_all(&mut lacking, index_bytes, OnDamage::AskAgain)?;
+            self.fetch_all(&mut lacking, index_bytes, OnDamage::KeepAndMark)?;
             sync_directory(self.next, Dir::Results)?;
             self.receiver.send(&Message::WantFile(None));
         }
@@ -117,84 +122,43 @@ impl Transfer<'_> {
         &mut self,
         lacking: &mut Files,
         index_bytes: u64,
-        accepts_damage: bool,
+        on_damage: OnDamage,
     ) -> Result<(), LinkError> {
+        let accepts = |Damaged { id, reason, is_short }| {
+            if on_damage == OnDamage::AskAgain || is_short {
+                return Ok(false);
+            }
+            (self.warn)(&format!(
+                "the primary's results/{id} is damaged: {reason}; the affected keys get IOERR unless another node has the file"
+            ));
+            marks::set(self.next, id).map_err(Retry)?;
+            Ok(true)
+        };
+        // The files outlive a failed attempt, so they must not take the last space of the running server.
+        let reserve_bytes = index_bytes.saturating_add(self.segment_bytes);
         let mut wanted = lacking.clone().into_values().peekable();
         while wanted.peek().is_some() {
-            let (mut batch, mut bytes) = (Vec::new(), 0_u64);
+            let mut batch = Vec::new();
+            let mut bytes = 0_u64;
             while let Some(file) = wanted.next_if(|_| batch.len() < BATCH_FILES && bytes < BATCH_BYTES) {
                 bytes = bytes.saturating_add(file.bytes);
                 batch.push(file);
             }
-            // The files outlive a failed attempt, so they must not take the last space of the running server.
-            if self.next.available_bytes().map_err(Retry)?
-                < bytes
-                    .saturating_add(index_bytes)
-                    .saturating_add(self.segment_bytes)
-            {
-                return Err(Retry(rustix::io::Errno::NOSPC.into()).into());
+            if self.next.available_bytes().map_err(Retry)? < bytes.saturating_add(reserve_bytes) {
+                return Err(no_space());
             }
-            batch
-                .iter()
-                .for_each(|file| self.receiver.send(&Message::WantFile(Some(file.id))));
-            let mut received = Vec::new();
-            for listed in &batch {
-                received.extend(
-                    self.receive(listed, accepts_damage)?
-                        .map(|file| (listed.id, file)),
-                );
-            }
-            sync_together(self.next, &received)?;
-            for (id, _) in received {
-                self.next
-                    .rename(Dir::Results, &results::incoming_name(id), &id.name())
-                    .map_err(Retry)?;
+            for id in download(self.receiver, self.next, &batch, accepts)? {
                 // A start would refuse a live file whose keys are unreadable, so it counts as missing.
-                if !accepts_damage || has_keys(self.next, &lacking[&id]) {
+                let has_lost_keys = on_damage == OnDamage::KeepAndMark && !has_keys(self.next, &lacking[&id]);
+                if !has_lost_keys {
                     lacking.remove(&id);
                 }
             }
         }
         Ok(())
     }
-
-    /// Receives one file under its temporary name. A short file has lost its keys, so it counts as missing.
-    fn receive(&mut self, listed: &ListedFile, accepts_damage: bool) -> Result<Option<DiskFile>, LinkError> {
-        let (id, size) = match self.receiver.next_step()? {
-            Step::ResultFile { id, size } if id == listed.id && size <= listed.bytes => (id, size),
-            _ => return Err(LinkError::unexpected_message()),
-        };
-        let name = results::incoming_name(id);
-        let file = self.receiver.receive_file(self.next, Dir::Results, &name, size)?;
-        let written = self.next.open(Dir::Results, &name).map_err(Retry)?;
-        if let Err(damage) = results::check(written, listed, &mut || self.receiver.acknowledge()) {
-            if !accepts_damage || size < listed.bytes {
-                self.next.remove(Dir::Results, &name).map_err(Retry)?;
-                return Ok(None);
-            }
-            (self.warn)(&format!(
-                "the primary's results/{id} is damaged: {damage}; the affected keys get IOERR unless another node has the file"
-            ));
-            marks::set(self.next, id).map_err(Retry)?;
-        }
-        Ok(Some(file))
-    }
 }
 
 fn is_usable(storage: &DiskStorage, file: &ListedFile) -> bool {
     results::are_present(storage, &[*file]) && !marks::is_set(storage, file.id)
-}
-
-/// The file system serves concurrent syncs with one commit of its journal.
-fn sync_together(storage: &DiskStorage, files: &[(FileId, DiskFile)]) -> Result<(), LinkError> {
-    thread::scope(|scope| {
-        let syncs = Vec::from_iter(files.iter().map(|(id, file)| {
-            let sync = move || sync_file(storage, file, Dir::Results, &id.name());
-            (thread::Builder::new().spawn_scoped(scope, sync), sync)
-        }));
-        for (thread, sync) in syncs {
-            thread.map_or_else(|_| sync(), |thread| thread.join().expect("a sync does not panic"))?;
-        }
-        Ok(())
-    })
 }

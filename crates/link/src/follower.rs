@@ -7,7 +7,7 @@
 //!
 //! The follower does not trust the primary's choice. It compares the histories itself before it continues or resyncs.
 
-use idem_protocol::repl::{self, Hello, Message};
+use idem_protocol::repl::{self, Hello, LinkKind, Message};
 use idem_protocol::results::FileId;
 use idem_protocol::wal::{RawRecord, Record, RecordError};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
@@ -59,8 +59,12 @@ enum Phase {
     Hello,
     Choice,
     Resyncing,
-    Snapshot { bytes_left: u64, start: Lsn },
+    Snapshot {
+        start: Lsn,
+    },
     Streaming,
+    /// The only phase of a link that carries no log.
+    Repair,
 }
 
 /// The state of one link. After an error, the caller must close the link.
@@ -75,6 +79,8 @@ pub struct Follower {
     committed: Lsn,
     checks_epochs: bool,
     phase: Phase,
+    /// The rest of the announced file. These bytes come before the next message.
+    file_bytes_left: u64,
     /// The end and the time of the last whole record.
     end: Lsn,
     log_time: UnixMs,
@@ -95,6 +101,7 @@ impl Follower {
             committed: Lsn::ZERO,
             checks_epochs: true,
             phase: Phase::Hello,
+            file_bytes_left: 0,
             end: Lsn::ZERO,
             log_time: UnixMs::ZERO,
             partial: Vec::new(),
@@ -110,6 +117,15 @@ impl Follower {
             can_truncate,
             committed,
             ..Follower::new(local, true)
+        }
+    }
+
+    /// A follower that accepts only result files. Their checksums identify them, so the other node may have any log.
+    pub fn for_repair(mut local: Hello) -> Follower {
+        local.kind = LinkKind::Repair;
+        Follower {
+            phase: Phase::Repair,
+            ..Follower::new(local, false)
         }
     }
 
@@ -146,7 +162,7 @@ impl Follower {
 
     /// The ack for a log that is synced up to `durable`, or `None` before the replica has accepted the primary.
     pub fn ack(&self, durable: Lsn) -> Option<Message<'static>> {
-        (!matches!(self.phase, Phase::Hello | Phase::Choice)).then(|| Message::Ack {
+        (!matches!(self.phase, Phase::Hello | Phase::Choice | Phase::Repair)).then(|| Message::Ack {
             epoch: newest_epoch(&self.primary),
             read_index: self.read_index,
             received: self.received(),
@@ -162,13 +178,10 @@ impl Follower {
 
     /// Consumes bytes from the front of `input` until there is a step. `None` means that more input is needed.
     pub fn receive(&mut self, input: &mut &[u8]) -> Result<Option<Step>, LinkError> {
-        if let Phase::Snapshot {
-            bytes_left: left @ 1..,
-            ..
-        } = &mut self.phase
-        {
-            let (bytes, rest) = input.split_at(input.len().min(usize::try_from(*left).unwrap_or(usize::MAX)));
-            *left -= bytes.len() as u64;
+        if self.file_bytes_left > 0 {
+            let wanted = usize::try_from(self.file_bytes_left).unwrap_or(usize::MAX);
+            let (bytes, rest) = input.split_at(input.len().min(wanted));
+            self.file_bytes_left -= bytes.len() as u64;
             *input = rest;
             return Ok((!bytes.is_empty()).then(|| Step::FileData(bytes.to_vec())));
         }
@@ -220,17 +233,14 @@ impl Follower {
                 Step::FullResync(sanitize(&reason))
             }
             (Phase::Resyncing, Message::Snapshot { size, start }) if start <= self.primary.durable => {
-                self.phase = Phase::Snapshot {
-                    bytes_left: size,
-                    start,
-                };
+                self.phase = Phase::Snapshot { start };
+                self.file_bytes_left = size;
                 Step::Snapshot { start, size }
             }
-            (Phase::Snapshot { start, .. }, Message::ResultFile { id, size }) => {
-                self.phase = Phase::Snapshot {
-                    bytes_left: size,
-                    start,
-                };
+            // A client port sends a hello, and a peer port does not.
+            (Phase::Repair, Message::Hello(_)) => return Ok(None),
+            (Phase::Snapshot { .. } | Phase::Repair, Message::ResultFile { id, size }) => {
+                self.file_bytes_left = size;
                 Step::ResultFile { id, size }
             }
             (_, Message::Continue { lsn }) if self.can_continue_at(lsn) => {
@@ -312,8 +322,8 @@ impl Follower {
                     && (!self.checks_epochs || compare(&self.local, &self.primary) == Relation::Prefix)
             }
             Phase::Resyncing => lsn == Lsn::ZERO,
-            Phase::Snapshot { start, .. } => lsn == start,
-            Phase::Hello | Phase::Streaming => false,
+            Phase::Snapshot { start } => lsn == start,
+            Phase::Hello | Phase::Streaming | Phase::Repair => false,
         }
     }
 

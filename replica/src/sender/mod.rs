@@ -22,10 +22,10 @@ use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use self::handshake::{cannot_start, exchange_hellos, pin_copy, unreadable};
 use crate::direct::DirectSender;
+use crate::download::BATCH_FILES;
 use crate::link::{Link, LinkHandle};
 use crate::log_stream::{LogStream, choose_start};
 use crate::repair;
-use crate::result_files::BATCH_FILES;
 
 pub use self::handshake::Source;
 pub use idem_link::SourceRole;
