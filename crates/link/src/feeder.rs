@@ -114,14 +114,17 @@ impl Feeder {
             Message::Refuse { ref text, .. } => return Err(LinkError::Refused(sanitize(text))),
             _ => return Err(LinkError::unexpected_message()),
         };
-        if epoch != self.epoch || durable > received || received > self.sent {
+        let is_possible = durable <= received && received <= self.sent;
+        if epoch != self.epoch || !is_possible {
             return Err(LinkError::Protocol(format!(
                 "the ack (epoch {epoch}, received {received}, durable {durable}) does not match the stream (epoch {}, sent {})",
                 self.epoch, self.sent
             )));
         }
-        // A replica that still loads the snapshot reports a position before the start.
-        if received > self.received || received == self.sent || received < self.start {
+        let has_advanced = received > self.received;
+        let has_everything = received == self.sent;
+        let still_loads_snapshot = received < self.start;
+        if has_advanced || has_everything || still_loads_snapshot {
             self.progress_at = now;
         }
         self.received = self.received.max(received);

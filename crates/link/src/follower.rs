@@ -7,7 +7,7 @@
 //!
 //! The follower does not trust the primary's choice. It compares the histories itself before it continues or resyncs.
 
-use idem_protocol::repl::{self, Hello, LinkKind, Message};
+use idem_protocol::repl::{self, Hello, HelloEpoch, LinkKind, Message};
 use idem_protocol::results::FileId;
 use idem_protocol::wal::{RawRecord, Record, RecordError};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
@@ -15,6 +15,9 @@ use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 use crate::error::{LinkError, Refusal, sanitize};
 use crate::history::{Relation, check_committed, common_prefix, compare, has_client_records, newest_epoch};
 use crate::node_list::NodeList;
+
+/// No real log is this long. The bound keeps the arithmetic on lsns from overflowing.
+const LSN_LIMIT: Lsn = Lsn::new(1 << 63);
 
 /// The only source from which a cluster node takes records, a truncation or a full resync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -162,7 +165,14 @@ impl Follower {
 
     /// The ack for a log that is synced up to `durable`, or `None` before the replica has accepted the primary.
     pub fn ack(&self, durable: Lsn) -> Option<Message<'static>> {
-        (!matches!(self.phase, Phase::Hello | Phase::Choice | Phase::Repair)).then(|| Message::Ack {
+        if matches!(self.phase, Phase::Hello | Phase::Choice | Phase::Repair) {
+            return None;
+        }
+        assert!(
+            durable <= self.end,
+            "a replica acknowledges only records of this primary"
+        );
+        Some(Message::Ack {
             epoch: newest_epoch(&self.primary),
             read_index: self.read_index,
             received: self.received(),
@@ -213,9 +223,9 @@ impl Follower {
                     hello.format
                 )));
             }
-            // The bound keeps the arithmetic on lsns from overflowing.
-            (Phase::Hello, Message::Hello(hello)) if hello.durable.get() < 1 << 63 => {
-                (self.primary, self.phase) = (hello, Phase::Choice);
+            (Phase::Hello, Message::Hello(hello)) if hello.durable < LSN_LIMIT => {
+                self.primary = hello;
+                self.phase = Phase::Choice;
                 self.check_fence()?;
                 return Ok(None);
             }
@@ -244,7 +254,8 @@ impl Follower {
                 Step::ResultFile { id, size }
             }
             (_, Message::Continue { lsn }) if self.can_continue_at(lsn) => {
-                (self.end, self.phase) = (lsn, Phase::Streaming);
+                self.end = lsn;
+                self.phase = Phase::Streaming;
                 Step::Continue(lsn)
             }
             (
@@ -271,9 +282,11 @@ impl Follower {
 
     fn check_fence(&self) -> Result<(), LinkError> {
         let Some(fence) = self.fence else { return Ok(()) };
-        if self.checks_epochs
-            && (newest_epoch(&self.primary).number, self.primary.node) != (fence.epoch, fence.primary)
-        {
+        let offered = Fence {
+            epoch: newest_epoch(&self.primary).number,
+            primary: self.primary.node,
+        };
+        if self.checks_epochs && offered != fence {
             return Err(LinkError::Fenced(fence.epoch));
         }
         Ok(())
@@ -281,9 +294,11 @@ impl Follower {
 
     /// Only an external replica follows a redirection. A foreign cluster must not replace its list of nodes.
     fn redirection(&self, text: String, primary: &str) -> LinkError {
+        if self.fence.is_some() {
+            return LinkError::Refused(text);
+        }
         let nodes = NodeList::of(&self.primary);
         match self.check_resync() {
-            _ if self.fence.is_some() => LinkError::Refused(text),
             Err(error @ LinkError::OtherCluster { .. }) if !nodes.is_empty() => error,
             _ => LinkError::Redirected {
                 text,
@@ -302,13 +317,16 @@ impl Follower {
 
     /// An empty, foreign or outdated primary must not replace client data.
     fn check_resync(&self) -> Result<(), LinkError> {
+        if !has_client_records(&self.local) {
+            return Ok(());
+        }
+        let may_lose_epoch = self.may_resync || self.is_cluster_ahead();
         match compare(&self.local, &self.primary) {
-            _ if !has_client_records(&self.local) => Ok(()),
             Relation::OtherCluster => Err(LinkError::OtherCluster {
                 primary: self.primary.cluster,
                 local: self.local.cluster,
             }),
-            Relation::UnknownEpoch if self.checks_epochs && !self.may_resync && !self.is_cluster_ahead() => {
+            Relation::UnknownEpoch if self.checks_epochs && !may_lose_epoch => {
                 Err(LinkError::UnknownEpoch(newest_epoch(&self.local)))
             }
             _ => Ok(()),
@@ -318,8 +336,8 @@ impl Follower {
     fn can_continue_at(&self, lsn: Lsn) -> bool {
         match self.phase {
             Phase::Choice => {
-                lsn == self.local.durable
-                    && (!self.checks_epochs || compare(&self.local, &self.primary) == Relation::Prefix)
+                let is_prefix = compare(&self.local, &self.primary) == Relation::Prefix;
+                lsn == self.local.durable && (is_prefix || !self.checks_epochs)
             }
             Phase::Resyncing => lsn == Lsn::ZERO,
             Phase::Snapshot { start } => lsn == start,
@@ -328,8 +346,10 @@ impl Follower {
     }
 
     fn check_position(&self, epoch: Epoch, lsn: Lsn) -> Result<(), LinkError> {
-        let (expected, received) = (newest_epoch(&self.primary), self.received());
-        if (self.checks_epochs && epoch != expected) || lsn != received {
+        let expected = newest_epoch(&self.primary);
+        let received = self.received();
+        let is_other_epoch = self.checks_epochs && epoch != expected;
+        if is_other_epoch || lsn != received {
             return Err(LinkError::Protocol(format!(
                 "the primary sent epoch {epoch} at lsn {lsn}; expected epoch {expected} at lsn {received}"
             )));
@@ -349,7 +369,8 @@ impl Follower {
                 Err(error) => return Err(self.invalid_record(error)),
             };
             self.check_record(&raw)?;
-            (self.end, self.log_time) = (raw.end(), raw.time);
+            self.end = raw.end();
+            self.log_time = raw.time;
             whole += raw.bytes.len();
         }
         if whole == 0 {
@@ -368,18 +389,20 @@ impl Follower {
             return Err(self.invalid_record("its time is before the previous record's time"));
         }
         let record = raw.decode().map_err(|error| self.invalid_record(error))?;
-        // The history lists every epoch from its first entry on, because a new epoch needs a new link.
-        let history = &self.primary.history;
         if let Record::EpochStart { epoch, .. } = record
             && self.checks_epochs
-            && history.first().is_none_or(|oldest| oldest.first_lsn <= raw.lsn)
-            && !history
-                .iter()
-                .any(|entry| (entry.epoch, entry.first_lsn) == (epoch, raw.lsn))
+            && !self.fits_history(epoch, raw.lsn)
         {
             return Err(self.invalid_record(format_args!("epoch {epoch} is not in the primary's history")));
         }
         Ok(())
+    }
+
+    /// The primary's history lists every epoch from its first entry on, because a new epoch needs a new link.
+    fn fits_history(&self, epoch: Epoch, first_lsn: Lsn) -> bool {
+        let history = &self.primary.history;
+        let is_before_history = history.first().is_some_and(|oldest| first_lsn < oldest.first_lsn);
+        is_before_history || history.contains(&HelloEpoch { epoch, first_lsn })
     }
 
     fn invalid_record(&self, reason: impl std::fmt::Display) -> LinkError {

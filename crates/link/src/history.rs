@@ -41,11 +41,11 @@ pub fn compare(replica: &Hello, primary: &Hello) -> Relation {
 
 /// The end of the records that both logs of one cluster share, or `None` if their histories share no epoch.
 pub fn common_prefix(replica: &Hello, primary: &Hello) -> Option<Lsn> {
-    replica
-        .history
-        .iter()
-        .rev()
-        .find_map(|entry| Some(epoch_end(primary, entry)?.min(epoch_end(replica, entry)?)))
+    replica.history.iter().rev().find_map(|epoch| {
+        let on_primary = epoch_end(primary, epoch)?;
+        let on_replica = epoch_end(replica, epoch)?;
+        Some(on_primary.min(on_replica))
+    })
 }
 
 /// Fails if the primary lacks any of the replica's records below `committed`.
@@ -56,11 +56,15 @@ pub fn check_committed(replica: &Hello, primary: &Hello, committed: Lsn) -> Resu
             .first()
             .is_some_and(|oldest| oldest.first_lsn == Lsn::ZERO)
     };
-    let unrelated = (is_whole(replica) && is_whole(primary)).then_some(Lsn::ZERO);
-    match common_prefix(replica, primary).or(unrelated) {
-        Some(shared) if shared < committed => Err(crate::LinkError::Conflict { shared, committed }),
-        _ => Ok(()),
+    let shared = match common_prefix(replica, primary) {
+        Some(shared) => shared,
+        None if is_whole(replica) && is_whole(primary) => Lsn::ZERO,
+        None => return Ok(()),
+    };
+    if shared < committed {
+        return Err(crate::LinkError::Conflict { shared, committed });
     }
+    Ok(())
 }
 
 /// The end of an epoch's records in `log`, if its history has that epoch.
