@@ -92,6 +92,13 @@ impl LinkHandle {
     }
 }
 
+/// Whether [`Link::wait`] reads. A link that cannot use input leaves it in the socket, which slows the other node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Input {
+    Read,
+    Leave,
+}
+
 /// A non-blocking socket with its two buffers.
 pub struct Link {
     /// Input may have arrived. An owner that polls the socket itself sets this.
@@ -160,12 +167,11 @@ impl Link {
 
     /// Takes the next message if it is complete.
     pub(crate) fn next_message(&mut self) -> Result<Option<Message<'_>>, LinkError> {
-        Ok(
-            repl::decode(&self.input[self.consumed..])?.map(|(message, length)| {
-                self.consumed += length;
-                message
-            }),
-        )
+        let Some((message, length)) = repl::decode(&self.input[self.consumed..])? else {
+            return Ok(None);
+        };
+        self.consumed += length;
+        Ok(Some(message))
     }
 
     pub(crate) fn queue(&mut self, message: &Message<'_>) {
@@ -206,14 +212,15 @@ impl Link {
         error
     }
 
-    /// Waits for input if `read` is set, for room for pending output, for the owner, or for `timeout`. Returns true if
+    /// Waits for wanted input, for room for pending output, for the owner, or for `timeout`. Returns true if
     /// input arrived.
-    pub(crate) fn wait(&mut self, read: bool, timeout: Duration) -> Result<bool, LinkError> {
+    pub(crate) fn wait(&mut self, input: Input, timeout: Duration) -> Result<bool, LinkError> {
+        let wants_input = input == Input::Read;
         // The poll cannot see input that TLS has already decrypted.
-        let is_buffered = read && self.stream.has_buffered_input();
+        let is_buffered = wants_input && self.stream.has_buffered_input();
         let timeout = if is_buffered { Duration::ZERO } else { timeout };
         let mut interest = PollFlags::empty();
-        interest.set(PollFlags::IN, read);
+        interest.set(PollFlags::IN, wants_input);
         interest.set(PollFlags::OUT, !self.output.is_empty());
         let mut polled = [
             PollFd::new(&self.stream, interest),
@@ -230,7 +237,12 @@ impl Link {
         if self.handle.is_stopped() {
             return Err(LinkError::Stopped);
         }
-        Ok((is_buffered || !(socket - PollFlags::OUT).is_empty()) && self.read()?)
+        // A read also reports an error or the end of the connection.
+        let has_input_or_error = !(socket - PollFlags::OUT).is_empty();
+        if is_buffered || has_input_or_error {
+            return Ok(self.read()?);
+        }
+        Ok(false)
     }
 
     /// Whether output waits for room in the socket.
@@ -281,7 +293,7 @@ mod tests {
 
     use idem_protocol::Lsn;
 
-    use super::{Link, LinkHandle};
+    use super::{Input, Link, LinkHandle};
 
     /// Without this wake-up, a write on an idle link would wait for the next heartbeat.
     #[test]
@@ -292,7 +304,7 @@ mod tests {
         let mut link = Link::new(socket.into(), Vec::new(), handle.clone()).unwrap();
         let (woken, wake_ups) = channel();
         std::thread::spawn(move || {
-            while link.wait(true, Duration::from_secs(3600)).is_ok() && woken.send(()).is_ok() {}
+            while link.wait(Input::Read, Duration::from_secs(3600)).is_ok() && woken.send(()).is_ok() {}
         });
         for number in 1..=3 {
             handle.advance(Lsn::ZERO.plus(number));

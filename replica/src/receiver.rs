@@ -13,7 +13,7 @@ use idem_wal::WriteError;
 use idem_wal::storage::durable::{sync_file, write_all_at};
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage};
 
-use crate::link::{Link, LinkHandle};
+use crate::link::{Input, Link, LinkHandle};
 
 /// The replica drops a link after this long without a byte: one hundred missed heartbeats.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -93,8 +93,9 @@ impl Receiver {
 
     /// After [`Step::Continue`]: passes the steps that have arrived to `take`, and does not block.
     pub fn take_steps(&mut self, mut take: impl FnMut(Step)) -> Result<(), LinkError> {
+        let is_overdue = self.heard_at.elapsed() >= TIMEOUT;
         // A broken socket is read to its end, which reports the failure.
-        let (is_overdue, is_broken) = (self.heard_at.elapsed() >= TIMEOUT, self.link.flush().is_err());
+        let is_broken = self.link.flush().is_err();
         self.link.is_readable |= is_overdue || is_broken;
         let is_alive = if self.has_room() || is_broken {
             self.link.read_ready()
@@ -121,7 +122,8 @@ impl Receiver {
         size: u64,
     ) -> Result<DiskFile, LinkError> {
         let file = storage.create(dir, name).map_err(WriteError::Retry)?;
-        let (mut offset, mut synced) = (0, 0);
+        let mut offset = 0;
+        let mut synced = 0;
         while offset < size {
             let Step::FileData(mut bytes) = self.next_step()? else {
                 return Err(LinkError::unexpected_message());
@@ -158,11 +160,14 @@ impl Receiver {
             lsn: durable,
             read_index: self.follower.read_index(),
         };
+        let is_due = self
+            .last_ack
+            .is_none_or(|(sent, at)| !sent.covers(progress) || at.elapsed() >= HEARTBEAT_EVERY);
         // A write error is ignored: records may still wait in the socket, and the next read reports the failure.
-        if self.link.flush().unwrap_or(false)
-            && self
-                .last_ack
-                .is_none_or(|(sent, at)| !sent.covers(progress) || at.elapsed() >= HEARTBEAT_EVERY)
+        let is_flushed = self.link.flush().unwrap_or(false);
+        // Acks must not pile up behind a full socket.
+        if is_due
+            && is_flushed
             && let Some(ack) = self.follower.ack(durable)
         {
             self.link.queue(&ack);
@@ -184,10 +189,16 @@ impl Receiver {
 
     fn wait(&mut self) -> Result<(), LinkError> {
         self.acknowledge();
-        let read = self.has_room();
+        let input = if self.has_room() {
+            Input::Read
+        } else {
+            Input::Leave
+        };
         // Checked before the poll, so that a process that was suspended first reads what has arrived.
         let is_overdue = self.heard_at.elapsed() >= TIMEOUT;
-        let is_alive = self.link.wait(read, HEARTBEAT_EVERY)? || !read;
+        let has_heard = self.link.wait(input, HEARTBEAT_EVERY)?;
+        // The primary's silence counts only while this receiver reads.
+        let is_alive = has_heard || input == Input::Leave;
         self.check_silence(is_alive, is_overdue)
     }
 

@@ -18,7 +18,7 @@ use idem_wal::storage::durable::{sync_directory, sync_file};
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use crate::download::{download, no_space};
-use crate::link::{Link, LinkHandle};
+use crate::link::{Input, Link, LinkHandle};
 use crate::receiver::Receiver;
 
 /// The sender gives up after this long without progress.
@@ -126,7 +126,7 @@ pub(crate) fn answer(mut link: Link, storage: &DiskStorage) -> Result<Infallible
         link.queue_raw(&chunk);
         let deadline = Instant::now() + TIMEOUT;
         while !link.flush()? {
-            link.wait(false, time_until(deadline)?)?;
+            link.wait(Input::Leave, time_until(deadline)?)?;
         }
     }
     // The other node closes the link, which ends this wait with an error.
@@ -143,7 +143,7 @@ fn next_request(link: &mut Link) -> Result<FileId, LinkError> {
             Some(Message::Hello(_)) => {}
             Some(Message::Refuse { text, .. }) => return Err(LinkError::Refused(sanitize(&text))),
             Some(_) => return Err(LinkError::unexpected_message()),
-            None => _ = link.wait(true, time_until(deadline)?)?,
+            None => _ = link.wait(Input::Read, time_until(deadline)?)?,
         }
     }
 }

@@ -15,7 +15,7 @@ use idem_wal::retention::{Pin, Pins};
 use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
-use crate::link::Link;
+use crate::link::{Input, Link};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -60,23 +60,24 @@ pub(super) fn pin_copy(source: &Source) -> Pin {
 
 pub(super) fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError> {
     let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
-    let wait = |link: &mut Link, read| {
+    let wait = |link: &mut Link, input| {
         if Instant::now() >= deadline {
             return Err(LinkError::timeout("the handshake took more than 10 seconds"));
         }
         link.flush()?;
-        link.wait(read, HEARTBEAT_EVERY)
+        link.wait(input, HEARTBEAT_EVERY)
     };
     // A refusal must not wait: the log of an isolated primary may never be committed.
-    while !matches!(source.role, SourceRole::Replica(_)) && link.handle.position() < source.hello.durable {
-        wait(link, false)?;
+    let is_primary = !matches!(source.role, SourceRole::Replica(_));
+    while is_primary && link.handle.position() < source.hello.durable {
+        wait(link, Input::Leave)?;
     }
     link.queue(&Message::Hello(source.hello.clone()));
     let replica = loop {
         match link.next_message()? {
             Some(Message::Hello(hello)) => break hello,
             Some(_) => return Err(LinkError::unexpected_message()),
-            None => wait(link, true)?,
+            None => wait(link, Input::Read)?,
         };
     };
     let mut primary_address = String::new();

@@ -2,15 +2,16 @@
 
 mod handshake;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::io;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use idem_link::feeder::HEARTBEAT_EVERY;
 use idem_link::history::newest_epoch;
 use idem_link::{LinkError, LinkEvent, Progress};
-use idem_protocol::repl::{LinkKind, Message};
+use idem_protocol::repl::{Hello, LinkKind, Message};
 use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Address, Lsn};
@@ -23,7 +24,7 @@ use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 use self::handshake::{cannot_start, exchange_hellos, pin_copy, unreadable};
 use crate::direct::DirectSender;
 use crate::download::BATCH_FILES;
-use crate::link::{Link, LinkHandle};
+use crate::link::{Input, Link, LinkHandle};
 use crate::log_stream::{LogStream, choose_start};
 use crate::repair;
 
@@ -55,33 +56,31 @@ pub fn serve(
     }
     let (tail, full_resync) = choose_start(&replica, &source.hello, &source.storage, source.snapshot)
         .map_err(|error| cannot_start(&mut link, source, &error))?;
+    let is_copying = full_resync.is_some();
     let mut joined = None;
     if replica.kind == LinkKind::Replica {
-        let address = match replica
-            .address
-            .strip_prefix(':')
-            .filter(|port| !port.contains(':'))
-        {
-            Some(port) => Address::new(&peer.to_string(), port),
-            None => replica.address.parse(),
-        };
         joined = Some(LinkEvent::Joined {
             node: replica.node,
-            address: address.map_err(|error| LinkError::Protocol(format!("invalid hello: {error}")))?,
-            is_copying: full_resync.is_some(),
+            address: client_address(&replica, peer)?,
+            is_copying,
             had_log: !replica.history.is_empty(),
         });
     }
     let name = format!("{peer} {}", replica.address);
-    let resumed = source.pins.resume(&name).filter(|_| full_resync.is_none());
+    let mut pin = source.pins.resume(&name);
+    if is_copying {
+        // This also releases the pin of an earlier copy.
+        pin = Some(pin_copy(source));
+    }
+    let will_return = is_copying && !replica.address.is_empty();
     let epoch = newest_epoch(&source.hello);
     let mut sender = Sender {
-        pin: resumed.or_else(|| full_resync.is_some().then(|| pin_copy(source))),
-        returning: (full_resync.is_some() && !replica.address.is_empty()).then_some(name),
+        pin,
+        returning: will_return.then_some(name),
         stream: LogStream::new(tail, epoch, &source.role, CHUNK_BYTES, Duration::ZERO),
         requests: VecDeque::new(),
         began: Instant::now(),
-        backup_goal: (replica.kind == LinkKind::Observer).then(|| (link.handle.position(), Instant::now())),
+        backup_goal: (replica.kind == LinkKind::Observer).then(|| BackupGoal::at_position(&link.handle)),
         events,
         link,
         source,
@@ -89,11 +88,36 @@ pub fn serve(
     };
     if let Some(reason) = full_resync {
         sender.link.queue(&Message::FullResync { reason });
-        source
-            .snapshot
-            .map_or(Ok(()), |start| sender.send_snapshot(start))?;
+        if let Some(start) = source.snapshot {
+            sender.send_snapshot(start)?;
+        }
     }
     sender.send_log(lend)
+}
+
+/// The address at which `replica` serves clients. A hello with only `:PORT` means the host from which it came.
+fn client_address(replica: &Hello, peer: IpAddr) -> Result<Address, LinkError> {
+    let address = match replica.address.strip_prefix(':') {
+        Some(port) if !port.contains(':') => Address::new(&peer.to_string(), port),
+        _ => replica.address.parse(),
+    };
+    address.map_err(|error| LinkError::Protocol(format!("invalid hello: {error}")))
+}
+
+/// An observer that has synced `lsn` has every record that a reply had revealed at `set_at`.
+#[derive(Clone, Copy)]
+struct BackupGoal {
+    lsn: Lsn,
+    set_at: Instant,
+}
+
+impl BackupGoal {
+    fn at_position(handle: &LinkHandle) -> BackupGoal {
+        BackupGoal {
+            lsn: handle.position(),
+            set_at: Instant::now(),
+        }
+    }
 }
 
 struct Sender<'a> {
@@ -103,8 +127,8 @@ struct Sender<'a> {
     began: Instant,
     /// Reported with the first ack. A replica that refuses this primary never joins.
     joined: Option<LinkEvent>,
-    /// For an observer: the lsn that its next report needs, and the time at which the stream's position was there.
-    backup_goal: Option<(Lsn, Instant)>,
+    /// Only the link of an observer has a goal.
+    backup_goal: Option<BackupGoal>,
     events: &'a dyn Fn(LinkEvent),
     /// Lasts from the start of a copy until the replica has loaded it and has caught up.
     pin: Option<Pin>,
@@ -137,11 +161,13 @@ impl Sender<'_> {
             return Ok(());
         }
 
-        let mut listed = BTreeMap::from_iter(listed.into_iter().map(|file| (file.id, (file, false))));
+        let listed = BTreeMap::from_iter(listed.into_iter().map(|file| (file.id, file)));
+        let mut requested = BTreeSet::new();
         while let Some(id) = self.next_request()? {
-            let (wanted, was_sent) = listed.get_mut(&id).ok_or_else(LinkError::unexpected_message)?;
+            let wanted = listed.get(&id).ok_or_else(LinkError::unexpected_message)?;
             // A replica asks again for a file that has not arrived intact.
-            if std::mem::replace(was_sent, true) {
+            let is_repeated = !requested.insert(id);
+            if is_repeated {
                 self.check_result_file(wanted)?;
             }
             self.send_result_file(wanted)?;
@@ -162,7 +188,8 @@ impl Sender<'_> {
     }
 
     fn check_result_file(&mut self, listed: &ListedFile) -> Result<(), LinkError> {
-        let (source, id) = (self.source, listed.id);
+        let source = self.source;
+        let id = listed.id;
         let opened = source.storage.open(Dir::Results, &id.name());
         let Err(error) = opened.and_then(|file| results::check(file, listed, &mut || {})) else {
             return Ok(());
@@ -177,17 +204,19 @@ impl Sender<'_> {
 
     fn send_result_file(&mut self, &ListedFile { id, bytes, .. }: &ListedFile) -> Result<(), LinkError> {
         let file = match self.source.storage.open(Dir::Results, &id.name()) {
-            Err(error) if !results::is_lost(&error) => {
+            Ok(file) => file,
+            Err(error) if results::is_lost(&error) => {
+                self.link.queue(&Message::ResultFile { id, size: 0 });
+                return Ok(());
+            }
+            Err(error) => {
                 let error = io::Error::other(format!("results/{id}: {error}"));
                 return Err(unreadable(&mut self.link, &error));
             }
-            opened => opened.ok(),
         };
-        let size = file.as_ref().map_or(Ok(0), StorageFile::len)?.min(bytes);
+        let size = file.len()?.min(bytes);
         self.link.queue(&Message::ResultFile { id, size });
-        file.iter()
-            .flat_map(|file| results::chunks(file, size))
-            .try_for_each(|chunk| self.send_raw(&chunk))
+        results::chunks(&file, size).try_for_each(|chunk| self.send_raw(&chunk))
     }
 
     fn send_raw(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
@@ -198,9 +227,11 @@ impl Sender<'_> {
 
     /// Releases the log below `sent`, and the whole pin once this link no longer needs it.
     fn move_pin(&mut self, sent: Lsn) {
-        // A copy ends at the lsn of the hello, and the replica continues there.
-        let copy_end = self.returning.as_ref().map(|_| self.source.hello.durable);
-        let needed_until = copy_end.unwrap_or_else(|| self.link.handle.position());
+        let needed_until = match self.returning {
+            // A copy ends at the lsn of the hello, and the replica continues there.
+            Some(_) => self.source.hello.durable,
+            None => self.link.handle.position(),
+        };
         let Some(pin) = self.pin.take() else { return };
         pin.advance(sent.min(needed_until));
         if sent < needed_until {
@@ -279,29 +310,34 @@ impl Sender<'_> {
 
     /// Waits for any event and handles the acks.
     fn wait(&mut self, timeout: Duration) -> Result<(), LinkError> {
-        self.link.wait(true, timeout)?;
-        let (now, mut newest) = (self.began.elapsed(), None);
+        self.link.wait(Input::Read, timeout)?;
+        let now = self.began.elapsed();
+        let mut newest = None;
         while let Some(message) = self.link.next_message()? {
             match message {
                 Message::WantFile(id) if self.requests.len() < BATCH_FILES => self.requests.push_back(id),
                 message => newest = Some(self.stream.receive(&message, now)?),
             }
         }
-        match (newest, self.backup_goal) {
-            (Some(progress), None) => self
-                .joined
-                .take()
-                .into_iter()
-                .chain([LinkEvent::Acknowledged(progress)])
-                .for_each(self.events),
-            (Some(progress), Some((lsn, at)))
-                if progress.lsn >= lsn && at.elapsed() >= BACKUP_REPORT_EVERY =>
-            {
-                (self.events)(LinkEvent::BackedUp(at));
-                self.backup_goal = Some((self.link.handle.position(), Instant::now()));
-            }
-            _ => {}
+        if let Some(progress) = newest {
+            self.report(progress);
         }
         self.stream.check_timeout(now)
+    }
+
+    fn report(&mut self, progress: Progress) {
+        match self.backup_goal {
+            None => {
+                if let Some(joined) = self.joined.take() {
+                    (self.events)(joined);
+                }
+                (self.events)(LinkEvent::Acknowledged(progress));
+            }
+            Some(goal) if progress.lsn >= goal.lsn && goal.set_at.elapsed() >= BACKUP_REPORT_EVERY => {
+                (self.events)(LinkEvent::BackedUp(goal.set_at));
+                self.backup_goal = Some(BackupGoal::at_position(&self.link.handle));
+            }
+            Some(_) => {}
+        }
     }
 }
