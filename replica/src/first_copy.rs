@@ -3,7 +3,6 @@
 //! A new replica, a full resync, and `walctl fetch` all use this code. The copy has no control file until
 //! [`Copied::commit`], so recovery never accepts an incomplete one. The next attempt reuses its result files.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use idem_link::follower::{Follower, Step};
@@ -27,7 +26,7 @@ use idem_wal::{FatalError, WriteError};
 use crate::install::{self, Keep};
 use crate::link::LinkHandle;
 use crate::receiver::Receiver;
-use crate::result_files::Transfer;
+use crate::result_files::{Files, Transfer};
 
 /// The settings of a copy.
 pub struct CopyParams {
@@ -62,12 +61,16 @@ impl Copied {
     /// Writes the control file. After this call, [`install::finish`] replaces the directory's log, also after a crash.
     /// The arguments describe that old log and name its place in `diverged/`. A log that was only behind is not kept.
     pub fn commit(self, old_epoch: Epoch, old_end: Lsn) -> Result<(), LinkError> {
-        let kept = Some((old_epoch.number, old_end)).filter(|_| !self.includes_old_log);
-        let (epoch, end) = kept.unwrap_or_default();
-        let name = install::unused_name(&self.dir, epoch, end);
+        let kept = if self.includes_old_log {
+            None
+        } else {
+            Some((old_epoch.number, old_end))
+        };
+        let name = install::unused_name(&self.dir, kept);
         Ok(self.control.publish(|control| {
             control.newest_epoch = control.newest_epoch.max(old_epoch);
-            (control.pending_change, control.pending_detail) = (PENDING_INSTALL, name)
+            control.pending_change = PENDING_INSTALL;
+            control.pending_detail = name;
         })?)
     }
 }
@@ -77,12 +80,16 @@ impl Copied {
 pub fn receive(receiver: &mut Receiver, dir: &Path, params: CopyParams) -> Result<Copied, LinkError> {
     let storage = install::create_next(dir)?;
     let log = receive_files(receiver, dir, storage, params).inspect_err(|error| {
-        // The next attempt repeats a failed removal.
-        let _ = match error {
-            LinkError::Fatal(_) => Ok(()),
-            _ => install::discard_incomplete(dir, Keep::ResultFiles),
-        };
+        if !matches!(error, LinkError::Fatal(_)) {
+            // The next attempt repeats a failed removal.
+            let _ = install::discard_incomplete(dir, Keep::ResultFiles);
+        }
     })?;
+    assert_eq!(
+        log.opened.writer.synced(),
+        log.end(),
+        "a copy is synced before it can replace a log"
+    );
     let start = log.opened.control.read().newest_snapshot;
     Ok(Copied {
         dir: dir.to_owned(),
@@ -132,11 +139,13 @@ fn receive_files(
         ..Control::default()
     };
     if let Some(node) = params.cluster_node {
-        (control.node, control.role, control.primary_address) = (node, Role::ClusterNode, String::new());
+        control.node = node;
+        control.role = Role::ClusterNode;
+        control.primary_address.clear();
     }
     // A log is never empty: it begins with an EpochStart.
     let mut end = receiver.primary().durable.min(params.until).max(Lsn::new(1));
-    let mut lacking = BTreeMap::new();
+    let mut lacking = Files::new();
     if let Step::Snapshot { start, size } = receiver.next_step()? {
         storage.create_dir(Dir::Snap).map_err(WriteError::Retry)?;
         let file = receiver.receive_file(&storage, Dir::Snap, &snapshot_name(start), size)?;
@@ -176,6 +185,18 @@ fn receive_files(
         recovery::begin_copy(&storage, control, first, params.open)?,
         storage,
     );
+    receive_log(receiver, &mut log, end, lacking)?;
+    log.close()?;
+    Ok(log)
+}
+
+/// Receives the records below `end`. Fails unless each `lacking` file is dropped or has expired by then.
+fn receive_log(
+    receiver: &mut Receiver,
+    log: &mut LocalLog,
+    end: Lsn,
+    mut lacking: Files,
+) -> Result<(), LinkError> {
     while log.end() < end {
         if let Step::Records(records) = receiver.next_step()? {
             log.append(&records, end)?;
@@ -193,8 +214,7 @@ fn receive_files(
     {
         return Err(LinkError::MissingResults(live.id));
     }
-    log.close()?;
-    Ok(log)
+    Ok(())
 }
 
 /// A damaged snapshot must fail here, while the old log is still in place.
@@ -203,7 +223,8 @@ fn verify_snapshot(
     storage: &DiskStorage,
     start: Lsn,
 ) -> Result<SnapshotTrailer, LinkError> {
-    let (name, cluster) = (snapshot_name(start), receiver.primary().cluster);
+    let name = snapshot_name(start);
+    let cluster = receiver.primary().cluster;
     let mut keep_alive = receiver.keep_alive();
     let read = snapshot::read(storage, &name, Some(cluster), &mut |_, _| keep_alive());
     read.map(|snapshot| snapshot.trailer).map_err(|problem| {

@@ -48,7 +48,9 @@ pub(crate) fn create_next(dir: &Path) -> Result<DiskStorage, WriteError> {
             }
         }
         discard_incomplete(dir, Keep::ResultFiles)?;
-        if !has_only(&dir.join(NEXT), &[Dir::Results.path()]) {
+        let is_reusable = has_only(&dir.join(NEXT), &[Dir::Results.path()]);
+        if !is_reusable {
+            // This fails if `next/` exists with other contents.
             DirBuilder::new()
                 .mode(0o750)
                 .create(dir.join(NEXT))
@@ -70,11 +72,11 @@ pub fn commit_empty(
     newest_epoch: Epoch,
     params: OpenParams,
 ) -> io::Result<()> {
-    let (epoch, end) = old.unwrap_or_default();
     let storage = create_next(dir).map_err(io::Error::other)?;
     let prepare = |control: &mut Control| {
         control.newest_epoch = newest_epoch;
-        (control.pending_change, control.pending_detail) = (PENDING_INSTALL, unused_name(dir, epoch, end));
+        control.pending_change = PENDING_INSTALL;
+        control.pending_detail = unused_name(dir, old);
     };
     create_cluster_log(&storage, params, prepare).map_err(io::Error::other)
 }
@@ -95,16 +97,19 @@ pub(crate) fn remove_empty_log(dir: &Path) -> io::Result<()> {
     sync(dir)
 }
 
-/// A name in `diverged/` that no earlier log has.
-pub(crate) fn unused_name(dir: &Path, epoch: u64, end: Lsn) -> String {
-    let mut name = format!("{epoch}-{end}");
+/// A name in `diverged/` that no earlier log has. `kept` is the last epoch number and the end of a log that must stay.
+pub(crate) fn unused_name(dir: &Path, kept: Option<(u64, Lsn)>) -> String {
+    let mut name = match kept {
+        Some((epoch, end)) => format!("{epoch}-{end}"),
+        None => UNKEPT_NAME.to_owned(),
+    };
     while dir.join(Dir::Diverged.path()).join(&name).exists() {
         name.push('+');
     }
     name
 }
 
-fn is_name(name: &str) -> bool {
+fn is_diverged_name(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| b"0123456789-+".contains(&byte))
 }
 
@@ -113,14 +118,17 @@ fn is_name(name: &str) -> bool {
 /// The caller holds the directory lock and has closed the old log. After an error, the process must exit.
 pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     let next = dir.join(NEXT);
-    if !next.is_dir() || !next.join(CONTROL_NAME).try_exists()? {
+    let is_committed = next.is_dir() && next.join(CONTROL_NAME).try_exists()?;
+    if !is_committed {
         // A crash may have interrupted the last step.
         remove_unkept(dir);
         return Ok(None);
     }
     let control = Control::decode(&fs::read(next.join(CONTROL_NAME))?).ok();
     let control = control
-        .filter(|control| control.pending_change == PENDING_INSTALL && is_name(&control.pending_detail))
+        .filter(|control| {
+            control.pending_change == PENDING_INSTALL && is_diverged_name(&control.pending_detail)
+        })
         .ok_or_else(|| {
             io::Error::other("next/control is not the control file of a new copy; move next/ away")
         })?;
@@ -141,7 +149,9 @@ pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     remove_next(dir)?;
     // The remaining steps only free space, so a failure must not stop the start.
     remove_unkept(dir);
-    moved.take_if(|_| is_unkept(&control.pending_detail));
+    if is_unkept(&control.pending_detail) {
+        return Ok(None);
+    }
     if let Some(old) = &moved {
         let _ = prune(old);
     }
@@ -174,7 +184,9 @@ pub enum Keep {
 /// Removes an incomplete copy. The caller has run [`finish`] and has accepted the directory's own log.
 pub fn discard_incomplete(dir: &Path, keep: Keep) -> io::Result<()> {
     let next = dir.join(NEXT);
-    if !has_only(&next, &["wal", "snap", "results", "control.tmp"]) {
+    // A committed copy has a control file and must stay. So must a directory with an operator's files.
+    let is_incomplete_copy = has_only(&next, &["wal", "snap", "results", "control.tmp"]);
+    if !is_incomplete_copy {
         return Ok(());
     }
     if keep == Keep::Nothing || !next.join(Dir::Results.path()).is_dir() {
@@ -227,14 +239,17 @@ pub fn expire_diverged(dir: &Path, now: UnixMs, is_space_short: bool) -> Option<
 }
 
 fn move_log(source: &Path, target: &Path) -> io::Result<()> {
-    for names in [&SUBDIRECTORIES[..], &[CONTROL_NAME]] {
-        for name in names {
-            ignore_missing(fs::rename(source.join(name), target.join(name)))?;
-        }
-        sync(target)?;
-        sync(source)?;
+    move_durably(source, target, &SUBDIRECTORIES)?;
+    // After a crash, the control file's place must prove that the other files have moved.
+    move_durably(source, target, &[CONTROL_NAME])
+}
+
+fn move_durably(source: &Path, target: &Path, names: &[&str]) -> io::Result<()> {
+    for name in names {
+        ignore_missing(fs::rename(source.join(name), target.join(name)))?;
     }
-    Ok(())
+    sync(target)?;
+    sync(source)
 }
 
 /// Removes the spares of `newest`, and then the oldest of its sibling logs until the total fits the limit.
@@ -248,7 +263,7 @@ pub fn prune(newest: &Path) -> io::Result<()> {
     for entry in fs::read_dir(newest.with_file_name(""))?.flatten() {
         if entry.path() != newest
             && entry.file_type()?.is_dir()
-            && is_name(&entry.file_name().to_string_lossy())
+            && is_diverged_name(&entry.file_name().to_string_lossy())
         {
             older.push((entry.metadata()?.modified()?, entry.path()));
         }
@@ -355,7 +370,11 @@ mod tests {
         let dir = temporary.path();
         create_log(dir, 1, "");
         for (next_bytes, kept) in [(2, vec![1]), (2 << 30, vec![1, 6]), (3, vec![(2 << 30) + 5])] {
-            create_log(&dir.join(NEXT), next_bytes, &unused_name(dir, 1, Lsn::new(73)));
+            create_log(
+                &dir.join(NEXT),
+                next_bytes,
+                &unused_name(dir, Some((1, Lsn::new(73)))),
+            );
             finish(dir).unwrap();
             let mut sizes: Vec<u64> = fs::read_dir(dir.join("diverged"))
                 .unwrap()

@@ -25,7 +25,7 @@ const BATCH_BYTES: u64 = 1 << 20;
 /// An entry of the index, and its share of the filter.
 const INDEX_BYTES_PER_ITEM: u64 = 20;
 
-type Files = BTreeMap<FileId, ListedFile>;
+pub(crate) type Files = BTreeMap<FileId, ListedFile>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnDamage {
@@ -57,15 +57,13 @@ impl Transfer<'_> {
         // No scrub marks the files of an old log.
         let is_readable = |old: &DiskStorage, file: &ListedFile| is_usable(old, file) && has_keys(old, file);
         install::diverged_logs(dir).for_each(|old| self.link(&old, &mut lacking, is_readable));
-        // The start on the new log fails unless it can index the files that the old log lacks.
         let old = DiskStorage::open(dir).map_err(Retry)?;
         // The copy may be the repair of an unreadable directory.
         let own = results::list(&old).unwrap_or_default();
+        // The start on the new log fails unless it can index the files that the old log lacks.
         let new = listed.values().filter(|file| !own.contains(&file.id));
-        let index_bytes = new
-            .map(|file| file.items)
-            .fold(0, u64::saturating_add)
-            .saturating_mul(INDEX_BYTES_PER_ITEM);
+        let new_items = new.map(|file| file.items).fold(0, u64::saturating_add);
+        let index_bytes = new_items.saturating_mul(INDEX_BYTES_PER_ITEM);
         if self.receiver.is_behind(start) && !self.has_room(start, &lacking, index_bytes) {
             // The primary had all these files, so those that it does not list are dead.
             let dead = own
@@ -103,18 +101,27 @@ impl Transfer<'_> {
         lacking.retain(|id, file| {
             self.receiver.acknowledge();
             let name = Dir::Results.join(&id.name());
-            !is_usable(&old, file) || fs::hard_link(dir.join(&name), next.join(&name)).is_err()
+            if !is_usable(&old, file) {
+                return true;
+            }
+            let is_linked = fs::hard_link(dir.join(&name), next.join(&name)).is_ok();
+            !is_linked
         });
     }
 
     /// The estimate is generous: a segment can end half empty, and the old log may still create a spare.
     fn has_room(&self, start: Lsn, lacking: &Files, index_bytes: u64) -> bool {
         let log_bytes = self.receiver.primary().durable.get() - start.get();
-        let needed = lacking
+        let file_bytes = lacking
             .values()
             .map(|file| file.bytes)
-            .chain([2 * log_bytes, index_bytes]);
-        let needed = needed.fold(3 * self.segment_bytes, u64::saturating_add);
+            .fold(0, u64::saturating_add);
+        let half_empty_log_bytes = 2 * log_bytes;
+        let spare_bytes = 3 * self.segment_bytes;
+        let needed = file_bytes
+            .saturating_add(index_bytes)
+            .saturating_add(half_empty_log_bytes)
+            .saturating_add(spare_bytes);
         self.next.available_bytes().is_ok_and(|free| free >= needed)
     }
 
