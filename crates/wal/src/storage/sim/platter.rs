@@ -46,12 +46,17 @@ pub(super) struct Platter {
     next_file: FileId,
 }
 
+/// Appends zeros up to `length`. In a test build, `Vec::resize` writes them one by one.
+fn grow(bytes: &mut Vec<u8>, length: usize) {
+    bytes.append(&mut vec![0; length - bytes.len()]);
+}
+
 impl Inode {
     pub(super) fn persist(&mut self, page: usize, page_bytes: usize, content: &[u8]) {
         let from = page * page_bytes;
         let end = from + content.len();
         if self.durable.len() < end {
-            self.durable.resize(end, 0);
+            grow(&mut self.durable, end);
         }
         self.durable[from..end].copy_from_slice(content);
     }
@@ -203,7 +208,7 @@ impl Platter {
         let end = offset + buf.len();
         let old = file.volatile.len();
         if old < end {
-            file.volatile.resize(end, 0);
+            grow(&mut file.volatile, end);
             // Pages between the old end and this write exist now too, as zeros.
             for page in old.div_ceil(page_bytes)..offset / page_bytes {
                 file.touch(page, page_bytes);
