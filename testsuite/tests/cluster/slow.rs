@@ -138,6 +138,35 @@ fn equally_slow_links_remove_no_member() {
     assert_no_change(&cluster, || (0..3).for_each(|node| network.delay(node, delay)));
 }
 
+/// Slow disks cause such a stall at the start of an epoch.
+#[test]
+fn a_stall_of_both_replicas_removes_neither() {
+    // A busy machine can part the replicas by a whole timeout.
+    let has_kept_both = (0..3).any(|_| {
+        let cluster = Cluster::three(&options());
+        let index = cluster.wait_until_whole();
+        let primary = &cluster[index];
+        let version = primary.number("cluster_version");
+        let [one, other] = cluster.others(index).map(|replica| &cluster[replica]);
+        // A paused Raft leader would prevent its own removal, so each replica returns last once.
+        for [first, last] in [[one, other], [other, one]] {
+            if cluster.wait_until_whole() != index {
+                return false;
+            }
+            first.pause();
+            last.pause();
+            primary.wait_for("cluster_state", "noreplicas");
+            first.resume();
+            // This is the fault: far below a timeout, but enough for a removal.
+            sleep(Duration::from_millis(300));
+            last.resume();
+        }
+        cluster.wait_until_whole();
+        primary.number("cluster_version") == version
+    });
+    assert!(has_kept_both);
+}
+
 /// Completes operations with results of 1 KiB. They expire after a minute, which bounds the disk space.
 fn write_without_pause(primary: &Node, writer: usize, progress: &Progress) {
     let (mut client, result) = (primary.client(), "r".repeat(1024));

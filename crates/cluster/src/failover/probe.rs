@@ -13,7 +13,7 @@ use super::pace::Pace;
 pub enum Removal {
     /// Most of its acks were behind the fastest replica's by `member-lag-ms`.
     Slow,
-    /// An ack or its disk was late by `member-timeout-ms`.
+    /// It still owed an ack `member-timeout-ms` after the other nodes had given theirs.
     Late,
     /// Its process has ended or shuts down, or its disk rejects writes.
     Failed,
@@ -38,6 +38,8 @@ impl Removal {
 pub(super) struct Probe {
     target: Progress,
     began: Duration,
+    /// Enough other nodes have had `target` since this time, so replies wait for this node alone.
+    overtaken_at: Option<Duration>,
     /// The duration of the previous measurement.
     pub(super) last_delay: Option<Duration>,
     pub(super) is_disconnected: bool,
@@ -71,6 +73,7 @@ impl Probe {
     ) {
         if acknowledged.covers(self.target) {
             (self.target, self.last_delay, self.began) = (head, Some(now - self.began), now);
+            self.overtaken_at = None;
         }
         if is_member {
             self.member_since.get_or_insert(now);
@@ -80,6 +83,23 @@ impl Probe {
         if is_member || !self.is_in_reach(now, timeouts) || self.pace.slow_at == Some(now) {
             self.keeps_up_since = now;
         }
+    }
+
+    /// Notes the moment at which `minimum` of the `other_acks` cover the position that this node owes.
+    pub(super) fn compare(
+        &mut self,
+        other_acks: impl Iterator<Item = Progress>,
+        minimum: usize,
+        now: Duration,
+    ) {
+        if other_acks.filter(|ack| ack.covers(self.target)).count() >= minimum {
+            self.overtaken_at.get_or_insert(now);
+        }
+    }
+
+    /// A delay that all nodes share makes none of them late. A new epoch, for example, costs each node several syncs.
+    pub(super) fn is_late(&self, now: Duration, timeouts: Timeouts) -> bool {
+        self.overtaken_at.is_some_and(|at| now - at >= timeouts.member)
     }
 
     /// The time for which the node has owed an ack.

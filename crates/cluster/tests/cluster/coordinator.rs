@@ -373,8 +373,8 @@ fn a_dead_primary_is_replaced_once_the_logs_are_final() {
 
 #[test]
 fn a_member_that_cannot_acknowledge_is_removed_at_once_and_a_damaged_one_stays() {
-    use Problem::{Damaged, Leaving, Stalled, Unwritable};
-    for problem in [Stalled, Unwritable, Leaving, Damaged] {
+    use Problem::{Damaged, Leaving, Unwritable};
+    for problem in [Unwritable, Leaving, Damaged] {
         let script = |node: &mut Node| {
             node.acks(&[B, C]);
             node.report_with(C, |status| status.problem = Some(problem));
@@ -399,6 +399,31 @@ fn a_member_that_cannot_acknowledge_is_removed_at_once_and_a_damaged_one_stays()
     );
     node.coordinator.disconnect(C);
     assert_eq!(node.run(3000, |node| node.acks(&[B])), Some((1, A, vec![A, B])));
+}
+
+#[test]
+fn a_node_with_a_stalled_disk_is_removed_when_it_is_late_and_is_not_added() {
+    let script = |node: &mut Node| {
+        node.acks(&[B]);
+        node.ack(C, END);
+        node.report_with(C, |status| status.problem = Some(Problem::Stalled));
+    };
+    let mut node = Node::primary(&[A, B, C]);
+    node.write(&[A, B]);
+    assert_eq!(node.run(3000, script), Some((MEMBER_MS, A, vec![A, B])));
+    assert_eq!(Node::primary(&[A, B]).run(3000, script), None);
+}
+
+/// With syncs of 300 ms, the first acks of an epoch take 1.5 s.
+#[test]
+fn a_member_of_a_new_epoch_is_late_only_a_timeout_after_the_other_member() {
+    for first_ack_ms in [MEMBER_MS - 10, 1500] {
+        let mut node = Node::new(A, &[A, B, C], false);
+        node.coordinator.begin_epoch(Lsn::new(END));
+        assert_eq!(node.run(first_ack_ms, |_| ()), None);
+        assert_eq!(node.run(MEMBER_MS, |node| node.acks(&[B])), None);
+        assert_eq!(node.run(1, |node| node.acks(&[B])), Some((1, A, vec![A, B])));
+    }
 }
 
 #[test]

@@ -414,3 +414,11 @@ fn a_stall_of_a_shared_disk_removes_no_member() {
     }
     cluster.stays(MINUTE_MS);
 }
+
+#[test]
+fn a_stall_of_both_replicas_removes_neither() {
+    let mut cluster = Cluster::three();
+    cluster.pause(B, 700);
+    cluster.pause(C, 800);
+    cluster.stays(MINUTE_MS);
+}

@@ -67,8 +67,6 @@ pub(super) struct Supervisor {
     disk_delay: Duration,
     /// The primary sends no heartbeats and runs no commands until this time.
     resigned_until: Duration,
-    /// No member counts as late before this time. Nodes that share a stalled disk recover shortly after one another.
-    grace_until: Duration,
     probes: BTreeMap<NodeId, Probe>,
     /// The local syncs, compared with the slowest other member.
     pub(super) pace: Pace,
@@ -90,7 +88,6 @@ impl Supervisor {
             now,
             disk_delay: Duration::ZERO,
             resigned_until: now,
-            grace_until: now,
             probes: BTreeMap::new(),
             pace: Pace::default(),
             read_index: 1,
@@ -123,9 +120,6 @@ impl Supervisor {
         disk_delay: Duration,
     ) {
         (self.now, self.disk_delay) = (now, disk_delay);
-        if disk_delay >= self.timeouts.member {
-            self.grace_until = now + self.timeouts.member / 2;
-        }
         // Syncs that are too slow for any reply can still be frequent enough to keep the heartbeats going.
         if disk_delay >= self.timeouts.failover && rules.register().members.len() > 1 {
             self.resigned_until = now + 2 * self.timeouts.failover;
@@ -174,6 +168,13 @@ impl Supervisor {
             let acknowledged = rules.acknowledged(*node);
             probe.pace.observe(head, acknowledged, fastest, now, timeouts.lag);
             probe.tick(head, acknowledged, members.contains(node), now, timeouts);
+            let other_replicas = data_nodes
+                .iter()
+                .filter(|other| **other != *node && **other != rules.id());
+            let other_acks = other_replicas
+                .map(|other| rules.acknowledged(*other))
+                .chain([own]);
+            probe.compare(other_acks, rules.removal_floor(), now);
         }
         // Under steady load, a slightly slower node never has all committed records. Replies therefore wait for a
         // node that is close, which lets it join.

@@ -76,12 +76,12 @@ impl Supervisor {
         // off sees its members become late shortly after one another, so the remaining ones must be far from late.
         let (probe, prompt) = (&self.probes[&node], self.timeouts.member / 2);
         let is_prompt = |other: &NodeId| data_nodes.contains(other) && self.delay(*other) < prompt;
-        let is_late = probe.delay(self.now) >= self.timeouts.member;
+        let is_late = probe.is_late(self.now, self.timeouts);
         // A node that is no longer a voter will never acknowledge again.
-        if is_late || probe.failure.is_some() || !data_nodes.contains(&node) {
+        if is_late || probe.failure == Some(Removal::Failed) || !data_nodes.contains(&node) {
             let helps = self.members_in_reach(rules).filter(is_prompt).count() >= rules.removal_floor();
             let reason = probe.failure.unwrap_or(Removal::Late);
-            return (helps && (reason != Removal::Late || self.now >= self.grace_until)).then_some(reason);
+            return helps.then_some(reason);
         }
         let slow = probe.pace.is_slow(self.now).then_some(Removal::Slow);
         slow.or(probe.lacks_space.then_some(Removal::Full))
