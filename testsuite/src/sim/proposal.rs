@@ -18,7 +18,9 @@ impl Proposal {
         let fit_count = sender.rows().iter().filter(is_fit).count();
         Proposal {
             register,
-            lacked_members: sender.state() != ClusterState::Ok || fit_count < members.len().max(2),
+            lacked_members: sender.state() != ClusterState::Ok
+                || sender.lacks_members()
+                || fit_count < members.len().max(2),
         }
     }
 }

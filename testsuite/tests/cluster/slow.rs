@@ -123,6 +123,35 @@ fn a_replica_that_keeps_pausing_stays_out_until_it_is_needed() {
 }
 
 #[test]
+fn a_planned_stop_during_the_wait_of_another_node_refuses_no_command() {
+    for stops_primary in [false, true] {
+        // The wait must outlast the test, and a stall of the machine must not cause NOREPLICAS.
+        let mut cluster = Cluster::three(&patient());
+        let primary = cluster.primary();
+        let [waiting, member] = cluster.others(primary);
+        cluster.pause(waiting);
+        REMOVALS_ONLY.set_on(&cluster[primary]);
+        cluster.wait_for_members(2);
+        Timeouts::PATIENT.set_on(&cluster[primary]);
+        assert_eq!(cluster[primary].ask("CONFIG SET member-rejoin-ms 600000"), "OK");
+        cluster.resume(waiting);
+        assert_eq!(cluster[primary].ask("SET k v; WAIT 2 0"), "OK; :2");
+
+        let (stopped, survivor) = if stops_primary {
+            (primary, member)
+        } else {
+            (member, primary)
+        };
+        // The log also shows a refusal that is too short for a client to meet.
+        let refusals = || cluster[survivor].server().stderr().matches("NOREPLICAS").count();
+        let before = refusals();
+        cluster[stopped].stop();
+        assert_eq!(cluster[cluster.primary()].ask("SET k w"), "OK");
+        assert_eq!(refusals(), before);
+    }
+}
+
+#[test]
 #[ignore = "needs strace"]
 fn equally_slow_disks_remove_no_member() {
     let cluster = Cluster::three(&watchful());

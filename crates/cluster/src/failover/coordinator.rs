@@ -290,6 +290,13 @@ impl Coordinator {
             .map(|supervisor| supervisor.service(&self.rules))
     }
 
+    /// Whether this primary has fewer members in reach than the minimum.
+    pub(crate) fn lacks_members(&self) -> bool {
+        self.supervisor
+            .as_ref()
+            .is_some_and(|supervisor| supervisor.members_in_reach(&self.rules).count() < self.rules.minimum())
+    }
+
     /// Whether this primary cannot commit without a member that lacks space. It must then append only completions.
     pub(crate) fn members_lack_space(&self) -> bool {
         self.supervisor.as_ref().is_some_and(|supervisor| {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use idem_cluster::failover::{Coordinator, LogState, Removal, Rules, Timeouts};
+use idem_cluster::failover::{Coordinator, LogState, Removal, Rules, Service, Timeouts};
 use idem_cluster::register::{NodeStatus, Problem, Register, Voter, minimum_members};
 use idem_link::Progress;
 use idem_protocol::{Lsn, NodeId};
@@ -270,6 +270,18 @@ fn a_needed_node_is_added_without_its_wait() {
     cluster.expect(Change::Added(C), 0, 420);
     cluster.expect(Change::Removed(B, Removal::Failed), 0, 200);
     cluster.stays(MINUTE_MS);
+}
+
+#[test]
+fn commands_are_refused_only_if_no_waiting_node_can_replace_a_lost_member() {
+    let mut cluster = Cluster::without_slow_c();
+    for (lost, service) in [(B, Service::Open), (C, Service::Refusing)] {
+        cluster.kill(lost);
+        for _ in 0..50 {
+            cluster.step();
+            assert_eq!(cluster.coordinator.service(), Some(service));
+        }
+    }
 }
 
 #[test]

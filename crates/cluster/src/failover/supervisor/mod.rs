@@ -297,10 +297,18 @@ impl Supervisor {
     }
 
     pub(super) fn service(&self, rules: &Rules) -> Service {
-        let in_reach = self.members_in_reach(rules).count();
+        // A node outside the members counts too. The primary adds it as soon as it is needed, so commands only wait.
+        let replicas_in_reach = self.probes.keys().filter(|node| self.is_in_reach(**node)).count();
+        let nodes_in_reach = replicas_in_reach + 1;
+        let has_too_few =
+            nodes_in_reach < rules.minimum() || rules.register().members.len() < rules.minimum();
         // The removal of a late member will release the replies. That takes longer if the member leads Raft.
-        // A primary that hears no member may itself be cut off.
-        let patience = self.timeouts.failover * (1 + u32::from(in_reach > 1));
+        // A primary that hears no replica may itself be cut off.
+        let patience = if replicas_in_reach > 0 {
+            2 * self.timeouts.failover
+        } else {
+            self.timeouts.failover
+        };
         if self.now < self.resigned_until
             || self.disk_delay >= self.timeouts.failover
             || rules.awaited().any(|node| self.delay(node) >= patience)
@@ -308,7 +316,7 @@ impl Supervisor {
             Service::TimedOut
         } else if self.switchover.is_some() {
             Service::Paused
-        } else if in_reach < rules.minimum() {
+        } else if has_too_few {
             Service::Refusing
         } else {
             Service::Open

@@ -199,6 +199,11 @@ impl<'a> Overview<'a> {
         self.coordinator.ack_delay()
     }
 
+    /// Whether this primary has fewer members in reach than the minimum. It still accepts commands while it can add a node.
+    pub fn lacks_members(self) -> bool {
+        self.coordinator.lacks_members()
+    }
+
     /// Whether this restarted member waits for another member before it becomes the primary.
     pub fn waits_for_member(self) -> bool {
         self.coordinator.lacks_proof()
