@@ -77,7 +77,7 @@ impl fmt::Display for DropReason {
             DropReason::NotCommitted => {
                 "the members of the cluster did not confirm a reply; the command's outcome is unknown"
             }
-            DropReason::PrimaryLost => "the primary has changed; the client must reconnect",
+            DropReason::PrimaryLost => "the primary has changed or cannot commit; the client must reconnect",
             DropReason::Redirected => {
                 "it got only MOVED or READONLY for 3 seconds; its next connection may reach the right node"
             }

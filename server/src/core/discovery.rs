@@ -30,28 +30,26 @@ pub(super) fn announce(state: &State, announcement: &Announcement) {
 }
 
 /// Closes the connections that would otherwise stay on a node that no longer serves as the primary.
-///
-/// A real Sentinel closes all connections of a replaced primary. Here, other clients get an error that is safe to retry.
 pub(super) fn drop_stranded_clients(clients: &Clients, cause: Stranding, except: &[u64]) {
-    let libraries: &[&str] = match cause {
-        // These libraries do not look for another primary after READONLY.
-        Stranding::Replaced => &["ioredis", "Lettuce"],
-        // Nor do these after NOREPLICAS.
-        Stranding::TimedOut => &["go-redis", "ioredis", "Lettuce", "redis-py"],
-        // This library connects to every node, and reads a node's role only when it connects.
-        Stranding::ServingChanged => &[STACKEXCHANGE_REDIS],
-    };
-    // A subscriber may wait for the events. StackExchange.Redis can subscribe on its command connection.
-    let keeps_subscribers = cause != Stranding::ServingChanged;
-    for client in clients
-        .active(None)
-        .filter(|client| !(keeps_subscribers && client.is_subscribed()))
-        .filter(|client| !except.contains(&client.id))
-    {
-        let library = &client.state.borrow().library_name;
-        if libraries.iter().any(|name| library.starts_with(name)) {
+    for client in clients.active(None) {
+        if is_stranded(client, cause) && !except.contains(&client.id) {
             client.disconnect(DropReason::PrimaryLost);
         }
+    }
+}
+
+fn is_stranded(client: &Client, cause: Stranding) -> bool {
+    let uses = |library| client.state.borrow().library_name.starts_with(library);
+    match cause {
+        // This library connects to every node, and reads a node's role only when it connects. It can subscribe on its
+        // command connection.
+        Stranding::ServingChanged => uses(STACKEXCHANGE_REDIS),
+        // A subscriber may wait for Sentinel's events.
+        _ if client.is_subscribed() => false,
+        // Few clients look for another primary after NOREPLICAS. An operator's tool can connect again.
+        Stranding::TimedOut => true,
+        // READONLY is safe to retry, unlike a closed connection. But these libraries stay on the node after it.
+        Stranding::Replaced => uses("ioredis") || uses("Lettuce"),
     }
 }
 

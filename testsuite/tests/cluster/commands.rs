@@ -212,8 +212,13 @@ fn an_isolated_node_sends_clients_away() {
     let index = cluster.settle();
     let (primary, member) = (&cluster[index], &cluster[cluster.others(index)[0]]);
     let mut subscriber = connect_with(primary, "SUBSCRIBE +sdown");
-    let stranded = ["redis-py", "go-redis(,go1.26)", "Lettuce", "SE.Redis"]
-        .map(|library| connect_with(primary, &format!("CLIENT SETINFO LIB-NAME {library}")));
+    let stranded = [
+        "PING",
+        "GET k",
+        "CLIENT SETINFO LIB-NAME unknown",
+        "CLIENT SETINFO LIB-NAME SE.Redis",
+    ]
+    .map(|command| connect_with(primary, command));
     let role_for = |library| primary.ask(&format!("CLIENT SETINFO LIB-NAME {library}; INFO replication"));
     assert_contains(&role_for("SE.Redis"), "role:master");
     (0..3).for_each(|node| network.isolate(node, Traffic::All));

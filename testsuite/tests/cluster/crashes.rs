@@ -75,7 +75,7 @@ fn a_primary_that_resumes_after_a_failover_acknowledges_nothing() {
 }
 
 #[test]
-fn a_primary_alone_refuses_commands_and_closes_the_connections_that_wait() {
+fn a_primary_alone_refuses_commands_and_closes_its_connections() {
     let mut cluster = Cluster::three(&patient());
     let writers = Writers::start(&cluster);
     let primary = cluster.primary();
@@ -94,6 +94,7 @@ fn a_primary_alone_refuses_commands_and_closes_the_connections_that_wait() {
     cluster.set_timeouts(Timeouts::QUICK);
     assert_closed(&mut writer);
     assert_closed(&mut reader);
+    assert_closed(&mut idle);
 
     let lsn = cluster[primary].number("wal_lsn");
     for command in [
@@ -103,7 +104,7 @@ fn a_primary_alone_refuses_commands_and_closes_the_connections_that_wait() {
         "GET k",
         "GET missing",
     ] {
-        let reply = text(&idle.ask(command));
+        let reply = cluster[primary].ask(command);
         assert!(reply.starts_with("-NOREPLICAS"), "{command}: {reply}");
     }
     wait_until("a writer is refused", || {

@@ -159,7 +159,10 @@ fn a_former_primary_refuses_reads_until_it_has_rejoined() {
     client.ask("MULTI");
     assert_eq!(text(&client.ask("GET key")), "QUEUED");
     network.isolate(old, Traffic::Data);
-    cluster.set_timeouts(Timeouts::QUICK);
+    // The old primary keeps its long timeouts, or it would close the connection.
+    for other in cluster.others(old) {
+        Timeouts::QUICK.set_on(&cluster[other]);
+    }
     cluster[old].wait_for("role", "slave");
     for command in ["EXEC", "GET key"] {
         let reply = text(&client.ask(command));

@@ -76,7 +76,7 @@ pub enum Effect {
     ResumeClients,
     /// Close each connection with a reply beyond this position, because the outcome of its command is unknown.
     DropWaitingClients(Progress),
-    /// Close the connections of libraries that would not look for another primary.
+    /// Close the connections of clients that would not look for another primary.
     DropStrandedClients {
         /// The change of this node.
         cause: Stranding,

@@ -77,7 +77,7 @@ impl ClusterNode {
                 local.log(
                     Level::Error,
                     "a member or the local disk has not acknowledged within failover-timeout-ms; closing the connections \
-                     that wait. Commands get NOREPLICAS",
+                     of all clients. Commands get NOREPLICAS",
                 );
                 self.drop_waiting_clients(local);
                 self.drop_stranded_clients(Stranding::TimedOut, local);
