@@ -27,6 +27,11 @@ impl Timeouts {
             rejoin: Duration::from_millis(rejoin),
         }
     }
+
+    /// A node whose acks take less than this is far from late.
+    pub(super) fn prompt(self) -> Duration {
+        self.member / 2
+    }
 }
 
 /// The local log. `synced <= written <= appended`.

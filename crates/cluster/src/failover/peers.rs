@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use idem_protocol::NodeId;
 
-use super::probe::Removal;
-use crate::register::{NodeStatus, Problem};
+use crate::register::NodeStatus;
 
 /// A node counts as absent after five missed status reports.
 const STATUS_AGE_MAX: Duration = Duration::from_millis(500);
@@ -24,14 +23,5 @@ impl Peers {
     pub(super) fn current(&self, node: NodeId, now: Duration) -> Option<NodeStatus> {
         let (status, at) = self.reports.get(&node)?;
         (now - *at <= STATUS_AGE_MAX && !self.gone.contains_key(&node)).then_some(*status)
-    }
-
-    /// Why `node` is known not to acknowledge, so that waiting for a timeout would gain nothing.
-    pub(super) fn failure(&self, node: NodeId, now: Duration) -> Option<Removal> {
-        match self.current(node, now) {
-            Some(status) if status.problem == Some(Problem::Stalled) => Some(Removal::Late),
-            Some(status) => (!status.can_write()).then_some(Removal::Failed),
-            None => self.gone.contains_key(&node).then_some(Removal::Failed),
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! A primary's knowledge of one replica: its delay, and whether it may be a member.
+//! A primary's measurements of one replica. `supervisor/membership.rs` decides by them.
 
 use std::time::Duration;
 
@@ -43,13 +43,16 @@ pub(super) struct Probe {
     /// The duration of the previous measurement.
     pub(super) last_delay: Option<Duration>,
     pub(super) is_disconnected: bool,
-    /// The node is known not to acknowledge.
-    pub(super) failure: Option<Removal>,
+    /// The node's process has ended or shuts down, or it cannot use its disk.
+    pub(super) has_failed: bool,
+    /// The node reports a stalled disk.
+    pub(super) is_stalled: bool,
     pub(super) lacks_space: bool,
     pub(super) pace: Pace,
     /// The reason of the last proposal to remove the node.
     pub(super) removal: Option<Removal>,
-    removals: Backoff,
+    /// Counts the removals for any reason.
+    pub(super) removals: Backoff,
     member_since: Option<Duration>,
     keeps_up_since: Duration,
 }
@@ -80,7 +83,8 @@ impl Probe {
         } else if let Some(since) = self.member_since.take() {
             self.removals.count(now - since);
         }
-        if is_member || !self.is_in_reach(now, timeouts) || self.pace.slow_at == Some(now) {
+        let keeps_up = self.is_in_reach(now, timeouts) && self.pace.slow_at != Some(now);
+        if is_member || !keeps_up {
             self.keeps_up_since = now;
         }
     }
@@ -107,25 +111,19 @@ impl Probe {
         now - self.began
     }
 
+    /// Whether the primary can expect an ack soon.
     pub(super) fn is_in_reach(&self, now: Duration, timeouts: Timeouts) -> bool {
-        self.delay(now) < timeouts.member && !self.is_disconnected && self.failure.is_none()
+        self.delay(now) < timeouts.member && !self.is_disconnected && !self.has_failed && !self.is_stalled
     }
 
     /// Whether replies can afford to wait for this node, so that it can join.
     pub(super) fn is_close(&self, now: Duration, timeouts: Timeouts) -> bool {
-        let is_short = |last: Duration| last.max(self.delay(now)) < timeouts.member / 2;
+        let is_short = |last: Duration| last.max(self.delay(now)) < timeouts.prompt();
         self.last_delay.is_some_and(is_short) && self.is_in_reach(now, timeouts)
     }
 
-    /// Whether the node stays out unless it is needed. Only a removal that has delayed replies causes a wait.
-    /// A node that `is_wanted` can replace a slow member, so its earlier removals do not count.
-    pub(super) fn must_wait(&self, is_wanted: bool, now: Duration, timeouts: Timeouts) -> bool {
-        let wait = if is_wanted {
-            timeouts.rejoin
-        } else {
-            self.removals.wait(timeouts.rejoin)
-        };
-        let has_delayed = matches!(self.removal, Some(Removal::Slow | Removal::Late));
-        self.lacks_space || self.pace.is_slow(now) || (has_delayed && now - self.keeps_up_since < wait)
+    /// The time since its removal for which the node has been in reach and not slow, without a break.
+    pub(super) fn kept_up_for(&self, now: Duration) -> Duration {
+        now - self.keeps_up_since
     }
 }

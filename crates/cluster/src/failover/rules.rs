@@ -95,6 +95,11 @@ impl Rules {
         self.term.is_some()
     }
 
+    /// Whether the newest known register has `node` as a member.
+    pub(crate) fn is_member(&self, node: NodeId) -> bool {
+        self.register.members.contains(&node)
+    }
+
     /// The primary to follow, if it is known and is another node.
     pub fn fence(&self) -> Option<Fence> {
         let Register { epoch, primary, .. } = self.register;

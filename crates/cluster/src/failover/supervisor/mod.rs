@@ -1,5 +1,6 @@
-//! The timed decisions of a primary: read indexes, late, slow and new members, and switchovers.
+//! The timed decisions of a primary: read indexes, its service and switchovers. [`membership`] removes and adds members.
 
+mod membership;
 mod proposals;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,12 @@ const SWITCHOVER_MAX: Duration = Duration::from_millis(900);
 /// An unhealthy primary whose handover has failed serves for this long before the next one.
 const HANDOVER_REST: Duration = Duration::from_secs(5);
 
+/// A primary whose disk has timed out stays silent for this many failover timeouts, so that a member replaces it.
+const RESIGNATION_TIMEOUTS: u32 = 2;
+
+/// Replies wait this many failover timeouts for the removal of a late member. Raft may first need a new leader.
+const REMOVAL_TIMEOUTS: u32 = 2;
+
 /// The primary's treatment of commands that read or write data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
@@ -32,7 +39,7 @@ pub enum Service {
     Paused,
     /// Commands get NOREPLICAS. Earlier replies still wait.
     Refusing,
-    /// Commands get NOREPLICAS. Earlier replies have waited for the failover timeout, so their connections must close.
+    /// Commands get NOREPLICAS. Earlier replies have waited for the failover timeout, so the connections must close.
     TimedOut,
 }
 
@@ -122,22 +129,43 @@ impl Supervisor {
         (self.now, self.disk_delay) = (now, disk_delay);
         // Syncs that are too slow for any reply can still be frequent enough to keep the heartbeats going.
         if disk_delay >= self.timeouts.failover && rules.register().members.len() > 1 {
-            self.resigned_until = now + 2 * self.timeouts.failover;
+            self.resigned_until = now + RESIGNATION_TIMEOUTS * self.timeouts.failover;
         }
         self.switchover
             .take_if(|switchover| now >= switchover.abandoned_at);
-        // One read index is in flight at a time, so that all waiting replies share the next one.
-        let is_wanted =
-            self.required_read_index > self.read_index && rules.committed().read_index >= self.read_index;
-        // Without heartbeats, a member replaces this primary.
-        if !self.is_stalled() && (is_wanted || now >= self.heartbeat_at + HEARTBEAT_EVERY) {
-            (self.read_index, self.heartbeat_at) = (self.read_index + 1, now);
-        }
+        self.issue_read_index(rules);
 
         let head = Progress {
             lsn: log.written,
             read_index: self.read_index,
         };
+        let own = Progress {
+            lsn: log.synced,
+            ..head
+        };
+        self.track_replicas(rules, data_nodes, head);
+        self.time_acks(rules, data_nodes, head, own);
+        let own = self.hold_back_for_joiners(rules, data_nodes, own);
+        rules.acknowledge(rules.id(), own);
+    }
+
+    fn issue_read_index(&mut self, rules: &Rules) {
+        // Without heartbeats, a member replaces this primary.
+        if self.is_stalled() {
+            return;
+        }
+        // One read index is in flight at a time, so that all waiting replies share the next one.
+        let is_in_flight = rules.committed().read_index < self.read_index;
+        let is_wanted = self.required_read_index > self.read_index && !is_in_flight;
+        let is_heartbeat_due = self.now >= self.heartbeat_at + HEARTBEAT_EVERY;
+        if is_wanted || is_heartbeat_due {
+            self.read_index += 1;
+            self.heartbeat_at = self.now;
+        }
+    }
+
+    /// Keeps one probe for each other data node, and for each former voter that replies still wait for.
+    fn track_replicas(&mut self, rules: &Rules, data_nodes: &BTreeSet<NodeId>, head: Progress) {
         let nodes = || {
             rules
                 .awaited()
@@ -146,65 +174,95 @@ impl Supervisor {
         };
         self.probes.retain(|known, _| nodes().any(|node| node == *known));
         for node in nodes() {
-            self.probes.entry(node).or_insert_with(|| Probe::new(head, now));
+            self.probes
+                .entry(node)
+                .or_insert_with(|| Probe::new(head, self.now));
         }
-        let mut own = Progress {
-            lsn: log.synced,
-            ..head
-        };
-        let (timeouts, members) = (self.timeouts, &rules.register().members);
-        let acks = members
+    }
+
+    /// The primary has sent everything up to `head`, and has synced everything up to `own`.
+    fn time_acks(&mut self, rules: &Rules, data_nodes: &BTreeSet<NodeId>, head: Progress, own: Progress) {
+        let ack_of = |node: &NodeId| rules.acknowledged(*node);
+        let other_members = rules
+            .register()
+            .members
             .iter()
-            .filter(|node| **node != rules.id())
-            .map(|node| rules.acknowledged(*node));
-        let slowest = acks.reduce(Progress::lowest).unwrap_or_default();
-        let fastest = self
+            .filter(|node| **node != rules.id());
+        let slowest_member = other_members
+            .map(ack_of)
+            .reduce(Progress::lowest)
+            .unwrap_or_default();
+        let fastest_replica = self
             .probes
             .keys()
-            .map(|node| rules.acknowledged(*node))
-            .fold(slowest, Progress::highest);
-        self.pace.observe(head, own, slowest, now, timeouts.lag);
+            .map(ack_of)
+            .fold(slowest_member, Progress::highest);
+        let Supervisor { now, timeouts, .. } = *self;
+        self.pace.observe(head, own, slowest_member, now, timeouts.lag);
         for (node, probe) in &mut self.probes {
-            let acknowledged = rules.acknowledged(*node);
-            probe.pace.observe(head, acknowledged, fastest, now, timeouts.lag);
-            probe.tick(head, acknowledged, members.contains(node), now, timeouts);
+            let ack = ack_of(node);
+            probe.pace.observe(head, ack, fastest_replica, now, timeouts.lag);
+            probe.tick(head, ack, rules.is_member(*node), now, timeouts);
             let other_replicas = data_nodes
                 .iter()
                 .filter(|other| **other != *node && **other != rules.id());
-            let other_acks = other_replicas
-                .map(|other| rules.acknowledged(*other))
-                .chain([own]);
+            let other_acks = other_replicas.map(ack_of).chain([own]);
             probe.compare(other_acks, rules.removal_floor(), now);
         }
-        // Under steady load, a slightly slower node never has all committed records. Replies therefore wait for a
-        // node that is close, which lets it join.
+    }
+
+    /// Under steady load, a slightly slower node never has all committed records. The primary therefore lowers its
+    /// `own` ack to that of a node that is close, which lets the node join.
+    fn hold_back_for_joiners(
+        &self,
+        rules: &Rules,
+        data_nodes: &BTreeSet<NodeId>,
+        mut own: Progress,
+    ) -> Progress {
         for (node, probe) in &self.probes {
-            if !members.contains(node)
-                && probe.is_close(now, timeouts)
+            if !rules.is_member(*node)
+                && probe.is_close(self.now, self.timeouts)
                 && self.may_join(*node, rules, data_nodes)
             {
                 own.lsn = own.lsn.min(rules.acknowledged(*node).lsn);
             }
         }
-        rules.acknowledge(rules.id(), own);
+        own
     }
 
     /// Acts on known failures, which need no timeout: those of the other nodes, and this node's own `problem`.
     pub(super) fn react(&mut self, rules: &Rules, peers: &Peers, problem: Option<Problem>, log: LogState) {
-        let now = self.now;
+        self.read_reports(rules, peers);
+        self.problem = problem;
+        if let Some(problem) = problem
+            && self.switchover.is_none()
+            && self.now >= self.handover_at
+        {
+            self.begin_handover(rules, peers, problem, log);
+        }
+    }
+
+    fn read_reports(&mut self, rules: &Rules, peers: &Peers) {
         for (node, probe) in &mut self.probes {
             // The primary's own link must be closed too. A firewall can reject only the other one.
-            let is_alive = peers.gone.contains_key(node) && rules.acknowledged(*node).read_index > 0;
-            probe.failure = peers.failure(*node, now).filter(|_| !is_alive);
+            let has_link = rules.acknowledged(*node).read_index > 0;
+            let has_ended = peers.gone.contains_key(node) && !has_link;
+            let problem = peers.current(*node, self.now).and_then(|status| status.problem);
+            probe.has_failed = has_ended
+                || matches!(
+                    problem,
+                    Some(Problem::Unreadable | Problem::Unwritable | Problem::Leaving)
+                );
+            probe.is_stalled = problem == Some(Problem::Stalled);
             probe.lacks_space = peers
                 .reports
                 .get(node)
-                .is_some_and(|(status, at)| status.lacks_space && now - *at < self.timeouts.failover);
+                .is_some_and(|(status, at)| status.lacks_space && self.now - *at < self.timeouts.failover);
         }
-        self.problem = problem;
-        let Some(problem) = problem.filter(|_| self.switchover.is_none() && now >= self.handover_at) else {
-            return;
-        };
+    }
+
+    /// Begins a switchover to the healthy member with the longest log, if one exists.
+    fn begin_handover(&mut self, rules: &Rules, peers: &Peers, problem: Problem, log: LogState) {
         let is_fit = |node: &NodeId| match problem {
             // The members may share the slow disk. One that has synced the last records does not.
             Problem::Stalled => self.is_in_reach(*node) && rules.acknowledged(*node).lsn >= log.written,
@@ -212,29 +270,27 @@ impl Supervisor {
             Problem::Damaged => true,
             _ => self.is_in_reach(*node),
         };
-        let healthy = |node: NodeId| {
-            let status = peers
-                .current(node, now)
-                .filter(|status| status.is_healthy && status.has_caught_up)?;
-            Some((status.durable.max(rules.acknowledged(node).lsn), node))
-        };
         let members = rules.register().members.iter().copied();
-        if let Some((_, target)) = members.filter(is_fit).filter_map(healthy).max() {
+        let successor = members
+            .filter(is_fit)
+            .filter_map(|node| Some((node, peers.current(node, self.now)?)))
+            .filter(|(_, status)| status.is_healthy && status.has_caught_up)
+            .max_by_key(|(node, status)| status.durable.max(rules.acknowledged(*node).lsn));
+        let Some((target, _)) = successor else {
+            return;
+        };
+        let forced_at = match problem {
             // A stalled primary cannot finish the commands that wait.
-            let forced_at = now
-                + if problem == Problem::Stalled {
-                    Duration::ZERO
-                } else {
-                    SWITCHOVER_MAX
-                };
-            let abandoned_at = forced_at + SWITCHOVER_MAX;
-            self.handover_at = abandoned_at + HANDOVER_REST;
-            self.switchover = Some(Switchover {
-                target,
-                forced_at: Some(forced_at),
-                abandoned_at,
-            });
-        }
+            Problem::Stalled => self.now,
+            _ => self.now + SWITCHOVER_MAX,
+        };
+        let abandoned_at = forced_at + SWITCHOVER_MAX;
+        self.handover_at = abandoned_at + HANDOVER_REST;
+        self.switchover = Some(Switchover {
+            target,
+            forced_at: Some(forced_at),
+            abandoned_at,
+        });
     }
 
     fn is_stalled(&self) -> bool {
@@ -248,13 +304,16 @@ impl Supervisor {
             .map_or(Duration::ZERO, |probe| probe.delay(self.now))
     }
 
-    pub(super) fn ack_delay(&self, rules: &Rules) -> Duration {
-        let probes = rules
+    fn member_probes(&self, rules: &Rules) -> impl Iterator<Item = &Probe> {
+        rules
             .register()
             .members
             .iter()
-            .filter_map(|node| self.probes.get(node));
-        let delays = probes.map(|probe| {
+            .filter_map(|node| self.probes.get(node))
+    }
+
+    pub(super) fn ack_delay(&self, rules: &Rules) -> Duration {
+        let delays = self.member_probes(rules).map(|probe| {
             probe
                 .delay(self.now)
                 .max(probe.last_delay.unwrap_or_default())
@@ -266,15 +325,12 @@ impl Supervisor {
     /// The reason why `node` is not a member, or `Slow` for a slow member.
     pub(super) fn verdict(&self, node: NodeId, rules: &Rules) -> Option<Removal> {
         let probe = self.probes.get(&node)?;
-        let removal = probe
-            .removal
-            .filter(|_| !rules.register().members.contains(&node));
-        // A slow disk can also miss a timeout.
-        let slow = probe.pace.is_slow(self.now).then_some(Removal::Slow);
-        removal
-            .filter(|reason| *reason != Removal::Late)
-            .or(slow)
-            .or(removal)
+        let removal = probe.removal.filter(|_| !rules.is_member(node));
+        match removal {
+            // A slow disk can also miss a timeout.
+            None | Some(Removal::Late) if probe.pace.is_slow(self.now) => Some(Removal::Slow),
+            _ => removal,
+        }
     }
 
     pub(super) fn lacks_space(&self, node: NodeId) -> bool {
@@ -302,17 +358,15 @@ impl Supervisor {
         let nodes_in_reach = replicas_in_reach + 1;
         let has_too_few =
             nodes_in_reach < rules.minimum() || rules.register().members.len() < rules.minimum();
-        // The removal of a late member will release the replies. That takes longer if the member leads Raft.
         // A primary that hears no replica may itself be cut off.
         let patience = if replicas_in_reach > 0 {
-            2 * self.timeouts.failover
+            REMOVAL_TIMEOUTS * self.timeouts.failover
         } else {
             self.timeouts.failover
         };
-        if self.now < self.resigned_until
-            || self.disk_delay >= self.timeouts.failover
-            || rules.awaited().any(|node| self.delay(node) >= patience)
-        {
+        let has_disk_timed_out = self.now < self.resigned_until || self.disk_delay >= self.timeouts.failover;
+        let has_member_timed_out = rules.awaited().any(|node| self.delay(node) >= patience);
+        if has_disk_timed_out || has_member_timed_out {
             Service::TimedOut
         } else if self.switchover.is_some() {
             Service::Paused
