@@ -303,14 +303,19 @@ fn of_removal(node: &Node, survey: &Survey) -> Option<Problem> {
         "slow" => (
             Kind::Slow,
             "Replies no longer wait for this node, because its acks were behind by member-lag-ms.",
-            "Check its disk and its network. It rejoins after it has kept up for member-rejoin-ms, doubled for each earlier removal. Stop no other node meanwhile. For a node in another region, set member-lag-ms 0 on all nodes.",
+            "Check its disk and its network. Its wait is member-rejoin-ms, doubled for each earlier removal, and ends at once if another node stops. For a node in another region, set member-lag-ms 0 on all nodes.",
         ),
         "late" => (
             Kind::Late,
             "Replies no longer wait for this node, because it was late by member-timeout-ms.",
-            "Look for pauses of its machine, disk or network. It rejoins after it has kept up for member-rejoin-ms, doubled for each earlier removal. Stop no other node meanwhile.",
+            "Look for pauses of its machine, disk or network. Its wait is member-rejoin-ms, doubled for each earlier removal, and ends at once if another node stops.",
         ),
         _ => return None,
+    };
+    let wait_ms = listed_by_primary("cluster_rejoin_waits", node, survey).and_then(|ms| ms.parse().ok());
+    let cause = match wait_ms {
+        Some(ms) => format!("{cause} It rejoins in {} if it keeps up.", duration(ms)),
+        None => cause.to_owned(),
     };
     Some(problem(Warning, kind, cause, next))
 }

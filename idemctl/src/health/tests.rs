@@ -152,7 +152,7 @@ fn cases() -> Vec<(String, Status)> {
             status(
                 CLUSTER,
                 &[
-                    &format!("{WITHOUT_C} cluster_former_members:c:1=late"),
+                    &format!("{WITHOUT_C} cluster_former_members:c:1=late cluster_rejoin_waits:c:1=72000"),
                     "",
                     "cluster_state:syncing",
                 ],

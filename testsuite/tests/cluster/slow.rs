@@ -39,7 +39,7 @@ fn wait_for_removal(primary: &Node, address: std::net::SocketAddr, reason: &str)
         primary.wait_for("cluster_slow_nodes", &address.to_string());
         "behind by member-lag-ms"
     } else {
-        "late by member-timeout-ms"
+        "late by member-timeout-ms. It rejoins in "
     };
     wait_until("status gives the reason", || {
         let mut status = Command::new(binaries::idemctl());

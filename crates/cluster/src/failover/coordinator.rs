@@ -311,6 +311,13 @@ impl Coordinator {
         self.supervisor.as_ref()?.verdict(node, &self.rules)
     }
 
+    /// On the primary: the time for which the removed `node` must still keep up. It is zero for any other node.
+    pub fn rejoin_wait(&self, node: NodeId) -> Duration {
+        self.supervisor.as_ref().map_or(Duration::ZERO, |supervisor| {
+            supervisor.rejoin_wait(node, &self.rules)
+        })
+    }
+
     /// Begins to move the primary to `target`, or to the most current member, and returns that node. The switchover has
     /// timed out if the service leaves [`Service::Paused`] in the same epoch.
     pub fn begin_switchover(&mut self, target: Option<NodeId>) -> Result<NodeId, SwitchoverError> {

@@ -434,3 +434,21 @@ fn a_stall_of_both_replicas_removes_neither() {
     cluster.pause(C, 800);
     cluster.stays(MINUTE_MS);
 }
+
+#[test]
+fn the_reported_wait_ends_with_the_addition() {
+    let mut cluster = Cluster::three();
+    cluster.make_late(C);
+    cluster.stays(4000);
+    let wait_ms = cluster
+        .coordinator
+        .rejoin_wait(IDS[C])
+        .as_millis()
+        .try_into()
+        .unwrap();
+    cluster.expect(Change::Added(C), wait_ms, wait_ms);
+    assert_eq!(
+        IDS.map(|id| cluster.coordinator.rejoin_wait(id)),
+        [Duration::ZERO; 3]
+    );
+}

@@ -236,6 +236,11 @@ fn verdicts(page: &mut Page, rows: &[NodeRow], register: &Register) {
     }
     page.field("cluster_slow_nodes", slow.join(","));
     page.field("cluster_former_members", removed.join(","));
+    page.lazy("cluster_rejoin_waits", || {
+        let waiting = rows.iter().filter(|row| !row.rejoin_wait.is_zero());
+        let entries = waiting.map(|row| format!("{}={}", row.address, row.rejoin_wait.as_millis()));
+        Vec::from_iter(entries).join(",")
+    });
 }
 
 #[cfg(test)]

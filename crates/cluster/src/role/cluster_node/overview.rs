@@ -110,6 +110,8 @@ pub struct NodeRow {
     pub silent_for: Option<Duration>,
     /// On the primary: the reason why the node is not a member, or `Slow` for a slow member.
     pub verdict: Option<Removal>,
+    /// On the primary: the time for which a removed node must still keep up, or zero.
+    pub rejoin_wait: Duration,
 }
 
 /// A cluster node's knowledge of its cluster.
@@ -319,6 +321,7 @@ impl<'a> Overview<'a> {
             durable: status.unwrap_or_default().durable.max(acknowledged),
             silent_for,
             verdict: self.coordinator.verdict(id),
+            rejoin_wait: self.coordinator.rejoin_wait(id),
         }
     }
 }
