@@ -9,6 +9,13 @@ use std::collections::BTreeSet;
 use idem_protocol::{Address, ClusterId, Lsn, NodeAddress, NodeId, UnixMs};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
+/// The data nodes of a cluster without a witness.
+const DATA_NODES: usize = 3;
+/// Each acknowledged record is on this many disks.
+const MINIMUM: usize = 2;
+/// With only two data nodes, one must be able to serve alone.
+const MINIMUM_WITH_WITNESS: usize = 1;
+
 /// Names the primary and the nodes that count for replies. Raft keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Register {
@@ -64,10 +71,11 @@ impl Register {
             // Only a member is known to have every committed record, and only its primary can tell that of another node.
             proposal.epoch > self.epoch && proposal.members.is_subset(&self.members)
         };
-        proposal.version.checked_sub(1) == Some(self.version)
+        let replaces_this_version = proposal.version.checked_sub(1) == Some(self.version);
+        replaces_this_version
             && keeps_history
             && proposal.members.contains(&proposal.primary)
-            && (1..=2).contains(&proposal.minimum)
+            && (MINIMUM_WITH_WITNESS..=MINIMUM).contains(&proposal.minimum)
     }
 
     /// Whether no sequence of accepted changes leads from one register to the other. Only voters that have started from
@@ -77,7 +85,8 @@ impl Register {
             Ordering::Equal => self != other,
             Ordering::Greater => other.contradicts(self),
             Ordering::Less => {
-                other.epoch < self.epoch || (other.epoch == self.epoch && other.primary != self.primary)
+                let has_two_primaries = other.epoch == self.epoch && other.primary != self.primary;
+                other.epoch < self.epoch || has_two_primaries
             }
         }
     }
@@ -85,7 +94,8 @@ impl Register {
     /// Whether an empty node may take the place of the voter `old`. Its directory may only be unmounted, so a member keeps
     /// its place while the cluster could still need its log. The voters therefore always contain a member.
     pub fn can_replace(&self, old: NodeId, is_primary_acting: bool) -> bool {
-        !self.members.contains(&old) || (is_primary_acting && old != self.primary)
+        let has_other_primary = is_primary_acting && old != self.primary;
+        !self.members.contains(&old) || has_other_primary
     }
 }
 
@@ -121,10 +131,10 @@ pub fn minimum_members(voters: &[Voter]) -> usize {
     // A replaced node and its successor share an address and count once.
     let data_nodes = voters.iter().filter(|voter| !voter.is_witness);
     let addresses: BTreeSet<&Address> = data_nodes.map(|voter| &voter.address).collect();
-    if addresses.len() < 3 && voters.iter().any(|voter| voter.is_witness) {
-        1
+    if addresses.len() < DATA_NODES && voters.iter().any(|voter| voter.is_witness) {
+        MINIMUM_WITH_WITNESS
     } else {
-        2
+        MINIMUM
     }
 }
 

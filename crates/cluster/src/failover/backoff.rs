@@ -22,6 +22,8 @@ impl Backoff {
 
     /// `first`, doubled for each earlier fault.
     pub(super) fn wait(&self, first: Duration) -> Duration {
-        WAIT_MAX.min(first.saturating_mul(2_u32.saturating_pow(self.faults.saturating_sub(1))))
+        let earlier_faults = self.faults.saturating_sub(1);
+        let factor = 2_u32.saturating_pow(earlier_faults);
+        first.saturating_mul(factor).min(WAIT_MAX)
     }
 }

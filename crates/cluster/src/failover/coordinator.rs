@@ -106,7 +106,7 @@ impl Coordinator {
         self.peers.gone.retain(|node, _| is_voter(node));
         self.propose_at = self.now;
         // The primary can add a node before that node has counted a heartbeat. Earlier silence says nothing about it.
-        if !self.rules.register().members.contains(&self.rules.id()) {
+        if !self.rules.is_member(self.rules.id()) {
             self.election.heard_at = self.now;
         }
         let is_new_epoch = self.rules.learn(register, self.may_lead);
@@ -214,7 +214,8 @@ impl Coordinator {
 
     /// The replica has synced the log up to the end that the primary's hello named.
     pub fn caught_up(&mut self) {
-        (self.may_lead, self.has_caught_up) = (true, true);
+        self.may_lead = true;
+        self.has_caught_up = true;
     }
 
     /// Whether the replica's link to the primary is up.
@@ -302,7 +303,8 @@ impl Coordinator {
         self.supervisor.as_ref().is_some_and(|supervisor| {
             let members = || supervisor.members_in_reach(&self.rules);
             let lacking = members().filter(|node| supervisor.lacks_space(*node)).count();
-            lacking > 0 && members().count() - lacking < self.rules.minimum()
+            let with_space = members().count() - lacking;
+            lacking > 0 && with_space < self.rules.minimum()
         })
     }
 
@@ -365,12 +367,21 @@ impl Coordinator {
             None if self.rules.is_primary() => return None,
             None => {
                 let own = self.status();
-                self.election
-                    .proposal(&self.rules, own, &self.peers, self.now, self.timeouts.failover)
-                    .filter(|_| !self.awaits_time)?
+                let proposal = self.election.proposal(
+                    &self.rules,
+                    own,
+                    &self.peers,
+                    self.now,
+                    self.timeouts.failover,
+                )?;
+                if self.awaits_time {
+                    return None;
+                }
+                proposal
             }
         };
-        (self.may_lead, self.propose_at) = (true, self.now + REPEAT_EVERY);
+        self.may_lead = true;
+        self.propose_at = self.now + REPEAT_EVERY;
         Some(proposal)
     }
 }

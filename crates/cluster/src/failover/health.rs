@@ -26,10 +26,13 @@ pub(super) struct Health {
 impl Health {
     /// `old` is the log at the previous tick. A disk without progress for `timeout` counts as stalled.
     pub(super) fn tick(&mut self, old: LogState, log: LogState, now: Duration, timeout: Duration) {
-        if log.synced > old.synced || old.synced == old.appended {
+        let has_synced = log.synced > old.synced;
+        let was_idle = old.synced == old.appended;
+        if has_synced || was_idle {
             self.disk_progress_at = now;
         }
         self.disk_delay = now - self.disk_progress_at;
+        // The most severe problem comes first.
         let problems = [
             (self.disk_delay >= timeout, Problem::Stalled),
             (log.is_unwritable, Problem::Unwritable),

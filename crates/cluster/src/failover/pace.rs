@@ -33,20 +33,19 @@ impl Pace {
         lag: Duration,
     ) {
         let positions = [sent, own, rival];
-        if self.records.observe(positions.map(|at| at.lsn.get()), now, lag)
-            | self
-                .heartbeats
-                .observe(positions.map(|at| at.read_index), now, lag)
-        {
+        let lags_with_records = self.records.observe(positions.map(|at| at.lsn.get()), now, lag);
+        let lags_with_heartbeats = self
+            .heartbeats
+            .observe(positions.map(|at| at.read_index), now, lag);
+        if lags_with_records || lags_with_heartbeats {
             self.slow_at = Some(now);
         }
     }
 
     /// The time that the node has needed for a recent record, or zero.
     pub(super) fn record_delay(&self, now: Duration) -> Duration {
-        let (sent_at, acked_at) = self.records.last;
-        if now - acked_at < VERDICT_LASTS {
-            acked_at - sent_at
+        if now - self.records.last_ack_at < VERDICT_LASTS {
+            self.records.last_delay
         } else {
             Duration::ZERO
         }
@@ -62,8 +61,10 @@ impl Pace {
 struct Lane {
     sent: u64,
     sample: Option<Sample>,
-    /// The start and the end of the last sample.
-    last: (Duration, Duration),
+    /// The end of the last sample.
+    last_ack_at: Duration,
+    /// The duration of the last sample.
+    last_delay: Duration,
     /// The lagging acks minus the prompt ones, since `since`.
     excess: u32,
     since: Duration,
@@ -76,15 +77,26 @@ struct Sample {
     rival_at: Option<Duration>,
 }
 
+impl Sample {
+    /// Whether an ack that arrives `now` has taken twice as long as the rival's, plus `lag`.
+    fn is_behind(&self, now: Duration, lag: Duration) -> bool {
+        let Some(rival_at) = self.rival_at else {
+            return false;
+        };
+        // Of two equally slow disks, one can be a whole sync behind the other.
+        let rival_delay = rival_at - self.sent_at;
+        !lag.is_zero() && now - rival_at > rival_delay + lag
+    }
+}
+
 impl Lane {
     /// Returns true for an ack that shows the node to be slow.
     fn observe(&mut self, [sent, own, rival]: [u64; 3], now: Duration, lag: Duration) -> bool {
         let mut is_slow = false;
         if let Some(sample) = self.sample.take_if(|sample| own >= sample.position) {
-            self.last = (sample.sent_at, now);
-            // The rival's own time is added. Of two equally slow disks, one can be a whole sync behind the other.
-            let is_behind = |rival_at| !lag.is_zero() && now - rival_at > lag + (rival_at - sample.sent_at);
-            if sample.rival_at.is_some_and(is_behind) {
+            self.last_ack_at = now;
+            self.last_delay = now - sample.sent_at;
+            if sample.is_behind(now, lag) {
                 if self.excess == 0 {
                     self.since = sample.sent_at;
                 }
@@ -95,7 +107,9 @@ impl Lane {
             }
         }
         // A sample begins only with a new position. The rival's time for an older one is unknown.
-        if std::mem::replace(&mut self.sent, sent) < sent {
+        let is_new_position = sent > self.sent;
+        self.sent = sent;
+        if is_new_position {
             self.sample.get_or_insert(Sample {
                 position: sent,
                 sent_at: now,

@@ -75,7 +75,9 @@ impl Probe {
         timeouts: Timeouts,
     ) {
         if acknowledged.covers(self.target) {
-            (self.target, self.last_delay, self.began) = (head, Some(now - self.began), now);
+            self.target = head;
+            self.last_delay = Some(now - self.began);
+            self.began = now;
             self.overtaken_at = None;
         }
         if is_member {

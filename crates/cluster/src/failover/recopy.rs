@@ -56,20 +56,24 @@ impl Recopy<'_> {
 
     /// The node to copy, if the register names one.
     pub fn source(self, topology: &Topology) -> Option<(&Voter, Fence)> {
-        let (epoch, primary) = (topology.register.epoch, topology.register.primary);
+        let epoch = topology.register.epoch;
+        let primary = topology.register.primary;
         let is_usable = epoch >= self.0.newest_epoch.number && primary != self.0.node;
-        Some((
-            topology.voter(primary).filter(|_| is_usable)?,
-            Fence { epoch, primary },
-        ))
+        if !is_usable {
+            return None;
+        }
+        Some((topology.voter(primary)?, Fence { epoch, primary }))
     }
 
     /// Fails if the primary lacks records that this node knows to be committed.
     pub fn check(self, primary: &Hello) -> Result<(), LinkError> {
-        let (history, committed) = (self.0.history.iter(), self.0.committed);
+        let committed = self.0.committed;
         // The control file lists an epoch before any of its records counts as synced.
         let known = Hello {
-            history: history
+            history: self
+                .0
+                .history
+                .iter()
                 .filter(|entry| entry.first_lsn < committed)
                 .map(|entry| HelloEpoch {
                     epoch: entry.epoch,

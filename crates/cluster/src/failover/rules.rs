@@ -215,11 +215,10 @@ impl Rules {
     /// Rule 5: the proposal that removes `node`, if the minimum remains. Replies still wait for the node.
     pub fn propose_removal(&mut self, node: NodeId) -> Option<Register> {
         let mut next = self.register.successor();
-        if !self.is_primary()
-            || node == self.id
-            || !next.members.remove(&node)
-            || next.members.len() < self.removal_floor()
-        {
+        next.members.remove(&node);
+        let is_other_member = node != self.id && self.is_member(node);
+        let keeps_minimum = next.members.len() >= self.removal_floor();
+        if !(self.is_primary() && is_other_member && keeps_minimum) {
             return None;
         }
         if self.has(Fault::RemoveEarly) {
@@ -243,7 +242,8 @@ impl Rules {
             term.epoch_start_end?
         };
         let is_current = self.acknowledged(node).lsn >= term.committed.lsn.max(epoch_start_end);
-        if self.register.members.contains(&node) || !(is_current || term.joining.contains(&node)) {
+        let is_repeated = term.joining.contains(&node);
+        if self.is_member(node) || !(is_current || is_repeated) {
             return None;
         }
         if !self.has(Fault::AddLate) {
@@ -257,10 +257,15 @@ impl Rules {
     /// Rule 7: the proposal that makes the member `primary` the primary of the next epoch. With `drop_old`, it also
     /// removes the old primary if the minimum remains.
     pub fn propose_primary(&self, primary: NodeId, drop_old: bool) -> Option<Register> {
-        let mut next = self.register.successor();
-        if self.register.version == 0 || (next.members.insert(primary) && !self.has(Fault::PromoteNonMember))
-        {
+        let has_formed = self.register.version > 0;
+        // Only a member is sure to have every committed record.
+        let is_eligible = self.is_member(primary) || self.has(Fault::PromoteNonMember);
+        if !has_formed || !is_eligible {
             return None;
+        }
+        let mut next = self.register.successor();
+        if self.has(Fault::PromoteNonMember) {
+            next.members.insert(primary);
         }
         if drop_old && next.primary != primary && next.members.len() > next.minimum {
             next.members.remove(&next.primary);
@@ -269,7 +274,8 @@ impl Rules {
             next.members = BTreeSet::from([primary]);
         }
         // A single server that founds a cluster has used epochs that the register does not know.
-        (next.epoch, next.primary) = (next.epoch.max(self.epoch) + 1, primary);
+        next.epoch = next.epoch.max(self.epoch) + 1;
+        next.primary = primary;
         Some(next)
     }
 }

@@ -21,9 +21,11 @@ impl Announcer {
         let primary = topology.register.primary;
         let announcement = match &self.last {
             Some((last, address)) if *last == primary => {
-                match (std::mem::replace(&mut self.is_down, !is_alive), is_alive) {
-                    (false, false) => Announcement::Down(address.clone()),
-                    (true, true) => Announcement::Up(address.clone()),
+                let was_alive = !self.is_down;
+                self.is_down = !is_alive;
+                match (was_alive, is_alive) {
+                    (true, false) => Announcement::Down(address.clone()),
+                    (false, true) => Announcement::Up(address.clone()),
                     _ => return,
                 }
             }

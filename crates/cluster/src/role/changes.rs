@@ -110,10 +110,11 @@ impl PendingChanges {
     /// Answers the changes whose outcome or deadline has come. `primary` is the living primary.
     pub(super) fn check(&mut self, topology: &Topology, primary: Option<NodeId>, local: &mut Local) {
         self.by_number.retain(|_, pending| {
-            let outcome = pending.outcome(topology, primary, local);
-            outcome
-                .map(|result| answer(pending.client, result, local))
-                .is_none()
+            let Some(result) = pending.outcome(topology, primary, local) else {
+                return true;
+            };
+            answer(pending.client, result, local);
+            false
         });
     }
 }
@@ -131,8 +132,9 @@ impl Pending {
         primary: Option<NodeId>,
         local: &Local,
     ) -> Option<Result<(), String>> {
-        let (epoch, name) = (topology.register.epoch, |node| topology.name(node));
-        Some(Err(match (self.switchover, primary) {
+        let epoch = topology.register.epoch;
+        let name = |node| topology.name(node);
+        let error = match (self.switchover, primary) {
             (Some((target, _)), Some(primary)) if primary == target => return Some(Ok(())),
             (Some((target, old_epoch)), Some(primary)) if epoch > old_epoch => {
                 format!("{} became the primary instead of {}", name(primary), name(target))
@@ -148,6 +150,7 @@ impl Pending {
                 name(target)
             ),
             (None, _) => format!("the voters did not answer in time. {UNDECIDED}"),
-        }))
+        };
+        Some(Err(error))
     }
 }

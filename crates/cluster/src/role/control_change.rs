@@ -47,7 +47,8 @@ impl ControlChange {
             }
             ControlChange::PrimaryAddress(field) => control.primary_address.clone_from(field),
             ControlChange::ClusterRole => {
-                (control.role, control.primary_address) = (Role::ClusterNode, String::new());
+                control.role = Role::ClusterNode;
+                control.primary_address = String::new();
             }
             ControlChange::Epoch(epoch) => control.newest_epoch = control.newest_epoch.max(*epoch),
             ControlChange::Following {
@@ -56,7 +57,8 @@ impl ControlChange {
             } => {
                 control.newest_epoch = control.newest_epoch.max(*epoch);
                 control.clock_offset_ms = *clock_offset_ms;
-                (control.pending_change, control.pending_detail) = (0, String::new());
+                control.pending_change = 0;
+                control.pending_detail = String::new();
                 control.horizon_due = None;
             }
             ControlChange::ForcedFailover => control.horizon_due = Some(HorizonCause::ForcedFailover),

@@ -123,8 +123,8 @@ impl Downstream {
         match event {
             LinkEvent::Acknowledged(progress) => {
                 let replica = link.replica.as_mut()?;
-                (replica.durable, replica.last_contact) =
-                    (replica.durable.max(progress.lsn), local.inputs.now);
+                replica.durable = replica.durable.max(progress.lsn);
+                replica.last_contact = local.inputs.now;
                 local.emit(Effect::WakeReplicaWaiters);
                 let counts = link.peer == Peer::DataNode(replica.node) && !replica.is_copying;
                 return counts.then_some((replica.node, progress));
@@ -151,7 +151,8 @@ impl Downstream {
     }
 
     fn join(&mut self, id: LinkId, replica: ConnectedReplica, local: &mut Local) {
-        let (node, address) = (replica.node, &replica.address);
+        let node = replica.node;
+        let address = &replica.address;
         if let Some(twin) = self
             .replicas()
             .find(|old| old.node == node && old.address != *address)

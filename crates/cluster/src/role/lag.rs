@@ -18,9 +18,10 @@ pub(super) struct Lag {
 impl Lag {
     /// `end` is `None` if the replica knows of records that it has not applied.
     pub(super) fn heartbeat(&mut self, time: UnixMs, end: Option<Lsn>) {
-        if std::mem::replace(&mut self.end, end) == end && end.is_some() {
+        if end.is_some() && end == self.end {
             self.current_at = Some(time);
         }
+        self.end = end;
     }
 
     /// `log_time` is the time of the last applied record. `now` is on the replica's clock, which follows the primary's.

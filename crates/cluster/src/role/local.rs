@@ -100,11 +100,9 @@ impl Local {
     /// a stale offset would move every deadline at the next start.
     pub(super) fn store_clock_offset(&mut self, takes_time_from_others: bool) {
         let lead_ms = self.inputs.clock_lead_ms;
-        if (takes_time_from_others || self.has_clock_offset())
-            && !self.doubts_clock
-            && lead_ms.abs_diff(self.clock_offset_ms) >= OFFSET_STEP_MS
-            && self.inputs.now >= self.offset_retry_at
-        {
+        let needs_offset = takes_time_from_others || self.has_clock_offset();
+        let is_outdated = lead_ms.abs_diff(self.clock_offset_ms) >= OFFSET_STEP_MS;
+        if needs_offset && is_outdated && !self.doubts_clock && self.inputs.now >= self.offset_retry_at {
             self.emit(Effect::TryStore(ControlChange::ClockOffset(lead_ms)));
         }
     }
@@ -113,7 +111,8 @@ impl Local {
     pub(super) fn stored(&mut self, change: &ControlChange, result: &Result<(), String>) {
         match (change, result) {
             (ControlChange::Following { epoch, clock_offset_ms }, Ok(())) => {
-                (self.newest_epoch, self.clock_offset_ms) = (self.newest_epoch.max(*epoch), *clock_offset_ms);
+                self.newest_epoch = self.newest_epoch.max(*epoch);
+                self.clock_offset_ms = *clock_offset_ms;
                 self.horizon_due = None;
             }
             (ControlChange::ClockOffset(ms), Ok(())) => self.clock_offset_ms = *ms,

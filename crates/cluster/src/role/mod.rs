@@ -220,12 +220,14 @@ impl RoleMachine {
     }
 
     fn epoch_started(&mut self) {
-        let (epoch, local) = (self.local.inputs.epoch, &mut self.local);
+        let epoch = self.local.inputs.epoch;
+        let local = &mut self.local;
         local.log(
             Level::Info,
             format!("this node is now the primary of epoch {epoch}"),
         );
-        (local.newest_epoch, local.horizon_due) = (epoch, None);
+        local.newest_epoch = epoch;
+        local.horizon_due = None;
         self.downstream
             .close("its hello named the previous epoch", local, |_| true);
         match &mut self.role {

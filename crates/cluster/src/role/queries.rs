@@ -62,10 +62,10 @@ impl RoleMachine {
     #[inline]
     pub fn require_read_index(&mut self, depends_on: Lsn, appended_before: Lsn) -> Option<u64> {
         // Without a record of its own, a reply could come from a primary that was already replaced.
+        let reveals_data = depends_on > Lsn::ZERO;
+        let has_own_record = depends_on > appended_before;
         match &mut self.role {
-            Role::ClusterNode(node) if depends_on > Lsn::ZERO && depends_on <= appended_before => {
-                node.require_read_index()
-            }
+            Role::ClusterNode(node) if reveals_data && !has_own_record => node.require_read_index(),
             _ => None,
         }
     }

@@ -19,6 +19,9 @@ const CLUSTER_RECONNECT_DELAY: Duration = Duration::from_millis(40);
 /// A conflict ends only with an operator or a new epoch.
 const CONFLICT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// After this many failover timeouts, a cluster has replaced a silent primary. An earlier search could return to it.
+const SEARCH_AFTER_TIMEOUTS: u32 = 2;
+
 /// The state of a replica's link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkState {
@@ -139,7 +142,8 @@ impl Upstream {
 
     /// Ends the back-off, because the operator may have removed the cause of the failures.
     pub(super) fn retry_now(&mut self) {
-        (self.retry_at, self.failing_since) = (Duration::ZERO, None);
+        self.retry_at = Duration::ZERO;
+        self.failing_since = None;
     }
 
     fn is_cluster_node(&self) -> bool {
@@ -151,12 +155,11 @@ impl Upstream {
         let inputs = local.inputs;
         // The hello names one end, so the whole log must be synced first.
         let is_synced = inputs.log.synced == inputs.log.appended;
-        // After this time, a cluster has replaced a silent primary. An earlier search could return to it. A replica with
-        // waiting records does not read, so it cannot tell.
+        // A replica with waiting records does not read, so it cannot tell.
         let has_lost_cluster = !self.nodes.is_empty()
             && self.state == LinkState::Up
             && inputs.inbox_bytes == 0
-            && self.silent_for(inputs.now) >= 2 * inputs.timeouts.failover;
+            && self.silent_for(inputs.now) >= SEARCH_AFTER_TIMEOUTS * inputs.timeouts.failover;
         match self.link {
             Some(_) if is_synced && has_lost_cluster => {
                 self.time_out("the cluster's primary has stopped its heartbeats", local);
@@ -171,8 +174,9 @@ impl Upstream {
             }
             None if is_synced && inputs.now >= self.retry_at => {
                 let link = local.new_link();
-                (self.link, self.state, self.acknowledged) =
-                    (Some(link), LinkState::Connecting, inputs.log.synced);
+                self.link = Some(link);
+                self.state = LinkState::Connecting;
+                self.acknowledged = inputs.log.synced;
                 local.emit(Effect::Connect {
                     link,
                     address: self.address.clone(),
@@ -185,15 +189,19 @@ impl Upstream {
 
     /// Takes a report of the present link. Returns true if it proves that the primary is working.
     pub(super) fn receive(&mut self, link: LinkId, event: LinkEvent, local: &mut Local) -> bool {
-        let (address, appended) = (&self.address, local.inputs.log.appended);
+        let address = &self.address;
+        let appended = local.inputs.log.appended;
         match event {
             LinkEvent::Following { epoch, end, nodes } => {
                 local.log(
                     Level::Info,
                     format!("following the primary {address} from lsn {appended}; it is in epoch {epoch} at lsn {end}"),
                 );
-                (self.state, self.joining, self.has_diverged) = (LinkState::Up, Some(epoch), false);
-                (self.primary_end, self.last_contact) = (end, local.inputs.now);
+                self.state = LinkState::Up;
+                self.joining = Some(epoch);
+                self.has_diverged = false;
+                self.primary_end = end;
+                self.last_contact = local.inputs.now;
                 self.error.clear();
                 self.learn_nodes(&nodes, local);
             }
@@ -207,7 +215,8 @@ impl Upstream {
                         format!("beginning a full resync from the primary {address}: {reason}"),
                     );
                 }
-                (self.state, self.has_diverged) = (LinkState::Copying, true);
+                self.state = LinkState::Copying;
+                self.has_diverged = true;
             }
             // The link must not commit the copy itself. It could do so after a promotion, and the next start would then
             // replace acknowledged writes.
@@ -238,13 +247,15 @@ impl Upstream {
 
     /// Returns false for the first heartbeat of a link, because a stalled primary sends that one too.
     fn heartbeat(&mut self, time: UnixMs, local: &mut Local) -> bool {
-        let (inputs, joining) = (local.inputs, self.joining.take());
+        let inputs = local.inputs;
+        let joining = self.joining.take();
         let is_applied = inputs.inbox_bytes == 0 && inputs.log.appended >= self.primary_end;
         self.lag
             .heartbeat(time, is_applied.then_some(inputs.log.appended));
         self.last_contact = inputs.now;
 
-        let (time, own) = (time.max(inputs.log_time).get(), inputs.time.get());
+        let time = time.max(inputs.log_time).get();
+        let own = inputs.time.get();
         let new = self.lead.correct(time, own, joining.is_some(), inputs.now);
         let clock_offset_ms = inputs
             .clock_lead_ms
@@ -310,14 +321,14 @@ impl Upstream {
         let is_cluster_node = self.is_cluster_node();
         self.has_conflict |= matches!(error, LinkError::Conflict { .. });
         let mut down_for = || local.since(*self.failing_since.get_or_insert(now));
-        self.retry_at = now
-            + match self.state {
-                // A failed copy is expensive to repeat, so it keeps the back-off.
-                LinkState::Copying => reconnect_delay(down_for()),
-                _ if self.has_conflict => CONFLICT_RETRY_DELAY,
-                _ if is_cluster_node => CLUSTER_RECONNECT_DELAY,
-                _ => self.nodes.retry_delay(down_for()),
-            };
+        let delay = match self.state {
+            // A failed copy is expensive to repeat, so it keeps the back-off.
+            LinkState::Copying => reconnect_delay(down_for()),
+            _ if self.has_conflict => CONFLICT_RETRY_DELAY,
+            _ if is_cluster_node => CLUSTER_RECONNECT_DELAY,
+            _ => self.nodes.retry_delay(down_for()),
+        };
+        self.retry_at = now + delay;
         self.close(local);
         let next = self.nodes.next_after(&self.address, error);
         let failed = std::mem::replace(&mut self.address, next);
@@ -350,7 +361,8 @@ impl Upstream {
 
     /// Closes the link for a promotion, and logs how much the node may lack.
     pub(super) fn abandon(&mut self, local: &mut Local) {
-        let (address, end) = (&self.address, local.inputs.log.appended);
+        let address = &self.address;
+        let end = local.inputs.log.appended;
         let loss = if self.primary_end == Lsn::ZERO {
             format!(
                 "this process has never followed the old primary {address}, which may be any amount ahead"

@@ -126,7 +126,8 @@ impl Supervisor {
         now: Duration,
         disk_delay: Duration,
     ) {
-        (self.now, self.disk_delay) = (now, disk_delay);
+        self.now = now;
+        self.disk_delay = disk_delay;
         // Syncs that are too slow for any reply can still be frequent enough to keep the heartbeats going.
         if disk_delay >= self.timeouts.failover && rules.register().members.len() > 1 {
             self.resigned_until = now + RESIGNATION_TIMEOUTS * self.timeouts.failover;

@@ -35,10 +35,12 @@ impl Floor {
 
     /// `committed` refers to a history of which the local log is a prefix.
     pub(super) fn tick(&mut self, committed: Lsn, local: &mut Local) {
-        let (log, now) = (local.inputs.log, local.inputs.now);
+        let log = local.inputs.log;
+        let now = local.inputs.now;
         self.lsn = self.lsn.max(committed.min(log.synced));
         if self.lsn > self.stored && (now >= self.store_at || local.is_closing) {
-            (self.stored, self.store_at) = (self.lsn, now + STORE_EVERY);
+            self.stored = self.lsn;
+            self.store_at = now + STORE_EVERY;
             local.emit(Effect::StoreCommitted(self.lsn));
         }
     }

@@ -80,8 +80,10 @@ pub(super) struct ClusterNode {
     announcer: Announcer,
     floor: Floor,
     time_vote: TimeVote,
-    /// The last logged state of this node.
-    logged: (Option<Problem>, bool),
+    /// The problem that the log has named last.
+    logged_problem: Option<Problem>,
+    /// The log says that this restarted member waits for another one.
+    has_logged_wait: bool,
     /// The control file says that the node belongs to a cluster.
     is_role_stored: bool,
 }
@@ -109,7 +111,8 @@ impl ClusterNode {
             announcer: Announcer::default(),
             floor: Floor::new(control.committed),
             time_vote: TimeVote::default(),
-            logged: (None, false),
+            logged_problem: None,
+            has_logged_wait: false,
             is_role_stored: control.role == control::Role::ClusterNode,
         }
     }
@@ -157,7 +160,8 @@ impl ClusterNode {
     }
 
     fn learn(&mut self, topology: Topology, downstream: &mut Downstream, local: &mut Local) {
-        if !std::mem::replace(&mut self.is_role_stored, true) {
+        if !self.is_role_stored {
+            self.is_role_stored = true;
             local.emit(Effect::Store(ControlChange::ClusterRole));
         }
         let old = std::mem::replace(&mut self.topology, topology);
@@ -210,8 +214,10 @@ impl ClusterNode {
     /// The store blocks all clients, so it waits while the disk is busy. The clients of a primary that was replaced for
     /// its frozen disk would otherwise hang, instead of finding the new one.
     fn store_epoch(&self, local: &mut Local) -> bool {
-        let (number, log) = (self.coordinator.rules().epoch(), local.inputs.log);
-        if local.newest_epoch.number < number && log.synced == log.appended && !local.is_closing {
+        let number = self.coordinator.rules().epoch();
+        let log = local.inputs.log;
+        let is_disk_idle = log.synced == log.appended;
+        if local.newest_epoch.number < number && is_disk_idle && !local.is_closing {
             // The nonce is not known before the EpochStart.
             local.newest_epoch = Epoch { number, nonce: 0 };
             local.emit(Effect::Store(ControlChange::Epoch(local.newest_epoch)));
@@ -221,8 +227,8 @@ impl ClusterNode {
 
     /// Keeps a link to the register's primary, and tells the coordinator whether that primary is alive.
     fn follow(&mut self, local: &mut Local) {
-        let fence = self.coordinator.rules().fence();
-        let fence = fence.filter(|_| self.is_reachable && self.is_data_node(local.id));
+        let may_follow = self.is_reachable && self.is_data_node(local.id);
+        let fence = self.coordinator.rules().fence().filter(|_| may_follow);
         let Some((fence, primary)) =
             fence.and_then(|fence| Some((fence, self.topology.voter(fence.primary)?)))
         else {
@@ -262,7 +268,8 @@ impl ClusterNode {
             }
             _ if upstream.has_caught_up(local) => {
                 self.coordinator.caught_up();
-                (self.may_be_outdated, self.settings.can_truncate) = (false, true);
+                self.may_be_outdated = false;
+                self.settings.can_truncate = true;
             }
             _ => {}
         }
@@ -312,7 +319,8 @@ impl ClusterNode {
     }
 
     pub(super) fn overview(&self, local: &Local) -> Overview<'_> {
-        let (now, down_after) = (local.inputs.now, local.inputs.timeouts.member);
+        let now = local.inputs.now;
+        let down_after = local.inputs.timeouts.member;
         let is_following =
             |link: &Upstream| link.state() == LinkState::Up && link.silent_for(now) < down_after;
         Overview {

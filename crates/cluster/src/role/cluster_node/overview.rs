@@ -242,7 +242,8 @@ impl<'a> Overview<'a> {
             status.is_primary && status.log_epoch == register.epoch && age < self.down_after
         };
         let is_gone = self.coordinator.is_gone(register.primary);
-        (self.report(register.primary).is_some_and(is_acting) && !is_gone) || self.is_following
+        let has_reported = !is_gone && self.report(register.primary).is_some_and(is_acting);
+        has_reported || self.is_following
     }
 
     /// The primary that clients should use. A primary without its members may have been replaced, so it names none.
@@ -265,7 +266,8 @@ impl<'a> Overview<'a> {
     /// The state of this node.
     pub fn state(self) -> ClusterState {
         let id = self.own_id();
-        let (register, is_voter) = (&self.topology.register, self.topology.voter(id).is_some());
+        let register = &self.topology.register;
+        let is_voter = self.topology.voter(id).is_some();
         // A joining node is not a voter either, but it has no log.
         let has_joined = self.was_voter || self.coordinator.status().log_epoch > 0;
         let working = match self.coordinator.is_repairing() {

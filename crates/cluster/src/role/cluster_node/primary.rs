@@ -10,9 +10,10 @@ use crate::role::local::Local;
 
 impl ClusterNode {
     pub(super) fn step_down(&mut self, service: Service, local: &mut Local) {
-        let (barrier, end) = (local.inputs.barrier, local.inputs.log.appended);
+        let end = local.inputs.log.appended;
         // After a planned switchover, the node is an ordinary replica, and the paused reads must not fail.
-        self.may_be_outdated = barrier < end || service != Service::Paused;
+        let is_planned = service == Service::Paused && local.inputs.barrier >= end;
+        self.may_be_outdated = !is_planned;
         // The barrier of a replica does not wait for members, so the demotion would release these replies.
         self.drop_waiting_clients(local);
         local.emit(Effect::Demote);
@@ -83,7 +84,8 @@ impl ClusterNode {
                 self.drop_stranded_clients(Stranding::TimedOut, local);
                 // A proxy can deliver heartbeats while it loses the acks. The members would then keep a primary that
                 // cannot commit. External replicas search for the primary again.
-                let (now, timeout) = (local.inputs.now, local.inputs.timeouts.member);
+                let now = local.inputs.now;
+                let timeout = local.inputs.timeouts.member;
                 let is_silent = |link: &Link| {
                     let replica = link.replica.as_ref();
                     replica
@@ -110,9 +112,10 @@ impl ClusterNode {
 
     pub(super) fn update_write_limit(&mut self, local: &mut Local) {
         let limits_writes = self.coordinator.members_lack_space();
-        if std::mem::replace(&mut self.limits_writes, limits_writes) == limits_writes {
+        if self.limits_writes == limits_writes {
             return;
         }
+        self.limits_writes = limits_writes;
         local.emit(Effect::LimitWrites(limits_writes));
         if limits_writes {
             let text =

@@ -1,5 +1,7 @@
 //! The work of a cluster node after each event.
 
+use std::time::Duration;
+
 use idem_protocol::{Lsn, NodeId};
 
 use super::{ClusterNode, ClusterRole};
@@ -10,11 +12,13 @@ use crate::role::effect::{Effect, Level, Stranding};
 use crate::role::local::Local;
 use crate::role::upstream::LinkState;
 
+/// Below [`TICK_EVERY`], so that a timer that fires early still causes a decision.
+const DECIDE_EVERY: Duration = TICK_EVERY.checked_div(2).expect("the divisor is not zero");
+
 impl ClusterNode {
     /// Each write causes several ticks. While only the log and the acks move, most ticks just pass those on.
     pub(in crate::role) fn tick(&mut self, downstream: &mut Downstream, local: &mut Local) {
-        let is_quiet =
-            !local.is_closing && self.decided_at.is_some_and(|at| local.since(at) < TICK_EVERY / 2);
+        let is_quiet = !local.is_closing && self.decided_at.is_some_and(|at| local.since(at) < DECIDE_EVERY);
         match &mut self.role {
             ClusterRole::Primary(Service::Open) if is_quiet => {
                 self.coordinator
@@ -39,9 +43,11 @@ impl ClusterNode {
             return self.announce(None, local);
         }
         self.coordinator.set_timeouts(local.inputs.timeouts);
-        let can_act = self.store_epoch(local) && !local.is_closing;
+        let is_epoch_stored = self.store_epoch(local);
+        let can_act = is_epoch_stored && !local.is_closing;
         let is_receiving = self.upstream().is_some_and(|link| link.state() == LinkState::Up);
         self.coordinator.set_receiving(is_receiving);
+        // The committed position says nothing about a log that may have diverged from the primary's.
         let is_prefix = is_receiving || self.service().is_some();
         let committed = if is_prefix {
             self.coordinator.known_committed()
@@ -86,19 +92,22 @@ impl ClusterNode {
         self.announcer
             .check(&self.topology, living_primary.is_some(), local);
         let is_serving = self.overview(local).is_serving();
-        if std::mem::replace(&mut self.announcer.is_serving, is_serving) != is_serving {
+        if self.announcer.is_serving != is_serving {
+            self.announcer.is_serving = is_serving;
             self.drop_stranded_clients(Stranding::ServingChanged, local);
         }
     }
 
     fn log_condition(&mut self, local: &mut Local) {
-        let (problem, lacks_proof) = (self.coordinator.status().problem, self.coordinator.lacks_proof());
-        let old = std::mem::replace(&mut self.logged, (problem, lacks_proof));
+        let problem = self.coordinator.status().problem;
+        let lacks_proof = self.coordinator.lacks_proof();
+        let old_problem = std::mem::replace(&mut self.logged_problem, problem);
+        let had_logged_wait = std::mem::replace(&mut self.has_logged_wait, lacks_proof);
         match problem {
             Some(Problem::Leaving) => {}
-            _ if problem == old.0 => {}
+            _ if problem == old_problem => {}
             // Only a primary can tell whether its disk is slow.
-            None if old.0 == Some(Problem::Slow) && self.service().is_none() => {}
+            None if old_problem == Some(Problem::Slow) && self.service().is_none() => {}
             Some(problem) => local.emit(Effect::LogLink(
                 Level::Warn,
                 format!("this node is unhealthy: its disk is {}", problem.name()),
@@ -108,7 +117,7 @@ impl ClusterNode {
                 "the disk of this node works again".to_owned(),
             )),
         }
-        if lacks_proof && !old.1 {
+        if lacks_proof && !had_logged_wait {
             let others = self
                 .topology
                 .register

@@ -141,7 +141,8 @@ fn median(mut votes_ms: Vec<u64>, voters: usize, has_waited: bool) -> Option<u64
     let is_unanimous = agree(*votes_ms.first()?, *votes_ms.last()?);
     let has_majority = votes_ms.len() > voters / 2;
     let is_final = votes_ms.len() == voters || is_unanimous || has_waited;
-    (has_majority && is_final).then(|| votes_ms[(votes_ms.len() - 1) / 2])
+    let lower_middle = (votes_ms.len() - 1) / 2;
+    (has_majority && is_final).then(|| votes_ms[lower_middle])
 }
 
 #[cfg(test)]
