@@ -137,10 +137,9 @@ impl Rules {
 
     /// The primary has appended its EpochStart, which ends at `end`.
     pub fn begin_epoch(&mut self, end: Lsn) {
-        self.term
-            .as_mut()
-            .expect("only a primary begins an epoch")
-            .epoch_start_end = Some(end);
+        let term = self.term.as_mut().expect("only a primary begins an epoch");
+        assert!(term.epoch_start_end.is_none(), "an epoch has one EpochStart");
+        term.epoch_start_end = Some(end);
     }
 
     /// Takes the progress of `node` in the current epoch. The primary reports its own progress here too.

@@ -72,7 +72,8 @@ impl Downstream {
             replica: None,
             position: Progress::default(),
         };
-        self.links.insert(id, link);
+        let replaced = self.links.insert(id, link);
+        assert!(replaced.is_none(), "a link id is used once");
     }
 
     pub(super) fn peer(&self, id: LinkId) -> Option<Peer> {

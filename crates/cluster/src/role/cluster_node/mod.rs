@@ -203,6 +203,10 @@ impl ClusterNode {
     /// Rule 3. No link of an older epoch survives, so every later record and ack belongs to the new one.
     fn enter_epoch(&mut self, downstream: &mut Downstream, local: &mut Local) {
         self.end_role("a new epoch has begun", downstream, local);
+        assert!(
+            downstream.is_empty() && self.upstream().is_none(),
+            "no link outlives its epoch"
+        );
         self.read_index_base = self.confirmed_read_index;
         if self.coordinator.rules().is_primary() {
             self.role = ClusterRole::Elected;
@@ -227,6 +231,10 @@ impl ClusterNode {
 
     /// Keeps a link to the register's primary, and tells the coordinator whether that primary is alive.
     fn follow(&mut self, local: &mut Local) {
+        assert!(
+            local.newest_epoch.number >= self.coordinator.rules().epoch(),
+            "a node stores an epoch before it follows its primary"
+        );
         let may_follow = self.is_reachable && self.is_data_node(local.id);
         let fence = self.coordinator.rules().fence().filter(|_| may_follow);
         let Some((fence, primary)) =

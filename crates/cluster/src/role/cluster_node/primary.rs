@@ -27,6 +27,10 @@ impl ClusterNode {
     }
 
     pub(in crate::role) fn epoch_started(&mut self, downstream: &mut Downstream, local: &mut Local) {
+        assert!(
+            matches!(self.role, ClusterRole::Elected),
+            "only an elected node begins an epoch"
+        );
         self.coordinator.begin_epoch(local.inputs.log.appended);
         // The tick finds the real service before any command runs.
         self.role = ClusterRole::Primary(Service::Paused);
@@ -41,6 +45,10 @@ impl ClusterNode {
             local.emit(Effect::WakeReplicaWaiters);
         }
         if committed.lsn > local.inputs.barrier {
+            assert!(
+                committed.lsn <= local.inputs.log.synced,
+                "a reply must wait for the primary's own disk too"
+            );
             local.inputs.barrier = committed.lsn;
             local.emit(Effect::ReleaseReplies(committed.lsn));
         }
