@@ -83,6 +83,7 @@ impl Target for ClusterTarget {
 
 #[test]
 fn a_cluster_keeps_the_contract_after_a_failover() {
+    // The cases accept no lost reply, so no failover may happen during them.
     let cluster = Cluster::patient();
     let mut target = ClusterTarget {
         primary: cluster.primary(),

@@ -121,6 +121,7 @@ fn an_unclean_stop_sets_the_horizon_only_after_a_run_with_everysec() {
 
 #[test]
 fn a_failover_keeps_the_horizon_and_the_kept_records() {
+    // The steps send each command once, so a busy machine must not move the primary.
     let mut cluster = Cluster::patient();
     let old = cluster.wait_until_whole();
     assert_recent_horizon(&cluster[old], "new_deployment", "k");

@@ -58,6 +58,7 @@ fn a_foreign_deployment_at_the_stores_address_runs_nothing_twice() {
 #[test]
 fn after_a_restore_requests_fail_at_once_and_sigterm_does_not_wait() {
     let (backend, site, request) = (Scripted::start(), Site::create(), Message::post("/", "k", ""));
+    // The paused member must hold the reply back, instead of being removed.
     let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(site.options()));
     let [ca, cert, key] =
         [&site.identity.ca, &site.identity.cert, &site.identity.key].map(|path| path.display());

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use idem_harness::cluster::Cluster;
 use idem_harness::env::quick_or_long;
-use idem_harness::nodes::reserve_port;
+use idem_harness::nodes::{options, reserve_port};
 use idem_harness::progress::Progress;
 use idem_harness::wait::wait_until;
 
@@ -65,7 +65,7 @@ impl Load {
 #[ignore = "needs gateway/tests/backends/install"]
 fn no_request_runs_twice_and_every_unknown_outcome_is_resolved() {
     let mut backend = Backend::start("go");
-    let (mut cluster, (_port, address), load) = (Cluster::patient(), reserve_port(), Load::default());
+    let (mut cluster, (_port, address), load) = (Cluster::three(&options()), reserve_port(), Load::default());
     let stores = cluster
         .addresses()
         .map(|node| format!("--store redis://{node}"))
@@ -110,7 +110,7 @@ fn no_request_runs_twice_and_every_unknown_outcome_is_resolved() {
                     let old = cluster.wait_until_whole();
                     cluster[old].kill();
                     backend.create(&name);
-                    cluster.allow_failover(old);
+                    cluster.successor_of(old);
                     assert_eq!(gateway.call_until_settled(&request).status(), 201);
                     cluster[old].start();
                 }

@@ -118,6 +118,7 @@ fn the_suggested_command_forces_a_member_that_waits() {
     let timeouts = Timeouts {
         member_ms: 5000,
         failover_ms: 6000,
+        ..Timeouts::DEFAULT
     };
     cluster[1].options = timeouts.add_to(cluster[1].options.clone());
     cluster[1].start();
@@ -147,6 +148,7 @@ fn a_node_is_added_and_another_one_removed() {
     let cluster = Cluster::three(&options());
     let primary = cluster.settle();
     let [asked, old] = cluster.others(primary).map(|index| &cluster[index]);
+    // The new node gets the timeouts of the settled cluster.
     let mut new = Node::new("fourth", Timeouts::PATIENT.add_to(options()));
     let list = [&cluster[primary], asked, &new]
         .map(Node::cluster_address)

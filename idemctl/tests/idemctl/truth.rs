@@ -135,6 +135,7 @@ fn results_that_cannot_be_written_are_critical() {
 
 #[test]
 fn a_paused_member_is_a_problem_before_the_cluster_has_noticed_it() {
+    // The cluster must not notice the pause.
     let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(options()));
     let primary = cluster.wait_until_whole();
     let [paused, _] = cluster.others(primary);
@@ -160,6 +161,7 @@ fn a_wait_names_its_reason_at_once_and_only_once() {
 #[test]
 fn monitoring_sees_differences_and_the_guide_rotates_a_password_for_good() {
     let site = Site::create();
+    // The differences must be the only problem that status finds.
     let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(options()));
     for node in &mut nodes {
         let users = node.dir.path().join("users.acl");

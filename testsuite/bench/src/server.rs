@@ -289,7 +289,6 @@ pub(super) fn kill_with_parent() -> Vec<OsString> {
 
 pub(super) fn idemd_options(testbed: &Testbed, policy: Policy) -> IdemdOptions {
     IdemdOptions::for_binary(&testbed.idemd)
-        .default_timeouts()
         .through(kill_with_parent())
         .policy(policy)
         // Disable automatic snapshots, as automatic AOF rewrites are disabled for Redis.

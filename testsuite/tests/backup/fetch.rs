@@ -96,6 +96,7 @@ fn age_ms(node: &Node) -> i64 {
 
 #[test]
 fn a_backup_follows_its_cluster_and_no_other() {
+    // The steps send each command once, so a busy machine must not move the primary.
     let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(options()));
     let first = cluster.wait_until_whole();
     let (addresses, dir) = (cluster.addresses(), cluster[0].dir.path().join("backup"));

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
 use idem_testsuite::callers::{Callers, Program};
-use idem_testsuite::cluster::{Cluster, Timeouts};
+use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::site::Site;
 
@@ -51,7 +51,7 @@ fn check(name: &'static str) {
     let node = Node::primary(site.with_users(options()));
     each_reply_has_its_outcome(command(&[node.address]), &node);
 
-    let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(site.with_users(options())));
+    let mut cluster = Cluster::three(&site.with_users(options()));
     let callers = Callers::start(command(&cluster.addresses()), 2);
     cluster.replace_primaries(|| callers.wait_for_progress());
     callers.check(&[&cluster[cluster.wait_until_whole()]]);

@@ -223,8 +223,8 @@ fn an_isolated_node_sends_clients_away() {
     assert_contains(&role_for("SE.Redis"), "role:master");
     (0..3).for_each(|node| network.isolate(node, Traffic::All));
 
-    // The switchover times out. On a slow machine, it already finds no target.
-    let reply = primary.ask("CONFIG SET member-timeout-ms 1000 failover-timeout-ms 1100; FAILOVER");
+    // With the default timeouts, the switchover times out. On a slow machine, it already finds no target.
+    let reply = primary.ask("CONFIG SET member-timeout-ms 1000 failover-timeout-ms 2000; FAILOVER");
     assert_contains(&reply, "OK; -ERR the ");
     assert_contains(&receive(&mut subscriber, 1), "+sdown master idem");
     stranded
@@ -232,7 +232,7 @@ fn an_isolated_node_sends_clients_away() {
         .for_each(|mut client| assert_closed(&mut client));
     assert_contains(&role_for("SE.Redis"), "role:slave");
     assert_contains(&role_for("other"), "role:master");
-    Timeouts::QUICK.set_on(member);
+    Timeouts::DEFAULT.set_on(member);
     for (node, state) in [(primary, "noreplicas"), (member, "electing")] {
         node.wait_for("cluster_state", state);
         assert_names_no_primary(node);
@@ -250,6 +250,7 @@ fn changes_reply_when_they_are_done_or_when_the_node_stops() {
         &cluster[cluster.others(index)[0]],
         cluster.nodes.each_ref().map(Node::cluster_address).join(","),
     );
+    // The new node gets the timeouts of the settled cluster.
     let mut fourth = Node::new("fourth", Timeouts::PATIENT.add_to(options()));
     fourth.options = fourth
         .options

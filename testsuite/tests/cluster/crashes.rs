@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use idem_testsuite::cluster::{Cluster, Timeouts, WITNESS, Writers, is_long};
-use idem_testsuite::nodes::{assert_waits, seconds_ahead, send, text, with_shifted_clock};
+use idem_testsuite::nodes::{assert_waits, options, seconds_ahead, send, text, with_shifted_clock};
 use idem_testsuite::wait::wait_until;
 
-use crate::cluster::support::{assert_closed, patient, quick};
+use crate::cluster::support::{assert_closed, patient};
 
 /// Kills a node, proves that the other two accept writes, and starts it again.
 #[track_caller]
@@ -19,7 +19,7 @@ fn survive_without(cluster: &mut Cluster, writers: &Writers, victim: usize) {
 
 #[test]
 fn killing_one_primary_after_another_loses_nothing() {
-    let mut cluster = Cluster::three(&quick());
+    let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
     for _ in 0..if is_long() { 10 } else { 2 } {
         let primary = cluster.primary();
@@ -30,7 +30,7 @@ fn killing_one_primary_after_another_loses_nothing() {
 
 #[test]
 fn any_two_nodes_serve_writes_and_reads() {
-    let mut cluster = Cluster::three(&quick());
+    let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
     for victim in (0..3).rev() {
         survive_without(&mut cluster, &writers, victim);
@@ -40,13 +40,13 @@ fn any_two_nodes_serve_writes_and_reads() {
 
 #[test]
 fn two_data_nodes_and_a_witness_survive_the_loss_of_each_one() {
-    let mut cluster = Cluster::with_witness(&patient());
+    let mut cluster = Cluster::with_witness(&options());
     let writers = Writers::start(&cluster);
     for victim in [WITNESS, 1, 0] {
         // After an unplanned removal, the victim could be the only member.
         cluster.settle();
         cluster[victim].kill();
-        cluster.set_timeouts(Timeouts::QUICK);
+        cluster.set_timeouts(Timeouts::DEFAULT);
         writers.advance();
         cluster[victim].start();
     }
@@ -56,13 +56,12 @@ fn two_data_nodes_and_a_witness_survive_the_loss_of_each_one() {
 
 #[test]
 fn a_primary_that_resumes_after_a_failover_acknowledges_nothing() {
-    let mut cluster = Cluster::three(&patient());
+    let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
     let old = cluster.primary();
     let mut client = cluster[old].client();
     client.ask("PING");
     cluster.pause(old);
-    cluster.set_timeouts(Timeouts::QUICK);
     cluster.successor_of(old);
     writers.advance();
     send(&mut client, "SET late 1");
@@ -76,6 +75,7 @@ fn a_primary_that_resumes_after_a_failover_acknowledges_nothing() {
 
 #[test]
 fn a_primary_alone_refuses_commands_and_closes_its_connections() {
+    // The commands must arrive before the primary misses its members.
     let mut cluster = Cluster::three(&patient());
     let writers = Writers::start(&cluster);
     let primary = cluster.primary();
@@ -91,7 +91,7 @@ fn a_primary_alone_refuses_commands_and_closes_its_connections() {
     assert_waits(&mut reader);
     assert_waits(&mut writer);
     let start = Instant::now();
-    cluster.set_timeouts(Timeouts::QUICK);
+    cluster.set_timeouts(Timeouts::DEFAULT);
     assert_closed(&mut writer);
     assert_closed(&mut reader);
     assert_closed(&mut idle);
@@ -128,7 +128,7 @@ fn a_primary_alone_refuses_commands_and_closes_its_connections() {
 #[test]
 #[ignore = "needs faketime"]
 fn clocks_that_are_an_hour_apart_shift_no_deadline() {
-    let mut nodes = Cluster::nodes(&quick());
+    let mut nodes = Cluster::nodes(&options());
     for (node, offset) in nodes[1..].iter_mut().zip(["+1h", "-1h"]) {
         node.options = with_shifted_clock(node.options.clone(), offset);
     }

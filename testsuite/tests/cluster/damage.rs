@@ -11,7 +11,7 @@ use idem_testsuite::site::Site;
 use idem_testsuite::wait::{wait_for_scrub, wait_until};
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::{patient, quick, wait_for_floor, wait_for_log};
+use crate::cluster::support::{patient, wait_for_floor, wait_for_log};
 use crate::results::support::{assert_replays, fill, fill_file, save_twice, unreadable};
 
 const KINDS: [FileKind; 3] = [FileKind::Segment, FileKind::Snapshot, FileKind::Results];
@@ -154,6 +154,7 @@ fn a_duplicate_gets_a_lost_result_from_another_node_over_tls() {
 
 #[test]
 fn a_result_that_all_nodes_have_lost_gets_ioerr() {
+    // The damage depends on the role of each node, so the roles must stay.
     let cluster = Cluster::three(&patient());
     fill_all(&cluster, 3);
     cluster
@@ -169,6 +170,7 @@ fn a_result_that_all_nodes_have_lost_gets_ioerr() {
 
 #[test]
 fn a_failed_repair_succeeds_when_the_node_with_the_intact_file_returns() {
+    // The damage depends on the role of each node, so the roles must stay.
     let mut cluster = Cluster::three(&patient());
     fill_all(&cluster, 3);
     let primary = cluster.primary();
@@ -185,7 +187,7 @@ fn a_failed_repair_succeeds_when_the_node_with_the_intact_file_returns() {
 #[test]
 fn a_replica_rejoins_a_primary_whose_log_or_snapshot_is_damaged() {
     for kind in KINDS {
-        let mut cluster = Cluster::three(&quick());
+        let mut cluster = Cluster::three(&options());
         let writers = Writers::start(&cluster);
         let primary = cluster.primary();
         let [replica, _] = cluster.others(primary);
@@ -218,6 +220,7 @@ fn a_full_copy_does_not_replace_the_last_intact_copy_of_a_result() {
 
 #[test]
 fn replacing_both_replicas_in_turn_loses_no_result_of_a_damaged_primary() {
+    // The damage depends on the role of each node, so the roles must stay.
     let mut cluster = Cluster::three(&patient().option("scrub-interval-seconds", "0"));
     fill_all(&cluster, 30);
     let primary = cluster.settle();
@@ -244,6 +247,7 @@ fn replacing_both_replicas_in_turn_loses_no_result_of_a_damaged_primary() {
 
 #[test]
 fn known_damage_outlasts_a_restart_and_keeps_the_other_nodes_in_the_cluster() {
+    // The damage depends on the role of each node, so the roles must stay.
     let mut cluster = Cluster::three(
         &patient()
             .option("scrub-interval-seconds", "0")
@@ -316,7 +320,7 @@ fn rot(node: &Node, is_hole: bool) {
 
 #[test]
 fn a_node_whose_start_is_refused_copies_the_primary_and_keeps_its_old_files() {
-    let mut cluster = Cluster::three(&quick());
+    let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
     for (round, was_primary) in [true, false, true, false].into_iter().enumerate() {
         let primary = cluster.wait_until_whole();
@@ -337,9 +341,9 @@ fn a_node_whose_start_is_refused_copies_the_primary_and_keeps_its_old_files() {
 
 #[test]
 fn a_refused_node_votes_so_that_the_last_intact_member_can_lead() {
-    let mut cluster = Cluster::three(&quick());
+    let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
-    let primary = cluster.primary();
+    let primary = cluster.wait_until_whole();
     let [rotten, _] = cluster.others(primary);
     cluster.kill_together([primary, rotten]);
     rot(&cluster[rotten], false);
@@ -351,7 +355,7 @@ fn a_refused_node_votes_so_that_the_last_intact_member_can_lead() {
 
 #[test]
 fn a_refused_node_without_a_primary_changes_nothing_and_proves_no_log() {
-    let mut cluster = Cluster::with_witness(&quick());
+    let mut cluster = Cluster::with_witness(&options());
     let primary = cluster.settle();
     let other = 1 - primary;
     assert_eq!(cluster[primary].ask("IDEM k BEGIN f o 600000"), "[acquired]");
@@ -369,6 +373,7 @@ fn a_refused_node_without_a_primary_changes_nothing_and_proves_no_log() {
             .is_none_or(|reply| reply.starts_with("-LOADING"))
     );
     assert!(log(&cluster[primary]) == before && cluster[primary].diverged().is_empty());
+    // The failover timeout also bounds FAILOVER FORCE, which must succeed on a busy machine too.
     Timeouts::PATIENT.set_on(&cluster[other]);
     assert_eq!(cluster[other].ask("FAILOVER FORCE"), "OK");
     cluster[other].wait_for("cluster_members", "2");
@@ -379,7 +384,7 @@ fn a_refused_node_without_a_primary_changes_nothing_and_proves_no_log() {
 #[test]
 #[ignore = "needs a mount namespace"]
 fn a_refused_node_waits_for_room_for_its_copy() {
-    let mut nodes = Cluster::nodes(&quick());
+    let mut nodes = Cluster::nodes(&options());
     let disk = SmallDisk::mount(nodes[2].dir.path(), 32 << 20).unwrap();
     nodes[2].options = nodes[2].options.clone().through(disk.enter());
     let cluster = Cluster::of(nodes).start();
@@ -401,10 +406,11 @@ fn a_refused_node_waits_for_room_for_its_copy() {
 
 #[test]
 fn a_log_that_ends_below_its_committed_floor_neither_leads_nor_proves() {
-    let mut cluster = Cluster::three(&quick());
+    let mut cluster = Cluster::three(&options());
     fill(&cluster[cluster.primary()], 0..20);
     let lsn = cluster[cluster.primary()].number("wal_lsn");
     cluster.nodes.iter().for_each(|node| wait_for_floor(node, lsn));
+    cluster.wait_until_whole();
     cluster.kill_together(0..3);
     let _processes = [0, 1].map(|index| {
         let segment = fs::File::options()
@@ -463,6 +469,7 @@ fn a_primary_replaces_a_deleted_snapshot_for_a_new_node() {
 /// No node has an intact file, but each primary saves the results that it can read.
 #[test]
 fn a_switchover_heals_a_file_that_has_other_damage_on_each_node() {
+    // The damage depends on the role of each node, so the roles must stay.
     let cluster = Cluster::three(&patient().option("scrub-interval-seconds", "0"));
     cluster.switch_to(0);
     fill_all(&cluster, 30);

@@ -9,6 +9,7 @@ use idem_testsuite::wait::wait_until;
 fn a_link_returns_to_the_disk_without_a_gap() {
     // The values end the socket's room between records and inside one. The largest never enters the backlog.
     for (count, bytes) in [(2000, 10_001), (20, 1_000_003), (2, 9 << 20)] {
+        // The paused member must hold the reply back, instead of being removed.
         let cluster = Cluster::three(&Timeouts::PATIENT.add_to(options().option("wal-keep-bytes", "1gb")));
         let [paused, other] = cluster.others(cluster.primary());
         let primary = &cluster[cluster.primary()];
@@ -33,6 +34,7 @@ fn a_link_returns_to_the_disk_without_a_gap() {
 #[test]
 #[ignore = "needs strace"]
 fn members_get_a_record_before_the_primary_writes_it_and_its_reply_still_waits() {
+    // The stalled primary must keep its role.
     let cluster = Cluster::patient();
     let primary = &cluster[cluster.primary()];
     let (log, mut client) = (primary.dir.path().join("strace"), primary.client());

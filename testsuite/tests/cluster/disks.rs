@@ -3,20 +3,20 @@
 use std::fs;
 
 use idem_testsuite::cluster::{Cluster, Timeouts, Traffic, Writers, is_long};
-use idem_testsuite::nodes::Node;
+use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::process::Strace;
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::wait::wait_until;
 
-use crate::cluster::support::{REMOVALS_ONLY, patient, quick};
+use crate::cluster::support::{REMOVALS_ONLY, patient};
 
 const DISK_BYTES: usize = 48 << 20;
 
 #[test]
 #[ignore = "needs root"]
 fn a_power_cut_of_all_nodes_loses_nothing() {
-    let mut nodes = Cluster::nodes(&quick());
+    let mut nodes = Cluster::nodes(&options());
     let mut disks = Vec::new();
     for node in &mut nodes {
         let disk = LossyDisk::new(node.dir.path(), DISK_BYTES as u64).unwrap();
@@ -45,7 +45,7 @@ fn a_power_cut_of_all_nodes_loses_nothing() {
 #[test]
 #[ignore = "needs strace"]
 fn a_stalled_disk_replaces_a_primary_and_removes_a_member() {
-    let cluster = Cluster::three(&patient());
+    let cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
     let victim = cluster.primary();
     let (pid, log) = (
@@ -55,12 +55,11 @@ fn a_stalled_disk_replaces_a_primary_and_removes_a_member() {
     // The victim is the primary in the first round and a member in the second.
     for _ in 0..2 {
         let stall = Strace::attach_thread(pid, "wal", &log, &["fdatasync:delay_enter=60000000"]);
-        cluster.set_timeouts(Timeouts::QUICK);
         cluster.successor_of(victim);
         cluster.wait_for_members(2);
         writers.advance();
         drop(stall);
-        cluster.settle();
+        cluster.wait_until_whole();
     }
     writers.finish(&cluster);
 }
@@ -68,6 +67,7 @@ fn a_stalled_disk_replaces_a_primary_and_removes_a_member() {
 #[test]
 #[ignore = "needs strace"]
 fn a_stalled_disk_replaces_a_primary_whose_only_write_waits_for_a_spare() {
+    // The victim must still be the primary when its write arrives.
     let cluster = Cluster::three(&patient());
     let victim = cluster.primary();
     assert_eq!(cluster[victim].ask("SET k v"), "OK");
@@ -80,13 +80,14 @@ fn a_stalled_disk_replaces_a_primary_whose_only_write_waits_for_a_spare() {
     });
     let mut client = cluster[victim].client();
     client.send(&[b"SET", b"k", &vec![0; 2 << 20]]).unwrap();
-    cluster.set_timeouts(Timeouts::QUICK);
+    cluster.set_timeouts(Timeouts::DEFAULT);
     cluster.successor_of(victim);
 }
 
 #[test]
 #[ignore = "needs a mount namespace"]
 fn a_member_with_a_full_disk_is_removed_and_returns() {
+    // Node 0 gets the writes that fill the disk, so it must stay the primary.
     let mut nodes = Cluster::nodes(&patient());
     let disk = SmallDisk::mount(nodes[2].dir.path(), DISK_BYTES as u64).unwrap();
     nodes[2].options = nodes[2].options.clone().through(disk.enter());
@@ -113,6 +114,7 @@ fn a_member_with_a_full_disk_is_removed_and_returns() {
 #[test]
 #[ignore = "needs a mount namespace"]
 fn full_disks_on_both_members_refuse_begin_before_complete() {
+    // A member may be removed only for its full disk.
     let mut nodes = Cluster::nodes(&patient());
     let mut disks = Vec::new();
     for node in &mut nodes[1..] {
@@ -149,6 +151,7 @@ fn full_disks_on_both_members_refuse_begin_before_complete() {
 #[test]
 #[ignore = "needs a mount namespace"]
 fn a_node_with_a_full_disk_waits_for_space_to_truncate_its_tail() {
+    // The old primary must still accept a write after the cut.
     let mut nodes = Cluster::nodes(&patient());
     let disk = SmallDisk::mount(nodes[0].dir.path(), 24 << 20).unwrap();
     nodes[0].options = nodes[0].options.clone().through(disk.enter());
@@ -175,7 +178,7 @@ fn a_node_with_a_full_disk_waits_for_space_to_truncate_its_tail() {
         .send(&[b"IDEM", b"tail", b"COMPLETE", b"f", b"o", &vec![0; 3 << 20]])
         .unwrap();
     wait_until("the tail is synced", || cluster[0].number("wal_synced_lsn") > lsn);
-    cluster.set_timeouts(Timeouts::QUICK);
+    cluster.set_timeouts(Timeouts::DEFAULT);
     cluster.successor_of(0);
     network.heal();
     wait_until("the truncation fails", || {

@@ -17,8 +17,9 @@ fn assert_follows(replica: &Node, primary: &Node) {
 #[track_caller]
 fn replace_primary(cluster: &Cluster, old: usize) -> &Node {
     let new = &cluster[1 - old];
-    Timeouts::QUICK.set_on(new);
+    Timeouts::DEFAULT.set_on(new);
     cluster.successor_of(old);
+    // The steps send each command once, so a busy machine must not move the primary.
     Timeouts::PATIENT.set_on(new);
     new
 }
@@ -28,7 +29,7 @@ fn a_replica_finds_the_primary_after_a_restart_and_after_a_silence() {
     let mut cluster = Cluster::with_witness(&options());
     let first = cluster.settle();
     let second = 1 - first;
-    let mut replica = Node::replica(cluster[WITNESS].address, Timeouts::QUICK.add_to(options()));
+    let mut replica = Node::replica(cluster[WITNESS].address, options());
     assert_follows(&replica, &cluster[first]);
     assert_eq!(cluster[first].info("cluster_members"), "2");
 
@@ -87,7 +88,7 @@ fn a_replaced_primary_neither_keeps_a_replica_nor_rolls_it_back() {
         assert_waits(&mut client);
     }
 
-    Timeouts::QUICK.set_on(old);
+    Timeouts::DEFAULT.set_on(old);
     assert_follows(&behind, new);
     assert_follows(&ahead, new);
 }

@@ -23,6 +23,7 @@ fn libraries_continue_with_recommended_settings() {
 #[test]
 #[ignore = "needs testsuite/clients/install"]
 fn no_library_follows_another_cluster_at_the_address_of_its_primary() {
+    // The steps send each command once, so a busy machine must not move the primary.
     let cluster = Cluster::patient();
     let old = cluster.primary();
     let mut ports = cluster.addresses().map(|address| address.port());
@@ -46,7 +47,7 @@ fn no_library_follows_another_cluster_at_the_address_of_its_primary() {
 }
 
 fn check(settings: Settings) {
-    let mut cluster = Cluster::patient();
+    let mut cluster = Cluster::three(&options());
     // The worst case for the first fault: each library asks the failed node first.
     let old = cluster.primary();
     let mut ports = cluster.addresses().map(|address| address.port());
@@ -56,7 +57,7 @@ fn check(settings: Settings) {
 
     cluster.pause(old);
     write_during(&mut writers, "stop", || {
-        cluster.allow_failover(old);
+        cluster.successor_of(old);
         // Without timeouts, a library waits until the old primary responds again.
         if settings == Settings::Default {
             cluster.resume(old);
@@ -70,7 +71,7 @@ fn check(settings: Settings) {
 
     cluster[old].kill();
     write_during(&mut writers, "kill", || {
-        cluster.allow_failover(old);
+        cluster.successor_of(old);
     });
 
     let primary = &cluster[cluster.primary()];

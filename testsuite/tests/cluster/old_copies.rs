@@ -3,11 +3,11 @@
 use std::fs;
 
 use idem_testsuite::cluster::Cluster;
-use idem_testsuite::nodes::Node;
+use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::{quick, wait_for_floor, wait_for_log};
+use crate::cluster::support::{wait_for_floor, wait_for_log};
 
 const A: usize = 0;
 const B: usize = 1;
@@ -17,7 +17,7 @@ fn begin(node: &Node, key: &str) -> String {
 }
 
 fn cluster() -> Cluster {
-    let cluster = Cluster::with_witness(&quick());
+    let cluster = Cluster::with_witness(&options());
     cluster.switch_to(A);
     cluster
 }

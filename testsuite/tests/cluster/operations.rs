@@ -2,15 +2,16 @@
 
 use idem_testsuite::cluster::{Cluster, Writers};
 use idem_testsuite::ledger::Ledger;
-use idem_testsuite::nodes::Node;
+use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::process::binaries;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
 
-use crate::cluster::support::{patient, quick};
+use crate::cluster::support::patient;
 
 #[test]
 fn a_single_server_with_data_becomes_a_cluster() {
+    // The test checks which node is the first primary.
     let mut nodes = Cluster::nodes(&patient());
     let mut ledger = Ledger::default();
     // The server is not the first of the list, and has used several epochs.
@@ -29,6 +30,7 @@ fn a_single_server_with_data_becomes_a_cluster() {
 
 #[test]
 fn a_restore_founds_a_new_cluster_after_two_voters_are_lost() {
+    // The survivor must be a member at the moment of the loss.
     let old = Cluster::three(&patient());
     let writers = Writers::start(&old);
     let [survivor, _] = old.others(old.primary());
@@ -36,7 +38,7 @@ fn a_restore_founds_a_new_cluster_after_two_voters_are_lost() {
     old.kill_together([survivor].into_iter().chain(old.others(survivor)));
     let history = writers.stop();
 
-    let nodes = Cluster::nodes(&patient());
+    let nodes = Cluster::nodes(&options());
     let restore = walctl::run(
         "restore",
         &old[survivor].data,
@@ -51,13 +53,13 @@ fn a_restore_founds_a_new_cluster_after_two_voters_are_lost() {
 
 #[test]
 fn a_lost_primary_is_replaced_at_another_address_under_load() {
-    let mut cluster = Cluster::three(&quick());
+    let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
     let lost = cluster.primary();
     let old_id = cluster[lost].info("cluster_node_id");
     cluster[lost].kill();
     // The old node keeps its port reserved, because writers still connect to it.
-    let _old = std::mem::replace(&mut cluster[lost], Node::new("replacement", quick()));
+    let _old = std::mem::replace(&mut cluster[lost], Node::new("replacement", options()));
     let addresses = cluster.nodes.each_ref().map(Node::cluster_address);
     cluster[lost].options = cluster[lost]
         .options
@@ -90,10 +92,8 @@ fn a_lost_primary_is_replaced_at_another_address_under_load() {
 /// `IDEM_PREVIOUS_IDEMD` names the server of the previous release. The restart is then an upgrade.
 #[test]
 fn a_rolling_restart_loses_nothing() {
-    // The previous release may lack an option that the harness adds.
-    let previous =
-        std::env::var_os("IDEM_PREVIOUS_IDEMD").map(|path| quick().default_timeouts().binary(path));
-    let mut cluster = Cluster::three(&previous.unwrap_or_else(quick));
+    let previous = std::env::var_os("IDEM_PREVIOUS_IDEMD").map(|path| options().binary(path));
+    let mut cluster = Cluster::three(&previous.unwrap_or_else(options));
     let writers = Writers::start(&cluster);
     for index in 0..3 {
         // The last primary gets SIGTERM without a switchover.

@@ -3,13 +3,14 @@
 use std::time::Instant;
 
 use idem_testsuite::cluster::{Cluster, Lan, Timeouts, Traffic, Writers};
-use idem_testsuite::nodes::{assert_waits, send, text};
+use idem_testsuite::nodes::{assert_waits, options, send, text};
 use idem_testsuite::wait::wait_until;
 
-use crate::cluster::support::{assert_closed, patient, proxied, quick};
+use crate::cluster::support::{assert_closed, patient, proxied};
 
 #[test]
 fn a_primary_that_is_cut_off_from_raft_only_loses_nothing() {
+    // A primary without Raft could not replace a member that a busy machine has delayed.
     let (cluster, network) = proxied(&patient());
     let writers = Writers::start(&cluster);
     let old = cluster.primary();
@@ -18,7 +19,7 @@ fn a_primary_that_is_cut_off_from_raft_only_loses_nothing() {
     writers.advance();
     // One member misses the heartbeats. The primary can neither remove it nor learn of its successor.
     network.cut(old, cluster.others(old)[0], Traffic::Data);
-    cluster.set_timeouts(Timeouts::QUICK);
+    cluster.set_timeouts(Timeouts::DEFAULT);
     cluster.successor_of(old);
     let start = Instant::now();
     writers.advance();
@@ -35,11 +36,10 @@ fn a_primary_that_is_cut_off_from_raft_only_loses_nothing() {
 
 #[test]
 fn a_primary_and_a_replica_continue_without_the_third_node() {
-    let (mut cluster, network) = proxied(&patient());
+    let (mut cluster, network) = proxied(&options());
     let writers = Writers::start(&cluster);
     let [_, third] = cluster.others(cluster.primary());
     network.isolate(third, Traffic::All);
-    cluster.set_timeouts(Timeouts::QUICK);
     cluster.wait_for_members(2);
     writers.advance();
     cluster[third].wait_for("master_link_status", "down");
@@ -55,7 +55,7 @@ fn a_primary_and_a_replica_continue_without_the_third_node() {
 
 #[test]
 fn a_cut_between_any_two_nodes_does_not_stop_the_cluster() {
-    let (cluster, network) = proxied(&quick());
+    let (cluster, network) = proxied(&options());
     let writers = Writers::start(&cluster);
     for (a, b) in [(0, 1), (0, 2), (1, 2)] {
         network.cut(a, b, Traffic::All);
@@ -68,7 +68,7 @@ fn a_cut_between_any_two_nodes_does_not_stop_the_cluster() {
 
 #[test]
 fn a_primary_that_can_send_but_not_receive_is_replaced() {
-    let (cluster, network) = proxied(&quick());
+    let (cluster, network) = proxied(&options());
     let writers = Writers::start(&cluster);
     let old = cluster.primary();
     for other in cluster.others(old) {
@@ -81,6 +81,7 @@ fn a_primary_that_can_send_but_not_receive_is_replaced() {
 
 #[test]
 fn a_replaced_primary_serves_no_stale_read() {
+    // The old primary must not notice the cut.
     let (cluster, network) = proxied(&patient());
     let old = cluster.primary();
     assert_eq!(
@@ -90,7 +91,7 @@ fn a_replaced_primary_serves_no_stale_read() {
     // The old primary keeps its long timeouts, so only the read index protects its readers.
     network.isolate(old, Traffic::All);
     for other in cluster.others(old) {
-        Timeouts::QUICK.set_on(&cluster[other]);
+        Timeouts::DEFAULT.set_on(&cluster[other]);
     }
     for command in ["SET k new", "SET fresh 1", "IDEM op COMPLETE f o r"] {
         wait_until("the new primary acknowledges", || {
@@ -136,7 +137,7 @@ fn a_replaced_primary_serves_no_stale_read() {
 #[test]
 #[ignore = "needs root"]
 fn real_packet_loss_around_the_primary_loses_nothing() {
-    let mut nodes = Cluster::nodes(&quick());
+    let mut nodes = Cluster::nodes(&options());
     let lan = Lan::connect(&mut nodes).unwrap();
     let cluster = Cluster::of(nodes).start();
     let writers = Writers::start(&cluster);
@@ -152,7 +153,7 @@ fn real_packet_loss_around_the_primary_loses_nothing() {
 
 #[test]
 fn a_former_primary_refuses_reads_until_it_has_rejoined() {
-    let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&quick()));
+    let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&options()));
     let cluster = cluster.start();
     let old = cluster.settle();
     let mut client = cluster[old].client();
@@ -161,7 +162,7 @@ fn a_former_primary_refuses_reads_until_it_has_rejoined() {
     network.isolate(old, Traffic::Data);
     // The old primary keeps its long timeouts, or it would close the connection.
     for other in cluster.others(old) {
-        Timeouts::QUICK.set_on(&cluster[other]);
+        Timeouts::DEFAULT.set_on(&cluster[other]);
     }
     cluster[old].wait_for("role", "slave");
     for command in ["EXEC", "GET key"] {

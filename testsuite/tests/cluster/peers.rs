@@ -70,6 +70,7 @@ fn read_until_closed(stream: &mut impl Read) -> Vec<u8> {
 #[test]
 fn a_user_with_all_rights_can_neither_vote_nor_acknowledge() {
     let site = Site::create();
+    // The test asserts that no member connects again, so a busy machine must not cause that.
     let cluster = Cluster::three(&site.with_users(patient()));
     let index = cluster.primary();
     let (primary, members) = (
@@ -217,8 +218,8 @@ fn a_changed_replayed_reflected_or_relayed_handshake_fails() {
 #[test]
 fn a_node_with_a_wrong_secret_is_rejected_and_each_side_logs_it_once() {
     let (site, other_site) = (Site::create(), Site::create());
-    let mut nodes = Cluster::nodes(&site.with_users(patient()));
-    nodes[2] = Node::new("node-2", other_site.with_users(patient()));
+    let mut nodes = Cluster::nodes(&site.with_users(options()));
+    nodes[2] = Node::new("node-2", other_site.with_users(options()));
     let mut cluster = Cluster::of(nodes);
     fs::write(&other_site.secret_file, SECOND).unwrap();
     cluster.nodes.iter_mut().for_each(Node::start);
@@ -256,6 +257,7 @@ fn reload_secret(node: &Node) {
 #[test]
 fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
     let site = Site::create();
+    // The test asserts that the epoch stays, so a busy machine must not change it.
     let cluster = Cluster::three(&site.with_users(patient()));
     let (primary, writers) = (cluster.primary(), Writers::start(&cluster));
     let epoch = cluster[primary].info("cluster_epoch");
@@ -314,6 +316,7 @@ fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
 
 #[test]
 fn a_node_with_another_cluster_name_is_rejected() {
+    // The steps send each command once, so a busy machine must not move the primary.
     let mut cluster = Cluster::three(&patient());
     let primary = cluster.primary();
     let [odd, _] = cluster.others(primary);
@@ -372,6 +375,7 @@ fn the_peer_port_requires_a_certificate_even_if_clients_need_none() {
 
 #[test]
 fn strangers_garbage_and_other_versions_do_not_disturb_the_nodes() {
+    // Only the strangers may be able to disturb the cluster, and not a busy machine.
     let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(options()));
     let primary = cluster.primary();
     let connect = || TcpStream::connect(cluster[primary].peer_address()).unwrap();

@@ -56,7 +56,7 @@ fn restart(node: &mut Node) {
 
 fn inject(cluster: &mut Cluster, network: &Network, rng: &mut Rng) {
     let (fault, node) = (FAULTS[rng.index(FAULTS.len())], rng.index(3));
-    let duration = Duration::from_millis(rng.below(Timeouts::QUICK.failover_ms * 3 / 2));
+    let duration = Duration::from_millis(rng.below(Timeouts::DEFAULT.failover_ms * 3 / 2));
     println!("{} {fault:?} {}", jiff::Timestamp::now(), cluster[node].address);
     // The large value causes snapshots and the removal of segments.
     let mut clients = broadcast(cluster, &[b"SET", b"bulk", &vec![b'x'; rng.index(600 << 10)]]);
@@ -81,7 +81,7 @@ fn inject(cluster: &mut Cluster, network: &Network, rng: &mut Rng) {
 
 #[test]
 fn overlapping_faults_lose_nothing() {
-    let (mut cluster, network) = proxied(&Timeouts::QUICK.add_to(IdemdOptions::default().small_files()));
+    let (mut cluster, network) = proxied(&IdemdOptions::default().small_files());
     let writers = Writers::start(&cluster);
     let mut rng = Rng::new(cluster[0].dir.seed());
     for _ in 0..if is_long() { 25 } else { 2 } {

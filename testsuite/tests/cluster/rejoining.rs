@@ -1,15 +1,16 @@
 //! Nodes that return with a longer log, an outdated log or an empty disk.
 
 use idem_testsuite::cluster::{Cluster, Timeouts, Traffic, Writers};
-use idem_testsuite::nodes::{Node, outrun_the_log, send, write_kib};
+use idem_testsuite::nodes::{Node, options, outrun_the_log, send, write_kib};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::{REMOVALS_ONLY, assert_closed, patient, proxied, quick};
+use crate::cluster::support::{assert_closed, patient, proxied};
 use crate::results::support::{fill_file, result, save_twice};
 
 #[test]
 fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {
+    // The old primary must still accept a write after the cut.
     let (cluster, network) = proxied(&patient());
     let old = cluster.primary();
     write_kib(&cluster[old], 1536);
@@ -23,7 +24,7 @@ fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {
     wait_until("the old primary has synced the record", || {
         cluster[old].number("wal_synced_lsn") > lsn
     });
-    cluster.set_timeouts(Timeouts::QUICK);
+    cluster.set_timeouts(Timeouts::DEFAULT);
     let writers = Writers::start(&cluster);
     network.heal();
     assert_closed(&mut client);
@@ -47,6 +48,7 @@ fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {
 
 #[test]
 fn a_truncation_does_not_read_the_filters_again() {
+    // The old primary must still accept a write after the cut.
     let (cluster, network) = proxied(&patient().option("scrub-interval-seconds", "0"));
     let old = cluster.primary();
     fill_file(&cluster[old], 0..3000);
@@ -82,6 +84,7 @@ fn a_truncation_does_not_read_the_filters_again() {
 
 #[test]
 fn a_node_copies_everything_after_the_primary_has_removed_its_log() {
+    // The test counts the copies that one primary sends.
     let mut cluster = Cluster::three(&patient());
     let writers = Writers::start(&cluster);
     let primary = cluster.primary();
@@ -91,9 +94,7 @@ fn a_node_copies_everything_after_the_primary_has_removed_its_log() {
         cluster[primary].number("sync_full"),
     );
     cluster[late].kill();
-    cluster.set_timeouts(REMOVALS_ONLY);
     cluster.wait_for_members(2);
-    cluster.set_timeouts(Timeouts::PATIENT);
     outrun_the_log(&cluster[cluster.primary()]);
     cluster[late].start();
     cluster.wait_until_whole();
@@ -123,7 +124,7 @@ fn replace_the_primary(cluster: &mut Cluster, meanwhile: impl FnOnce()) {
 
 #[test]
 fn a_primary_that_returns_at_once_with_an_empty_disk_wipes_no_replica() {
-    let mut cluster = Cluster::three(&quick());
+    let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
     replace_the_primary(&mut cluster, || {});
     writers.finish(&cluster);
@@ -131,7 +132,7 @@ fn a_primary_that_returns_at_once_with_an_empty_disk_wipes_no_replica() {
 
 #[test]
 fn lost_machines_are_replaced_under_load() {
-    let mut cluster = Cluster::three(&quick());
+    let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
     // The second loss needs the vote and the log of the first replacement.
     for _ in 0..2 {

@@ -21,8 +21,9 @@ struct Build {
 impl Build {
     fn normal() -> Build {
         Build {
+            // Each scenario chooses which node notices a fault, and when.
             options: patient(),
-            timeouts: Timeouts::QUICK,
+            timeouts: Timeouts::DEFAULT,
         }
     }
 
@@ -92,13 +93,14 @@ fn replies_without_a_joining_node(build: &Build) -> bool {
 ///
 /// Several checks prevent this, so no single bug breaks it. The simulator and the tests of `idem-raft` check each one.
 fn promotes_an_outdated_node() -> bool {
+    // Node 0 must be the primary, and then the only member.
     let mut cluster = Cluster::with_witness(&patient());
     cluster[1].kill();
     REMOVALS_ONLY.set_on(&cluster[0]);
     assert_eq!(cluster[0].ask("IDEM op BEGIN f o 600000"), "[acquired]");
     cluster[0].kill();
     cluster[1].start();
-    cluster.set_timeouts(Timeouts::QUICK);
+    cluster.set_timeouts(Timeouts::DEFAULT);
     wait_until("the node knows the witness's register", || {
         cluster[1].number("cluster_version") >= cluster[2].number("cluster_version")
     });
@@ -126,7 +128,7 @@ fn continues_in_the_old_epoch(build: &Build) -> bool {
     cluster[primary].start();
     let other = cluster.others(primary)[0];
     cluster[other].start();
-    Timeouts::QUICK.set_on(&cluster[primary]);
+    Timeouts::DEFAULT.set_on(&cluster[primary]);
     cluster[primary].wait_for("role", "master");
     cluster[primary].number("cluster_epoch") == epoch
 }

@@ -12,17 +12,18 @@ use idem_testsuite::env::quick_or_long;
 use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::process::{IdemdOptions, binaries, program};
 use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::wait::{TIMEOUT, wait_until, wait_up_to};
 
 use crate::cluster::support::{REMOVALS_ONLY, patient, proxied, wait_for_log};
 
+/// These tests assert that only the faulty node is removed, which the defaults promise only on an idle machine.
 fn watchful() -> IdemdOptions {
-    quick_or_long(
-        patient()
-            .option("member-lag-ms", "150")
-            .option("member-rejoin-ms", "500"),
-        options().default_timeouts(),
-    )
+    let tolerant = Timeouts {
+        lag_ms: 150,
+        rejoin_ms: 500,
+        ..Timeouts::PATIENT
+    };
+    quick_or_long(tolerant.add_to(options()), options())
 }
 
 fn delay() -> Duration {
@@ -94,12 +95,32 @@ fn a_replica_behind_a_slow_link_is_a_member_only_without_the_comparison() {
     cluster.wait_until_whole();
 }
 
+/// In other tests, the harness ends the wait.
+#[test]
+fn with_the_defaults_a_slow_replica_is_removed_and_returns_by_itself() {
+    let (cluster, network) = proxied(&options());
+    let writers = Writers::start(&cluster);
+    let [slow, _] = cluster.others(cluster.wait_until_whole());
+    let info = |field| cluster[cluster.primary()].info(field);
+    network.delay(slow, Duration::from_millis(100));
+    wait_until("a removed node waits", || {
+        !info("cluster_rejoin_waits").is_empty()
+    });
+    writers.advance();
+    let ledger = writers.stop();
+    network.delay(slow, Duration::ZERO);
+    // Each stall of a busy machine begins the wait again.
+    wait_up_to(5 * TIMEOUT, "the node is a member", || {
+        sleep(Duration::from_millis(100));
+        info("cluster_members") == "3"
+    });
+    ledger.check(&mut cluster[cluster.settle()].client());
+}
+
 #[test]
 fn a_replica_that_keeps_pausing_stays_out_until_it_is_needed() {
-    let mut cluster = Cluster::three(&quick_or_long(
-        patient().option("member-rejoin-ms", "600000"),
-        watchful(),
-    ));
+    // The wait must outlast the test, and a busy machine must not make the cluster need the node.
+    let mut cluster = Cluster::three(&quick_or_long(patient(), options()));
     let primary = cluster.primary();
     let [late, other] = cluster.others(primary);
     cluster.pause(late);
@@ -109,6 +130,7 @@ fn a_replica_that_keeps_pausing_stays_out_until_it_is_needed() {
     cluster.wait_for_members(2);
     if !is_long() {
         cluster.set_timeouts(Timeouts::PATIENT);
+        assert_eq!(cluster[primary].ask("CONFIG SET member-rejoin-ms 600000"), "OK");
     }
     let version = cluster[primary].number("cluster_version");
     cluster.flap(late, Downtime::Paused, quick_or_long(1, 30));
@@ -211,7 +233,7 @@ fn write_without_pause(primary: &Node, writer: usize, progress: &Progress) {
 
 #[test]
 fn full_load_with_snapshots_and_merges_removes_no_member() {
-    let options = quick_or_long(watchful(), IdemdOptions::default().default_timeouts())
+    let options = quick_or_long(watchful(), IdemdOptions::default())
         .option("result-memory-bytes", quick_or_long("16kb", "8mb"))
         .option("snapshot-wal-bytes", quick_or_long("256kb", "64mb"))
         .option("wal-keep-bytes", "256mb");

@@ -185,11 +185,6 @@ fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
         wait_for_log(node, reason);
         assert_ne!(node.info("cluster_node_id"), id);
         node.wait_for("cluster_state", "ok");
-        // The old id leaves the members only after the member timeout.
-        cluster.set_timeouts(Timeouts {
-            member_ms: 500,
-            ..Timeouts::PATIENT
-        });
         cluster.wait_until_whole();
         assert_eq!(
             cluster[index].diverged().len(),
@@ -240,4 +235,16 @@ fn an_announced_address_that_the_bind_address_cannot_serve_is_reported() {
         .option("cluster-nodes", "192.0.2.1:1,127.0.0.1:1,127.0.0.1:2")
         .option("announce", "192.0.2.1:1");
     wait_for_log(&Node::primary(flags), "add --bind");
+}
+
+#[test]
+fn the_harness_starts_nodes_with_the_default_timeouts_and_knows_them() {
+    let mut cluster = Cluster::of(Cluster::nodes(&options()));
+    cluster[0].start();
+    for (name, ms) in Timeouts::DEFAULT.options() {
+        assert_eq!(
+            cluster[0].ask(&format!("CONFIG GET {name}")),
+            format!("[{name} {ms}]")
+        );
+    }
 }

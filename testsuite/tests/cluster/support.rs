@@ -9,13 +9,9 @@ use idem_testsuite::wait::wait_until;
 
 /// The primary removes late members, but no member replaces the primary.
 pub(crate) const REMOVALS_ONLY: Timeouts = Timeouts {
-    member_ms: Timeouts::QUICK.member_ms,
+    member_ms: Timeouts::DEFAULT.member_ms,
     ..Timeouts::PATIENT
 };
-
-pub(crate) fn quick() -> IdemdOptions {
-    Timeouts::QUICK.add_to(options())
-}
 
 /// The roles stay as they are until the test changes the timeouts.
 pub(crate) fn patient() -> IdemdOptions {

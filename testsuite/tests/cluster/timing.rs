@@ -22,18 +22,9 @@ fn gap_after(writers: &Writers, fault: impl FnOnce()) -> Duration {
 #[track_caller]
 fn check(outage: Outage) {
     // The limit leaves room for a debug build, but not for a timeout that the outage must not need.
-    let (options, margin_ms) = match outage {
-        // The default timeouts miss this target.
-        Outage::PausedPrimary | Outage::IsolatedPrimary => (
-            options()
-                .option("member-timeout-ms", "600")
-                .option("failover-timeout-ms", "900"),
-            400,
-        ),
-        _ => (options(), 200),
-    };
+    let margin_ms = 200;
     let stage = Stage {
-        options,
+        options: options(),
         dir: None,
         flood: if is_long() { 900 } else { 100 },
         compares_directories: true,
@@ -100,6 +91,7 @@ fn switch_over(cluster: &Cluster, writers: &Writers) -> Duration {
 
 #[test]
 fn timing_a_switchover_takes_less_than_a_second() {
+    // The writers may see no error but READONLY, so the switchovers must be the only changes.
     let cluster = Cluster::three(&patient());
     let writers = Writers::start(&cluster);
     assert_within("a switchover", Duration::from_secs(1), || {
@@ -111,6 +103,7 @@ fn timing_a_switchover_takes_less_than_a_second() {
 /// Each expiry appends a Clock record, which the old primary would have to truncate.
 #[test]
 fn timing_a_switchover_takes_less_than_a_second_while_keys_expire() {
+    // The writers may see no error but READONLY, so the switchovers must be the only changes.
     let cluster = Cluster::three(&patient());
     let writers = Writers::start(&cluster);
     let commands: Vec<_> = (1..2000).map(|n| format!("SET short:{n} v PX {n}")).collect();

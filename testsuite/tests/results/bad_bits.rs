@@ -262,6 +262,7 @@ fn a_replica_gets_its_damaged_files_from_its_primary() {
 
 /// Node 0 leads, and node 1 cannot write its files again.
 fn filled_cluster() -> (Cluster, Vec<PathBuf>) {
+    // The damage depends on the role of each node, so the roles must stay.
     let cluster = Cluster::three(&Timeouts::PATIENT.add_to(all_on_disk()));
     cluster.switch_to(0);
     let names = fill_files(&cluster[0]);

@@ -22,6 +22,7 @@ fn may_hold(node: &Node, number: u32) -> bool {
 
 #[test]
 fn compact_erases_a_deleted_result_on_all_nodes() {
+    // The steps send each command once, so a busy machine must not move the primary.
     let cluster = Cluster::three(&Timeouts::PATIENT.add_to(options().option("result-memory-bytes", "1gb")));
     let primary = &cluster[cluster.primary()];
     // One result is in a sealed file, and one in the open span.
@@ -140,6 +141,7 @@ fn a_start_on_a_full_disk_removes_expired_files_before_it_builds_the_index() {
 #[test]
 #[ignore = "needs a mount namespace"]
 fn a_cluster_node_on_a_full_disk_removes_dead_files_before_it_builds_the_index() {
+    // The steps send each command once, so a busy machine must not move the primary.
     let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(all_on_disk()));
     let disk = shrink_disk(&mut nodes[0], 32);
     let (mut cluster, data) = (Cluster::of(nodes).start(), disk.host_path().join("data"));

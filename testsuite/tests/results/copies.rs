@@ -193,6 +193,7 @@ fn a_replica_with_a_disk_that_is_80_percent_full_receives_only_the_files_that_it
 #[test]
 #[ignore = "needs a mount namespace"]
 fn a_cluster_node_with_a_disk_that_is_80_percent_full_rejoins_and_can_lead() {
+    // The steps send each command once, so a busy machine must not move the primary.
     let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(all_on_disk()));
     let disk = shrink_disk(&mut nodes[2], 64);
     let (mut cluster, data) = (Cluster::of(nodes).start(), disk.host_path().join("data"));

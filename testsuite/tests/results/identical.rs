@@ -12,6 +12,7 @@ use crate::results::support::*;
 
 #[test]
 fn nodes_with_different_options_have_the_same_files_after_failovers_truncations_and_restarts() {
+    // The old primary must still accept a write after the cut.
     let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(IdemdOptions::default()));
     let limits = [["1", "1mb", "1gb"], ["0", "2mb", "64kb"], ["40kb", "1mb", "1mb"]];
     for (node, [memory, segment, span]) in nodes.iter_mut().zip(limits) {
@@ -61,7 +62,7 @@ fn nodes_with_different_options_have_the_same_files_after_failovers_truncations_
                 .iter()
                 .any(|file| *file > primary.data.join(format!("results/{:020}", lsn + 1)))
         });
-        cluster.set_timeouts(Timeouts::QUICK);
+        cluster.set_timeouts(Timeouts::DEFAULT);
         cluster.successor_of(index);
         network.heal();
         let successor = cluster.settle();

@@ -179,6 +179,7 @@ fn keep_old_files(old: &Node, node: &Node) {
 fn the_other_nodes_do_not_read_the_files_that_they_keep() {
     let cost_of = |source: &Node, keys: u32| {
         let options = all_on_disk().option("scrub-interval-seconds", "0");
+        // An unplanned failover would add to the measured reads.
         let nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(options));
         restore(&[], source, &nodes[0].data);
         nodes[1..].iter().for_each(|node| keep_old_files(source, node));
@@ -197,6 +198,7 @@ fn the_other_nodes_do_not_read_the_files_that_they_keep() {
 #[test]
 fn the_other_nodes_keep_their_files_and_repair_a_linked_one_without_changing_the_source() {
     let source = stopped_source(3);
+    // The damage depends on the role of each node, so the roles must stay.
     let nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(all_on_disk()));
     let kept = [1, 2].map(|index| {
         keep_old_files(&source, &nodes[index]);

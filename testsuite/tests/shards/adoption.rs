@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use idem_protocol::NodeId;
 use idem_protocol::shard::{Change, ShardEntry, ShardId, ShardMessage, ShardNode, Standing};
-use idem_testsuite::cluster::Timeouts;
 use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::process::program;
 use idem_testsuite::shards::{Gate, Shard, Shards, key_in};
@@ -517,7 +516,6 @@ fn idemctl_spreads_no_uncommitted_record() {
     let shards = Shards::start(&[3, 1, 1], &options());
     shards.create(&[0, 1]);
     let (cluster, target) = (shards[0].cluster(), shards[1].id());
-    cluster.set_timeouts(Timeouts::PATIENT);
     let primary = cluster.settle();
     cluster
         .others(primary)

@@ -269,7 +269,7 @@ fn a_primary_without_members_gives_clients_no_map() {
     let cluster = shards[0].cluster();
     let primary = cluster.settle();
     cluster.kill_together(cluster.others(primary));
-    Timeouts::QUICK.set_on(&cluster[primary]);
+    Timeouts::DEFAULT.set_on(&cluster[primary]);
     wait_until("the primary has noticed", || {
         cluster[primary]
             .try_ask("CLUSTER SLOTS")

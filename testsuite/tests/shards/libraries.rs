@@ -81,6 +81,7 @@ fn gate_lettuce() {
 #[test]
 #[ignore = "needs testsuite/clients/install and testsuite/clients/build"]
 fn each_parser_reads_the_slot_map_in_resp2_and_resp3() {
+    // The expected map names the primary, so it must stay.
     let shards = Shards::created(&[3, 1, 1], &Timeouts::PATIENT.add_to(options()));
     wait_for_one_map(&shards);
     let port = |shard: &Shard| shard.primary().address.port();
@@ -126,7 +127,7 @@ fn wait_for_one_map(shards: &Shards) {
 fn check(name: &str, command: Result<Command, String>) {
     let mut command = command.unwrap();
     let site = Site::create();
-    let mut shards = Shards::start(&[3, 1, 1], &Timeouts::PATIENT.add_to(site.with_users(options())));
+    let mut shards = Shards::start(&[3, 1, 1], &site.with_users(options()));
     let password = site.dir.path().join("password");
     std::fs::write(&password, "CHANGE-operator").unwrap();
     shards.flags = format!("--user operator --password-file {}", password.display());
@@ -164,7 +165,7 @@ fn check(name: &str, command: Result<Command, String>) {
     let old = cluster.wait_until_whole();
     assert_eq!(cluster[old].ask("ACL LOG"), "[]");
     cluster[old].kill();
-    cluster.allow_failover(old);
+    cluster.successor_of(old);
     wait_for_direct_routes();
     for drained in [&[2][..], &[]] {
         shards.rebalance(drained);

@@ -47,6 +47,7 @@ impl Shop {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_payment_runs_twice_or_gets_stuck_across_failovers() {
+    // No request may fail before the kill, so the switchover must be the only change.
     let cluster = Cluster::patient();
     let nodes = cluster.addresses().map(|node| node.to_string()).join(",");
     let shop = Arc::new(Shop {

@@ -60,6 +60,7 @@ async fn a_loading_node_causes_a_transient_error() {
 /// Each change of the primary happens between the BEGIN and the COMPLETE of an operation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_contract_holds_across_a_switchover_and_a_crash() {
+    // The cases of the contract accept no lost reply, so no failover may happen during them.
     let cluster = Cluster::patient();
     let store = store_for(&cluster.addresses());
     let once = IdempotentExecutor::builder(store.clone(), "once:")
@@ -99,7 +100,7 @@ async fn the_contract_holds_across_a_switchover_and_a_crash() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn callers_see_no_error_and_no_second_run_through_failovers() {
     const CALLERS: usize = 16;
-    let mut cluster = Cluster::patient();
+    let mut cluster = Cluster::three(&options());
     let runs = Arc::new(Mutex::new(Vec::new()));
     let (progress, callers): (Vec<_>, Vec<_>) = (0..CALLERS)
         .map(|id| {
@@ -154,6 +155,7 @@ async fn callers_see_no_error_and_no_second_run_through_failovers() {
 /// A paused member holds the reply back until the primary is dead. A resend would wait for the next primary instead of failing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_begin_with_a_lost_reply_is_not_resent() {
+    // The paused member must hold the reply back, instead of being removed.
     let mut cluster = Cluster::patient();
     let old = cluster.primary();
     let [paused, running] = cluster.others(old);
@@ -179,6 +181,7 @@ async fn a_begin_with_a_lost_reply_is_not_resent() {
 /// The clients still reach the old primary, which reports the role `master` and replies NOREPLICAS.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn clients_leave_an_isolated_primary() {
+    // The isolated node must be the primary that the store has used.
     let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&Timeouts::PATIENT.add_to(options())));
     let cluster = cluster.start();
     let old = cluster.primary();
@@ -187,7 +190,7 @@ async fn clients_leave_an_isolated_primary() {
 
     network.isolate(old, Traffic::All);
     cluster.allow_failover(old);
-    Timeouts::QUICK.set_on(&cluster[old]);
+    Timeouts::DEFAULT.set_on(&cluster[old]);
     cluster[old].wait_for("cluster_state", "noreplicas");
     assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Pending));
 }

@@ -19,6 +19,7 @@ async fn the_store_follows_a_failover_over_tls() {
     use idem_harness::cluster::{Cluster, Timeouts};
 
     let site = Site::create();
+    // The node that the list omits must stay the primary until the kill.
     let cluster = Cluster::three(&Timeouts::PATIENT.add_to(site.options()));
     let read = |path| std::fs::read(path).unwrap();
     let certificates = TlsCertificates {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use idem_harness::cluster::{Cluster, Timeouts};
+use idem_harness::cluster::Cluster;
 use idem_harness::nodes::{Node, options};
 use idem_harness::shards::{Shard, key_in};
 use idem_harness::site::Site;
@@ -52,7 +52,7 @@ fn a_paused_primary_of_a_shard_costs_3500_ms(scene: &mut Scene) {
 }
 
 fn lost_replies_are_settled_on_the_next_primary(scene: &mut Scene) {
-    let cluster = scene.use_cluster(&Timeouts::QUICK.add_to(options()));
+    let cluster = scene.use_cluster(&options());
     let once = scene.open(json!({}));
     let mut completing = once.began("a");
     scene.proxy.always("COMPLETE", Fault::LoseCommand);

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use idem_harness::cluster::Timeouts;
 use idem_harness::env::is_long;
 use idem_harness::nodes::options;
 use idem_harness::wait::{assert_within, wait_up_to};
@@ -35,14 +34,7 @@ fn renewing(scene: &Scene, hold_ms: u64) -> Executor {
 
 /// An ended hold stays ended, so the job was never abandoned if its last EXTEND succeeds.
 fn a_long_job_keeps_its_hold_across_a_failover(scene: &mut Scene) {
-    let timeouts = |options| {
-        if is_long() {
-            options
-        } else {
-            Timeouts::QUICK.add_to(options)
-        }
-    };
-    let mut cluster = scene.use_cluster(&timeouts(options()));
+    let mut cluster = scene.use_cluster(&options());
     let (mut call, started) = (renewing(scene, 6000).operating("k"), Instant::now());
     scene.proxy.wait_for("EXTEND", 1);
     let killed = cluster.wait_until_whole();

@@ -20,7 +20,7 @@ use clap::ValueEnum;
 use idem_conformance::agent::now_ms;
 use idem_conformance::library::Library;
 use idem_conformance::proxy::Proxy;
-use idem_harness::cluster::{Cluster, Timeouts};
+use idem_harness::cluster::Cluster;
 use idem_harness::env::quick_or_long;
 use idem_harness::nodes::{Node, options, reserve_port};
 use idem_harness::process::postgres::Postgres;
@@ -46,7 +46,7 @@ fn no_effect_happens_twice_and_every_payment_ends() {
         .unwrap();
     let mut books = Books(postgres.session());
     books.create_tables();
-    let mut cluster = Cluster::three(&Timeouts::QUICK.add_to(options()));
+    let mut cluster = Cluster::three(&options());
     let urls = cluster.addresses().map(|address| format!("redis://{address}"));
     let store = json!({"kind": "cluster", "urls": urls});
     let shop = &Shop::new(Vec::from_iter(

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::ops::{Index, IndexMut};
 
 use super::network::Network;
-use super::timeouts::Timeouts;
+use super::timeouts::{Timeouts, end_rejoin_waits};
 use crate::nodes::{Node, assert_same_contents, assert_same_directories};
 use crate::process::IdemdOptions;
 use crate::wait::wait_until;
@@ -158,9 +158,14 @@ impl Cluster {
     }
 
     /// Waits until all nodes know the same register and every data node is a member. Returns the primary's index.
+    ///
+    /// A slow or late node need not wait for `member-rejoin-ms` meanwhile.
     #[track_caller]
     pub fn wait_until_whole(&self) -> usize {
         self.wait_for_primary("every data node is a member", |primary, reports| {
+            if reports[&primary].members < self.data_nodes {
+                end_rejoin_waits(&self[primary]);
+            }
             let expected = (reports[&primary].version, self.data_nodes, self.nodes.len());
             reports.len() == self.nodes.len()
                 && reports
@@ -196,6 +201,8 @@ impl Cluster {
     }
 
     /// Waits until the cluster is whole, and prevents further failovers and removals. Returns the primary's index.
+    ///
+    /// This is for steps that name a node by its role, or that send a command only once. A busy machine would fail them.
     #[track_caller]
     pub fn settle(&self) -> usize {
         self.wait_until_whole();

@@ -9,8 +9,8 @@
 //! cluster.stop_and_compare();
 //! ```
 //!
-//! An overloaded machine can cause a failover or a removal at any time. A test either tolerates that, or prevents it
-//! with [`Timeouts::PATIENT`].
+//! The nodes have the server's default timeouts, so an overloaded machine can cause a failover or a removal at any time.
+//! A test waits for the state that it needs. If it cannot, it uses [`Timeouts::PATIENT`] and says why.
 
 mod deployment;
 mod lan;

@@ -1,9 +1,9 @@
-//! Changes of the primary at moments that a test chooses. In between, the nodes keep [`Timeouts::PATIENT`].
+//! Changes of the primary at moments that a test chooses.
 
 use std::time::Duration;
 
 use super::deployment::Cluster;
-use super::timeouts::Timeouts;
+use super::timeouts::{Timeouts, end_rejoin_waits};
 use crate::env::quick_or_long;
 use crate::nodes::options;
 use crate::wait::wait_until;
@@ -33,10 +33,10 @@ impl Cluster {
         Cluster::three(&Timeouts::PATIENT.add_to(options()))
     }
 
-    /// Lets the other nodes replace the failed primary `old`. Returns the new primary's index.
+    /// Gives a patient cluster the default timeouts until it has replaced `old`. Returns the new primary's index.
     #[track_caller]
     pub fn allow_failover(&self, old: usize) -> usize {
-        self.set_timeouts(Timeouts::QUICK);
+        self.set_timeouts(Timeouts::DEFAULT);
         self.successor_of(old);
         self.set_timeouts(Timeouts::PATIENT);
         self.successor_of(old)
@@ -59,6 +59,7 @@ impl Cluster {
         wait_until("the switchover succeeds", || {
             let primary = self.primary();
             if primary != target {
+                end_rejoin_waits(&self[primary]);
                 self.try_switchover(
                     primary,
                     &format!("FAILOVER TO {} {}", address.ip(), address.port()),
@@ -98,7 +99,7 @@ impl Cluster {
         }
     }
 
-    /// Replaces the primary of a [patient](Cluster::patient) cluster in turn by SIGKILL, SIGSTOP and FAILOVER: once each,
+    /// Replaces the primary in turn by SIGKILL, SIGSTOP and FAILOVER: once each,
     /// or ten times in a long run. `wait_for_progress` runs before each fault, and again while the fault lasts.
     #[track_caller]
     pub fn replace_primaries(&mut self, mut wait_for_progress: impl FnMut()) {
@@ -107,9 +108,7 @@ impl Cluster {
             wait_for_progress();
             let failover = Failover::ALL[round % 3];
             self.interrupt(old, failover);
-            if failover != Failover::Command {
-                self.allow_failover(old);
-            }
+            self.successor_of(old);
             wait_for_progress();
             self.restore(old, failover);
         }

@@ -55,7 +55,6 @@ pub struct IdemdOptions {
     /// Segments have 8 MiB unless the test configures them. Otherwise each start would zero-fill 192 MiB.
     has_small_segments: bool,
     is_spilling: bool,
-    has_default_timeouts: bool,
     start_timeout: Duration,
 }
 
@@ -81,7 +80,6 @@ impl IdemdOptions {
             login: None,
             has_small_segments: false,
             is_spilling: false,
-            has_default_timeouts: false,
             start_timeout: START_TIMEOUT,
         }
     }
@@ -132,13 +130,6 @@ impl IdemdOptions {
     #[must_use]
     pub fn spilling(mut self) -> Self {
         self.is_spilling = true;
-        self
-    }
-
-    /// Keeps the server's own failure detection. Otherwise a cluster node tolerates a busy machine, and rejoins at once.
-    #[must_use]
-    pub fn default_timeouts(mut self) -> Self {
-        self.has_default_timeouts = true;
         self
     }
 
@@ -221,8 +212,7 @@ impl IdemdOptions {
             .arg(dir)
             .args(&self.args);
         let has = |flag: &str| self.args.iter().any(|arg| arg == flag);
-        let is_tolerant = !self.has_default_timeouts && has("--cluster-nodes");
-        // The tests' configuration files set sizes, but no timeouts.
+        // The tests' configuration files set sizes.
         let lacks_sizes = !has("--config");
         for (is_wanted, flag, value) in [
             (
@@ -231,8 +221,6 @@ impl IdemdOptions {
                 "8mb",
             ),
             (self.is_spilling && lacks_sizes, "--result-memory-bytes", "1"),
-            (is_tolerant, "--member-lag-ms", "0"),
-            (is_tolerant, "--member-rejoin-ms", "0"),
         ] {
             if is_wanted && !has(flag) {
                 command.args([flag, value]);

@@ -14,6 +14,7 @@ const BEGIN: &str = "IDEM k BEGIN request owner 3600000";
 #[test]
 fn a_tls_only_cluster_with_users_fails_over_and_replaces_a_node() {
     let site = Site::create();
+    // The steps send each command once, so a busy machine must not move the primary.
     let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(site.options()));
     let old = cluster.primary();
     assert_eq!(
@@ -61,6 +62,7 @@ fn assert_refuses_outsiders(node: &Node) {
 #[test]
 fn a_running_cluster_moves_to_passwords_and_then_refuses_outsiders() {
     let site = Site::create();
+    // The steps send each command once, so a busy machine must not move the primary.
     let mut cluster = Cluster::three(
         &Timeouts::PATIENT
             .add_to(options())

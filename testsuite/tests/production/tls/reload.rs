@@ -3,7 +3,7 @@
 use std::fs;
 
 use idem_testsuite::certificates::{Authority, EXPIRES_AT};
-use idem_testsuite::cluster::{Cluster, Timeouts};
+use idem_testsuite::cluster::Cluster;
 use idem_testsuite::site::Site;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rustix::process::Signal;
@@ -74,7 +74,7 @@ fn a_server_without_links_needs_neither_client_usage_nor_its_own_ca() {
 fn a_cluster_node_detects_a_certificate_that_the_other_nodes_would_reject() {
     let site = Site::create();
     let (ca, foreign) = (&site.authority, Authority::new(site.dir.path(), "foreign"));
-    let mut cluster = Cluster::of(Cluster::nodes(&Timeouts::PATIENT.add_to(site.options())));
+    let mut cluster = Cluster::of(Cluster::nodes(&site.options()));
     let node = &mut cluster[0];
     node.start();
     let mut check = |_, problem: &str| {

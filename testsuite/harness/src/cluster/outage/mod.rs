@@ -77,8 +77,8 @@ impl Outage {
     pub const ALL: [(Outage, &str, u32); 20] = [
         (Outage::Switchover, "FAILOVER", 1000),
         (Outage::KilledPrimary, "kill -9 of the primary", 700),
-        (Outage::PausedPrimary, "SIGSTOP of the primary", 1000),
-        (Outage::IsolatedPrimary, "a primary that is cut off", 1000),
+        (Outage::PausedPrimary, "SIGSTOP of the primary", 2250),
+        (Outage::IsolatedPrimary, "a primary that is cut off", 2250),
         (Outage::StoppedReplica, "SIGTERM of a replica", 500),
         (Outage::KilledReplica, "kill -9 of a replica", 500),
         (Outage::PausedReplica, "SIGSTOP of a replica", 1250),

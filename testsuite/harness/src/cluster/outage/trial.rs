@@ -149,8 +149,6 @@ impl Stage {
                     Some("ok" | "recovering")
                 )
             });
-            // The gap is measured, so a removed node need not wait.
-            node.try_ask("CONFIG SET member-lag-ms 0 member-rejoin-ms 0");
         }
         cluster.settle();
         writers.advance();
@@ -203,7 +201,7 @@ impl Trial {
     }
 
     fn run_on_plain_cluster(&mut self, outage: Outage, turn: usize) {
-        let primary = self.cluster.primary();
+        let primary = self.cluster.wait_until_whole();
         let replica = self.cluster.others(primary)[turn % 2];
         self.unreadable = match outage {
             Outage::BadBit(FileKind::Results) => Some(self.cluster[primary].address),
