@@ -146,8 +146,7 @@ func TestClusterWithTLSAndIdentity(t *testing.T) {
 	nodes := map[string]*h.Process{}
 	for _, address := range addresses {
 		urls = append(urls, "rediss://"+address)
-		nodes[address] = h.Node(t, "--config", config, "--tls-port", h.Port(address), "--cluster-nodes", strings.Join(addresses, ","),
-			"--member-timeout-ms", "50000", "--failover-timeout-ms", "60000", "--member-lag-ms", "0")
+		nodes[address] = h.Node(t, "--config", config, "--tls-port", h.Port(address), "--cluster-nodes", strings.Join(addresses, ","))
 	}
 	store := h.Must(OpenCluster("idem", urls, options...))
 	e := connected(t, store, WithRetryFor(h.Patience))

@@ -45,11 +45,6 @@ export class Server {
   /** By default the server does not sync. Its replies still survive SIGKILL, and a busy disk causes no timeouts. */
   async start(options = ["--appendfsync", "everysec"]) {
     const args = ["--dir", this.#dir, "--bind", this.host, "--port", this.port, "--wal-segment-bytes", "1mb", ...options];
-    if (args.includes("--cluster-nodes")) {
-      // A busy machine must not change the members.
-      args.push("--member-lag-ms", "0", "--member-rejoin-ms", "0");
-      if (!args.includes("--member-timeout-ms")) args.push("--member-timeout-ms", "1000", "--failover-timeout-ms", "2000");
-    }
     if (process.env.IDEM_TEST_CONFIG && !args.includes("--config")) args.push("--config", process.env.IDEM_TEST_CONFIG);
     const child = (this.process = spawn(process.env.IDEMD, args, { stdio: ["ignore", "pipe", "pipe"] }));
     children.push(child);

@@ -74,10 +74,6 @@ class Server:
         )
         self._command = [os.environ["IDEMD"], "--dir", directory, "--port", str(self.port), *options]
         self._command += ["--wal-segment-bytes", "8mb", "--log-level", "error"]
-        if "--cluster-nodes" in options:
-            # A busy machine must not change the members.
-            self._command += ["--member-timeout-ms", "1000", "--failover-timeout-ms", "2000"]
-            self._command += ["--member-lag-ms", "0", "--member-rejoin-ms", "0"]
         if (config := os.environ.get("IDEM_TEST_CONFIG")) and "--config" not in options:
             self._command += ["--config", config]
         self.start()

@@ -65,9 +65,6 @@ public final class Idemd implements AutoCloseable {
                 .collect(Collectors.joining(","));
         for (Node node : cluster.nodes) {
             Collections.addAll(node.options, "--cluster-nodes", addresses);
-            // A stall of the machine must not remove a member just before a test kills the primary.
-            Collections.addAll(node.options, "--member-timeout-ms", "5000", "--failover-timeout-ms", "10000");
-            Collections.addAll(node.options, "--member-lag-ms", "0", "--member-rejoin-ms", "0");
             Collections.addAll(node.options, options);
             node.launch();
         }
@@ -90,7 +87,16 @@ public final class Idemd implements AutoCloseable {
 
     /** Waits until all three nodes are members. */
     public void awaitWhole() {
-        awaitNode("role:master", "cluster_members:3");
+        await("all nodes are members", () -> {
+            Node primary = primary();
+            if (primary.info().stream().anyMatch(line -> line.matches("cluster_rejoin_waits:.+"))) {
+                // On a busy machine, repeated removals can double a node's wait beyond any test.
+                primary.ask("CONFIG SET member-rejoin-ms 0");
+                Thread.sleep(100);
+                primary.ask("CONFIG SET member-rejoin-ms 10000");
+            }
+            return primary.info().contains("cluster_members:3");
+        });
     }
 
     /** Replaces the servers with another deployment at the same addresses. */
