@@ -40,7 +40,6 @@ impl Deployment {
         let config = out.join("empty.toml");
         fs::write(&config, "").expect("the output directory is writable");
         let options = IdemdOptions::for_binary(binaries::idemd())
-            .default_timeouts()
             .option("config", config)
             .option("cluster-enabled", "yes");
         let data = out.join(DATA_FOLDER);
