@@ -248,11 +248,11 @@ def records():
 # --- frames and segments ------------------------------------------------------------------------
 
 
-def frame_header(payload, lsn, synced, count, seal=False):
-    flag = 2**31 if seal else 0
+def frame_header(payload, lsn, synced, count, proof=False):
+    flag = 2**31 if proof else 0
     head = raw(b"IFRM", 'magic "IFRM"') + u32(payload, "payload length")
     head += u64(lsn, f"lsn {lsn} of the first record") + u64(synced, f"synced lsn {synced}")
-    head += u32(count | flag, f"record count {count}" + (", bit 31: seal" if seal else ""))
+    head += u32(count | flag, f"record count {count}" + (", bit 31: proof" if proof else ""))
     return head + u32(crc(SALT + join(head)), "CRC-32 of the segment's salt, then of bytes 0-27")
 
 
@@ -265,7 +265,7 @@ def frames():
     padding = -len(join(group)) % 8
     group += raw(bytes(padding), "padding to a multiple of 8")
     end = 1000 + size
-    return [("group", group), ("seal", frame_header(0, end, end, 0, seal=True))]
+    return [("group", group), ("proof", frame_header(0, end, end, 0, proof=True))]
 
 
 def segment_copy(first, value, before):
@@ -524,7 +524,7 @@ def main():
         ],
     )
     write("record", "Log records, one stream: every opcode, opcode 53 in all of its states", records())
-    write("frame", "Frames: a group of two records, and a seal; salt 50 51 52 53 54 55 56 57", frames())
+    write("frame", "Frames: a group of two records, and a proof frame; salt 50 51 52 53 54 55 56 57", frames())
     write("segment-header", "The first page of a segment, without and with a predecessor", segments())
     write("snapshot", "Whole snapshot files", snapshots())
     write("results", "A result file, and a snapshot that lists it", results())

@@ -309,15 +309,15 @@ impl LocalLog {
         Ok(self.opened.writer.sync()?)
     }
 
-    /// Writes a seal after the synced records, if they lack one. Tools read a live log only up to its last seal or mark.
-    pub fn seal(&mut self) -> Result<(), LinkError> {
-        if self.opened.batch.take_seal() {
-            self.opened.writer.seal()?;
+    /// Writes a proof frame after the synced records, if they lack one. Tools read a live log only up to its last proof frame or mark.
+    pub fn write_proof(&mut self) -> Result<(), LinkError> {
+        if self.opened.batch.take_proof() {
+            self.opened.writer.write_proof()?;
         }
         self.sync().map(drop)
     }
 
-    /// Syncs and seals the log, and sets the clean mark.
+    /// Syncs the log, writes a proof frame, and sets the clean mark.
     pub fn close(&mut self) -> Result<(), LinkError> {
         Ok(self.opened.writer.shut_down()?)
     }

@@ -257,7 +257,7 @@ fn the_server_exits_when_its_log_is_replaced() {
     server.connect().check("GET before", "$1\r\n1\r\n");
 }
 
-/// The segment is already synced and sealed, so only the next rotation can notice that it is missing.
+/// The segment is already synced and has its proof frame, so only the next rotation can notice that it is missing.
 #[test]
 fn the_server_exits_at_rotation_when_the_previous_segment_is_missing() {
     let dir = tempfile::tempdir().unwrap();

@@ -106,7 +106,7 @@ fn the_current_time_on_an_idle_server_means_the_end_of_the_log() {
         let mut client = server.client();
         client.ask("IDEM order:1 BEGIN fp worker 50");
         set(&mut client, "kept", "1");
-        // The expiry writes a Clock record, which no seal follows.
+        // The expiry writes a Clock record, which no proof frame follows.
         while get(&mut client, "order:1") != Value::Null {}
         let (lsn, now) = (info(&mut client, "wal_lsn"), now_ms());
         let into = dir.path().join("restored");

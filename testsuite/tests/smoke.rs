@@ -409,7 +409,7 @@ fn walctl_reads_a_live_directory() {
     assert_eq!(dump.code, 0, "{}", dump.stderr);
     assert!(
         dump.lines.len() >= 19,
-        "only the last record may still be unsealed: {}",
+        "only the last record may still lack its proof frame: {}",
         dump.lines.len()
     );
     ledger.steps(&mut client, 100, 10).expect("the writes succeed");

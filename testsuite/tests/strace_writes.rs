@@ -62,8 +62,8 @@ fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
         .ledger
         .completed_key()
         .expect("two operations are completed");
-    // A failed seal would make the server refuse the SET.
-    wait_until("the log is sealed", || {
+    // A failed proof frame would make the server refuse the SET.
+    wait_until("the log has its proof frame", || {
         walctl::dump(&fixture.dir.data(), &["--frames"]).last()["frame"] == "seal"
     });
     let strace = fixture.attach_wal_thread(&server, "pwrite64:error=ENOSPC:when=1+");
@@ -114,7 +114,7 @@ fn a_short_write_is_continued() {
         .ledger
         .steps(&mut client, 10, 2)
         .expect("the writes succeed");
-    // The second write may be a small one, such as a seal.
+    // The second write may be a small one, such as a proof frame.
     let strace = fixture.attach_wal_thread(&server, "pwrite64:retval=1:when=2");
     fixture
         .ledger

@@ -13,7 +13,7 @@ use crate::marker;
 use crate::output::note;
 use crate::source::Source;
 
-/// Long enough for a sync under `appendfsync everysec` and the seal after it.
+/// Long enough for a sync under `appendfsync everysec` and the proof frame after it.
 const SYNC_WAIT: Duration = Duration::from_secs(2);
 const SYNC_POLL: Duration = Duration::from_millis(25);
 
@@ -180,7 +180,7 @@ pub(crate) fn await_sync(source: &Source, report: &LogReport) -> Result<LiveEnd>
     while synced < written {
         match log.next()? {
             Some(Event::Frame(frame)) => synced = synced.max(frame.header.synced),
-            // No seal follows a Clock or EpochStart record, so waiting for one would always time out.
+            // No proof frame follows a Clock or EpochStart record, so waiting for one would always time out.
             Some(Event::Record(entry)) if entry.parts().any(is_write) => last_write = entry.raw.end(),
             Some(Event::Record(_)) => {}
             Some(Event::Gap(gap)) => return Err(gap_error(source, &gap)),

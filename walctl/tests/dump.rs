@@ -382,7 +382,7 @@ fn keys_can_be_passed_as_raw_bytes() {
 fn a_time_limit_after_the_log_is_not_an_error() {
     let mut log = TestLog::new(0);
     log.group(&[(1, 0, string(b"a", b"1"))]);
-    log.seal();
+    log.write_proof();
     let _server = DirLock::exclusive(log.path(), std::time::Duration::ZERO).unwrap();
     for time in ["2026-02-01T00:00:00Z", "2300-01-01T00:00:00Z"] {
         let output = dump(&log, &["--json", "--to-time", time]);

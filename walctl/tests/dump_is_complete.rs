@@ -178,7 +178,7 @@ fn random(seed: u64) -> (TestLog, Vec<Row>) {
                 .iter()
                 .any(|(_, _, record)| !matches!(record, Record::Clock)) =>
             {
-                log.seal()
+                log.write_proof()
             }
             1 => {
                 log.reopen();

@@ -29,7 +29,7 @@ fn gate_a_frame_beyond_4_gib_is_found_in_bounded_memory() {
         lsn,
         synced: lsn,
         count: 1,
-        seal: false,
+        is_proof: false,
     };
     let salt = SegmentHeader::decode(&bytes[..2048]).unwrap().salt;
     file.write_all_at(&huge.encode(salt), at as u64).unwrap();

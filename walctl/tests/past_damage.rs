@@ -281,7 +281,7 @@ fn log_with_large_frame(body: impl FnOnce(Lsn) -> Vec<u8>, payload_bytes: u32) -
         lsn: log.end(),
         synced: log.end(),
         count: 1,
-        seal: false,
+        is_proof: false,
     };
     let header = SegmentHeader::decode(&head[..2048]).unwrap();
     write_at(&path, at, &frame.encode(header.salt));

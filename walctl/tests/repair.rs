@@ -94,7 +94,7 @@ fn a_truncated_newest_segment_is_reported_after_other_damage() {
     fixtures::take_snapshot(&log, log.end());
     let at = log.find(b"corrupt");
     log.group(&[(3, 0, string(b"also kept", b"1"))]);
-    log.seal();
+    log.write_proof();
     log.group(&[(4, 0, string(b"lost", &[1; 40_000]))]);
     for (length, live) in [(4096, false), (5000, true)] {
         let sandbox = Sandbox::copy_of(&log);

@@ -106,7 +106,7 @@ fn replay_follows_the_verdict_and_agrees_with_dump() {
 fn a_live_directory_is_replayed_up_to_its_last_synced_change() {
     let mut log = TestLog::new(0);
     log.group(&[(1, 0, string(b"a", b"1"))]);
-    log.seal();
+    log.write_proof();
     let clock = log.group(&[(2, 0, Record::Clock)]);
     let unsynced = log.write(&[(3, 0, string(b"b", b"2"))]);
     let sandbox = Sandbox::copy_of(&log);

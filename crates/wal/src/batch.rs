@@ -7,7 +7,7 @@
 //!
 //! * Every append needs a reservation. A reservation is backed by zeroed, synced space in the current segment or a
 //!   spare.
-//! * A group of n record bytes needs 32 + n bytes, padded to 8, plus 32 bytes for a seal.
+//! * A group of n record bytes needs 32 + n bytes, padded to 8, plus 32 bytes for a proof frame.
 //! * A group is placed when it is taken. It stays in the current segment if it fits, else it uses the smallest spare
 //!   that fits.
 //! * A segment without records has no successor, because both would have the same name. The writer extends it instead.
@@ -41,7 +41,7 @@ pub const GROUP_RECORD_BYTES_LIMIT: u64 = 0xFFFF_FF00;
 
 const FRAME_HEADER: u64 = FRAME_HEADER_BYTES as u64;
 const SEGMENT_HEADER: u64 = SEGMENT_HEADER_BYTES as u64;
-const SEAL_BYTES: u64 = FRAME_HEADER;
+const PROOF_BYTES: u64 = FRAME_HEADER;
 /// Oversized spares are rounded up to whole pages.
 const PAGE: u64 = 4096;
 
@@ -73,9 +73,9 @@ pub struct Batch {
     last_record_crc: u32,
     history: Vec<HistoryEntry>,
     log_time: UnixMs,
-    last_seal: bool,
-    /// A record other than Clock was taken since the last seal.
-    needs_seal: bool,
+    ends_with_proof: bool,
+    /// A record other than Clock was taken since the last proof frame.
+    needs_proof: bool,
 }
 
 /// The length of a frame, including header and padding.
@@ -83,9 +83,9 @@ fn frame_bytes(record_bytes: u64) -> u64 {
     padded(FRAME_HEADER + record_bytes)
 }
 
-/// The free space that a group needs: its frame and one seal.
+/// The free space that a group needs: its frame and one proof frame.
 fn needed_bytes(record_bytes: u64) -> u64 {
-    frame_bytes(record_bytes) + SEAL_BYTES
+    frame_bytes(record_bytes) + PROOF_BYTES
 }
 
 impl Default for Batch {
@@ -129,8 +129,8 @@ impl Batch {
             end: position.lsn,
             last_record_crc: position.last_record_crc,
             log_time: position.log_time,
-            last_seal: position.last_seal,
-            needs_seal: !position.last_seal && position.lsn > Lsn::ZERO,
+            ends_with_proof: position.ends_with_proof,
+            needs_proof: !position.ends_with_proof && position.lsn > Lsn::ZERO,
         };
         batch.reset_group(Vec::new());
         batch
@@ -300,11 +300,11 @@ impl Batch {
         }
         self.offset += frame;
         assert!(
-            self.offset + SEAL_BYTES <= self.segment_bytes,
-            "a seal fits after every group"
+            self.offset + PROOF_BYTES <= self.segment_bytes,
+            "a proof frame fits after every group"
         );
-        self.last_seal = false;
-        self.needs_seal |= !self.clock_only;
+        self.ends_with_proof = false;
+        self.needs_proof |= !self.clock_only;
 
         let mut group = Group {
             bytes: Vec::new(),
@@ -340,18 +340,18 @@ impl Batch {
         std::mem::replace(&mut self.buffer, buffer)
     }
 
-    /// Plans a seal after the last taken group.
+    /// Plans a proof frame after the last taken group.
     ///
-    /// Returns false if no seal is needed: only Clock records followed the last seal, or another group is about to
+    /// Returns false if no proof frame is needed: only Clock records followed the last proof frame, or another group is about to
     /// follow.
-    pub fn take_seal(&mut self) -> bool {
-        let fits = self.offset + SEAL_BYTES <= self.segment_bytes;
-        if !self.is_empty() || self.last_seal || !self.needs_seal || !fits {
+    pub fn take_proof(&mut self) -> bool {
+        let fits = self.offset + PROOF_BYTES <= self.segment_bytes;
+        if !self.is_empty() || self.ends_with_proof || !self.needs_proof || !fits {
             return false;
         }
-        self.offset += SEAL_BYTES;
-        self.last_seal = true;
-        self.needs_seal = false;
+        self.offset += PROOF_BYTES;
+        self.ends_with_proof = true;
+        self.needs_proof = false;
         true
     }
 

@@ -8,7 +8,7 @@
 //! * **written**: passed to the kernel. **synced**: durable on disk.
 //! * **synced mark**: a field of each frame header. It is the written lsn at the time the last successful sync was
 //!   called.
-//! * **seal**: an empty frame at the end of an idle log. Its synced mark proves that the last group was durable.
+//! * **proof frame**: an empty frame at the end of an idle log. Its synced mark proves that the last group was durable.
 //! * **clean mark**: the end lsn that a clean shutdown stores in the control file.
 //! * **result file**: `results/<id>.res`, which holds completed records with their keys. Snapshots list it.
 //! * **verdict**: the classification of a data directory by the table in [`recovery`].
@@ -29,7 +29,7 @@
 //! # Invariants
 //!
 //! * `synced ≤ written ≤ appended`, and none of them decreases.
-//! * A record is appended only if zeroed, synced space exists for it and for one seal.
+//! * A record is appended only if zeroed, synced space exists for it and for one proof frame.
 //! * A segment with a successor is complete and synced. The successor's header holds its end lsn and checksum.
 //! * A segment without records has no successor. The control file records a segment before its first frame.
 //! * A failed write can be retried. A failed sync ends the process ([`FatalError`]).

@@ -4,7 +4,7 @@
 //!
 //! * A frame's synced mark is the written lsn at the time the last successful sync was *called*. It never covers
 //!   unsynced data.
-//! * A seal is synced before the next frame is written. Recovery therefore treats a missing seal before a frame as
+//! * A proof frame is synced before the next frame is written. Recovery therefore treats a missing proof frame before a frame as
 //!   damage.
 //! * The clean mark is durably cleared before the next frame is written.
 //! * An EpochStart is synced under every policy. Only then does its epoch enter the control file.
@@ -51,7 +51,7 @@ pub struct LogWriter<S: Storage> {
     written: Lsn,
     synced: Lsn,
     epoch: Epoch,
-    last_seal: bool,
+    ends_with_proof: bool,
     clean_mark: bool,
     /// A fatal error occurred. All further calls fail.
     poisoned: bool,
@@ -100,7 +100,7 @@ impl<S: Storage> LogWriter<S> {
             written: end.lsn,
             synced: end.lsn,
             epoch,
-            last_seal: end.last_seal,
+            ends_with_proof: end.ends_with_proof,
             clean_mark,
             poisoned: false,
         })
@@ -150,18 +150,18 @@ impl<S: Storage> LogWriter<S> {
             lsn: group.first,
             synced: self.synced,
             count: group.count,
-            seal: false,
+            is_proof: false,
         };
         self.segment.write_group(&header, &mut group.bytes, group.crc)?;
         self.written = group.end;
-        self.last_seal = false;
+        self.ends_with_proof = false;
         Ok(())
     }
 
-    /// Syncs a pending seal and clears the clean mark.
+    /// Syncs a pending proof frame and clears the clean mark.
     fn before_frame(&mut self) -> Result<(), WriteError> {
         self.check_not_poisoned()?;
-        if self.last_seal && self.segment.is_dirty() {
+        if self.ends_with_proof && self.segment.is_dirty() {
             self.sync_segment()?;
         }
         if self.clean_mark {
@@ -228,14 +228,14 @@ impl<S: Storage> LogWriter<S> {
         result
     }
 
-    /// Writes a seal at the end, unless the last frame is one or there is no room for it. Not synced by this call.
-    pub fn seal(&mut self) -> Result<(), WriteError> {
-        let result = self.try_seal();
+    /// Writes a proof frame at the end, unless the last frame is one or there is no room for it. Not synced by this call.
+    pub fn write_proof(&mut self) -> Result<(), WriteError> {
+        let result = self.try_write_proof();
         self.poison_if_fatal(result)
     }
 
-    fn try_seal(&mut self) -> Result<(), WriteError> {
-        if self.last_seal {
+    fn try_write_proof(&mut self) -> Result<(), WriteError> {
+        if self.ends_with_proof {
             return self.check_not_poisoned().map_err(WriteError::Fatal);
         }
         self.before_frame()?;
@@ -244,13 +244,13 @@ impl<S: Storage> LogWriter<S> {
             lsn: self.written,
             synced: self.synced,
             count: 0,
-            seal: true,
+            is_proof: true,
         };
-        self.last_seal = self.segment.write_seal(&header).map_err(WriteError::Retry)?;
+        self.ends_with_proof = self.segment.write_proof(&header).map_err(WriteError::Retry)?;
         Ok(())
     }
 
-    /// Shuts down cleanly: sync, seal, sync, clean mark.
+    /// Shuts down cleanly: sync, proof frame, sync, clean mark.
     pub fn shut_down(&mut self) -> Result<(), WriteError> {
         let result = self.try_shut_down();
         self.poison_if_fatal(result)
@@ -259,7 +259,7 @@ impl<S: Storage> LogWriter<S> {
     fn try_shut_down(&mut self) -> Result<(), WriteError> {
         self.check_not_poisoned()?;
         self.sync_segment()?;
-        self.try_seal()?;
+        self.try_write_proof()?;
         self.sync_segment()?;
         let end = self.written;
         // Set first: a failed update may have written the mark to one copy.
@@ -290,7 +290,7 @@ impl<S: Storage> LogWriter<S> {
         self.synced
     }
 
-    /// Whether any frame, including a seal, is unsynced.
+    /// Whether any frame, including a proof frame, is unsynced.
     pub fn is_dirty(&self) -> bool {
         self.segment.is_dirty()
     }

@@ -17,9 +17,9 @@ def record(lsn, value_bytes):
     return length + struct.pack("<I", zlib.crc32(length + rest)) + rest
 
 
-def frame(salt, lsn, mark, records, seal=False):
+def frame(salt, lsn, mark, records, proof=False):
     payload = b"".join(records)
-    head = b"IFRM" + struct.pack("<IQQI", len(payload), lsn, mark, len(records) | seal << 31)
+    head = b"IFRM" + struct.pack("<IQQI", len(payload), lsn, mark, len(records) | proof << 31)
     whole = head + struct.pack("<I", zlib.crc32(salt + head)) + payload
     return whole + bytes(-len(whole) % 8)
 
@@ -57,14 +57,14 @@ def main():
         header_page(0, a, 0, 0),
         frame(a, 0, 0, records[0:1]),
         frame(a, ends[1], ends[1], records[1:2]),
-        frame(a, ends[2], ends[2], [], seal=True),
+        frame(a, ends[2], ends[2], [], proof=True),
         frame(a, ends[2], ends[2], records[2:3]),
     ]
     predecessor = (0, ends[3], zlib.crc32(b"".join(records[:3])))
     second = [
         header_page(ends[3], b, 7, 0x0102030405060708, predecessor),
         frame(b, ends[3], ends[3], records[3:4]),
-        frame(b, ends[4], ends[4], [], seal=True),
+        frame(b, ends[4], ends[4], [], proof=True),
     ]
     out = [
         "# The two segments of the sample log in src/writer/tests.rs, made by sample_log.py. A line is bytes in hex; a",

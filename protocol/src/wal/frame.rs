@@ -6,7 +6,7 @@
 //! | 4 | 4 | payload length (whole records) |
 //! | 8 | 8 | lsn of the first record |
 //! | 16 | 8 | synced lsn: the written position when the last successful sync was *called* |
-//! | 24 | 4 | record count; bit 31 = seal |
+//! | 24 | 4 | record count; bit 31 = proof frame |
 //! | 28 | 4 | CRC-32 over the segment's 8 salt bytes, then bytes 0–27 |
 //! | 32 | … | records; frames start at multiples of 8, padding is zero |
 //!
@@ -22,7 +22,7 @@ pub const FRAME_ALIGN: u64 = 8;
 /// The first four bytes of a frame.
 pub const MAGIC: [u8; 4] = *b"IFRM";
 
-const SEAL: u32 = 1 << 31;
+const PROOF: u32 = 1 << 31;
 
 /// A segment's random input to its frame header checksums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -39,8 +39,8 @@ pub struct FrameHeader {
     pub synced: Lsn,
     /// How many records follow, below 2^31.
     pub count: u32,
-    /// A seal is an empty frame at the end of an idle log. Its `synced` is durability evidence for the last group.
-    pub seal: bool,
+    /// A proof frame is an empty frame at the end of an idle log. Its `synced` is durability evidence for the last group.
+    pub is_proof: bool,
 }
 
 /// Rounds `bytes` up to a multiple of 8, saturating on overflow.
@@ -49,14 +49,14 @@ pub const fn padded(bytes: u64) -> u64 {
 }
 
 impl FrameHeader {
-    /// The header of a seal at `end`.
-    pub const fn seal(end: Lsn, synced: Lsn) -> Self {
+    /// The header of a proof frame at `end`.
+    pub const fn proof(end: Lsn, synced: Lsn) -> Self {
         FrameHeader {
             payload_bytes: 0,
             lsn: end,
             synced,
             count: 0,
-            seal: true,
+            is_proof: true,
         }
     }
 
@@ -65,13 +65,13 @@ impl FrameHeader {
     /// # Panics
     /// If `count` is 2^31 or more.
     pub fn encode(&self, salt: Salt) -> [u8; FRAME_HEADER_BYTES] {
-        assert!(self.count < SEAL, "a group has fewer than 2^31 records");
+        assert!(self.count < PROOF, "a group has fewer than 2^31 records");
         let mut out = [0; FRAME_HEADER_BYTES];
         out[..4].copy_from_slice(&MAGIC);
         out[4..8].copy_from_slice(&self.payload_bytes.to_le_bytes());
         out[8..16].copy_from_slice(&self.lsn.get().to_le_bytes());
         out[16..24].copy_from_slice(&self.synced.get().to_le_bytes());
-        let count = self.count | if self.seal { SEAL } else { 0 };
+        let count = self.count | if self.is_proof { PROOF } else { 0 };
         out[24..28].copy_from_slice(&count.to_le_bytes());
         let crc = header_crc(salt, &out[..28]);
         out[28..].copy_from_slice(&crc.to_le_bytes());
@@ -90,8 +90,8 @@ impl FrameHeader {
             payload_bytes: u32_at(bytes, 4),
             lsn: Lsn::new(u64_at(bytes, 8)),
             synced: Lsn::new(u64_at(bytes, 16)),
-            count: count & !SEAL,
-            seal: count & SEAL != 0,
+            count: count & !PROOF,
+            is_proof: count & PROOF != 0,
         })
     }
 

@@ -151,7 +151,7 @@ fn frames() {
         lsn,
         synced,
         count: 2,
-        seal: false,
+        is_proof: false,
     };
 
     let golden = bytes("frame", "group");
@@ -175,12 +175,12 @@ fn frames() {
     assert_eq!(read, [(0, parts[0].clone()), (24, parts[1].clone())]);
 
     let end = Lsn::new(1066);
-    let seal = bytes("frame", "seal");
+    let proof = bytes("frame", "proof");
     assert_eq!(group.end(), Some(end));
-    assert_eq!(seal, FrameHeader::seal(end, end).encode(SALT));
+    assert_eq!(proof, FrameHeader::proof(end, end).encode(SALT));
     assert_eq!(
-        FrameHeader::decode(&seal, SALT),
-        Some(FrameHeader::seal(end, end))
+        FrameHeader::decode(&proof, SALT),
+        Some(FrameHeader::proof(end, end))
     );
     assert_eq!(load("frame").len(), 2);
 }

@@ -88,7 +88,7 @@ proptest! {
             lsn: first,
             synced: first,
             count: u32::try_from(parts.len()).unwrap(),
-            seal: false,
+            is_proof: false,
         };
         prop_assert_eq!(FrameHeader::decode(&header.encode(Salt(salt)), Salt(salt)), Some(header));
         prop_assert_eq!(header.end(), Some(at));
@@ -132,7 +132,7 @@ proptest! {
             lsn: first,
             synced: first,
             count,
-            seal: false,
+            is_proof: false,
         };
         let mut ends: Vec<usize> = ends.iter().map(|end| end.index(payload.len() + 1)).collect();
         ends.push(payload.len());
@@ -148,10 +148,10 @@ proptest! {
 
     #[test]
     fn frame_headers(
-        numbers in (any::<u32>(), number(), number(), 0..1u32 << 31), seal in any::<bool>(), salts in any::<[[u8; 8]; 2]>()
+        numbers in (any::<u32>(), number(), number(), 0..1u32 << 31), is_proof in any::<bool>(), salts in any::<[[u8; 8]; 2]>()
     ) {
         let (payload_bytes, at, synced, count) = numbers;
-        let header = FrameHeader { payload_bytes, lsn: Lsn::new(at), synced: Lsn::new(synced), count, seal };
+        let header = FrameHeader { payload_bytes, lsn: Lsn::new(at), synced: Lsn::new(synced), count, is_proof };
         let bytes = header.encode(Salt(salts[0]));
         prop_assert_eq!(FrameHeader::decode(&bytes, Salt(salts[0])), Some(header));
         // A header with another segment's salt is invalid.

@@ -3,7 +3,7 @@
 //! While the wal thread writes and syncs one group, the next one collects in the batch. A group has no minimum size: it
 //! contains whatever arrived during the last sync. A cluster adds a [`CommitDelay`].
 //!
-//! A *seal* is a frame without records that proves that the last group was synced. See [`Commit::seal_if_due`].
+//! A *proof frame* is a frame without records that proves that the last group was synced. See [`Commit::write_proof_if_due`].
 
 use std::time::{Duration, Instant};
 
@@ -14,8 +14,8 @@ use idem_wal::thread::{Job, Policy, WalThread};
 use super::commit_delay::CommitDelay;
 use idem_store::StoreLog;
 
-/// Idle time after the last record before a seal is written.
-const SEAL_AFTER: Duration = Duration::from_millis(100);
+/// Idle time after the last record before a proof frame is written.
+const PROOF_AFTER: Duration = Duration::from_millis(100);
 
 /// Maximum capacity of a reused buffer, so that one huge value does not pin its memory.
 const BUFFER_KEPT_MAX: usize = 9 << 20;
@@ -23,16 +23,16 @@ const BUFFER_KEPT_MAX: usize = 9 << 20;
 /// The core's handle to the wal thread.
 pub(super) struct Commit {
     wal: WalThread,
-    /// The number of groups and seals in flight.
+    /// The number of groups and proof frames in flight.
     in_flight: usize,
     /// The time at which they were submitted.
     submitted_at: Instant,
     /// The empty buffer for the next group.
     buffer: Vec<u8>,
-    /// The groups in flight need a seal.
-    seal_follows: bool,
-    /// The time of the next seal. New records postpone it.
-    seal_at: Option<Instant>,
+    /// The groups in flight need a proof frame.
+    proof_follows: bool,
+    /// The time of the next proof frame. New records postpone it.
+    proof_at: Option<Instant>,
     delay: Option<CommitDelay>,
     closing: bool,
     closed: Option<Result<(), String>>,
@@ -46,8 +46,8 @@ impl Commit {
             in_flight: 0,
             submitted_at: Instant::now(),
             buffer: Vec::new(),
-            seal_follows: false,
-            seal_at: None,
+            proof_follows: false,
+            proof_at: None,
             delay: None,
             closing: false,
             closed: None,
@@ -64,7 +64,7 @@ impl Commit {
         self.delay.filter(|_| self.is_free())
     }
 
-    /// The age of the groups or the seal in flight, or zero.
+    /// The age of the groups or the proof frame in flight, or zero.
     pub(super) fn busy_for(&self) -> Duration {
         match self.in_flight {
             0 => Duration::ZERO,
@@ -85,13 +85,13 @@ impl Commit {
         }
         let open = log.batch.take(std::mem::take(&mut self.buffer));
         let mut groups = log.closed.drain(..).chain(open).peekable();
-        self.seal_follows = false;
+        self.proof_follows = false;
         self.submitted_at = now;
         while let Some(mut group) = groups.next() {
             group.followed = groups.peek().is_some();
             if !group.clock_only {
-                self.seal_at = Some(now + SEAL_AFTER);
-                self.seal_follows = true;
+                self.proof_at = Some(now + PROOF_AFTER);
+                self.proof_follows = true;
             }
             self.in_flight += 1;
             before_write(&mut group);
@@ -101,7 +101,7 @@ impl Commit {
         true
     }
 
-    /// Records that the wal thread finished a group (with its buffer) or a seal (without one).
+    /// Records that the wal thread finished a group (with its buffer) or a proof frame (without one).
     pub(super) fn returned(&mut self, buffer: Option<Vec<u8>>, now: Instant) {
         assert!(
             self.in_flight > 0,
@@ -112,33 +112,33 @@ impl Commit {
             buffer.clear();
             buffer.shrink_to(BUFFER_KEPT_MAX);
             self.buffer = buffer;
-            // Count from the end of the sync. Otherwise a slow disk makes the seal due immediately, and a single
+            // Count from the end of the sync. Otherwise a slow disk makes the proof frame due immediately, and a single
             // client's next command waits for two syncs.
-            if self.seal_follows {
-                self.seal_at = Some(now + SEAL_AFTER);
+            if self.proof_follows {
+                self.proof_at = Some(now + PROOF_AFTER);
             }
         }
     }
 
-    /// Seals the log 100 ms after the last record, once that record is synced.
-    pub(super) fn seal_if_due(&mut self, log: &mut StoreLog, synced: Lsn, now: Instant) {
-        if self.seal_at.is_none_or(|at| now < at) || !self.is_free() || log.has_group() {
+    /// Writes a proof frame 100 ms after the last record, once that record is synced.
+    pub(super) fn write_proof_if_due(&mut self, log: &mut StoreLog, synced: Lsn, now: Instant) {
+        if self.proof_at.is_none_or(|at| now < at) || !self.is_free() || log.has_group() {
             return;
         }
         let batch = &mut log.batch;
         if synced >= batch.appended() {
-            self.seal_at = None;
-            if batch.take_seal() {
+            self.proof_at = None;
+            if batch.take_proof() {
                 self.in_flight += 1;
                 self.submitted_at = now;
-                self.wal.send(Job::Seal);
+                self.wal.send(Job::WriteProof);
             }
         }
     }
 
-    /// The next time to call [`Commit::seal_if_due`]. It must also be called after every wal event.
+    /// The next time to call [`Commit::write_proof_if_due`]. It must also be called after every wal event.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.seal_at
+        self.proof_at
     }
 
     /// Changes the sync policy for later groups. The wal thread syncs the earlier groups immediately.
@@ -155,7 +155,7 @@ impl Commit {
         }
     }
 
-    /// Closes the log: sync, seal, sync, clean mark. All groups must be finished.
+    /// Closes the log: sync, proof frame, sync, clean mark. All groups must be finished.
     pub(super) fn shut_down(&mut self) {
         assert!(self.is_free(), "a group is still with the wal thread");
         self.closing = true;

@@ -145,7 +145,7 @@ impl Core {
 
     /// The time of the next [`Event::Timer`].
     fn next_deadline(&self, now: Instant) -> Instant {
-        let seal_at = self
+        let proof_at = self
             .backend
             .as_ref()
             .and_then(|backend| backend.commit.deadline());
@@ -158,7 +158,7 @@ impl Core {
             .filter(|at| *at > now || self.log.has_group());
         delay
             .into_iter()
-            .fold(self.timers.next(seal_at, now), Instant::min)
+            .fold(self.timers.next(proof_at, now), Instant::min)
     }
 
     /// Whether a group is waiting and the wal thread can accept it.

@@ -106,7 +106,7 @@ impl Serving<'_> {
                 }
                 self.progress(written, synced);
             }
-            WalEvent::Sealed { synced } => {
+            WalEvent::ProofWritten { synced } => {
                 commit.returned(None, now);
                 self.progress(self.node.written(), synced.max(self.node.synced()));
             }
@@ -203,7 +203,7 @@ impl Serving<'_> {
         self.state.clients.barrier_moved(self.node.barrier(time));
     }
 
-    /// Starts the work that any event can make due: replication, moves, the store and seal frames.
+    /// Starts the work that any event can make due: replication, moves, the store and proof frames.
     fn start_due_work(&mut self, now: Instant) {
         if self.state.role.needs_ticks() {
             self.read_links();
@@ -216,7 +216,7 @@ impl Serving<'_> {
             log.waits_for_spare() || log.batch.needs_spare_soon() || self.state.store.lacks_space(),
         );
         self.state.stats.set_log_stalled(log.has_disk_error());
-        backend.commit.seal_if_due(log, self.node.synced(), now);
+        backend.commit.write_proof_if_due(log, self.node.synced(), now);
     }
 
     pub(super) fn advance_shard(&mut self) {

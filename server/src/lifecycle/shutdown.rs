@@ -1,4 +1,4 @@
-//! Ends a run: the server answers commands in flight, syncs, seals the log, syncs again and writes the clean mark.
+//! Ends a run: the server answers commands in flight, syncs, writes a proof frame, syncs again and writes the clean mark.
 //!
 //! Every step has a timeout. The server drops the remaining clients after `GRACE`, or on a second signal. The shutdown
 //! fails if the disk needs more than `CLOSE_WITHIN`.

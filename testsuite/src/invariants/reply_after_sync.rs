@@ -60,7 +60,7 @@ mod tests {
     use crate::trace::parse;
 
     const WRITE: &str = "1 0.1 pwrite64(7</d/wal/00000000000000000064.wal>, \"\"..., 96, 4064) = 96 <0.1>\n";
-    const SEAL: &str = "1 0.1 pwrite64(7</d/wal/00000000000000000064.wal>, \"\"..., 32, 4160) = 32 <0.1>\n";
+    const PROOF: &str = "1 0.1 pwrite64(7</d/wal/00000000000000000064.wal>, \"\"..., 32, 4160) = 32 <0.1>\n";
     const SYNC: &str = "1 0.2 fdatasync(7</d/wal/00000000000000000064.wal>) = 0 <0.1>\n";
     const FAILED: &str =
         "1 0.2 fdatasync(7</d/wal/00000000000000000064.wal>) = -1 EIO (Input/output error) <0.1>\n";
@@ -73,7 +73,7 @@ mod tests {
         for (lines, violations) in [
             (&[WRITE, SYNC, SEND][..], 0),
             (&[SEND], 0),
-            (&[WRITE, SYNC, SEAL, SEND], 0),
+            (&[WRITE, SYNC, PROOF, SEND], 0),
             (&[WRITE, BEGUN, RETURNED, SEND], 0),
             (&[WRITE, SEND, SYNC], 1),
             (&[SYNC, WRITE, SEND], 1),

@@ -38,7 +38,7 @@ fn members_get_a_record_before_the_primary_writes_it_and_its_reply_still_waits()
     let cluster = Cluster::patient();
     let primary = &cluster[cluster.primary()];
     let (log, mut client) = (primary.dir.path().join("strace"), primary.client());
-    // A seal can reach the stalled thread first, and then keeps the group from being submitted.
+    // A proof frame can reach the stalled thread first, and then keeps the group from being submitted.
     wait_until("both members have an unwritten record", || {
         let stall = Strace::attach_thread(primary.server().pid(), "wal", &log, &["pwrite64:delay_enter=60s"]);
         send(&mut client, "INCR n");

@@ -144,7 +144,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     Ok(gaps.finish())
 }
 
-/// Prints the selected records. A group and its seal are printed only if one of the group's records is selected.
+/// Prints the selected records. A group and its proof frame are printed only if one of the group's records is selected.
 struct Printer<'a> {
     args: &'a Args,
     /// The offset and header of the current group, until it is printed.
@@ -154,7 +154,7 @@ struct Printer<'a> {
 
 impl Printer<'_> {
     fn frame(&mut self, frame: &FrameInfo<'_>, out: &mut Output) -> Result<()> {
-        if !frame.header.seal {
+        if !frame.header.is_proof {
             self.frame = Some((frame.offset, frame.header));
         } else if self.frame.is_none() {
             print_frame(frame.file, frame.offset, &frame.header, out)?;
@@ -177,7 +177,7 @@ impl Printer<'_> {
 }
 
 fn print_frame(file: &str, offset: u64, header: &FrameHeader, out: &mut Output) -> Result<()> {
-    let kind = if header.seal { "seal" } else { "group" };
+    let kind = if header.is_proof { "seal" } else { "group" };
     let (lsn, synced, records, bytes) = (
         header.lsn.get(),
         header.synced.get(),

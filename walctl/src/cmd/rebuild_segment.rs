@@ -265,7 +265,7 @@ impl Replacement {
             lsn: record.lsn,
             synced: record.lsn,
             count: 1,
-            seal: false,
+            is_proof: false,
         };
         let padding_bytes = record.bytes.len().next_multiple_of(8) - record.bytes.len();
         self.file.write_all(&header.encode(self.salt))?;
@@ -277,8 +277,8 @@ impl Replacement {
 
     fn finish(mut self) -> io::Result<()> {
         self.file
-            .write_all(&FrameHeader::seal(self.end, self.end).encode(self.salt))?;
-        // Without room for another seal, the verdict would report the segment as truncated.
+            .write_all(&FrameHeader::proof(self.end, self.end).encode(self.salt))?;
+        // Without room for another proof frame, the verdict would report the segment as truncated.
         self.file.write_all(&[0; FRAME_HEADER_BYTES])?;
         self.file.into_inner()?.sync_all()
     }

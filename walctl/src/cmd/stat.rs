@@ -67,7 +67,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         && let Some(event) = log.next()?
     {
         match event {
-            Event::Frame(frame) if frame.header.seal => stats.seals += 1,
+            Event::Frame(frame) if frame.header.is_proof => stats.proofs += 1,
             Event::Frame(frame) => {
                 stats.group_records.add(frame.header.count.into());
                 stats.group_bytes.add(frame.header.payload_bytes.into());
@@ -118,7 +118,7 @@ impl Distribution {
 struct Stats {
     top: usize,
     total: Count,
-    seals: u64,
+    proofs: u64,
     by_opcode: BTreeMap<u8, Count>,
     by_db: BTreeMap<u8, Count>,
     by_key: HashMap<(u8, Vec<u8>), Count>,
@@ -200,7 +200,7 @@ impl Stats {
             by_time: self.by_time,
             time_step_ms: self.time_step_ms,
             groups: self.group_records.0.len(),
-            seals: self.seals,
+            seals: self.proofs,
             record_bytes: BTreeMap::from(self.record_bytes.quantiles()),
             group_records: BTreeMap::from(self.group_records.quantiles()),
             group_bytes: BTreeMap::from(self.group_bytes.quantiles()),
@@ -212,10 +212,10 @@ impl Stats {
 impl Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Count { records, bytes } = self.total;
-        let (groups, seals) = (self.group_records.0.len(), self.seals);
+        let (groups, proofs) = (self.group_records.0.len(), self.proofs);
         writeln!(
             f,
-            "{records} records, {bytes} bytes, {groups} groups, {seals} seals"
+            "{records} records, {bytes} bytes, {groups} groups, {proofs} seals"
         )?;
         for (title, distribution) in [
             ("bytes per record", &self.record_bytes),

@@ -54,11 +54,11 @@ pub(super) fn diagnose(
     inspect().unwrap_or_else(|error| gap(Cause::Unreadable, &error.to_string()))
 }
 
-/// Whether `error` at `offset` shows that the file was truncated. Segments are preallocated, and only a seal can fill one.
-pub(super) fn is_truncated(offset: u64, error: Option<FrameError>, after_seal: bool) -> bool {
+/// Whether `error` at `offset` shows that the file was truncated. Segments are preallocated, and only a proof frame can fill one.
+pub(super) fn is_truncated(offset: u64, error: Option<FrameError>, after_proof: bool) -> bool {
     match error {
         Some(FrameError::PayloadOutsideFile(_)) => true,
-        Some(FrameError::EndOfFile) => !after_seal || offset <= SEGMENT_HEADER_BYTES as u64,
+        Some(FrameError::EndOfFile) => !after_proof || offset <= SEGMENT_HEADER_BYTES as u64,
         _ => false,
     }
 }

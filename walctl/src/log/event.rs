@@ -10,7 +10,7 @@ use idem_protocol::{Deadline, Epoch, Lsn};
 use crate::exit::Exit;
 
 pub(crate) enum Event<'a> {
-    /// A group commit or a seal. Its records follow.
+    /// A group commit or a proof frame. Its records follow.
     Frame(FrameInfo<'a>),
     Record(Entry<'a>),
     Gap(Gap),
@@ -168,7 +168,7 @@ impl Gap {
         Gap { to: Some(to), ..self }
     }
 
-    /// False if the damaged bytes held no record, for example a seal.
+    /// False if the damaged bytes held no record, for example a proof frame.
     pub(crate) fn loses_records(&self) -> bool {
         self.to != Some(self.from)
     }

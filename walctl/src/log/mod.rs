@@ -34,7 +34,7 @@ pub(crate) struct Log {
     segment: Option<SegmentHeader>,
     /// The checksum of the current segment's records so far. `None` after a gap.
     segment_crc: Option<Hasher>,
-    after_seal: bool,
+    after_proof: bool,
     truncated_at: Option<Gap>,
     salvage: bool,
     following: bool,
@@ -52,7 +52,7 @@ impl Log {
             queue: Queue::new(range),
             segment: None,
             segment_crc: None,
-            after_seal: false,
+            after_proof: false,
             truncated_at: None,
             salvage: false,
             following: false,
@@ -149,7 +149,7 @@ impl Log {
                 segments_left,
             }) => {
                 let gap = damage::diagnose(&self.source, &file, offset, lsn, stop);
-                if segments_left == 0 && damage::is_truncated(offset, stop, self.after_seal) {
+                if segments_left == 0 && damage::is_truncated(offset, stop, self.after_proof) {
                     self.truncated_at
                         .get_or_insert(Gap::truncated(&gap.file, offset, lsn));
                 }
@@ -183,7 +183,7 @@ impl Log {
             Some(crc) if !damaged => crc.update(&self.queue.payload),
             _ => self.segment_crc = None,
         }
-        self.after_seal = header.seal;
+        self.after_proof = header.is_proof;
         self.queue.push_frame(header, damaged);
     }
 

@@ -240,11 +240,14 @@ fn rot_in_the_middle() -> Files {
     files
 }
 
-/// The last group and its seal are zeroed. The clean mark proves that they existed.
+/// The last group and its proof frame are zeroed. The clean mark proves that they existed.
 fn rot_at_the_end() -> Files {
     let mut files = clean();
     let segment = newest(&mut files);
-    let (at, _) = *frames(segment).iter().rfind(|(_, frame)| !frame.seal).unwrap();
+    let (at, _) = *frames(segment)
+        .iter()
+        .rfind(|(_, frame)| !frame.is_proof)
+        .unwrap();
     segment[at..].fill(0);
     files
 }

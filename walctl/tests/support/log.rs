@@ -109,15 +109,15 @@ impl TestLog {
         end
     }
 
-    /// Writes and syncs a seal.
-    pub fn seal(&mut self) {
+    /// Writes and syncs a proof frame.
+    pub fn write_proof(&mut self) {
         let opened = self.opened.as_mut().unwrap();
-        assert!(opened.batch.take_seal());
-        opened.writer.seal().unwrap();
+        assert!(opened.batch.take_proof());
+        opened.writer.write_proof().unwrap();
         opened.writer.sync().unwrap();
     }
 
-    /// Seals the log and writes the clean mark.
+    /// Writes a proof frame and the clean mark.
     pub fn shut_down(&mut self) {
         self.opened.as_mut().unwrap().writer.shut_down().unwrap();
         self.opened = None;
@@ -204,7 +204,7 @@ pub fn sample() -> TestLog {
         ),
         (20, 3, pending(b"pay:2", 86_400_020, b"fp-2", b"worker-2")),
     ]);
-    log.seal();
+    log.write_proof();
     let fields = [(&b"name"[..], &b"Ada"[..]), (b"born", b"1815")];
     log.group(&[
         (

@@ -228,11 +228,11 @@ pub fn random_log(seed: u64, groups: u64) -> TestLog {
             .collect();
         log.group(&records);
         match rng.below(12) {
-            // The writer does not seal a group of Clock records.
+            // The writer writes no proof frame after a group of Clock records.
             0 if records
                 .iter()
                 .all(|(_, _, record)| matches!(record, Record::Clock)) => {}
-            0 => log.seal(),
+            0 => log.write_proof(),
             1 => log.reopen(),
             2 | 3 if in_progress.is_none() => {
                 let seal = Record::Seal { nonce: seed };

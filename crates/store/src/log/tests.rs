@@ -17,7 +17,7 @@ fn log(segment: u64, free: u64, spares: &[u64]) -> StoreLog {
         segment_bytes: 8192 + free * MIB,
         offset: 8192,
         lsn: Lsn::new(100),
-        last_seal: false,
+        ends_with_proof: false,
         last_record_crc: 0,
         log_time: UnixMs::ZERO,
     };

@@ -14,8 +14,8 @@ pub struct Position {
     pub offset: u64,
     /// The log's end.
     pub lsn: Lsn,
-    /// Whether its last frame is a seal.
-    pub last_seal: bool,
+    /// Whether its last frame is a proof frame.
+    pub ends_with_proof: bool,
     /// CRC of the record that ends at `lsn`, 0 at lsn 0.
     pub last_record_crc: u32,
     /// Time of that record.
@@ -30,7 +30,7 @@ impl Position {
             segment_bytes,
             offset: SEGMENT_HEADER_BYTES as u64,
             lsn: first,
-            last_seal: false,
+            ends_with_proof: false,
             last_record_crc: 0,
             log_time: UnixMs::ZERO,
         }
@@ -68,7 +68,7 @@ pub struct Group {
     pub count: u32,
     /// CRC-32 of the record bytes alone.
     pub crc: u32,
-    /// The group holds only Clock records and needs no seal.
+    /// The group holds only Clock records and needs no proof frame.
     pub clock_only: bool,
     /// The epochs that begin in this group.
     pub epochs: Vec<HistoryEntry>,

@@ -1,4 +1,4 @@
-//! Placement tests. Frames never overlap, stay inside their file, and leave room for a seal.
+//! Placement tests. Frames never overlap, stay inside their file, and leave room for a proof frame.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ fn started(group_bytes_max: u64) -> Batch {
     batch
 }
 
-/// The value length whose frame and seal exactly fill `free` bytes.
+/// The value length whose frame and proof frame exactly fill `free` bytes.
 fn filling(free: u64) -> usize {
     usize::try_from(free - 64 - PUT_OVERHEAD).unwrap()
 }
@@ -172,18 +172,18 @@ fn time_going_back_is_a_bug() {
 }
 
 #[test]
-fn no_seal_follows_a_seal_or_clock_records() {
+fn no_proof_follows_a_proof_or_clock_records() {
     let mut batch = started(1 << 20);
     append(&mut batch, 1).unwrap();
-    assert!(!batch.take_seal(), "records are waiting");
+    assert!(!batch.take_proof(), "records are waiting");
     batch.take(Vec::new()).unwrap();
-    assert!(batch.take_seal());
-    assert!(!batch.take_seal(), "the last frame is a seal");
+    assert!(batch.take_proof());
+    assert!(!batch.take_proof(), "the last frame is a proof frame");
     batch.reserve(24).unwrap();
     batch.append(UnixMs::new(9), 0, &Record::Clock);
     let group = batch.take(Vec::new()).unwrap();
     assert!(group.clock_only);
-    assert!(!batch.take_seal(), "only a Clock record followed the seal");
+    assert!(!batch.take_proof(), "only a Clock record followed the proof");
 }
 
 #[test]
@@ -207,7 +207,7 @@ enum Step {
     ReserveOnly(u64),
     Clock,
     Take,
-    Seal,
+    Proof,
     Spare(u64),
 }
 
@@ -218,7 +218,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0_u64..9000).prop_map(Step::ReserveOnly),
         1 => Just(Step::Clock),
         4 => Just(Step::Take),
-        2 => Just(Step::Seal),
+        2 => Just(Step::Proof),
         2 => prop_oneof![Just(6000_u64), 5000_u64..20000].prop_map(|bytes| Step::Spare(bytes / 8 * 8)),
     ]
 }
@@ -248,13 +248,13 @@ impl Files {
         if !holds_record {
             *length = (*length).max(*used + 32);
         }
-        assert!(*used + 32 <= *length, "frame and seal at {used} of {length}");
+        assert!(*used + 32 <= *length, "frame and proof at {used} of {length}");
     }
 
-    fn seal(&mut self) {
+    fn write_proof(&mut self) {
         let used = self.used.get_mut(&self.current).unwrap();
         *used += 32;
-        assert!(*used <= self.lengths[&self.current], "seal beyond the file");
+        assert!(*used <= self.lengths[&self.current], "proof beyond the file");
     }
 }
 
@@ -267,7 +267,7 @@ proptest! {
         let mut files = Files::default();
         files.lengths.insert(Lsn::ZERO, 6000);
         files.used.insert(Lsn::ZERO, 4096);
-        let (mut holds_record, mut end, mut number, mut sealed) = (false, Lsn::ZERO, 0, true);
+        let (mut holds_record, mut end, mut number, mut proven) = (false, Lsn::ZERO, 0, true);
         for step in steps {
             match step {
                 Step::Append(bytes) => {
@@ -292,14 +292,14 @@ proptest! {
                         prop_assert_eq!(crc32fast::hash(records), group.crc);
                         prop_assert!(group.bytes[32 + records.len()..].iter().all(|byte| *byte == 0));
                         files.frame(group.first, widen(group.bytes.len()), group.placement, holds_record);
-                        (holds_record, end, sealed) = (true, group.end, false);
+                        (holds_record, end, proven) = (true, group.end, false);
                     }
                 }
-                Step::Seal => {
-                    if batch.take_seal() {
-                        prop_assert!(!sealed, "two seals in a row");
-                        files.seal();
-                        sealed = true;
+                Step::Proof => {
+                    if batch.take_proof() {
+                        prop_assert!(!proven, "two proof frames in a row");
+                        files.write_proof();
+                        proven = true;
                     }
                 }
                 Step::Spare(bytes) => {

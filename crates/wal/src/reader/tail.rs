@@ -12,7 +12,7 @@ use super::segment::{HeaderPage, SegmentReader, Step};
 use crate::storage::durable::list_lsns;
 use crate::storage::{Dir, Storage};
 
-/// Extra bytes per read for frame headers, padding and seals.
+/// Extra bytes per read for frame headers, padding and proof frames.
 const FRAMING_BYTES: u64 = 1024;
 
 /// A position in the stream of record bytes. Every frame is verified before its bytes are returned.
@@ -168,15 +168,15 @@ mod tests {
                     .bytes,
             );
             written(group.end, &stream);
-            if bytes % 2 == 0 && log.batch.take_seal() {
-                log.writer.seal().unwrap();
+            if bytes % 2 == 0 && log.batch.take_proof() {
+                log.writer.write_proof().unwrap();
             }
         }
         stream
     }
 
     #[test]
-    fn follows_the_writer_through_seals_and_rotations() {
+    fn follows_the_writer_through_proofs_and_rotations() {
         let dir = tempfile::tempdir().unwrap();
         let storage = DiskStorage::open(dir.path()).unwrap();
         let mut log = TestLog::create(&storage);

@@ -103,8 +103,8 @@ pub struct Evidence {
     pub successor_crc_differs: bool,
     /// The known durable lsn is above lsn(L).
     pub durable_beyond_end: bool,
-    /// A frame header after L begins at lsn(L): a synced seal is missing.
-    pub seal_missing: bool,
+    /// A frame header after L begins at lsn(L): a synced proof frame is missing.
+    pub proof_missing: bool,
     /// The newest segment holds data but has no valid header copy.
     pub header_lost: bool,
     /// Valid frame headers after L.
@@ -128,7 +128,7 @@ impl Evidence {
                 self.has_successor
                     || self.successor_crc_differs
                     || self.durable_beyond_end
-                    || self.seal_missing
+                    || self.proof_missing
                     || self.header_lost
                     || matches!(self.clean, CleanMark::Above)
             }
@@ -163,7 +163,7 @@ mod tests {
                 has_successor: bits & 16 != 0,
                 successor_crc_differs: bits & 32 != 0,
                 durable_beyond_end: bits & 64 != 0,
-                seal_missing: bits & 128 != 0,
+                proof_missing: bits & 128 != 0,
                 header_lost: bits & 256 != 0,
                 frames_after_end: bits & 512 != 0,
                 junk: bits & 1024 != 0,
@@ -190,7 +190,7 @@ mod tests {
             e.has_successor,
             e.successor_crc_differs,
             e.durable_beyond_end,
-            e.seal_missing,
+            e.proof_missing,
             e.header_lost,
             e.clean == CleanMark::Above,
         ];

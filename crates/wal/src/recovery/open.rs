@@ -276,7 +276,7 @@ fn writer_position(report: &LogReport, end: &LogEnd) -> WriterPosition {
             segment_bytes: end.segment_bytes.max(offset),
             offset,
             lsn: report.end_lsn,
-            last_seal: end.last_seal,
+            ends_with_proof: end.ends_with_proof,
             last_record_crc: end.last_record_crc,
             log_time: report.log_time,
         },

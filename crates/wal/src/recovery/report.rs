@@ -164,10 +164,10 @@ pub struct SegmentSummary {
     pub first: Lsn,
     /// The end lsn of the last valid frame.
     pub end: Lsn,
-    /// The number of valid frames, excluding seals.
+    /// The number of valid frames, excluding proof frames.
     pub frames: u64,
-    /// The number of seals.
-    pub seals: u64,
+    /// The number of proof frames.
+    pub proofs: u64,
     /// The number of records.
     pub records: u64,
     /// The file length.
@@ -191,8 +191,8 @@ pub struct LogEnd {
     pub offset: u64,
     /// CRC of the segment's record bytes up to L.
     pub segment_crc: u32,
-    /// True when the last valid frame before L is a seal.
-    pub last_seal: bool,
+    /// True when the last valid frame before L is a proof frame.
+    pub ends_with_proof: bool,
     /// CRC of the record that ends at L, 0 at lsn 0.
     pub last_record_crc: u32,
     /// The epoch of the last EpochStart below L.

@@ -10,7 +10,7 @@ use crate::error::{FatalError, WriteError};
 use crate::storage::durable::{sync_file, widen, write_all_at, zero_fill};
 use crate::storage::{Dir, Storage};
 
-const SEAL_BYTES: u64 = FRAME_HEADER_BYTES as u64;
+const PROOF_BYTES: u64 = FRAME_HEADER_BYTES as u64;
 
 /// The write position in a segment.
 #[derive(Clone, Copy, Debug)]
@@ -69,7 +69,7 @@ impl<S: Storage> ActiveSegment<S> {
             header.frame_bytes(),
             "a frame is header, records and padding"
         );
-        let needed = self.at.offset + header.frame_bytes() + SEAL_BYTES;
+        let needed = self.at.offset + header.frame_bytes() + PROOF_BYTES;
         if needed > self.at.bytes {
             self.grow(needed, header.lsn)?;
         }
@@ -82,13 +82,13 @@ impl<S: Storage> ActiveSegment<S> {
         Ok(())
     }
 
-    /// Appends a seal. Returns false without writing if there is no room.
-    pub(crate) fn write_seal(&mut self, header: &FrameHeader) -> io::Result<bool> {
+    /// Appends a proof frame. Returns false without writing if there is no room.
+    pub(crate) fn write_proof(&mut self, header: &FrameHeader) -> io::Result<bool> {
         assert!(
-            header.seal && header.payload_bytes == 0,
-            "a seal is an empty frame"
+            header.is_proof && header.payload_bytes == 0,
+            "a proof frame is an empty frame"
         );
-        if self.at.offset + SEAL_BYTES > self.at.bytes {
+        if self.at.offset + PROOF_BYTES > self.at.bytes {
             return Ok(false);
         }
         self.write(&header.encode(self.at.salt))?;

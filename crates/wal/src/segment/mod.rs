@@ -3,7 +3,7 @@
 //! # Invariants
 //!
 //! * A segment is renamed to its `.wal` name only after its header and its zero fill are synced.
-//! * Frames start at multiples of 8, never overlap, and stay inside the file. Every group leaves room for a seal.
+//! * Frames start at multiples of 8, never overlap, and stay inside the file. Every group leaves room for a proof frame.
 //!
 //! [`crate::batch`] plans the placement of frames, and [`crate::reader`] reads them.
 

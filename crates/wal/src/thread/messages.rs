@@ -18,13 +18,13 @@ pub enum Policy {
 pub enum Job {
     /// Write the group, and sync it according to the policy.
     Group(Group),
-    /// Append a seal and sync it.
-    Seal,
+    /// Append a proof frame and sync it.
+    WriteProof,
     /// Sync now.
     Sync,
     /// Change the policy, and sync any unsynced records now.
     Policy(Policy),
-    /// Sync, seal, sync, clean mark; the last job.
+    /// Sync, proof frame, sync, clean mark; the last job.
     ShutDown,
 }
 
@@ -44,8 +44,8 @@ pub enum WalEvent {
         /// The number of records in the group; 0 if the event reports only a sync.
         records: u32,
     },
-    /// A seal is on disk.
-    Sealed {
+    /// A proof frame is on disk.
+    ProofWritten {
         /// The end lsn of the durable data.
         synced: Lsn,
     },

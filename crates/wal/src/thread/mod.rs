@@ -5,7 +5,7 @@
 //!   (two group buffers are swapped: one is being filled while the other is being written)
 //! ```
 //!
-//! The [`Policy`] determines when groups are synced. A seal is synced immediately under every policy.
+//! The [`Policy`] determines when groups are synced. A proof frame is synced immediately under every policy.
 //!
 //! A failed write is retried every 50 ms while later jobs wait ([`WalEvent::Stalled`], then [`WalEvent::Resumed`]). A
 //! full disk is retried without limit. Any other error becomes fatal after 10 s. A failed sync is fatal immediately.

@@ -109,7 +109,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
     ) -> Result<(), String> {
         let done = match &mut job {
             Job::Group(group) => self.writer.write(group),
-            Job::Seal => self.seal(),
+            Job::WriteProof => self.write_proof(),
             Job::Sync | Job::Policy(_) => Ok(()),
             Job::ShutDown => {
                 self.closed = true;
@@ -142,8 +142,8 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
                 }
                 Ok(())
             }
-            Job::Seal => {
-                events(WalEvent::Sealed {
+            Job::WriteProof => {
+                events(WalEvent::ProofWritten {
                     synced: self.writer.synced(),
                 });
                 Ok(())
@@ -155,10 +155,10 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         }
     }
 
-    /// Syncs first, so that the seal's synced mark covers the last group.
-    fn seal(&mut self) -> Result<(), WriteError> {
+    /// Syncs first, so that the proof frame's synced mark covers the last group.
+    fn write_proof(&mut self) -> Result<(), WriteError> {
         self.writer.sync()?;
-        self.writer.seal()?;
+        self.writer.write_proof()?;
         self.writer.sync()?;
         self.unsynced_since = None;
         Ok(())

@@ -153,7 +153,7 @@ fn every_failed_sync_is_fatal() {
             log.writer.sync()?;
             log.write(10)?;
             log.writer.sync()?;
-            log.writer.seal()?;
+            log.writer.write_proof()?;
             log.write(3900)?;
             log.write(3000)?;
             log.writer.shut_down()
@@ -167,7 +167,7 @@ fn every_failed_sync_is_fatal() {
         let (written, synced) = (log.writer.written(), log.writer.synced());
         disk.start_trace();
         assert!(log.writer.sync().is_err(), "a sync must not be retried");
-        assert!(is_fatal(&log.writer.seal()) && is_fatal(&log.writer.shut_down()));
+        assert!(is_fatal(&log.writer.write_proof()) && is_fatal(&log.writer.shut_down()));
         assert_eq!(
             (log.writer.written(), log.writer.synced(), disk.trace()),
             (written, synced, Vec::new())

@@ -12,14 +12,14 @@ fn new_log() -> (SimDisk, TestLog<SimStorage>) {
     (disk, log)
 }
 
-/// Writes groups and a seal, rotates once and shuts down.
+/// Writes groups and a proof frame, rotates once and shuts down.
 fn write_sample_log<S: Storage>(log: &mut TestLog<S>) {
     log.write(5).unwrap();
     log.writer.sync().unwrap();
     log.write(0).unwrap();
     log.writer.sync().unwrap();
-    assert!(log.batch.take_seal());
-    log.writer.seal().unwrap();
+    assert!(log.batch.take_proof());
+    log.writer.write_proof().unwrap();
     log.write(3790).unwrap();
     log.make_spare(SEGMENT_BYTES);
     log.write(100).unwrap();
@@ -141,7 +141,7 @@ fn oversized_records_get_larger_segments() {
         log.writer.shut_down().unwrap();
         let last = parse_log(&disk).pop().unwrap().1.unwrap();
         assert_eq!(last.end, log.batch.appended(), "{record_bytes}");
-        assert!(last.zeros && last.frames.last().unwrap().seal);
+        assert!(last.zeros && last.frames.last().unwrap().is_proof);
     }
 }
 
@@ -188,31 +188,31 @@ fn an_empty_segment_is_extended_and_synced_before_its_first_frame() {
 }
 
 #[test]
-fn a_seal_is_written_once_and_synced_before_the_next_frame() {
+fn a_proof_is_written_once_and_synced_before_the_next_frame() {
     let (disk, mut log) = new_log();
     log.write(1).unwrap();
     log.writer.sync().unwrap();
-    assert!(log.batch.take_seal());
-    log.writer.seal().unwrap();
-    log.writer.seal().unwrap();
+    assert!(log.batch.take_proof());
+    log.writer.write_proof().unwrap();
+    log.writer.write_proof().unwrap();
     let mut group = log.group(1);
     disk.start_trace();
     log.writer.write(&mut group).unwrap();
     assert!(disk.trace()[0].starts_with("sync wal/"), "{:?}", disk.trace());
     let frames = parse_log(&disk).remove(0).1.unwrap().frames;
-    let seals: Vec<bool> = frames.iter().map(|frame| frame.seal).collect();
-    assert_eq!(seals, [false, true, false]);
+    let proofs: Vec<bool> = frames.iter().map(|frame| frame.is_proof).collect();
+    assert_eq!(proofs, [false, true, false]);
     assert_eq!(frames[1].synced, frames[1].lsn);
 }
 
 #[test]
-fn the_clean_mark_is_set_after_the_synced_seal_and_cleared_before_the_next_frame() {
+fn the_clean_mark_is_set_after_the_synced_proof_and_cleared_before_the_next_frame() {
     let (disk, mut log) = new_log();
     log.write(1).unwrap();
     disk.start_trace();
     log.writer.shut_down().unwrap();
     let trace = disk.trace();
-    let seal = trace
+    let proof = trace
         .iter()
         .position(|line| line.starts_with("write wal/"))
         .unwrap();
@@ -224,7 +224,7 @@ fn the_clean_mark_is_set_after_the_synced_seal_and_cleared_before_the_next_frame
         .iter()
         .position(|line| line.starts_with("write control"))
         .unwrap();
-    assert!(seal < sync && sync < mark, "{trace:?}");
+    assert!(proof < sync && sync < mark, "{trace:?}");
     disk.power_loss(&mut |_| 0);
     assert_eq!(parse_control(&disk).clean_end, Some(log.writer.written()));
 

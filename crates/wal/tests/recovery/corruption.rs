@@ -14,7 +14,7 @@ use idem_wal::storage::Dir;
 use idem_wal::storage::sim::{Image, SimDisk, Unsynced};
 
 /// A log of `groups` groups, just before a crash.
-fn log(policy: Policy, sealed: bool, groups: u64) -> (SimDisk, Model) {
+fn log(policy: Policy, proven: bool, groups: u64) -> (SimDisk, Model) {
     let disk = SimDisk::with_page_bytes(512);
     let mut model = Model::default();
     let mut node = Node::start(&disk, policy, 7).unwrap();
@@ -25,8 +25,8 @@ fn log(policy: Policy, sealed: bool, groups: u64) -> (SimDisk, Model) {
         node.group(&mut model, &[begin(&key), complete(&key, &result)])
             .unwrap();
     }
-    if sealed {
-        node.seal(&mut model).unwrap();
+    if proven {
+        node.write_proof(&mut model).unwrap();
     }
     drop(node);
     (disk, model)
@@ -133,15 +133,15 @@ fn each(
 
 fn logs() -> Vec<(String, SimDisk, Model)> {
     let mut all = Vec::new();
-    for (policy, sealed) in [
+    for (policy, proven) in [
         (Policy::Always, false),
         (Policy::Always, true),
         (Policy::No, false),
     ] {
-        let (disk, model) = log(policy, sealed, 7);
+        let (disk, model) = log(policy, proven, 7);
         disk.settle();
         disk.kill();
-        all.push((format!("{policy:?}, sealed {sealed}:"), disk, model));
+        all.push((format!("{policy:?}, proven {proven}:"), disk, model));
     }
     all
 }
@@ -368,7 +368,7 @@ fn every_subset_of_the_unsynced_pages() {
 
 #[test]
 fn sizes_around_a_segment() {
-    // Sizes around the segment capacity, with and without the 64 bytes of frame header and seal.
+    // Sizes around the segment capacity, with and without the 64 bytes of frame header and proof frame.
     let capacity = usize::try_from(crate::node::SEGMENT_BYTES).unwrap() - 4096;
     for size in [
         capacity - 65,

@@ -92,8 +92,8 @@ impl History {
                     self.note(format!("group {from}..{} of {count}", node.writer.written()));
                 }
                 55..68 => {
-                    node.seal(&mut self.model)?;
-                    self.note("seal");
+                    node.write_proof(&mut self.model)?;
+                    self.note("proof");
                 }
                 68..80 if self.policy == Policy::Everysec => {
                     node.sync(&mut self.model)?;

@@ -102,7 +102,7 @@ pub(crate) fn append_frame(disk: &SimDisk, payload: &[u8], change: impl FnOnce(&
         lsn: end,
         synced: end,
         count: 1,
-        seal: false,
+        is_proof: false,
     };
     change(&mut frame);
     put_frame(

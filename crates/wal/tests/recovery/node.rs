@@ -263,15 +263,15 @@ impl Node {
             .map_or(Ok(()), |bytes| self.fetch_spare(bytes))
     }
 
-    /// Writes a seal if the policy has idle seals.
-    pub(crate) fn seal(&mut self, model: &mut Model) -> Result<(), StepError> {
+    /// Writes a proof frame if the policy has idle proof frames.
+    pub(crate) fn write_proof(&mut self, model: &mut Model) -> Result<(), StepError> {
         match self.policy {
             Policy::No => return Ok(()),
             Policy::Everysec => self.sync(model)?,
             Policy::Always => {}
         }
-        if self.batch.take_seal() {
-            self.writer.seal().map_err(step_error)?;
+        if self.batch.take_proof() {
+            self.writer.write_proof().map_err(step_error)?;
             self.sync(model)?;
         }
         Ok(())

@@ -30,7 +30,7 @@ fn f_durable_data_is_damaged() {
     case("the clean mark is above L", true, Row::F, |disk| {
         let name = newest(disk);
         let frames = frames(disk, &name);
-        // The last group and the seal behind it read as zeros.
+        // The last group and the proof frame behind it read as zeros.
         let (at, _) = frames[frames.len() - 2];
         let length = used(disk) - at;
         disk.overwrite(Dir::Wal, &name, at, &vec![0; length]);
@@ -57,19 +57,24 @@ fn f_durable_data_is_damaged() {
         header.predecessor.as_mut().unwrap().crc ^= 1;
         disk.overwrite(Dir::Wal, &name, 0, &header.encode_page());
     });
-    case("a seal is missing before a later frame", false, Row::F, |disk| {
-        let at = used(disk) + 32;
-        let end = end(disk);
-        let payload = record(end, 5_000);
-        let frame = FrameHeader {
-            payload_bytes: u32::try_from(payload.len()).unwrap(),
-            lsn: end,
-            synced: end,
-            count: 1,
-            seal: false,
-        };
-        put_frame(disk, &newest(disk), at, frame, &payload);
-    });
+    case(
+        "a proof frame is missing before a later frame",
+        false,
+        Row::F,
+        |disk| {
+            let at = used(disk) + 32;
+            let end = end(disk);
+            let payload = record(end, 5_000);
+            let frame = FrameHeader {
+                payload_bytes: u32::try_from(payload.len()).unwrap(),
+                lsn: end,
+                synced: end,
+                count: 1,
+                is_proof: false,
+            };
+            put_frame(disk, &newest(disk), at, frame, &payload);
+        },
+    );
     let (disk, model) = log_with_snapshots();
     let name = newest(&disk);
     let from = frames(&disk, &name).first().map_or(4096, |(at, _)| *at);
@@ -293,7 +298,7 @@ fn j_valid_checksums_with_contradictory_contents() {
                 lsn,
                 synced: lsn,
                 count: 1,
-                seal: false,
+                is_proof: false,
             };
             put_frame(
                 disk,

@@ -16,7 +16,7 @@ use idem_wal::storage::{Dir, Storage};
 use crate::logs::{end, log_with_snapshots, segments, set_control, snapshots};
 use crate::node::{Model, Node, Policy, Recovered, begin, begin_key, verify_disk};
 
-/// A closed log with two epochs, several segments, frames of up to three records, seals and a fuzzy snapshot.
+/// A closed log with two epochs, several segments, frames of up to three records, proof frames and a fuzzy snapshot.
 struct Original {
     image: Image,
     model: Model,
@@ -38,7 +38,7 @@ impl Original {
                 if epoch == 1 {
                     node.snapshot_step().unwrap();
                 } else {
-                    node.seal(&mut model).unwrap();
+                    node.write_proof(&mut model).unwrap();
                 }
             }
             node.shut_down(&mut model).unwrap();

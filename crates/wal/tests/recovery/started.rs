@@ -141,7 +141,7 @@ fn e_junk_without_durability_evidence() {
             lsn: end(disk),
             synced: end(disk),
             count: 0,
-            seal: true,
+            is_proof: true,
         };
         disk.overwrite(Dir::Wal, &newest(disk), at, &frame.encode(Salt(*b"othersal")));
     });

@@ -81,8 +81,8 @@ fn a_truncated_newest_segment_causes_a_warning() {
             for length in [at + 32, end, end + 8] {
                 let cut = SimDisk::from_image(&disk.image());
                 cut.truncate(Dir::Wal, &newest(&disk), length);
-                // A file may end directly after a seal, which is only a header.
-                assert_eq!(warns(&cut), !frame.seal, "frame at {at}, cut to {length}");
+                // A file may end directly after a proof frame, which is only a header.
+                assert_eq!(warns(&cut), !frame.is_proof, "frame at {at}, cut to {length}");
             }
         }
     }

@@ -48,7 +48,7 @@ use super::rule::Rule;
 
 pub(super) const TICK_MS: u64 = TICK_EVERY.subsec_millis() as u64;
 
-/// The interval of status reports, expiry and seals.
+/// The interval of status reports, expiry and proof frames.
 const TIMER_MS: u64 = 100;
 
 /// The reason for a restart inside the process.
@@ -322,8 +322,8 @@ impl Process {
         let now = env.boot_time();
         self.end_senders(env, "timed out", |sender| sender.has_timed_out(now))?;
         let log = &mut self.log;
-        if !log.has_work() && env.rng.chance(30) && log.tail.batch.take_seal() {
-            log.writer.seal()?;
+        if !log.has_work() && env.rng.chance(30) && log.tail.batch.take_proof() {
+            log.writer.write_proof()?;
         }
         Ok(())
     }

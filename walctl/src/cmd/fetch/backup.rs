@@ -69,8 +69,8 @@ impl Backup {
         marker::create(path)?;
         let opened = recovery::open(&storage, report, open_params()).context(&dir)?;
         let mut log = LocalLog::new(opened, storage);
-        // A killed fetch leaves no seal, and the next heartbeat may be hours away. A restore would miss the last records.
-        log.seal().context(&dir)?;
+        // A killed fetch leaves no proof frame, and the next heartbeat may be hours away. A restore would miss the last records.
+        log.write_proof().context(&dir)?;
         Ok(Backup {
             dir: path.to_owned(),
             log,
@@ -105,7 +105,7 @@ impl Backup {
                     is_idle = false;
                 }
                 Ok(Step::Time(time)) => {
-                    self.log.seal().context(&dir)?;
+                    self.log.write_proof().context(&dir)?;
                     // A primary that has records sends some between two heartbeats. Its clock may differ from the local one.
                     let age_ms = if is_idle && !link.receiver.follower().has_partial_record() {
                         0
@@ -127,7 +127,7 @@ impl Backup {
                 Err(error) => return Err(error).context(&link.primary),
             }
         }
-        self.log.seal().context(&dir)
+        self.log.write_proof().context(&dir)
     }
 
     /// Renames the directory. The log stays open and locked.

@@ -179,7 +179,7 @@ fn segment_table(report: &LogReport) -> String {
             segment.end.get(),
             segment.records,
             segment.frames,
-            segment.seals,
+            segment.proofs,
             segment.used_bytes,
             segment.file_bytes,
         ];
@@ -237,7 +237,7 @@ fn verdict_json(
     let segments = report.segments.iter().map(|segment| {
         object! {
             file: Dir::Wal.join(&segment.name), first_lsn: segment.first.get(), end_lsn: segment.end.get(),
-            records: segment.records, groups: segment.frames, seals: segment.seals,
+            records: segment.records, groups: segment.frames, seals: segment.proofs,
             used_bytes: segment.used_bytes, file_bytes: segment.file_bytes,
         }
     });

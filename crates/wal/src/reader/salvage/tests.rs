@@ -26,7 +26,7 @@ fn frame() -> (FrameHeader, Vec<u8>, Vec<usize>) {
         lsn: FIRST,
         synced: FIRST,
         count: 4,
-        seal: false,
+        is_proof: false,
     };
     (header, payload, begins)
 }

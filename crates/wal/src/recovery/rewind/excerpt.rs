@@ -90,11 +90,11 @@ impl<F: StorageFile> Excerpt<F> {
         Ok(())
     }
 
-    /// Seals the records, extends the file with zeros to at least `file_bytes`, and syncs it.
+    /// Appends a proof frame, extends the file with zeros to at least `file_bytes`, and syncs it.
     pub(super) fn close(mut self, file_bytes: u64) -> io::Result<()> {
-        // The seal can precede the sync, because recovery ignores the file until it is renamed.
+        // The proof frame can precede the sync, because recovery ignores the file until it is renamed.
         self.buffer
-            .extend(FrameHeader::seal(self.end, self.end).encode(self.salt));
+            .extend(FrameHeader::proof(self.end, self.end).encode(self.salt));
         self.flush()?;
         zero_fill(&self.file, self.offset, file_bytes)?;
         self.file.sync_data()

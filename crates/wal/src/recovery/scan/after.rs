@@ -17,12 +17,12 @@ use crate::storage::{Dir, Storage};
 impl<S: Storage> Scan<'_, S> {
     /// Warns if the newest segment was truncated from outside.
     ///
-    /// The server creates a segment at its full length and leaves room for a seal after every group. The recovery table
+    /// The server creates a segment at its full length and leaves room for a proof frame after every group. The recovery table
     /// does not check for this room, but the operator should know when it is missing.
     pub(super) fn check_length(&mut self, reached: &ScanEnd<S>) {
         let Some(reader) = &reached.reader else { return };
         let left = reader.file_bytes().saturating_sub(reached.offset);
-        let no_room = !reached.last_seal && left < FRAME_HEADER_BYTES as u64;
+        let no_room = !reached.ends_with_proof && left < FRAME_HEADER_BYTES as u64;
         if no_room || matches!(reached.stop, Some(FrameError::PayloadOutsideFile(_))) {
             let message = "the newest segment is truncated; later records may be missing";
             let mut finding = Finding::new(FindingKind::Warning, message);
@@ -130,7 +130,7 @@ impl<S: Storage> Scan<'_, S> {
     fn note_after_end(&mut self, reached: &ScanEnd<S>, after: AfterEnd) -> Option<(Lsn, String)> {
         self.evidence.junk = after.junk;
         self.evidence.frames_after_end = after.first.is_some();
-        self.evidence.seal_missing = after.begins_at_end;
+        self.evidence.proof_missing = after.begins_at_end;
         let what = describe(&reached.stop);
         if after.begins_at_end {
             let message = "a seal is missing before a later frame that begins at the same lsn";
@@ -204,7 +204,7 @@ impl<S: Storage> Scan<'_, S> {
             segment: reached.segment.name,
             offset: reached.offset,
             segment_crc: reached.segment_crc,
-            last_seal: reached.last_seal,
+            ends_with_proof: reached.ends_with_proof,
             last_record_crc: self.last_record_crc,
             epoch: self.epoch,
             unsynced_records: unsynced.map(|frame| frame.records).sum(),

@@ -37,7 +37,7 @@ impl<S: Storage> Scan<'_, S> {
                 offset: 0,
                 is_newest: next.is_none(),
                 segment_crc: 0,
-                last_seal: false,
+                ends_with_proof: false,
                 stop: None,
                 lost_next: None,
                 tail: None,
@@ -72,7 +72,7 @@ impl<S: Storage> Scan<'_, S> {
         };
         let mut reader = SegmentReader::new(self.storage.open(Dir::Wal, &segment.name)?, header)?;
         let mut crc = crc32fast::Hasher::new();
-        let (mut frames, mut seals, mut records) = (0, 0, 0);
+        let (mut frames, mut proofs, mut records) = (0, 0, 0);
         reached.tail = (reached.is_newest && self.options.retain_tail).then(TailImage::default);
         reached.stop = loop {
             let frame = match reader.next_frame()? {
@@ -81,9 +81,9 @@ impl<S: Storage> Scan<'_, S> {
             };
             self.visit_frame(&segment.name, &frame, start, sink);
             crc.update(frame.payload);
-            reached.last_seal = frame.header.seal;
-            frames += u64::from(!frame.header.seal);
-            seals += u64::from(frame.header.seal);
+            reached.ends_with_proof = frame.header.is_proof;
+            frames += u64::from(!frame.header.is_proof);
+            proofs += u64::from(frame.header.is_proof);
             records += u64::from(frame.header.count);
             if let Some(tail) = &mut reached.tail {
                 tail.push_frame(frame.header.lsn, frame.offset, frame.bytes, self.mark)?;
@@ -97,7 +97,7 @@ impl<S: Storage> Scan<'_, S> {
             first: segment.first,
             end: reader.lsn(),
             frames,
-            seals,
+            proofs,
             records,
             file_bytes: segment.file_bytes(),
             used_bytes: reader.offset(),
@@ -149,8 +149,8 @@ impl<S: Storage> Scan<'_, S> {
         if mark < previous {
             contradiction(format!("the synced mark goes back from {previous} to {mark}"));
         }
-        if header.seal != (header.count == 0) {
-            contradiction("the frame is a seal with records or a group without records".into());
+        if header.is_proof != (header.count == 0) {
+            contradiction("the frame is a proof frame with records or a group without records".into());
         }
         self.mark = previous.max(mark);
         while let Some(frame) = self.unsynced.pop_front_if(|frame| frame.end <= self.mark) {

@@ -71,7 +71,7 @@ pub(super) struct ScanEnd<S: Storage> {
     pub(super) lsn: Lsn,
     pub(super) is_newest: bool,
     pub(super) segment_crc: u32,
-    pub(super) last_seal: bool,
+    pub(super) ends_with_proof: bool,
     pub(super) stop: Option<FrameError>,
     /// The name of the next segment, if the log is valid up to that segment and its header is destroyed.
     pub(super) lost_next: Option<String>,

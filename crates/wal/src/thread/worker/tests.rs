@@ -82,7 +82,7 @@ impl Fixture {
                 assert_eq!(sync_usec.is_some(), written == synced);
                 format!("{kind} {written} {synced}")
             }
-            WalEvent::Sealed { synced } => format!("sealed {synced}"),
+            WalEvent::ProofWritten { synced } => format!("proven {synced}"),
             WalEvent::Stalled { .. } => "stalled".to_owned(),
             WalEvent::Resumed => "resumed".to_owned(),
             WalEvent::Closed(result) => format!("closed {}", result.is_ok()),
@@ -221,7 +221,7 @@ fn a_policy_change_syncs_earlier_writes_and_applies_to_later_ones() {
 }
 
 #[test]
-fn everysec_also_syncs_on_request_and_around_a_seal() {
+fn everysec_also_syncs_on_request_and_around_a_proof() {
     let mut fixture = Fixture::new(Policy::Everysec);
     fixture.write().unwrap();
 
@@ -229,9 +229,9 @@ fn everysec_also_syncs_on_request_and_around_a_seal() {
     fixture.submit(Job::Sync).unwrap();
     assert_eq!(fixture.events(), [format!("sync {RECORD} {RECORD}")]);
     fixture.write().unwrap();
-    assert!(fixture.batch.take_seal());
+    assert!(fixture.batch.take_proof());
     fixture.disk.start_trace();
-    fixture.submit(Job::Seal).unwrap();
+    fixture.submit(Job::WriteProof).unwrap();
     let operations: Vec<String> = fixture
         .disk
         .trace()
@@ -239,7 +239,7 @@ fn everysec_also_syncs_on_request_and_around_a_seal() {
         .map(|line| line[..5].to_owned())
         .collect();
     assert_eq!(operations, ["sync ", "write", "sync "]);
-    assert_eq!(fixture.events()[1], format!("sealed {}", 2 * RECORD));
+    assert_eq!(fixture.events()[1], format!("proven {}", 2 * RECORD));
 }
 
 #[test]
