@@ -5,7 +5,7 @@
 use std::{io, thread};
 
 use idem_link::LinkError;
-use idem_link::follower::Step;
+use idem_link::follower::FollowerStep;
 use idem_protocol::repl::Message;
 use idem_protocol::results::{FileId, ListedFile};
 use idem_wal::WriteError::Retry;
@@ -42,7 +42,7 @@ pub(crate) fn download(
     let mut received = Vec::new();
     for listed in batch {
         let size = match receiver.next_step()? {
-            Step::ResultFile { id, size } if id == listed.id => size.min(listed.bytes),
+            FollowerStep::ResultFile { id, size } if id == listed.id => size.min(listed.bytes),
             _ => return Err(LinkError::unexpected_message()),
         };
         let name = results::incoming_name(listed.id);

@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use idem_link::follower::{Follower, Step};
+use idem_link::follower::{Follower, FollowerStep};
 use idem_link::history::{hello, newest_epoch};
 use idem_link::{LinkError, NodeList};
 use idem_protocol::control::{Control, PENDING_INSTALL, Role};
@@ -75,7 +75,7 @@ impl Copied {
     }
 }
 
-/// Receives a copy into `dir/next` after [`Step::FullResync`]. An error removes the partial copy, apart from the
+/// Receives a copy into `dir/next` after [`FollowerStep::FullResync`]. An error removes the partial copy, apart from the
 /// received result files.
 pub fn receive(receiver: &mut Receiver, dir: &Path, params: CopyParams) -> Result<Copied, LinkError> {
     let storage = install::create_next(dir)?;
@@ -146,7 +146,7 @@ fn receive_files(
     // A log is never empty: it begins with an EpochStart.
     let mut end = receiver.primary().durable.min(params.until).max(Lsn::new(1));
     let mut lacking = Files::new();
-    if let Step::Snapshot { start, size } = receiver.next_step()? {
+    if let FollowerStep::Snapshot { start, size } = receiver.next_step()? {
         storage.create_dir(Dir::Snap).map_err(WriteError::Retry)?;
         let file = receiver.receive_file(&storage, Dir::Snap, &snapshot_name(start), size)?;
         sync_file(&storage, &file, Dir::Snap, &snapshot_name(start))?;
@@ -158,13 +158,13 @@ fn receive_files(
             warn: params.warn,
         };
         lacking = transfer.run(dir, start)?;
-        let Step::Continue(_) = receiver.next_step()? else {
+        let FollowerStep::Continue(_) = receiver.next_step()? else {
             return Err(LinkError::unexpected_message());
         };
         control.newest_snapshot = Some(start);
     }
     // The stream begins with a heartbeat. It is read before any slow step, which would distort the offset.
-    let Step::Time(time) = receiver.next_step()? else {
+    let FollowerStep::Time(time) = receiver.next_step()? else {
         return Err(LinkError::unexpected_message());
     };
     control.clock_offset_ms = time.get().cast_signed() - (params.wall_time)().get().cast_signed();
@@ -198,7 +198,7 @@ fn receive_log(
     mut lacking: Files,
 ) -> Result<(), LinkError> {
     while log.end() < end {
-        if let Step::Records(records) = receiver.next_step()? {
+        if let FollowerStep::Records(records) = receiver.next_step()? {
             log.append(&records, end)?;
             for (_, raw) in scan::records(&records).take_while(|(_, raw)| raw.lsn < end) {
                 if let Ok(Record::DropFile { file }) = raw.decode() {
@@ -265,7 +265,7 @@ impl LocalLog {
         )
     }
 
-    /// Writes the records of a [`Step::Records`] that start before `until`. Does not sync.
+    /// Writes the records of a [`FollowerStep::Records`] that start before `until`. Does not sync.
     pub fn append(&mut self, records: &[u8], until: Lsn) -> Result<(), LinkError> {
         for (_, raw) in scan::records(records).take_while(|(_, raw)| raw.lsn < until) {
             if raw.time < self.opened.batch.log_time() {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use idem_link::feeder::HEARTBEAT_EVERY;
-use idem_link::follower::{Follower, Step};
+use idem_link::follower::{Follower, FollowerStep};
 use idem_link::history::{Relation, compare};
 use idem_link::{LinkError, Progress};
 use idem_protocol::repl::{Hello, Message};
@@ -73,10 +73,10 @@ impl Receiver {
     }
 
     /// Waits for the next step, and sends acks meanwhile.
-    pub fn next_step(&mut self) -> Result<Step, LinkError> {
+    pub fn next_step(&mut self) -> Result<FollowerStep, LinkError> {
         loop {
             if let Some(step) = self.buffered_step()? {
-                self.is_copying |= matches!(step, Step::FullResync(_));
+                self.is_copying |= matches!(step, FollowerStep::FullResync(_));
                 self.acknowledge();
                 return Ok(step);
             }
@@ -84,15 +84,15 @@ impl Receiver {
         }
     }
 
-    fn buffered_step(&mut self) -> Result<Option<Step>, LinkError> {
+    fn buffered_step(&mut self) -> Result<Option<FollowerStep>, LinkError> {
         let mut input = self.link.input();
         let step = self.follower.receive(&mut input);
         self.link.consume(self.link.input().len() - input.len());
         step.map_err(|error| self.link.fail(error))
     }
 
-    /// After [`Step::Continue`]: passes the steps that have arrived to `take`, and does not block.
-    pub fn take_steps(&mut self, mut take: impl FnMut(Step)) -> Result<(), LinkError> {
+    /// After [`FollowerStep::Continue`]: passes the steps that have arrived to `take`, and does not block.
+    pub fn take_steps(&mut self, mut take: impl FnMut(FollowerStep)) -> Result<(), LinkError> {
         let is_overdue = self.heard_at.elapsed() >= TIMEOUT;
         // A broken socket is read to its end, which reports the failure.
         let is_broken = self.link.flush().is_err();
@@ -125,7 +125,7 @@ impl Receiver {
         let mut offset = 0;
         let mut synced = 0;
         while offset < size {
-            let Step::FileData(mut bytes) = self.next_step()? else {
+            let FollowerStep::FileData(mut bytes) = self.next_step()? else {
                 return Err(LinkError::unexpected_message());
             };
             bytes.truncate(usize::try_from(size - offset).unwrap_or(usize::MAX));

@@ -6,7 +6,7 @@ use idem_server::clients::OutputBuffer;
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum BufferAction {
     /// Append a reply. Zero bytes represent a suppressed reply.
     Reply { bytes: usize, lsn: u64 },
     /// Move the barrier, possibly backwards.
@@ -15,12 +15,12 @@ enum Step {
     Send(usize),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = BufferAction> {
     prop_oneof![
         4 => (prop_oneof![Just(0_usize), 1..20_usize, 100..40_000_usize], 0..60_u64)
-            .prop_map(|(bytes, lsn)| Step::Reply { bytes, lsn }),
-        3 => (0..60_u64).prop_map(Step::Barrier),
-        3 => prop_oneof![0..50_usize, 0..100_000_usize].prop_map(Step::Send),
+            .prop_map(|(bytes, lsn)| BufferAction::Reply { bytes, lsn }),
+        3 => (0..60_u64).prop_map(BufferAction::Barrier),
+        3 => prop_oneof![0..50_usize, 0..100_000_usize].prop_map(BufferAction::Send),
     ]
 }
 
@@ -37,7 +37,7 @@ proptest! {
         let mut counter = 0_u32;
         for step in steps {
             match step {
-                Step::Reply { bytes, lsn } => {
+                BufferAction::Reply { bytes, lsn } => {
                     highest = highest.max(lsn);
                     for _ in 0..bytes {
                         counter = counter.wrapping_mul(1_103_515_245).wrapping_add(12_345);
@@ -47,13 +47,13 @@ proptest! {
                     }
                     output.mark(Lsn::new(lsn));
                 }
-                Step::Barrier(barrier) => {
+                BufferAction::Barrier(barrier) => {
                     output.release(Lsn::new(barrier));
                     while allowed < written.len() && written[allowed].1 <= barrier {
                         allowed += 1;
                     }
                 }
-                Step::Send(most) => {
+                BufferAction::Send(most) => {
                     let bytes = output.sendable().len().min(most);
                     let chunk: Vec<u8> = output.sendable()[..bytes].to_vec();
                     let expected: Vec<u8> = written[sent..sent + bytes].iter().map(|(byte, _)| *byte).collect();

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use idem_harness::contract::{CaseFile, Connection, Step, Target, command_files, files, run};
+use idem_harness::contract::{CaseFile, CaseStep, Connection, Target, command_files, files, run};
 use idem_protocol::resp::value::Value;
 use idem_testsuite::node_target::NodeTarget;
 
@@ -60,7 +60,7 @@ fn every_case_passes_with_a_stall_before_any_command() {
     for CaseFile { name, cases } in files().into_iter().chain(command_files()) {
         for case in cases {
             // Large values would take most of the time, and such cases have no short deadlines.
-            let is_large = |step: &Step| matches!(step, Step::Send { args, .. } if args.iter().any(|arg| arg.len() > 10_000));
+            let is_large = |step: &CaseStep| matches!(step, CaseStep::Send { args, .. } if args.iter().any(|arg| arg.len() > 10_000));
             if case.steps.iter().any(|(_, step)| is_large(step)) {
                 continue;
             }

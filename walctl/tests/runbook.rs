@@ -42,11 +42,11 @@ fn every_runbook_command_prints_the_documented_output() {
 #[derive(Debug)]
 struct Block {
     logs: Option<Vec<(String, String)>>,
-    commands: Vec<Step>,
+    commands: Vec<RunbookCommand>,
 }
 
 #[derive(Debug)]
-struct Step {
+struct RunbookCommand {
     line: usize,
     words: Vec<String>,
     expected: Vec<String>,
@@ -86,7 +86,7 @@ fn parse(text: &str) -> Result<Vec<Block>, String> {
             }
             blocks.extend(open.take());
         } else if let Some(command) = line.strip_prefix("$ ") {
-            block.commands.push(Step {
+            block.commands.push(RunbookCommand {
                 line: number,
                 words: split(command),
                 expected: Vec::new(),
@@ -151,7 +151,7 @@ impl FakeRoot {
         self.directory.path().join(absolute.trim_start_matches('/'))
     }
 
-    fn run(&self, step: &Step) -> Result<(Vec<String>, i32), String> {
+    fn run(&self, step: &RunbookCommand) -> Result<(Vec<String>, i32), String> {
         let (program, arguments) = step.words.split_first().ok_or("no command")?;
         let program = match program.as_str() {
             "walctl" => env!("CARGO_BIN_EXE_walctl"),

@@ -48,7 +48,7 @@ pub enum LinkEvent {
 }
 
 impl LinkEvent {
-    /// The report for [`Step::Continue`](crate::follower::Step::Continue) from `primary`.
+    /// The report for [`FollowerStep::Continue`](crate::follower::FollowerStep::Continue) from `primary`.
     pub fn following(primary: &Hello) -> LinkEvent {
         LinkEvent::Following {
             epoch: newest_epoch(primary),

@@ -1,4 +1,4 @@
-//! The replica's side of a link, as a state machine without I/O. The primary's bytes go in, and [`Step`]s come out.
+//! The replica's side of a link, as a state machine without I/O. The primary's bytes go in, and [`FollowerStep`]s come out.
 //!
 //! ```text
 //! hello ─┬──────────────────────────────────────────────▶ continue ─▶ log data and heartbeats
@@ -30,7 +30,7 @@ pub struct Fence {
 
 /// An instruction for the owner of the replica's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum FollowerStep {
     /// The replica needs a new copy, for this reason.
     FullResync(String),
     /// A snapshot follows.
@@ -187,13 +187,13 @@ impl Follower {
     }
 
     /// Consumes bytes from the front of `input` until there is a step. `None` means that more input is needed.
-    pub fn receive(&mut self, input: &mut &[u8]) -> Result<Option<Step>, LinkError> {
+    pub fn receive(&mut self, input: &mut &[u8]) -> Result<Option<FollowerStep>, LinkError> {
         if self.file_bytes_left > 0 {
             let wanted = usize::try_from(self.file_bytes_left).unwrap_or(usize::MAX);
             let (bytes, rest) = input.split_at(input.len().min(wanted));
             self.file_bytes_left -= bytes.len() as u64;
             *input = rest;
-            return Ok((!bytes.is_empty()).then(|| Step::FileData(bytes.to_vec())));
+            return Ok((!bytes.is_empty()).then(|| FollowerStep::FileData(bytes.to_vec())));
         }
         while let Some((message, length)) = repl::decode(input)? {
             *input = &input[length..];
@@ -204,7 +204,7 @@ impl Follower {
         Ok(None)
     }
 
-    fn handle(&mut self, message: Message<'_>) -> Result<Option<Step>, LinkError> {
+    fn handle(&mut self, message: Message<'_>) -> Result<Option<FollowerStep>, LinkError> {
         let step = match (self.phase, message) {
             (
                 Phase::Choice,
@@ -240,23 +240,23 @@ impl Follower {
                     return Err(LinkError::Diverged(shared));
                 }
                 self.phase = Phase::Resyncing;
-                Step::FullResync(sanitize(&reason))
+                FollowerStep::FullResync(sanitize(&reason))
             }
             (Phase::Resyncing, Message::Snapshot { size, start }) if start <= self.primary.durable => {
                 self.phase = Phase::Snapshot { start };
                 self.file_bytes_left = size;
-                Step::Snapshot { start, size }
+                FollowerStep::Snapshot { start, size }
             }
             // A client port sends a hello, and a peer port does not.
             (Phase::Repair, Message::Hello(_)) => return Ok(None),
             (Phase::Snapshot { .. } | Phase::Repair, Message::ResultFile { id, size }) => {
                 self.file_bytes_left = size;
-                Step::ResultFile { id, size }
+                FollowerStep::ResultFile { id, size }
             }
             (_, Message::Continue { lsn }) if self.can_continue_at(lsn) => {
                 self.end = lsn;
                 self.phase = Phase::Streaming;
-                Step::Continue(lsn)
+                FollowerStep::Continue(lsn)
             }
             (
                 Phase::Streaming,
@@ -269,7 +269,7 @@ impl Follower {
             ) => {
                 self.check_position(epoch, sent)?;
                 self.read_index = read_index;
-                Step::Time(time)
+                FollowerStep::Time(time)
             }
             (Phase::Streaming, Message::LogData { epoch, first, bytes }) => {
                 self.check_position(epoch, first)?;
@@ -358,7 +358,7 @@ impl Follower {
     }
 
     /// Adds `bytes` to the incomplete record and returns all records that are now whole.
-    fn reassemble(&mut self, bytes: &[u8]) -> Result<Option<Step>, LinkError> {
+    fn reassemble(&mut self, bytes: &[u8]) -> Result<Option<FollowerStep>, LinkError> {
         let mut buffer = std::mem::take(&mut self.partial);
         buffer.extend_from_slice(bytes);
         let mut whole = 0;
@@ -378,7 +378,7 @@ impl Follower {
             return Ok(None);
         }
         self.partial = buffer.split_off(whole);
-        Ok(Some(Step::Records(buffer)))
+        Ok(Some(FollowerStep::Records(buffer)))
     }
 
     fn check_record(&self, raw: &RawRecord<'_>) -> Result<(), LinkError> {

@@ -11,7 +11,7 @@ use crate::error::LinkError;
 pub struct Inbox(VecDeque<Vec<u8>>);
 
 impl Inbox {
-    /// Adds the bytes of [`Step::Records`](crate::follower::Step::Records).
+    /// Adds the bytes of [`FollowerStep::Records`](crate::follower::FollowerStep::Records).
     pub fn push(&mut self, records: Vec<u8>) {
         self.0.push_back(records);
     }

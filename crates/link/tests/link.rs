@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use idem_link::feeder::{Feeder, TIMEOUT};
-use idem_link::follower::{Follower, Step};
+use idem_link::follower::{Follower, FollowerStep};
 use idem_link::history::{self, Relation, compare, newest_epoch};
 use idem_link::{Fence, LinkError};
 use idem_protocol::repl::{self, Hello, HelloEpoch, LinkKind, Message};
@@ -61,7 +61,7 @@ fn feed(follower: &mut Follower, mut wire: &[u8]) -> (Vec<u8>, Option<LinkError>
     let mut records = Vec::new();
     loop {
         match follower.receive(&mut wire) {
-            Ok(Some(Step::Records(bytes))) => records.extend(bytes),
+            Ok(Some(FollowerStep::Records(bytes))) => records.extend(bytes),
             Ok(Some(_)) => {}
             other => return (records, other.err()),
         }

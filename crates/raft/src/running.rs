@@ -21,7 +21,7 @@ use crate::peers::{Contacts, Peers};
 use crate::runtime::Task;
 use crate::state::{State, has_majority};
 use crate::store::Store;
-use crate::voters::{Planner, Step, is_complete};
+use crate::voters::{Planner, VoterStep, is_complete};
 
 /// One relay is enough for one cut link. The limit ends a loop between nodes with outdated gossip.
 const HOPS_MAX: u8 = 2;
@@ -361,12 +361,12 @@ impl Running {
         let state = &self.store.raft().known;
         let planner = self.planner(state, contacts);
         match planner.next_step(self.requested.as_ref().map(|requested| &requested.change)) {
-            Step::Wait => None,
-            Step::Invite(id) => {
+            VoterStep::Wait => None,
+            VoterStep::Invite(id) => {
                 self.peers.send(id, Request::Invite(state.clone()));
                 None
             }
-            Step::Append(change) => {
+            VoterStep::Append(change) => {
                 let raft = self.raft.clone();
                 Some(Task::spawn(async move {
                     drop(raft.change_membership(change, false).await)

@@ -18,7 +18,7 @@ use crate::peers::Contacts;
 use crate::state::{State, VOTERS_MAX, has_majority, voter};
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum VoterStep {
     /// The new node is not connected, or is catching up.
     Wait,
     Invite(NodeId),
@@ -42,13 +42,13 @@ pub(crate) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    pub(crate) fn next_step(&self, requested: Option<&VoterChange>) -> Step {
+    pub(crate) fn next_step(&self, requested: Option<&VoterChange>) -> VoterStep {
         if let Some(voters) = self.state.next_voters() {
-            return Step::Append(ChangeMembers::ReplaceAllVoters(voters.clone()));
+            return VoterStep::Append(ChangeMembers::ReplaceAllVoters(voters.clone()));
         }
         let mut learners: BTreeSet<NodeId> = self.state.endpoints().keys().copied().collect();
         learners.retain(|id| !self.state.is_voter(*id));
-        let mut steps: Vec<Step> = requested
+        let mut steps: Vec<VoterStep> = requested
             .and_then(|change| self.step_of(change).ok())
             .into_iter()
             .collect();
@@ -64,18 +64,18 @@ impl Planner<'_> {
         }
         // These learners were wiped or stopped, or their change has timed out.
         if !learners.is_empty() {
-            return Step::Append(ChangeMembers::RemoveNodes(learners));
+            return VoterStep::Append(ChangeMembers::RemoveNodes(learners));
         }
         steps
             .into_iter()
-            .find(|step| *step != Step::Wait)
-            .unwrap_or(Step::Wait)
+            .find(|step| *step != VoterStep::Wait)
+            .unwrap_or(VoterStep::Wait)
     }
 
     /// The next step of an operator's change, or the reason to reject the change.
-    pub(crate) fn step_of(&self, change: &VoterChange) -> Result<Step, String> {
+    pub(crate) fn step_of(&self, change: &VoterChange) -> Result<VoterStep, String> {
         if self.state.next_voters().is_some() || is_complete(change, self.state) {
-            return Ok(Step::Wait);
+            return Ok(VoterStep::Wait);
         }
         let mut voters = self.state.voters();
         match change {
@@ -84,7 +84,7 @@ impl Planner<'_> {
             )),
             VoterChange::Add(address) => match self.contacts.get(address) {
                 Some(Ok(peer)) => self.admit(peer),
-                _ => Ok(Step::Wait),
+                _ => Ok(VoterStep::Wait),
             },
             VoterChange::Remove(id) if *id == self.state.register.primary => {
                 Err("it is the primary. Move the primary with FAILOVER first".to_owned())
@@ -96,11 +96,11 @@ impl Planner<'_> {
         }
     }
 
-    fn admit(&self, peer: &Gossip) -> Result<Step, String> {
+    fn admit(&self, peer: &Gossip) -> Result<VoterStep, String> {
         if let Some(old) = self.state.voter_at(&peer.endpoint.address)
             && !self.state.register.can_replace(old, self.is_primary_acting)
         {
-            return Ok(Step::Wait);
+            return Ok(VoterStep::Wait);
         }
         let mut voters = self.state.voters();
         voters.retain(|voter| voter.address != peer.endpoint.address.client);
@@ -115,7 +115,7 @@ impl Planner<'_> {
                 },
                 self.state,
             )?;
-            return Ok(Step::Invite(peer.id));
+            return Ok(VoterStep::Invite(peer.id));
         }
         let raft = peer
             .raft_in(self.state.incarnation)
@@ -125,18 +125,18 @@ impl Planner<'_> {
             return Err("it was removed from this cluster. Start it with an empty directory".to_owned());
         }
         if !self.state.endpoints().contains_key(&peer.id) {
-            return Ok(Step::Append(ChangeMembers::AddNodes(BTreeMap::from([(
+            return Ok(VoterStep::Append(ChangeMembers::AddNodes(BTreeMap::from([(
                 peer.id,
                 peer.endpoint.clone(),
             )]))));
         }
         let has_caught_up =
             Some(raft.last_log) >= self.state.nodes.log_id && self.reachable.contains(&peer.id);
-        Ok(if has_caught_up { promotion } else { Step::Wait })
+        Ok(if has_caught_up { promotion } else { VoterStep::Wait })
     }
 }
 
-fn change_to(voters: &[Voter], reachable: &BTreeSet<NodeId>) -> Result<Step, String> {
+fn change_to(voters: &[Voter], reachable: &BTreeSet<NodeId>) -> Result<VoterStep, String> {
     let ids: BTreeSet<NodeId> = voters.iter().map(|voter| voter.id).collect();
     let minimum = minimum_members(voters);
     if ids.len() < 2 {
@@ -151,6 +151,6 @@ fn change_to(voters: &[Voter], reachable: &BTreeSet<NodeId>) -> Result<Step, Str
                 .to_owned(),
         )
     } else {
-        Ok(Step::Append(ChangeMembers::ReplaceAllVoters(ids)))
+        Ok(VoterStep::Append(ChangeMembers::ReplaceAllVoters(ids)))
     }
 }

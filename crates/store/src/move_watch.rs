@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use idem_protocol::Lsn;
-use idem_protocol::shard::{Ownership, Step};
+use idem_protocol::shard::{MoveStep, Ownership};
 
 /// A shard does not know the plan of a rebalance. idemctl begins or retries the next move within this time.
 const QUIET: Duration = Duration::from_secs(5);
@@ -20,7 +20,9 @@ impl MoveWatch {
     pub(crate) fn expects_moves(&mut self, ownership: &Ownership, now: Duration) -> bool {
         // An import does not count, because the target may need the space of an earlier, failed one.
         // `Given` does not count either, because it lasts for as long as the target is down.
-        let is_giving = ownership.move_at(&[Step::Moving, Step::Cleaning]).is_some();
+        let is_giving = ownership
+            .move_at(&[MoveStep::Moving, MoveStep::Cleaning])
+            .is_some();
         if is_giving || ownership.lsn != self.record {
             self.record = ownership.lsn;
             self.quiet_at = now + QUIET;
@@ -34,7 +36,7 @@ mod tests {
     use idem_protocol::ClusterId;
     use idem_protocol::shard::{Change, Layout, Move, MoveId, SlotSet};
 
-    use super::{Duration, Lsn, MoveWatch, Ownership, QUIET, Step};
+    use super::{Duration, Lsn, MoveStep, MoveWatch, Ownership, QUIET};
 
     #[test]
     fn only_the_steps_in_which_the_source_works_postpone_compaction_for_long() {
@@ -52,9 +54,9 @@ mod tests {
             assert!(watch.expects_moves(&ownership, Duration::ZERO));
             watch.expects_moves(&ownership, QUIET)
         };
-        assert_eq!([Step::Moving, Step::Cleaning].map(postpones), [true; 2]);
+        assert_eq!([MoveStep::Moving, MoveStep::Cleaning].map(postpones), [true; 2]);
         assert_eq!(
-            [Step::Given, Step::Importing, Step::Received].map(postpones),
+            [MoveStep::Given, MoveStep::Importing, MoveStep::Received].map(postpones),
             [false; 3]
         );
     }

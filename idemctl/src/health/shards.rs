@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use idem_protocol::shard::{ShardId, SlotSet, Step};
+use idem_protocol::shard::{MoveStep, ShardId, SlotSet};
 
 use super::Severity::{Critical, Notice, Warning};
 use super::problem::{Kind, problem};
@@ -215,7 +215,7 @@ fn ownership_problems(roster: &Roster) -> Vec<Problem> {
     // Other problems explain the slots of a shard that is down, and those of a hand-over.
     let given = roster
         .answering()
-        .filter_map(|state| state.record.as_ref()?.move_at(&[Step::Given]));
+        .filter_map(|state| state.record.as_ref()?.move_at(&[MoveStep::Given]));
     let down = roster
         .shards
         .iter()
@@ -311,10 +311,10 @@ fn shard_problems(
             let is_in_reach = roster.answering().any(|other| other.shard == partner)
                 && !state.unreachable.contains_key(&partner.to_string());
             let next = match open.step {
-                Step::Cleaning => "The move ends by itself while the shard has disk space.".to_owned(),
+                MoveStep::Cleaning => "The move ends by itself while the shard has disk space.".to_owned(),
                 _ => format!("The move ends by itself while the shard {partner} is in reach."),
             };
-            let is_stuck = open.step == Step::Given && !is_in_reach;
+            let is_stuck = open.step == MoveStep::Given && !is_in_reach;
             problem(
                 if is_stuck { Critical } else { Notice },
                 Kind::Moving,

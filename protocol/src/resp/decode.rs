@@ -49,7 +49,7 @@ impl Limits {
 
 /// The result of [`Decoder::step`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub enum DecodeStep {
     /// A complete command. [`Decoder::args`] returns its arguments until the next step.
     Command {
         /// Bytes of the command, from the first byte of the input.
@@ -110,14 +110,14 @@ impl Decoder {
     /// Continues decoding. `input` must hold all bytes received since the start of the current command.
     ///
     /// After `Command` or `Empty`, the caller must advance the input by `consumed` bytes.
-    pub fn step(&mut self, input: &[u8], limits: &Limits) -> Step {
+    pub fn step(&mut self, input: &[u8], limits: &Limits) -> DecodeStep {
         match self.advance(input, limits) {
             Ok(step) => step,
             Err(error) => {
                 self.state = State::Failed(error);
                 self.ranges = Vec::new();
                 self.text = Vec::new();
-                Step::Error(error)
+                DecodeStep::Error(error)
             }
         }
     }
@@ -134,17 +134,17 @@ impl Decoder {
         self.ranges.capacity() * size_of::<Range>() + self.text.capacity()
     }
 
-    fn advance(&mut self, input: &[u8], limits: &Limits) -> Result<Step, ProtocolError> {
+    fn advance(&mut self, input: &[u8], limits: &Limits) -> Result<DecodeStep, ProtocolError> {
         loop {
             match self.state {
                 State::Failed(error) => return Err(error),
                 State::Done => self.begin(),
                 State::Start => match input.first() {
-                    None => return Ok(Step::NeedMore { at_least: 1 }),
+                    None => return Ok(DecodeStep::NeedMore { at_least: 1 }),
                     Some(b'*') => {
                         if let Some(consumed) = self.whole_command(input, limits) {
                             self.state = State::Done;
-                            return Ok(Step::Command { consumed });
+                            return Ok(DecodeStep::Command { consumed });
                         }
                         self.ranges.clear();
                         self.position = 1;
@@ -155,7 +155,7 @@ impl Decoder {
                 State::Inline => {
                     let too_long = ProtocolError::InlineTooLong;
                     let Some(newline) = self.find(b'\n', 0, input, limits, too_long)? else {
-                        return Ok(Step::NeedMore { at_least: 1 });
+                        return Ok(DecodeStep::NeedMore { at_least: 1 });
                     };
                     return self.finish_inline(input, newline);
                 }
@@ -165,14 +165,14 @@ impl Decoder {
                         ProtocolError::CountLineTooLong,
                     );
                     let Some(end) = self.line_end(0, input, limits, too_long, invalid)? else {
-                        return Ok(Step::NeedMore { at_least: 1 });
+                        return Ok(DecodeStep::NeedMore { at_least: 1 });
                     };
                     let count = input.get(1..end).and_then(parse_i64).ok_or(invalid)?;
                     if count <= 0 {
                         // Redis treats every negative count as an empty command, not only -1.
                         self.state = State::Done;
                         self.ranges.clear();
-                        return Ok(Step::Empty { consumed: end + 2 });
+                        return Ok(DecodeStep::Empty { consumed: end + 2 });
                     }
                     let count = usize::try_from(count).map_err(|_| invalid)?;
                     if count > limits.array_count {
@@ -183,14 +183,14 @@ impl Decoder {
                 }
                 State::BulkLine { start } => {
                     match input.get(start) {
-                        None => return Ok(Step::NeedMore { at_least: 1 }),
+                        None => return Ok(DecodeStep::NeedMore { at_least: 1 }),
                         Some(b'$') => {}
                         Some(&other) => return Err(ProtocolError::ExpectedBulk(other)),
                     }
                     let (invalid, too_long) =
                         (ProtocolError::InvalidBulkLength, ProtocolError::BulkLineTooLong);
                     let Some(end) = self.line_end(start, input, limits, too_long, invalid)? else {
-                        return Ok(Step::NeedMore { at_least: 1 });
+                        return Ok(DecodeStep::NeedMore { at_least: 1 });
                     };
                     let length = input.get(start + 1..end).and_then(parse_i64).ok_or(invalid)?;
                     let length = usize::try_from(length).map_err(|_| invalid)?;
@@ -207,7 +207,7 @@ impl Decoder {
                 }
                 State::BulkBody { start, end } => {
                     if input.len() < end + 2 {
-                        return Ok(Step::NeedMore {
+                        return Ok(DecodeStep::NeedMore {
                             at_least: end + 2 - input.len(),
                         });
                     }
@@ -222,7 +222,7 @@ impl Decoder {
                     self.missing -= 1;
                     if self.missing == 0 {
                         self.state = State::Done;
-                        return Ok(Step::Command { consumed: end + 2 });
+                        return Ok(DecodeStep::Command { consumed: end + 2 });
                     }
                     self.begin_bulk(end + 2);
                 }
@@ -270,7 +270,7 @@ impl Decoder {
         self.position = start;
     }
 
-    fn finish_inline(&mut self, input: &[u8], newline: usize) -> Result<Step, ProtocolError> {
+    fn finish_inline(&mut self, input: &[u8], newline: usize) -> Result<DecodeStep, ProtocolError> {
         let line = input.get(..newline).unwrap_or_default();
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         inline::split(line, &mut self.text, &mut self.ranges)?;
@@ -278,9 +278,9 @@ impl Decoder {
         self.state = State::Done;
         let consumed = newline + 1;
         Ok(if self.ranges.is_empty() {
-            Step::Empty { consumed }
+            DecodeStep::Empty { consumed }
         } else {
-            Step::Command { consumed }
+            DecodeStep::Command { consumed }
         })
     }
 

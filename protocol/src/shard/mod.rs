@@ -14,7 +14,7 @@ mod slot_table;
 pub use codec::ShardError;
 pub use layout::{Layout, SHARDS_MAX, ShardEntry, ShardNode, Standing};
 pub use message::{FRAME_PREFIX_BYTES, Hint, ShardMessage};
-pub use ownership::{Change, Move, MoveId, Ownership, Step};
+pub use ownership::{Change, Move, MoveId, MoveStep, Ownership};
 pub use slot_set::SlotSet;
 pub use slot_table::{Assignment, SlotTable};
 

@@ -41,7 +41,7 @@ impl fmt::Display for MoveId {
 
 /// One shard's progress in a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Step {
+pub enum MoveStep {
     /// The source owns the slots, and copies their keys.
     Moving,
     /// The source has given up the slots, and waits until the target owns them.
@@ -54,13 +54,13 @@ pub enum Step {
     Cleaning,
 }
 
-impl Step {
-    const ALL: [Step; 5] = [
-        Step::Moving,
-        Step::Given,
-        Step::Importing,
-        Step::Received,
-        Step::Cleaning,
+impl MoveStep {
+    const ALL: [MoveStep; 5] = [
+        MoveStep::Moving,
+        MoveStep::Given,
+        MoveStep::Importing,
+        MoveStep::Received,
+        MoveStep::Cleaning,
     ];
 
     /// The name that tools print.
@@ -75,7 +75,7 @@ pub struct Move {
     /// The attempt.
     pub id: MoveId,
     /// This shard's progress.
-    pub step: Step,
+    pub step: MoveStep,
     /// The other shard.
     pub partner: ShardId,
     /// The slots.
@@ -177,13 +177,13 @@ impl Ownership {
     /// The slots that the layout gives to the shard, although its log has never taken them. Only an old copy of a
     /// directory has any, after it has heard from the other shards.
     pub fn forgotten(&self) -> SlotSet {
-        let given = self.move_at(&[Step::Given]).map(|open| open.slots.clone());
+        let given = self.move_at(&[MoveStep::Given]).map(|open| open.slots.clone());
         let assigned = self.layout.slots.slots_of(self.shard);
         assigned.without(&self.owned).without(&given.unwrap_or_default())
     }
 
     /// The open move, if it is at one of `steps`.
-    pub fn move_at(&self, steps: &[Step]) -> Option<&Move> {
+    pub fn move_at(&self, steps: &[MoveStep]) -> Option<&Move> {
         self.open.as_ref().filter(|open| steps.contains(&open.step))
     }
 
@@ -220,7 +220,7 @@ impl Ownership {
             open: read_option(cursor, |cursor| {
                 Ok(Move {
                     id: MoveId::read(cursor)?,
-                    step: read_variant(cursor, &Step::ALL)?,
+                    step: read_variant(cursor, &MoveStep::ALL)?,
                     partner: read_id(cursor)?,
                     slots: SlotSet::read(cursor)?,
                 })

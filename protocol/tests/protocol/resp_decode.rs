@@ -3,7 +3,7 @@
 //! Fragmentation never changes the result, no input panics, and declared lengths cause no allocation.
 
 use idem_protocol::resp::ProtocolError::{self, *};
-use idem_protocol::resp::decode::{Decoder, Limits, Step};
+use idem_protocol::resp::decode::{DecodeStep, Decoder, Limits};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 
@@ -37,25 +37,25 @@ fn decode(input: &[u8], cuts: impl IntoIterator<Item = usize>, limits: &Limits) 
         loop {
             let pending = &input[start..cut];
             let consumed = match decoder.step(pending, limits) {
-                Step::Command { consumed } => {
+                DecodeStep::Command { consumed } => {
                     decoded
                         .commands
                         .push(decoder.args(pending).iter().map(<[u8]>::to_vec).collect());
                     consumed
                 }
-                Step::Empty { consumed } => {
+                DecodeStep::Empty { consumed } => {
                     assert!(decoder.args(pending).is_empty());
                     decoded.empties += 1;
                     consumed
                 }
-                Step::NeedMore { at_least } => {
+                DecodeStep::NeedMore { at_least } => {
                     assert!(at_least >= 1);
                     break;
                 }
-                Step::Error(error) => {
+                DecodeStep::Error(error) => {
                     assert_eq!(
                         decoder.step(pending, limits),
-                        Step::Error(error),
+                        DecodeStep::Error(error),
                         "an error is final"
                     );
                     decoded.left = input.len() - start;
@@ -154,11 +154,11 @@ fn reports_the_number_of_missing_bytes() {
     let mut step = |input: &[u8]| decoder.step(input, &LIMITS);
     assert_eq!(
         step(b"*2\r\n$3\r\nGET\r\n$1000\r\nabc"),
-        Step::NeedMore { at_least: 999 }
+        DecodeStep::NeedMore { at_least: 999 }
     );
     assert_eq!(
         step(b"*2\r\n$3\r\nGET\r\n$1000\r\nabcd"),
-        Step::NeedMore { at_least: 998 }
+        DecodeStep::NeedMore { at_least: 998 }
     );
 }
 
@@ -255,7 +255,7 @@ fn hostile_lengths_reserve_nothing() {
                 let mut decoder = Decoder::new();
                 let step = decoder.step(input.as_bytes(), &limits);
                 assert!(
-                    matches!(step, Step::NeedMore { .. } | Step::Error(_)),
+                    matches!(step, DecodeStep::NeedMore { .. } | DecodeStep::Error(_)),
                     "{input:?}: {step:?}"
                 );
                 assert!(
@@ -277,7 +277,7 @@ fn releases_memory_after_a_large_command() {
     let mut decoder = Decoder::new();
     assert_eq!(
         decoder.step(&large, &LIMITS),
-        Step::Command {
+        DecodeStep::Command {
             consumed: large.len()
         }
     );
@@ -287,7 +287,7 @@ fn releases_memory_after_a_large_command() {
     let ping = b"*1\r\n$4\r\nPING\r\n";
     assert_eq!(
         decoder.step(ping, &LIMITS),
-        Step::Command { consumed: ping.len() }
+        DecodeStep::Command { consumed: ping.len() }
     );
     assert!(
         decoder.held_bytes() <= 16 * 1024,
@@ -299,7 +299,7 @@ fn releases_memory_after_a_large_command() {
     for _ in 0..100 {
         assert_eq!(
             decoder.step(ping, &LIMITS),
-            Step::Command { consumed: ping.len() }
+            DecodeStep::Command { consumed: ping.len() }
         );
         assert_eq!(decoder.held_bytes(), held);
     }
@@ -313,7 +313,7 @@ fn parsed_bytes_are_not_read_again() {
     for end in 0..input.len() - 1 {
         assert!(matches!(
             decoder.step(&input[..end], &LIMITS),
-            Step::NeedMore { .. }
+            DecodeStep::NeedMore { .. }
         ));
         if end == 13 {
             // The decoder is past `SET`. Destroy the array header and the first length line.
@@ -322,7 +322,7 @@ fn parsed_bytes_are_not_read_again() {
     }
     assert_eq!(
         decoder.step(&input, &LIMITS),
-        Step::Command {
+        DecodeStep::Command {
             consumed: input.len()
         }
     );

@@ -1,7 +1,7 @@
 //! Inline commands follow the quoting rules of Redis.
 
 use idem_protocol::resp::ProtocolError;
-use idem_protocol::resp::decode::{Decoder, Limits, Step};
+use idem_protocol::resp::decode::{DecodeStep, Decoder, Limits};
 
 const LIMITS: Limits = Limits::with_bulk_bytes(1 << 20);
 
@@ -9,12 +9,12 @@ fn words(line: &[u8], ending: &[u8]) -> Result<Vec<Vec<u8>>, ProtocolError> {
     let input = [line, ending].concat();
     let mut decoder = Decoder::new();
     match decoder.step(&input, &LIMITS) {
-        Step::Command { consumed } | Step::Empty { consumed } => {
+        DecodeStep::Command { consumed } | DecodeStep::Empty { consumed } => {
             assert_eq!(consumed, input.len());
             Ok(decoder.args(&input).iter().map(<[u8]>::to_vec).collect())
         }
-        Step::Error(error) => Err(error),
-        Step::NeedMore { .. } => panic!("the line is complete: {}", input.escape_ascii()),
+        DecodeStep::Error(error) => Err(error),
+        DecodeStep::NeedMore { .. } => panic!("the line is complete: {}", input.escape_ascii()),
     }
 }
 
@@ -101,17 +101,17 @@ fn no_state_leaks_between_inline_and_array_commands() {
     for _ in 0..3 {
         assert_eq!(
             decoder.step(array, &LIMITS),
-            Step::Command {
+            DecodeStep::Command {
                 consumed: array.len()
             }
         );
         assert_eq!(decoder.args(array).get(1).unwrap(), b"hi");
         assert_eq!(
             decoder.step(line, &LIMITS),
-            Step::Command { consumed: line.len() }
+            DecodeStep::Command { consumed: line.len() }
         );
         assert_eq!(decoder.args(line).get(1).unwrap(), b"a b");
-        assert_eq!(decoder.step(b"\r\n", &LIMITS), Step::Empty { consumed: 2 });
+        assert_eq!(decoder.step(b"\r\n", &LIMITS), DecodeStep::Empty { consumed: 2 });
         assert!(decoder.args(b"\r\n").is_empty());
     }
 }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use idem_protocol::resp::ProtocolError;
-use idem_protocol::resp::decode::Step;
+use idem_protocol::resp::decode::DecodeStep;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs, command};
 
@@ -121,13 +121,15 @@ impl Connection {
         }
         while self.input.bytes().len() >= self.input_needed {
             match self.decoder.step(self.input.bytes(), &self.limits.decoder) {
-                Step::Command { consumed } => return Ok(consumed),
-                Step::Empty { consumed } => self.consume(consumed),
-                Step::Error(
+                DecodeStep::Command { consumed } => return Ok(consumed),
+                DecodeStep::Empty { consumed } => self.consume(consumed),
+                DecodeStep::Error(
                     error @ (ProtocolError::InvalidBulkLength | ProtocolError::InvalidMultibulkLength),
                 ) => return Err(self.size_error(core, &self.limits.describe(error))),
-                Step::Error(error) => return Err(self.protocol_error(core, &self.limits.describe(error))),
-                Step::NeedMore { at_least } => {
+                DecodeStep::Error(error) => {
+                    return Err(self.protocol_error(core, &self.limits.describe(error)));
+                }
+                DecodeStep::NeedMore { at_least } => {
                     self.input_needed = self.input.bytes().len().saturating_add(at_least);
                     if self.input_needed <= self.limits.query_bytes {
                         break;

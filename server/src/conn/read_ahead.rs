@@ -15,7 +15,7 @@ use std::rc::Rc;
 
 use idem_protocol::command;
 use idem_protocol::resp::Args;
-use idem_protocol::resp::decode::{Decoder, Limits, Step};
+use idem_protocol::resp::decode::{DecodeStep, Decoder, Limits};
 use idem_protocol::results::{Answer, Read};
 use tokio::sync::oneshot;
 
@@ -87,14 +87,14 @@ impl ReadAhead {
             let offset = usize::try_from(self.next_command - input.position()).expect("it is in the window");
             let rest = &window[offset..];
             let length = match self.decoder.step(rest, limits) {
-                Step::Command { consumed } if offset > 0 => {
+                DecodeStep::Command { consumed } if offset > 0 => {
                     let started = self.start(self.decoder.args(rest), shared, client);
                     self.reads.extend(started);
                     consumed
                 }
-                Step::Command { consumed } | Step::Empty { consumed } => consumed,
+                DecodeStep::Command { consumed } | DecodeStep::Empty { consumed } => consumed,
                 // The connection reports an error when it reaches that command.
-                Step::NeedMore { .. } | Step::Error(_) => return,
+                DecodeStep::NeedMore { .. } | DecodeStep::Error(_) => return,
             };
             self.next_command += length as u64;
         }

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::task::Context;
 
 use idem_protocol::UnixMs;
-use idem_replica::follower::Step;
+use idem_replica::follower::FollowerStep;
 use idem_replica::log_stream::WaitsFor;
 use idem_replica::{Backlog, LinkError, LinkEvent};
 use tokio::io::Interest;
@@ -68,8 +68,8 @@ impl DirectLink {
                 Ok(())
             }
             End::Receiving(receiver) => receiver.take_steps(|step| match step {
-                Step::Records(records) => report(Report::Records(records)),
-                Step::Time(time) => report(Report::Event(LinkEvent::Heartbeat(time))),
+                FollowerStep::Records(records) => report(Report::Records(records)),
+                FollowerStep::Time(time) => report(Report::Event(LinkEvent::Heartbeat(time))),
                 _ => unreachable!("a stream has no other steps"),
             }),
         }

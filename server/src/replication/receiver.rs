@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError};
 
 use idem_protocol::{Lsn, UnixMs};
 use idem_replica::first_copy::{self, CopyParams};
-use idem_replica::follower::{Follower, Step};
+use idem_replica::follower::{Follower, FollowerStep};
 use idem_replica::install::{self, Keep};
 use idem_replica::receiver::Receiver;
 use idem_replica::{Address, LinkError, LinkEvent, LinkHandle, NodeList};
@@ -39,7 +39,7 @@ pub(super) fn receive(
 ) -> Result<Report, LinkError> {
     let mut receiver = Receiver::connect(&params.primary, &params.dialer, follower, handle.clone())?;
     let reason = match receiver.next_step()? {
-        Step::Continue(_) => {
+        FollowerStep::Continue(_) => {
             // An earlier link may have begun a copy. Its removal only frees space, so an error does not matter.
             if let Ok(_writing) = copy_lock.try_lock() {
                 let _ = install::discard_incomplete(&storage.current_path(), Keep::Nothing);
@@ -51,7 +51,7 @@ pub(super) fn receive(
             report(Report::Event(LinkEvent::following(receiver.primary())));
             return Ok(Report::Direct(End::Receiving(Box::new(receiver))));
         }
-        Step::FullResync(reason) => reason,
+        FollowerStep::FullResync(reason) => reason,
         _ => unreachable!("no other step follows the hello"),
     };
     report(Report::Event(LinkEvent::Copying(reason)));

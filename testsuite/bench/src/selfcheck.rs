@@ -7,7 +7,7 @@ use super::server::Server;
 use super::wire::{Arguments, Phase};
 
 /// Phase, key, fingerprint, owner, result, and the expected reply.
-type Step = (
+type CheckedCall = (
     Phase,
     &'static str,
     &'static str,
@@ -24,7 +24,7 @@ enum Expected {
 }
 
 /// The rows of the IDEM contract that the measured phases depend on.
-const STEPS: &[Step] = &[
+const STEPS: &[CheckedCall] = &[
     (Phase::Complete, "k", "f", "o", "r", Expected::Number(0)),
     (Phase::Begin, "k", "f", "o", "", Expected::Words(&["acquired"])),
     (Phase::Begin, "k", "f", "o", "", Expected::Words(&["pending"])),

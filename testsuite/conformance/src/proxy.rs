@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use idem_harness::wait::wait_until;
-use idem_protocol::resp::decode::{Decoder, Limits, Step};
+use idem_protocol::resp::decode::{DecodeStep, Decoder, Limits};
 use idem_protocol::resp::value::ReplyDecoder;
 use rustix::event::{PollFd, PollFlags, poll};
 
@@ -195,7 +195,7 @@ impl Proxy {
         let (mut input, mut decoder) = (Vec::new(), Decoder::new());
         loop {
             match decoder.step(&input, &Limits::with_bulk_bytes(32 << 20)) {
-                Step::Command { consumed } => {
+                DecodeStep::Command { consumed } => {
                     let command = Command(decoder.args(&input).iter().map(<[u8]>::to_vec).collect());
                     let bytes = Vec::from_iter(input.drain(..consumed));
                     let reply = match self.record(command) {
@@ -214,7 +214,7 @@ impl Proxy {
                     };
                     client.write_all(&reply)?;
                 }
-                Step::NeedMore { .. } => {
+                DecodeStep::NeedMore { .. } => {
                     let mut sockets = [&*client, &server].map(|socket| PollFd::new(socket, PollFlags::IN));
                     poll(&mut sockets, None)?;
                     // Between commands, the server can announce a new primary, or close the connection.
@@ -224,7 +224,9 @@ impl Proxy {
                         client.write_all(&read(&mut server)?)?;
                     }
                 }
-                Step::Empty { .. } | Step::Error(_) => return Err(io::ErrorKind::InvalidData.into()),
+                DecodeStep::Empty { .. } | DecodeStep::Error(_) => {
+                    return Err(io::ErrorKind::InvalidData.into());
+                }
             }
         }
     }

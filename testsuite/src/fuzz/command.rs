@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use idem_protocol::resp::decode::{Decoder, Limits, Step};
+use idem_protocol::resp::decode::{DecodeStep, Decoder, Limits};
 
 use super::bytes::plan;
 use crate::contract::{Connection, Target};
@@ -40,12 +40,12 @@ pub fn command(mut data: &[u8]) {
     let mut decoder = Decoder::new();
     for index in 0..COMMANDS_MAX {
         let consumed = match decoder.step(data, &LIMITS) {
-            Step::Command { consumed } => consumed,
-            Step::Empty { consumed } => {
+            DecodeStep::Command { consumed } => consumed,
+            DecodeStep::Empty { consumed } => {
                 data = &data[consumed..];
                 continue;
             }
-            Step::NeedMore { .. } | Step::Error(_) => break,
+            DecodeStep::NeedMore { .. } | DecodeStep::Error(_) => break,
         };
         let args: Vec<&[u8]> = decoder.args(data).iter().collect();
         let flags = match plan {

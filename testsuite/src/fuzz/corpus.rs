@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::Target;
 use super::wal_records::FORMATS;
-use crate::contract::{self, CaseFile, Step};
+use crate::contract::{self, CaseFile, CaseStep};
 use crate::process::client::encode_command;
 
 /// The golden vector files, each with its format number in `wal_records`.
@@ -133,7 +133,7 @@ fn cases() -> Vec<(String, Vec<u8>)> {
         for case in cases {
             let mut requests = Vec::new();
             for (_, step) in &case.steps {
-                if let Step::Send { args, .. } = step {
+                if let CaseStep::Send { args, .. } = step {
                     let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
                     requests.extend(encode_command(&args));
                 }

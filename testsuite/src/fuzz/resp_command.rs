@@ -2,7 +2,7 @@
 //! memory.
 
 use idem_protocol::resp::ProtocolError;
-use idem_protocol::resp::decode::{Decoder, Limits, Step};
+use idem_protocol::resp::decode::{DecodeStep, Decoder, Limits};
 
 use super::bytes::{pieces, plan};
 
@@ -60,7 +60,7 @@ fn decode(stream: &[u8], piece_sizes: &[u8], limits: &Limits) -> Decoded {
                 input.len()
             );
             match step {
-                Step::Command { consumed } => {
+                DecodeStep::Command { consumed } => {
                     assert!(consumed > 0 && consumed <= input.len());
                     let args = decoder.args(input);
                     assert!(!args.is_empty(), "a command has a name");
@@ -70,11 +70,11 @@ fn decode(stream: &[u8], piece_sizes: &[u8], limits: &Limits) -> Decoded {
                         .push((start + consumed, args.iter().map(<[u8]>::to_vec).collect()));
                     start += consumed;
                 }
-                Step::Empty { consumed } => {
+                DecodeStep::Empty { consumed } => {
                     assert!(consumed > 0 && consumed <= input.len());
                     start += consumed;
                 }
-                Step::NeedMore { at_least } => {
+                DecodeStep::NeedMore { at_least } => {
                     assert!(at_least > 0, "the decoder requests zero bytes");
                     assert!(
                         at_least <= limits.bulk_bytes + 2,
@@ -82,7 +82,7 @@ fn decode(stream: &[u8], piece_sizes: &[u8], limits: &Limits) -> Decoded {
                     );
                     break;
                 }
-                Step::Error(error) => {
+                DecodeStep::Error(error) => {
                     assert_eq!(decoder.step(input, limits), step, "an error is final");
                     let text = error.to_string();
                     assert!(!text.contains(['\r', '\n']), "an error is one line");

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::NodeId;
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
-use idem_replica::follower::{Follower, Step};
+use idem_replica::follower::{Follower, FollowerStep};
 use idem_replica::history::hello;
 use idem_replica::receiver::Receiver;
 use idem_replica::{LinkError, LinkHandle};
@@ -101,7 +101,7 @@ fn a_user_with_all_rights_can_neither_vote_nor_acknowledge() {
     // The link ends at its first ack, and the member's own link is not replaced.
     for member in members {
         let mut link = connect(posing_as(member, LinkKind::Replica));
-        assert!(matches!(link.next_step(), Ok(Step::FullResync(_))));
+        assert!(matches!(link.next_step(), Ok(FollowerStep::FullResync(_))));
         wait_until("the link ends", || link.next_step().is_err());
     }
     wait_for_log(primary, "has the id of a cluster node");

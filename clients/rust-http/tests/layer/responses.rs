@@ -17,12 +17,12 @@ use crate::support::{
 /// A response body that follows a list of steps.
 #[derive(Clone)]
 struct ScriptedBody {
-    frames: Vec<Step>,
+    frames: Vec<BodyEvent>,
     hint: Option<u64>,
 }
 
 #[derive(Clone)]
-enum Step {
+enum BodyEvent {
     Data(Bytes),
     Trailers,
     Error,
@@ -43,16 +43,16 @@ impl Body for ScriptedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         match self.frames.first() {
             None => return Poll::Ready(None),
-            Some(Step::Never) => return Poll::Pending,
-            Some(Step::Endless) => return Poll::Ready(Some(Ok(Frame::data(Bytes::new())))),
+            Some(BodyEvent::Never) => return Poll::Pending,
+            Some(BodyEvent::Endless) => return Poll::Ready(Some(Ok(Frame::data(Bytes::new())))),
             Some(_) => {}
         }
         Poll::Ready(Some(match self.frames.remove(0) {
-            Step::Data(bytes) => Ok(Frame::data(bytes)),
-            Step::Trailers => Ok(Frame::trailers(HeaderMap::new())),
-            Step::Error => Err("body error"),
-            Step::Never | Step::Endless => unreachable!("handled above"),
-            Step::Panic => panic!("a body that panics"),
+            BodyEvent::Data(bytes) => Ok(Frame::data(bytes)),
+            BodyEvent::Trailers => Ok(Frame::trailers(HeaderMap::new())),
+            BodyEvent::Error => Err("body error"),
+            BodyEvent::Never | BodyEvent::Endless => unreachable!("handled above"),
+            BodyEvent::Panic => panic!("a body that panics"),
         }))
     }
 
@@ -61,15 +61,15 @@ impl Body for ScriptedBody {
     }
 }
 
-fn chunks(frames: impl IntoIterator<Item = Step>) -> ScriptedBody {
+fn chunks(frames: impl IntoIterator<Item = BodyEvent>) -> ScriptedBody {
     ScriptedBody {
         frames: frames.into_iter().collect(),
         hint: None,
     }
 }
 
-fn data(length: usize) -> Step {
-    Step::Data(Bytes::from(vec![b'x'; length]))
+fn data(length: usize) -> BodyEvent {
+    BodyEvent::Data(Bytes::from(vec![b'x'; length]))
 }
 
 /// Sends the same request twice to a handler that returns `response`.
@@ -143,7 +143,7 @@ async fn response_body_limit_is_exact() {
             Err("over the limit"),
         )
         .await;
-        let mut hinted = chunks([Step::Never]);
+        let mut hinted = chunks([BodyEvent::Never]);
         hinted.hint = Some(u64::MAX);
         check(Response::new(hinted), limit, Err("over the limit")).await;
     }
@@ -162,7 +162,7 @@ async fn streams_and_upgrades_are_refused() {
         "Text/Event-Stream; charset=utf-8",
         "text/event-stream ;x=y",
     ] {
-        let stream = with(CONTENT_TYPE, value, chunks([data(1), Step::Never]));
+        let stream = with(CONTENT_TYPE, value, chunks([data(1), BodyEvent::Never]));
         check(stream, 100, Err("text/event-stream")).await;
     }
     check(
@@ -174,12 +174,12 @@ async fn streams_and_upgrades_are_refused() {
     check(with_status(101, chunks([])), 100, Err("switched protocols")).await;
     check(with_status(103, chunks([])), 100, Err("switched protocols")).await;
     check(
-        Response::new(chunks([data(1), Step::Trailers])),
+        Response::new(chunks([data(1), BodyEvent::Trailers])),
         100,
         Err("trailers"),
     )
     .await;
-    check(Response::new(chunks([Step::Trailers])), 100, Err("trailers")).await;
+    check(Response::new(chunks([BodyEvent::Trailers])), 100, Err("trailers")).await;
 }
 
 #[tokio::test]
@@ -213,7 +213,7 @@ async fn undecodable_bodies_and_oversized_headers_are_refused() {
 #[tokio::test]
 async fn a_body_error_is_not_stored() {
     check(
-        Response::new(chunks([data(1), Step::Error])),
+        Response::new(chunks([data(1), BodyEvent::Error])),
         100,
         Err("ended in an error"),
     )
@@ -222,7 +222,12 @@ async fn a_body_error_is_not_stored() {
 
 #[tokio::test]
 async fn a_slow_handler_is_cancelled_and_not_rerun() {
-    check(Response::new(chunks([data(1), Step::Never])), 100, Err("timeout")).await;
+    check(
+        Response::new(chunks([data(1), BodyEvent::Never])),
+        100,
+        Err("timeout"),
+    )
+    .await;
 
     let (gate, runs) = (Gate::new(), Runs::default());
     let (held, counter) = (gate.clone(), runs.clone());
@@ -249,7 +254,7 @@ async fn a_slow_handler_is_cancelled_and_not_rerun() {
 #[test]
 fn an_endless_body_times_out() {
     on_one_thread(async || {
-        check(Response::new(chunks([Step::Endless])), 100, Err("timeout")).await;
+        check(Response::new(chunks([BodyEvent::Endless])), 100, Err("timeout")).await;
 
         let store = TestStore::new();
         let layer = builder(store.clone())
@@ -257,7 +262,7 @@ fn an_endless_body_times_out() {
             .max_detached(2);
         let service = marked(layer, |request| async move {
             let endless = request.uri().path() == "/endless";
-            Response::new(chunks(endless.then_some(Step::Endless)))
+            Response::new(chunks(endless.then_some(BodyEvent::Endless)))
         });
         let running = tokio::spawn({
             let service = service.clone();
@@ -287,7 +292,7 @@ fn an_endless_body_times_out() {
 #[tokio::test]
 async fn a_panic_propagates_and_leaves_the_key_pending() {
     let in_body = marked(builder(TestStore::new()), |_| async {
-        Response::new(chunks([data(1), Step::Panic]))
+        Response::new(chunks([data(1), BodyEvent::Panic]))
     });
     panic_of(send(&in_body, post("/", "k", ""))).await.unwrap();
     assert_eq!(send(&in_body, post("/", "k", "")).await.status, 409);

@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use idem_client::{
     Begin, BeginOptions, Error, ErrorKind, Inspection, MemoryStore, OwnerToken, RedisStore, State, Store,
 };
-use idem_harness::contract::{Case, Step, files};
+use idem_harness::contract::{Case, CaseStep, files};
 use idem_protocol::resp::value::Value;
 
 use crate::support::{Server, patient};
@@ -95,7 +95,7 @@ async fn run_case(
     let mut replies: BTreeMap<&str, VecDeque<StepResult>> = BTreeMap::new();
     let prefixed = |key: &[u8]| [prefix, key].concat();
     for (_, step) in &case.steps {
-        if let Step::Send { args, .. } = step
+        if let CaseStep::Send { args, .. } = step
             && is_unsupported(args)
         {
             return Ok(false);
@@ -103,14 +103,14 @@ async fn run_case(
     }
     for (line, step) in &case.steps {
         match step {
-            Step::Send { connection, args } => {
+            CaseStep::Send { connection, args } => {
                 let reply = send(store, args, &prefixed).await;
                 if matches!(reply, StepResult::Unsupported) {
                     return Ok(false);
                 }
                 replies.entry(connection).or_default().push_back(reply);
             }
-            Step::Expect {
+            CaseStep::Expect {
                 connection,
                 pattern,
                 text,
@@ -123,7 +123,7 @@ async fn run_case(
                     return Err((*line, "no command precedes this reply".to_owned()));
                 }
             },
-            Step::UntilExpired(key) => {
+            CaseStep::UntilExpired(key) => {
                 let key = prefixed(key);
                 while store
                     .lookup(&key)
@@ -134,7 +134,7 @@ async fn run_case(
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
             }
-            Step::Message { .. } | Step::RepeatIfExpired(_) | Step::Restart => return Ok(false),
+            CaseStep::Message { .. } | CaseStep::RepeatIfExpired(_) | CaseStep::Restart => return Ok(false),
         }
     }
     Ok(true)

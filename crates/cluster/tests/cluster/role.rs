@@ -12,7 +12,7 @@ use idem_protocol::control::{Control, PENDING_RESYNC, Role};
 use idem_protocol::{Address, Epoch, Lsn, NodeId, UnixMs};
 
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum RoleAction {
     ReplicaOf(Option<u16>),
     /// The newest link to a primary, open or not, completes its handshake and gets a heartbeat.
     Follow,
@@ -23,16 +23,16 @@ enum Step {
     Stop,
 }
 
-const STEPS: [Step; 9] = [
-    Step::ReplicaOf(None),
-    Step::ReplicaOf(Some(1)),
-    Step::ReplicaOf(Some(2)),
-    Step::Follow,
-    Step::Copied,
-    Step::Fail,
-    Step::ReplicaConnects,
-    Step::ToggleFullDisk,
-    Step::Stop,
+const STEPS: [RoleAction; 9] = [
+    RoleAction::ReplicaOf(None),
+    RoleAction::ReplicaOf(Some(1)),
+    RoleAction::ReplicaOf(Some(2)),
+    RoleAction::Follow,
+    RoleAction::Copied,
+    RoleAction::Fail,
+    RoleAction::ReplicaConnects,
+    RoleAction::ToggleFullDisk,
+    RoleAction::Stop,
 ];
 
 const PRIMARY_EPOCH: Epoch = Epoch { number: 40, nonce: 1 };
@@ -120,11 +120,11 @@ impl Driver {
         }
     }
 
-    fn take(&mut self, step: Step) {
+    fn take(&mut self, step: RoleAction) {
         match step {
             // The server answers LOADING instead.
-            Step::ReplicaOf(_) if self.is_closing => {}
-            Step::ReplicaOf(port) => {
+            RoleAction::ReplicaOf(_) if self.is_closing => {}
+            RoleAction::ReplicaOf(port) => {
                 let primary = port.map(|port| Address {
                     host: "a".to_owned(),
                     port,
@@ -132,7 +132,7 @@ impl Driver {
                 self.machine.replica_of(primary.as_ref()).apply(&mut self.control);
                 self.drive(Event::ReplicaOf(primary));
             }
-            Step::Follow => {
+            RoleAction::Follow => {
                 self.has_followed |= self.outgoing.is_some();
                 self.report(LinkEvent::Following {
                     epoch: PRIMARY_EPOCH,
@@ -141,14 +141,14 @@ impl Driver {
                 });
                 self.report(LinkEvent::Heartbeat(UnixMs::ZERO));
             }
-            Step::Copied => self.report(LinkEvent::Copied),
-            Step::Fail => self.report(LinkEvent::Ended(LinkError::Stopped)),
-            Step::ReplicaConnects => {
+            RoleAction::Copied => self.report(LinkEvent::Copied),
+            RoleAction::Fail => self.report(LinkEvent::Ended(LinkError::Stopped)),
+            RoleAction::ReplicaConnects => {
                 let (link, peer) = (self.machine.new_link(), Some(NodeId::default()));
                 self.drive(Event::Incoming { link, peer });
             }
-            Step::ToggleFullDisk => self.inputs.log.is_unwritable ^= true,
-            Step::Stop => {
+            RoleAction::ToggleFullDisk => self.inputs.log.is_unwritable ^= true,
+            RoleAction::Stop => {
                 self.is_closing = true;
                 self.drive(Event::Stop);
             }
@@ -195,7 +195,12 @@ fn every_sequence_keeps_the_stored_role_the_links_and_the_engine_consistent() {
 #[test]
 fn a_replica_reconnects_within_100_ms_after_a_link_that_has_worked() {
     let mut driver = Driver::default();
-    for step in [Step::ReplicaOf(Some(1)), Step::Fail, Step::Fail, Step::Follow] {
+    for step in [
+        RoleAction::ReplicaOf(Some(1)),
+        RoleAction::Fail,
+        RoleAction::Fail,
+        RoleAction::Follow,
+    ] {
         driver.take(step);
     }
     // Only the second heartbeat proves that the link works.

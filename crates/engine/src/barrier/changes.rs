@@ -164,19 +164,19 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Debug)]
-    enum Step {
+    enum KeyAction {
         Key(u8, u64),
         Database(u8),
         All,
         Advance(u64),
     }
 
-    fn steps() -> impl Strategy<Value = Vec<Step>> {
+    fn steps() -> impl Strategy<Value = Vec<KeyAction>> {
         let step = prop_oneof![
-            12 => (0..3_u8, 0..6_u64).prop_map(|(db, key)| Step::Key(db, key << 45)),
-            1 => (0..3_u8).prop_map(Step::Database),
-            1 => Just(Step::All),
-            4 => (0..1000_u64).prop_map(Step::Advance),
+            12 => (0..3_u8, 0..6_u64).prop_map(|(db, key)| KeyAction::Key(db, key << 45)),
+            1 => (0..3_u8).prop_map(KeyAction::Database),
+            1 => Just(KeyAction::All),
+            4 => (0..1000_u64).prop_map(KeyAction::Advance),
         ];
         proptest::collection::vec(step, 0..120)
     }
@@ -187,26 +187,26 @@ mod tests {
         #[test]
         fn a_read_depends_on_every_unstable_change_of_its_key(steps in steps(), limit in prop_oneof![Just(5_usize), Just(1000)]) {
             let mut changes = RecentChanges::with_limit(Lsn::ZERO, limit);
-            let mut truth: Vec<(Step, Lsn)> = Vec::new();
+            let mut truth: Vec<(KeyAction, Lsn)> = Vec::new();
             let (mut appended, mut stable) = (0_u64, 0_u64);
             for step in steps {
-                if let Step::Advance(share) = step {
+                if let KeyAction::Advance(share) = step {
                     stable += (appended - stable) * share / 1000;
                     changes.advance(Lsn::new(stable));
                 } else {
                     appended += 10;
                     let end = Lsn::new(appended);
                     match step {
-                        Step::Key(db, key) => changes.note_key(db, key, end),
-                        Step::Database(db) => changes.note_database(db, end),
+                        KeyAction::Key(db, key) => changes.note_key(db, key, end),
+                        KeyAction::Database(db) => changes.note_database(db, end),
                         _ => changes.note_all(end),
                     }
                     truth.push((step, end));
                 }
                 for (db, key) in (0..3_u8).flat_map(|db| (0..6_u64).map(move |key| (db, key << 45))) {
                     let last = truth.iter().rev().find(|(step, _)| match step {
-                        Step::Key(of_db, of_key) => (*of_db, *of_key) == (db, key),
-                        Step::Database(of_db) => *of_db == db,
+                        KeyAction::Key(of_db, of_key) => (*of_db, *of_key) == (db, key),
+                        KeyAction::Database(of_db) => *of_db == db,
                         _ => true,
                     });
                     let exact = last.map_or(Lsn::ZERO, |(_, end)| *end).max(Lsn::new(stable));

@@ -243,20 +243,20 @@ mod tests {
     #[test]
     fn replies_respect_the_current_policy_across_changes() {
         #[derive(Clone, Copy, Debug)]
-        enum Step {
+        enum BarrierAction {
             Put(u64),
             Write,
             Sync,
             Policy(Durability),
         }
         use Durability::{Always, Everysec};
-        const STEPS: [Step; 6] = [
-            Step::Put(1),
-            Step::Put(2),
-            Step::Write,
-            Step::Sync,
-            Step::Policy(Always),
-            Step::Policy(Everysec),
+        const STEPS: [BarrierAction; 6] = [
+            BarrierAction::Put(1),
+            BarrierAction::Put(2),
+            BarrierAction::Write,
+            BarrierAction::Sync,
+            BarrierAction::Policy(Always),
+            BarrierAction::Policy(Everysec),
         ];
         const LENGTH: u32 = 5;
         const KEYS: [u64; 3] = [1, 2, 3];
@@ -274,19 +274,19 @@ mod tests {
                     rest /= STEPS.len();
                     let marks = barrier.marks();
                     match step {
-                        Step::Put(key) => {
+                        BarrierAction::Put(key) => {
                             let end = marks.appended().plus(24);
                             barrier.append(end, ms(1000));
                             barrier.changes_mut().note_key(0, key, end);
                             changed[usize::try_from(key).unwrap()] = end;
                         }
                         // Under `always`, the wal thread reports progress only after a sync.
-                        Step::Write if policy == Always => {
+                        BarrierAction::Write if policy == Always => {
                             barrier.progress(marks.appended(), marks.appended())
                         }
-                        Step::Write => barrier.progress(marks.appended(), marks.synced()),
-                        Step::Sync => barrier.progress(marks.written(), marks.written()),
-                        Step::Policy(next) => {
+                        BarrierAction::Write => barrier.progress(marks.appended(), marks.synced()),
+                        BarrierAction::Sync => barrier.progress(marks.written(), marks.written()),
+                        BarrierAction::Policy(next) => {
                             policy = next;
                             barrier.set_policy(next);
                         }

@@ -13,11 +13,11 @@ pub struct LogTimes {
     /// The log's time before the first step.
     base: UnixMs,
     /// The records that advanced the time. All three fields increase strictly.
-    steps: VecDeque<Step>,
+    steps: VecDeque<TimeAdvance>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Step {
+struct TimeAdvance {
     start: Lsn,
     end: Lsn,
     time: UnixMs,
@@ -42,7 +42,7 @@ impl LogTimes {
         let newest = self.newest();
         assert!(time >= newest, "the log's time went back from {newest} to {time}");
         if time > newest {
-            self.steps.push_back(Step { start, end, time });
+            self.steps.push_back(TimeAdvance { start, end, time });
         }
     }
 
@@ -56,7 +56,7 @@ impl LogTimes {
 
     /// How much memory the steps take, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.steps.len() * size_of::<Step>()
+        self.steps.len() * size_of::<TimeAdvance>()
     }
 
     /// The log's time at `position`.

@@ -7,7 +7,7 @@ use crate::results::Catalog;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-use idem_protocol::shard::{Change, Ownership, SlotSet, Step};
+use idem_protocol::shard::{Change, MoveStep, Ownership, SlotSet};
 use idem_protocol::slot::slot;
 
 use super::Keyspace;
@@ -28,7 +28,7 @@ impl Keyspace {
         let open = ownership
             .open
             .iter()
-            .filter(|open| open.step == Step::Cleaning || ownership.change == Change::Importing);
+            .filter(|open| open.step == MoveStep::Cleaning || ownership.change == Change::Importing);
         for range in open.flat_map(|open| open.slots.ranges()) {
             self.catalog.hide(buckets_of(&range), ownership.lsn.get());
         }
@@ -81,9 +81,9 @@ impl Keyspace {
     pub(crate) fn needs_foreign_keys(&self) -> bool {
         let open = self.ownership().and_then(|ownership| ownership.open.as_ref());
         let dispensable = match open.map(|open| (open.step, &open.slots)) {
-            Some((Step::Given | Step::Received, _)) => return true,
-            Some((Step::Importing | Step::Cleaning, slots)) => self.keys_in(slots),
-            Some((Step::Moving, _)) | None => 0,
+            Some((MoveStep::Given | MoveStep::Received, _)) => return true,
+            Some((MoveStep::Importing | MoveStep::Cleaning, slots)) => self.keys_in(slots),
+            Some((MoveStep::Moving, _)) | None => 0,
         };
         self.foreign_len() > dispensable
     }

@@ -18,7 +18,7 @@
 //! Each entry stores its level and its index in the slot ([`Location`]); the deadline determines the slot. A removal
 //! moves the slot's last handle into the gap, and the caller updates that entry.
 //!
-//! The wheel holds only handles. [`super::database`] owns the entries and executes each [`Step`].
+//! The wheel holds only handles. [`super::database`] owns the entries and executes each [`WheelWork`].
 
 use super::arena::Handle;
 use super::chunked_vec::ChunkedVec;
@@ -55,7 +55,7 @@ pub(super) struct SlotId {
 
 /// The work that the caller must do before the wheel can advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum WheelWork {
     /// No work: the position has reached the limit.
     Done,
     /// All entries of this slot have expired. The caller removes and frees them.
@@ -204,7 +204,7 @@ impl Wheel {
     }
 
     /// Advances the position towards the tick `limit` and stops at the first slot that needs work.
-    pub(super) fn step(&mut self, limit: u64) -> Step {
+    pub(super) fn step(&mut self, limit: u64) -> WheelWork {
         let near = self.first(0);
         let mut far: Option<(u64, u8, u64)> = None;
         for level in 1..LEVELS {
@@ -219,7 +219,7 @@ impl Wheel {
             && near.is_none_or(|near| start <= near)
         {
             self.move_to(start.max(self.position));
-            return Step::Cascade(SlotId {
+            return WheelWork::Cascade(SlotId {
                 level,
                 ring: ring_index(slot),
             });
@@ -227,14 +227,14 @@ impl Wheel {
         match near {
             Some(near) if near < limit => {
                 self.move_to(near);
-                Step::Free(SlotId {
+                WheelWork::Free(SlotId {
                     level: 0,
                     ring: ring_index(near),
                 })
             }
             _ => {
                 self.move_to(limit.max(self.position));
-                Step::Done
+                WheelWork::Done
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The node's part in sharding: it appends ownership records, and exports, imports and removes the keys of a move.
 
 use idem_protocol::horizon::{Horizon, HorizonCause};
-use idem_protocol::shard::{Change, Ownership, SlotSet, Step};
+use idem_protocol::shard::{Change, MoveStep, Ownership, SlotSet};
 use idem_protocol::slot::slot;
 use idem_protocol::wal::{DeleteReason, RECORD_BYTES_MAX, RawRecord, Record, SubRecords, scan};
 use idem_protocol::{Lsn, UnixMs};
@@ -114,7 +114,7 @@ impl Node {
         let ownership = self.keyspace.ownership().cloned();
         let open = ownership
             .as_deref()
-            .and_then(|ownership| ownership.move_at(&[Step::Importing]));
+            .and_then(|ownership| ownership.move_at(&[MoveStep::Importing]));
         let slots = &open.ok_or(Refused("the target has no open import"))?.slots;
         let (now, mut scratch) = (now.max(self.log_time()), Vec::new());
         while !records.is_empty() {

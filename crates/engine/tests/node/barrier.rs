@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use crate::support::{World, check_in, parse, seeded};
 
 #[derive(Clone, Debug)]
-enum Step {
+enum ReplyAction {
     Run(String),
     /// Advance the clock by this many milliseconds.
     Advance(u64),
@@ -54,12 +54,12 @@ fn command() -> impl Strategy<Value = String> {
     ]
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<ReplyAction>> {
     let step = prop_oneof![
-        10 => command().prop_map(Step::Run),
-        3 => prop_oneof![4 => 0..12_u64, 1 => 250..600_u64].prop_map(Step::Advance),
-        3 => (0..=1000_u64, 0..=1000_u64).prop_map(|(w, s)| Step::Progress(w, s)),
-        2 => Just(Step::Tick),
+        10 => command().prop_map(ReplyAction::Run),
+        3 => prop_oneof![4 => 0..12_u64, 1 => 250..600_u64].prop_map(ReplyAction::Advance),
+        3 => (0..=1000_u64, 0..=1000_u64).prop_map(|(w, s)| ReplyAction::Progress(w, s)),
+        2 => Just(ReplyAction::Tick),
     ];
     proptest::collection::vec(step, 1..70)
 }
@@ -97,7 +97,7 @@ fn part_way(world: &World, from: Lsn, to: Lsn, share: u64) -> Lsn {
 
 fn replies_reveal_only_what_they_depend_on(
     policy: Durability,
-    steps: Vec<Step>,
+    steps: Vec<ReplyAction>,
 ) -> Result<(), TestCaseError> {
     let mut world = World::new(policy);
     world.sync();
@@ -105,9 +105,9 @@ fn replies_reveal_only_what_they_depend_on(
     world.now = 100;
     for step in steps {
         match step {
-            Step::Advance(ms) => world.now += ms,
-            Step::Tick => _ = world.tick(),
-            Step::Progress(written, synced) => {
+            ReplyAction::Advance(ms) => world.now += ms,
+            ReplyAction::Tick => _ = world.tick(),
+            ReplyAction::Progress(written, synced) => {
                 let written = part_way(&world, world.node.written(), world.node.appended(), written);
                 let synced = part_way(
                     &world,
@@ -117,7 +117,7 @@ fn replies_reveal_only_what_they_depend_on(
                 );
                 world.node.progress(written, synced);
             }
-            Step::Run(line) => {
+            ReplyAction::Run(line) => {
                 let db = world.session.db;
                 let barrier = world.node.barrier(world.now());
                 let result = world.line(&line);

@@ -237,30 +237,30 @@ fn a_node_starts_with_more_data_than_the_limit() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum MemoryAction {
     Run(String),
     Advance(u64),
     Sync,
     Tick,
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<MemoryAction>> {
     let key = || 0..40_u32;
     let step = prop_oneof![
-        6 => (key(), 1..300_usize).prop_map(|(k, n)| Step::Run(format!("SET s{k} {}", "v".repeat(n)))),
-        4 => (key(), 1..3000_u32).prop_map(|(k, t)| Step::Run(format!("SET t{k} value PX {t}"))),
-        4 => (key(), 1..3000_u32).prop_map(|(k, t)| Step::Run(format!("IDEM i{k} BEGIN f o {t}"))),
-        2 => (key(), 0..300_usize).prop_map(|(k, n)| Step::Run(format!("IDEM i{k} COMPLETE f o r{}", "r".repeat(n)))),
-        1 => key().prop_map(|k| Step::Run(format!("IDEM i{k} ABORT f o"))),
-        2 => (key(), key()).prop_map(|(k, f)| Step::Run(format!("HSET h{k} f{f} value"))),
-        2 => (key(), 1..3000_u32).prop_map(|(k, t)| Step::Run(format!("LIMIT l{k} 3 {t}"))),
-        1 => key().prop_map(|k| Step::Run(format!("DEL s{k} t{k}"))),
-        2 => key().prop_map(|k| Step::Run(format!("GET s{k}"))),
-        1 => (0..3_u8).prop_map(|db| Step::Run(format!("SELECT {db}"))),
-        1 => Just(Step::Run("FLUSHDB".to_owned())),
-        4 => (0..500_u64).prop_map(Step::Advance),
-        6 => Just(Step::Sync),
-        4 => Just(Step::Tick),
+        6 => (key(), 1..300_usize).prop_map(|(k, n)| MemoryAction::Run(format!("SET s{k} {}", "v".repeat(n)))),
+        4 => (key(), 1..3000_u32).prop_map(|(k, t)| MemoryAction::Run(format!("SET t{k} value PX {t}"))),
+        4 => (key(), 1..3000_u32).prop_map(|(k, t)| MemoryAction::Run(format!("IDEM i{k} BEGIN f o {t}"))),
+        2 => (key(), 0..300_usize).prop_map(|(k, n)| MemoryAction::Run(format!("IDEM i{k} COMPLETE f o r{}", "r".repeat(n)))),
+        1 => key().prop_map(|k| MemoryAction::Run(format!("IDEM i{k} ABORT f o"))),
+        2 => (key(), key()).prop_map(|(k, f)| MemoryAction::Run(format!("HSET h{k} f{f} value"))),
+        2 => (key(), 1..3000_u32).prop_map(|(k, t)| MemoryAction::Run(format!("LIMIT l{k} 3 {t}"))),
+        1 => key().prop_map(|k| MemoryAction::Run(format!("DEL s{k} t{k}"))),
+        2 => key().prop_map(|k| MemoryAction::Run(format!("GET s{k}"))),
+        1 => (0..3_u8).prop_map(|db| MemoryAction::Run(format!("SELECT {db}"))),
+        1 => Just(MemoryAction::Run("FLUSHDB".to_owned())),
+        4 => (0..500_u64).prop_map(MemoryAction::Advance),
+        6 => Just(MemoryAction::Sync),
+        4 => Just(MemoryAction::Tick),
     ];
     proptest::collection::vec(step, 1..200)
 }
@@ -279,10 +279,10 @@ proptest! {
         world.node.limit_memory(MemoryLimit { bytes, policy, idem_evictable, samples: 3 });
         for step in steps {
             match step {
-                Step::Run(line) => run(&mut world, &line, bytes, policy, idem_evictable)?,
-                Step::Advance(ms) => world.now += ms,
-                Step::Sync => world.sync(),
-                Step::Tick => _ = world.tick(),
+                MemoryAction::Run(line) => run(&mut world, &line, bytes, policy, idem_evictable)?,
+                MemoryAction::Advance(ms) => world.now += ms,
+                MemoryAction::Sync => world.sync(),
+                MemoryAction::Tick => _ = world.tick(),
             }
         }
         let end = world.log.ends().last().copied().expect("there are records");

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use crate::support::{Mode, ResultFiles, World, seeded};
 
 #[derive(Clone, Debug)]
-enum Step {
+enum ModelAction {
     Begin {
         key: u8,
         fingerprint: u8,
@@ -46,22 +46,22 @@ enum Step {
     },
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<ModelAction>> {
     let token = || 0..2_u8;
     let key = || 0..3_u8;
     let step = prop_oneof![
         8 => (key(), token(), token(), 1..40_u64)
-            .prop_map(|(key, fingerprint, owner, ttl)| Step::Begin { key, fingerprint, owner, ttl }),
+            .prop_map(|(key, fingerprint, owner, ttl)| ModelAction::Begin { key, fingerprint, owner, ttl }),
         6 => (key(), token(), token(), token())
-            .prop_map(|(key, fingerprint, owner, result)| Step::Complete { key, fingerprint, owner, result }),
-        2 => (key(), token(), token()).prop_map(|(key, fingerprint, owner)| Step::Abort { key, fingerprint, owner }),
-        2 => key().prop_map(|key| Step::Inspect { key }),
-        2 => (0..50_u64).prop_map(Step::Advance),
-        4 => (key(), 0..3_u64).prop_map(|(key, offset)| Step::ToDeadline { key, offset }),
-        2 => Just(Step::Sync),
-        2 => Just(Step::Tick),
-        1 => prop_oneof![Just(Mode::Granted), Just(Mode::NoSpace)].prop_map(Step::Space),
-        1 => (0..100_u64).prop_map(|behind| Step::Restart { behind }),
+            .prop_map(|(key, fingerprint, owner, result)| ModelAction::Complete { key, fingerprint, owner, result }),
+        2 => (key(), token(), token()).prop_map(|(key, fingerprint, owner)| ModelAction::Abort { key, fingerprint, owner }),
+        2 => key().prop_map(|key| ModelAction::Inspect { key }),
+        2 => (0..50_u64).prop_map(ModelAction::Advance),
+        4 => (key(), 0..3_u64).prop_map(|(key, offset)| ModelAction::ToDeadline { key, offset }),
+        2 => Just(ModelAction::Sync),
+        2 => Just(ModelAction::Tick),
+        1 => prop_oneof![Just(Mode::Granted), Just(Mode::NoSpace)].prop_map(ModelAction::Space),
+        1 => (0..100_u64).prop_map(|behind| ModelAction::Restart { behind }),
     ];
     proptest::collection::vec(step, 1..120)
 }
@@ -92,10 +92,10 @@ impl Model {
     }
 
     /// The expected reply. With `full`, writes are refused.
-    fn reply(&mut self, step: &Step, now: u64, full: bool) -> String {
+    fn reply(&mut self, step: &ModelAction, now: u64, full: bool) -> String {
         const FULL: &str = "-MISCONF";
         match *step {
-            Step::Begin {
+            ModelAction::Begin {
                 key,
                 fingerprint,
                 owner,
@@ -120,7 +120,7 @@ impl Model {
                     result: Some(result), ..
                 }) => format!("[\"completed\" \"{result}\"]"),
             },
-            Step::Complete {
+            ModelAction::Complete {
                 key,
                 fingerprint,
                 owner,
@@ -138,7 +138,7 @@ impl Model {
                 }
                 _ => "0".to_owned(),
             },
-            Step::Abort {
+            ModelAction::Abort {
                 key,
                 fingerprint,
                 owner,
@@ -157,7 +157,7 @@ impl Model {
                 }
                 _ => "0".to_owned(),
             },
-            Step::Inspect { key } => match self.live(key, now) {
+            ModelAction::Inspect { key } => match self.live(key, now) {
                 None => "nil".to_owned(),
                 Some(record) => {
                     let state = if record.result.is_some() {
@@ -181,15 +181,15 @@ impl Model {
     }
 }
 
-fn line(step: &Step) -> Option<String> {
+fn line(step: &ModelAction) -> Option<String> {
     Some(match step {
-        Step::Begin {
+        ModelAction::Begin {
             key,
             fingerprint,
             owner,
             ttl,
         } => format!("IDEM k{key} BEGIN {fingerprint} {owner} {ttl}"),
-        Step::Complete {
+        ModelAction::Complete {
             key,
             fingerprint,
             owner,
@@ -197,12 +197,12 @@ fn line(step: &Step) -> Option<String> {
         } => {
             format!("IDEM k{key} COMPLETE {fingerprint} {owner} {result}")
         }
-        Step::Abort {
+        ModelAction::Abort {
             key,
             fingerprint,
             owner,
         } => format!("IDEM k{key} ABORT {fingerprint} {owner}"),
-        Step::Inspect { key } => format!("IDEM k{key} INSPECT"),
+        ModelAction::Inspect { key } => format!("IDEM k{key} INSPECT"),
         _ => return None,
     })
 }
@@ -219,16 +219,16 @@ proptest! {
         let mut model = Model::default();
         for step in steps {
             match &step {
-                Step::Advance(ms) => world.now += ms,
-                Step::ToDeadline { key, offset } => {
+                ModelAction::Advance(ms) => world.now += ms,
+                ModelAction::ToDeadline { key, offset } => {
                     // The server's clock never runs backwards.
                     let deadline = model.records.get(key).map_or(0, |record| record.deadline);
                     world.now = world.now.max((deadline + offset).saturating_sub(1));
                 }
-                Step::Sync => world.sync(),
-                Step::Tick => _ = world.tick(),
-                Step::Space(mode) => world.log.mode = *mode,
-                Step::Restart { behind } => {
+                ModelAction::Sync => world.sync(),
+                ModelAction::Tick => _ = world.tick(),
+                ModelAction::Space(mode) => world.log.mode = *mode,
+                ModelAction::Restart { behind } => {
                     let mode = world.log.mode;
                     let log = world.log.prefix(world.node.appended());
                     let wall = world.now.saturating_sub(*behind);
@@ -240,7 +240,7 @@ proptest! {
                     prop_assert!(world.now >= model.revealed_expiry, "the clock restarts after every revealed expiry");
                 }
                 command => {
-                    world.log.reports_stall = reports_stall || matches!(command, Step::Inspect { .. });
+                    world.log.reports_stall = reports_stall || matches!(command, ModelAction::Inspect { .. });
                     let full = world.log.mode == Mode::NoSpace;
                     let now = if full { world.node.log_time().get() } else { world.now };
                     let expected = model.reply(command, now, full);
@@ -252,7 +252,7 @@ proptest! {
                     let actual = result.text();
                     let same = if expected == "-MISCONF" { actual.starts_with(&expected) } else { actual == expected };
                     prop_assert!(same, "{} at {}: {} instead of {}", line, now, actual, expected);
-                    if !matches!(command, Step::Begin { .. } | Step::Complete { .. } | Step::Abort { .. }) {
+                    if !matches!(command, ModelAction::Begin { .. } | ModelAction::Complete { .. } | ModelAction::Abort { .. }) {
                         prop_assert!(result.written.iter().all(|record| record == "clock"));
                     }
                     prop_assert!(result.written.len() <= 1, "one record per transition");

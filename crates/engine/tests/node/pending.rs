@@ -220,7 +220,7 @@ fn the_report_of_a_mass_expiry_is_bounded() {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum PendingAction {
     Begin {
         ttl_ms: u64,
         hold_ms: Option<u64>,
@@ -234,18 +234,18 @@ enum Step {
     Run,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = PendingAction> {
     let begin = (1_u64..9000, prop::option::weighted(0.8, 1_u64..3000)).prop_map(|(ttl_ms, hold_ms)| {
         let hold_ms = hold_ms.map(|hold_ms| hold_ms.min(ttl_ms));
-        Step::Begin { ttl_ms, hold_ms }
+        PendingAction::Begin { ttl_ms, hold_ms }
     });
     prop_oneof![
         6 => begin,
-        1 => Just(Step::Complete),
-        1 => Just(Step::Abort),
-        1 => (1_u64..9000).prop_map(Step::Extend),
-        2 => (1_u64..3000).prop_map(Step::Sleep),
-        1 => Just(Step::Run),
+        1 => Just(PendingAction::Complete),
+        1 => Just(PendingAction::Abort),
+        1 => (1_u64..9000).prop_map(PendingAction::Extend),
+        2 => (1_u64..3000).prop_map(PendingAction::Sleep),
+        1 => Just(PendingAction::Run),
     ]
 }
 
@@ -261,26 +261,26 @@ proptest! {
             let id = (db * 3, key.clone());
             world.line(&format!("SELECT {}", id.0));
             match step {
-                Step::Begin { ttl_ms, hold_ms } => {
+                PendingAction::Begin { ttl_ms, hold_ms } => {
                     let hold = hold_ms.map(|ms| format!("HOLD {ms}")).unwrap_or_default();
                     if world.line(&format!("IDEM {key} BEGIN f o {ttl_ms} {hold}")).text().contains("acquired") {
                         model.insert(id.clone(), (hold_ms.map_or(u64::MAX, |ms| now + ms), now + ttl_ms));
                     }
                 }
-                Step::Complete | Step::Abort => {
-                    let action = if matches!(step, Step::Abort) { "ABORT f o" } else { "COMPLETE f o r" };
+                PendingAction::Complete | PendingAction::Abort => {
+                    let action = if matches!(step, PendingAction::Abort) { "ABORT f o" } else { "COMPLETE f o r" };
                     world.line(&format!("IDEM {key} {action}"));
                     model.remove(&id);
                 }
-                Step::Extend(ms) => {
+                PendingAction::Extend(ms) => {
                     world.line(&format!("PEXPIRE {key} {ms} GT"));
                     model.entry(id.clone()).and_modify(|(_, deadline)| *deadline = (now + ms).max(*deadline));
                 }
-                Step::Sleep(ms) => world.now += ms,
-                Step::Run => _ = run_for(&mut world, 2000),
+                PendingAction::Sleep(ms) => world.now += ms,
+                PendingAction::Run => _ = run_for(&mut world, 2000),
             }
             let now = world.now;
-            if matches!(step, Step::Run) {
+            if matches!(step, PendingAction::Run) {
                 // The last pass began within the last second.
                 let count = |at| model.values().filter(|(hold, deadline)| *hold <= at && at < *deadline).count() as u64;
                 prop_assert!((0..10).any(|ticks| count(now - ticks * 100) == world.node.abandoned().count));

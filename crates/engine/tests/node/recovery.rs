@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use crate::support::{World, seeded};
 
 #[derive(Clone, Debug)]
-enum Step {
+enum RecoveryAction {
     Run(String),
     /// Run the commands in one transaction.
     Transaction(Vec<String>),
@@ -36,13 +36,13 @@ fn command() -> impl Strategy<Value = String> {
     ]
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<RecoveryAction>> {
     let step = prop_oneof![
-        16 => command().prop_map(Step::Run),
-        3 => proptest::collection::vec(command(), 1..6).prop_map(Step::Transaction),
-        4 => (0..400_u64).prop_map(Step::Advance),
-        4 => Just(Step::Snapshot),
-        2 => Just(Step::Tick),
+        16 => command().prop_map(RecoveryAction::Run),
+        3 => proptest::collection::vec(command(), 1..6).prop_map(RecoveryAction::Transaction),
+        4 => (0..400_u64).prop_map(RecoveryAction::Advance),
+        4 => Just(RecoveryAction::Snapshot),
+        2 => Just(RecoveryAction::Tick),
     ];
     proptest::collection::vec(step, 1..80)
 }
@@ -58,13 +58,13 @@ proptest! {
         for step in steps {
             replica.now = primary.now + 3_600_000;
             let lines = match step {
-                Step::Run(line) => vec![line],
-                Step::Transaction(lines) => [vec!["MULTI".to_owned()], lines, vec!["EXEC".to_owned()]].concat(),
-                Step::Advance(ms) => {
+                RecoveryAction::Run(line) => vec![line],
+                RecoveryAction::Transaction(lines) => [vec!["MULTI".to_owned()], lines, vec!["EXEC".to_owned()]].concat(),
+                RecoveryAction::Advance(ms) => {
                     primary.now += ms;
                     continue;
                 }
-                Step::Snapshot | Step::Tick => vec!["EXISTS a b c d".to_owned()],
+                RecoveryAction::Snapshot | RecoveryAction::Tick => vec!["EXISTS a b c d".to_owned()],
             };
             for line in &lines {
                 primary.line(line);
@@ -93,24 +93,24 @@ proptest! {
         let mut done = false;
         for step in steps {
             match step {
-                Step::Run(line) => _ = world.line(&line),
-                Step::Transaction(lines) => {
+                RecoveryAction::Run(line) => _ = world.line(&line),
+                RecoveryAction::Transaction(lines) => {
                     world.line("MULTI");
                     lines.iter().for_each(|line| _ = world.line(line));
                     world.line("EXEC");
                 }
-                Step::Advance(ms) => world.now += ms,
-                Step::Tick => {
+                RecoveryAction::Advance(ms) => world.now += ms,
+                RecoveryAction::Tick => {
                     world.sync();
                     world.tick();
                 }
-                Step::Snapshot if !done => {
+                RecoveryAction::Snapshot if !done => {
                     let (at, time) = (world.node.appended(), world.node.log_time());
                     start.get_or_insert(at);
                     // Write one item per step, so that commands interleave with the snapshot.
                     done = cursor.step(world.node.keyspace(), at, time, 1, &mut items);
                 }
-                Step::Snapshot => {}
+                RecoveryAction::Snapshot => {}
             }
         }
         while !done {

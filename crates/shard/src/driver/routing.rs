@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idem_protocol::shard::{ShardEntry, ShardId, SlotSet, Step};
+use idem_protocol::shard::{MoveStep, ShardEntry, ShardId, SlotSet};
 
 use super::{Cause, Copying, Effect, Outage, PAUSE_MAX, Shard};
 use crate::directory::{NodeRow, ShardRow};
@@ -48,7 +48,7 @@ impl Shard {
         let is_owned = view.owned.contains(slot);
         if owner == view.shard && self.machine.is_primary() {
             let is_given = view
-                .move_at(&[Step::Given])
+                .move_at(&[MoveStep::Given])
                 .is_some_and(|open| open.slots.contains(slot));
             return if is_owned {
                 // A start or a transfer has paused the slot, and ends that pause in time.
@@ -136,7 +136,7 @@ impl Shard {
         if has_just_started && !self.peers.iter().all(|peer| self.directory.has_tried(peer)) {
             Some(Cause::Starting)
         } else if self.machine.is_primary() {
-            let given = self.view.as_ref()?.move_at(&[Step::Given])?;
+            let given = self.view.as_ref()?.move_at(&[MoveStep::Given])?;
             Some(Cause::HandingOver(given.id))
         } else {
             (self.hint.primary == self.hint.node).then_some(Cause::Electing)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use idem_engine::transfer::KeyBatch;
 use idem_engine::{Log, Node, NotImported};
 use idem_protocol::UnixMs;
-use idem_protocol::shard::{MoveId, ShardId, SlotSet, Step};
+use idem_protocol::shard::{MoveId, MoveStep, ShardId, SlotSet};
 
 use super::{Copying, Effect, PAUSE_MAX, Shard, Side};
 use crate::machine::Stage;
@@ -211,7 +211,8 @@ impl Shard {
             return None;
         }
         let open = node.keyspace().ownership()?.open.as_ref()?;
-        let is_due = open.step == Step::Cleaning || (open.step == Step::Importing && self.is_offered());
+        let is_due =
+            open.step == MoveStep::Cleaning || (open.step == MoveStep::Importing && self.is_offered());
         (is_due && node.keyspace().keys_in(&open.slots) > 0).then(|| open.slots.clone())
     }
 
@@ -226,7 +227,8 @@ impl Shard {
     /// Whether the caller should call [`Shard::clean`].
     pub fn is_cleaning(&self) -> bool {
         let open = self.machine.record().and_then(|record| record.open.as_ref());
-        self.machine.is_primary() && open.is_some_and(|open| open.step == Step::Cleaning || self.is_offered())
+        self.machine.is_primary()
+            && open.is_some_and(|open| open.step == MoveStep::Cleaning || self.is_offered())
     }
 
     /// Removes some keys of a move. Returns true if it can continue at once, and false if it must wait for an event.

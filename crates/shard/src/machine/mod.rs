@@ -10,7 +10,7 @@ mod transfer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use idem_protocol::shard::{Change, Layout, MoveId, Ownership, ShardId, ShardNode, Standing, Step};
+use idem_protocol::shard::{Change, Layout, MoveId, MoveStep, Ownership, ShardId, ShardNode, Standing};
 use idem_protocol::{Epoch, Lsn};
 
 pub use self::requests::{Refusal, Request};
@@ -95,9 +95,9 @@ impl Machine {
             return false;
         };
         let step = match transfer.stage {
-            Stage::Opening | Stage::Sending | Stage::Paused => Step::Moving,
+            Stage::Opening | Stage::Sending | Stage::Paused => MoveStep::Moving,
             Stage::Offered if record.open.is_none() => return true,
-            Stage::Offered | Stage::Receiving | Stage::Complete => Step::Importing,
+            Stage::Offered | Stage::Receiving | Stage::Complete => MoveStep::Importing,
         };
         steps::step_in(record, transfer.partner, transfer.id) == Some(step)
     }
@@ -234,7 +234,7 @@ impl Machine {
     pub fn finish_stage(&mut self, id: MoveId, from: Stage) -> bool {
         let has_move = self.record.as_ref().is_some_and(|record| record.open.is_some());
         let announced = self.announced.as_ref().and_then(|record| record.open.as_ref());
-        let is_announced = announced.is_some_and(|open| open.id == id && open.step == Step::Moving);
+        let is_announced = announced.is_some_and(|open| open.id == id && open.step == MoveStep::Moving);
         let Some(transfer) = &mut self.transfer else {
             return false;
         };

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use idem_protocol::shard::{
-    Change, Layout, Move, MoveId, Ownership, SHARDS_MAX, ShardId, SlotSet, Standing, Step,
+    Change, Layout, Move, MoveId, MoveStep, Ownership, SHARDS_MAX, ShardId, SlotSet, Standing,
 };
 
 use self::Refusal::Invalid;
@@ -102,7 +102,7 @@ impl Machine {
         let partner = new
             .open
             .as_ref()
-            .filter(|open| open.step != Step::Cleaning)
+            .filter(|open| open.step != MoveStep::Cleaning)
             .map(|open| open.partner);
         for (id, entry) in &new.layout.shards {
             let is_busy = !new.layout.slots.slots_of(*id).is_empty()
@@ -154,7 +154,7 @@ impl Machine {
         own.change = Change::Moving;
         own.open = Some(Move {
             id,
-            step: Step::Moving,
+            step: MoveStep::Moving,
             partner: target,
             slots: slots.clone(),
         });
@@ -273,7 +273,7 @@ fn adopt(dead: ShardId, mut own: Ownership, facts: Facts<'_>) -> Decided {
             version,
             lsn: facts.appended,
         },
-        step: Step::Cleaning,
+        step: MoveStep::Cleaning,
         partner: dead,
         slots: own.owned.complement(),
     });

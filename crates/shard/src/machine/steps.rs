@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use idem_protocol::shard::{Assignment, Change, Move, MoveId, Ownership, ShardId, SlotSet, Standing, Step};
+use idem_protocol::shard::{
+    Assignment, Change, Move, MoveId, MoveStep, Ownership, ShardId, SlotSet, Standing,
+};
 
 use super::transfer::{Stage, Transfer};
 
 type Heard = BTreeMap<ShardId, Arc<Ownership>>;
 
 /// The step of `record` in the move `id` with `partner`.
-pub(super) fn step_in(record: &Ownership, partner: ShardId, id: MoveId) -> Option<Step> {
+pub(super) fn step_in(record: &Ownership, partner: ShardId, id: MoveId) -> Option<MoveStep> {
     let open = record.open.as_ref();
     open.filter(|open| open.partner == partner && open.id == id)
         .map(|open| open.step)
@@ -41,7 +43,7 @@ pub(super) fn take_step(
     let is_partner_active = own.layout.standing(open.partner) == Some(Standing::Active);
     // A deposed primary can still announce a record from before the move.
     let is_cancelled = partner.is_some_and(|source| source.lsn >= open.id.lsn)
-        && !matches!(partner_step, Some(Step::Moving | Step::Given));
+        && !matches!(partner_step, Some(MoveStep::Moving | MoveStep::Given));
 
     let owns_all_slots = open.slots.without(&own.owned).is_empty();
     let can_send = stage.is_some() && is_partner_active && owns_all_slots;
@@ -49,28 +51,28 @@ pub(super) fn take_step(
 
     // The first arm that applies decides, so each reason to stop stands above the step that it prevents.
     let (step, change) = match open.step {
-        Step::Moving if !can_send => (None, Change::Cancelled),
-        Step::Moving if stage == Some(Stage::Paused) && partner_step == Some(Step::Received) => {
+        MoveStep::Moving if !can_send => (None, Change::Cancelled),
+        MoveStep::Moving if stage == Some(Stage::Paused) && partner_step == Some(MoveStep::Received) => {
             own.owned = own.owned.without(&open.slots);
-            (Some(Step::Given), Change::Given)
+            (Some(MoveStep::Given), Change::Given)
         }
-        Step::Given if has_new_owner => (Some(Step::Cleaning), Change::Taken),
-        Step::Given if is_partner_replaced => {
+        MoveStep::Given if has_new_owner => (Some(MoveStep::Cleaning), Change::Taken),
+        MoveStep::Given if is_partner_replaced => {
             // The target's backup lacks these keys. The target may have taken the next version before it died.
             acquire(own, &open.slots, target_version.saturating_add(1));
             (None, Change::Reclaimed)
         }
         // The operator may need the keys.
-        Step::Importing | Step::Received if is_old_copy => return None,
-        Step::Importing | Step::Received if is_cancelled || is_partner_replaced || has_new_owner => {
-            (Some(Step::Cleaning), Change::Discarded)
+        MoveStep::Importing | MoveStep::Received if is_old_copy => return None,
+        MoveStep::Importing | MoveStep::Received if is_cancelled || is_partner_replaced || has_new_owner => {
+            (Some(MoveStep::Cleaning), Change::Discarded)
         }
-        Step::Importing if stage == Some(Stage::Complete) => (Some(Step::Received), Change::Received),
-        Step::Received if partner_step == Some(Step::Given) => {
+        MoveStep::Importing if stage == Some(Stage::Complete) => (Some(MoveStep::Received), Change::Received),
+        MoveStep::Received if partner_step == Some(MoveStep::Given) => {
             acquire(own, &open.slots, target_version);
             (None, Change::Owned)
         }
-        Step::Cleaning if !move_has_keys => (None, Change::Done),
+        MoveStep::Cleaning if !move_has_keys => (None, Change::Done),
         _ => return None,
     };
     own.open = step.map(|step| Move { step, ..open });
@@ -81,7 +83,7 @@ pub(super) fn take_step(
 fn begin_import(own: &mut Ownership, heard: &Heard, offer: Transfer) -> Option<Change> {
     let source = heard.get(&offer.partner)?;
     let slots = &source.open.as_ref()?.slots;
-    let is_valid = step_in(source, own.shard, offer.id) == Some(Step::Moving)
+    let is_valid = step_in(source, own.shard, offer.id) == Some(MoveStep::Moving)
         && own.layout.standing(own.shard) == Some(Standing::Active)
         && source.layout.deployment == own.layout.deployment
         && own.layout.slots.version_of(slots) == offer.id.version
@@ -91,7 +93,7 @@ fn begin_import(own: &mut Ownership, heard: &Heard, offer: Transfer) -> Option<C
     }
     own.open = Some(Move {
         id: offer.id,
-        step: Step::Importing,
+        step: MoveStep::Importing,
         partner: offer.partner,
         slots: slots.clone(),
     });

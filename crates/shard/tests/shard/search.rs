@@ -17,7 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hashbrown::HashTable;
-use idem_protocol::shard::{Change, Layout, MoveId, Ownership, ShardId, SlotSet, Step};
+use idem_protocol::shard::{Change, Layout, MoveId, MoveStep, Ownership, ShardId, SlotSet};
 use idem_protocol::{ClusterId, Epoch, Lsn};
 use idem_shard::{Facts, LogState, Machine, Request, Stage};
 
@@ -143,7 +143,7 @@ impl Shard {
         }
     }
 
-    fn step(&self) -> Option<Step> {
+    fn step(&self) -> Option<MoveStep> {
         self.newest().record.open.as_ref().map(|open| open.step)
     }
 
@@ -357,8 +357,8 @@ fn act(before: &Shard, fault: Option<Fault>, event: Event<'_>) {
         transfer.map(|_| shard.machine.abandon_transfer()).map(|()| None)
     });
     event("remove keys", &|shard| {
-        let is_leftover = shard.step() == Some(Step::Importing) && stage == Some(Stage::Offered);
-        (value > 0 && (is_leftover || shard.step() == Some(Step::Cleaning)))
+        let is_leftover = shard.step() == Some(MoveStep::Importing) && stage == Some(Stage::Offered);
+        (value > 0 && (is_leftover || shard.step() == Some(MoveStep::Cleaning)))
             .then(|| shard.append(None, 0))?;
         Some(None)
     });

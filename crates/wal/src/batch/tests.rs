@@ -202,7 +202,7 @@ fn append_raw_and_append_produce_the_same_frame() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum BatchAction {
     Append(usize),
     ReserveOnly(u64),
     Clock,
@@ -211,15 +211,15 @@ enum Step {
     Spare(u64),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = BatchAction> {
     prop_oneof![
-        6 => (0_usize..600).prop_map(Step::Append),
-        1 => (600_usize..9000).prop_map(Step::Append),
-        1 => (0_u64..9000).prop_map(Step::ReserveOnly),
-        1 => Just(Step::Clock),
-        4 => Just(Step::Take),
-        2 => Just(Step::Proof),
-        2 => prop_oneof![Just(6000_u64), 5000_u64..20000].prop_map(|bytes| Step::Spare(bytes / 8 * 8)),
+        6 => (0_usize..600).prop_map(BatchAction::Append),
+        1 => (600_usize..9000).prop_map(BatchAction::Append),
+        1 => (0_u64..9000).prop_map(BatchAction::ReserveOnly),
+        1 => Just(BatchAction::Clock),
+        4 => Just(BatchAction::Take),
+        2 => Just(BatchAction::Proof),
+        2 => prop_oneof![Just(6000_u64), 5000_u64..20000].prop_map(|bytes| BatchAction::Spare(bytes / 8 * 8)),
     ]
 }
 
@@ -270,18 +270,18 @@ proptest! {
         let (mut holds_record, mut end, mut number, mut proven) = (false, Lsn::ZERO, 0, true);
         for step in steps {
             match step {
-                Step::Append(bytes) => {
+                BatchAction::Append(bytes) => {
                     if let Err(NotReserved::NeedsSpare { bytes: wanted }) = append(&mut batch, bytes) {
                         prop_assert!(wanted >= 4096 + needed_bytes(PUT_OVERHEAD + widen(bytes)));
                     }
                 }
-                Step::ReserveOnly(bytes) => drop(batch.reserve(bytes)),
-                Step::Clock => {
+                BatchAction::ReserveOnly(bytes) => drop(batch.reserve(bytes)),
+                BatchAction::Clock => {
                     if batch.reserve(24).is_ok() {
                         batch.append(UnixMs::new(5), 0, &Record::Clock);
                     }
                 }
-                Step::Take => {
+                BatchAction::Take => {
                     if let Some(group) = batch.take(vec![9; 10]) {
                         prop_assert_eq!(group.first, end);
                         prop_assert_eq!(widen(group.bytes.len()) % 8, 0);
@@ -295,14 +295,14 @@ proptest! {
                         (holds_record, end, proven) = (true, group.end, false);
                     }
                 }
-                Step::Proof => {
+                BatchAction::Proof => {
                     if batch.take_proof() {
                         prop_assert!(!proven, "two proof frames in a row");
                         files.write_proof();
                         proven = true;
                     }
                 }
-                Step::Spare(bytes) => {
+                BatchAction::Spare(bytes) => {
                     if batch.spares() < 4 {
                         batch.spare_ready(Spare { number, bytes });
                         number += 1;

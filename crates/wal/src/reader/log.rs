@@ -22,7 +22,7 @@ use std::io;
 use idem_protocol::Lsn;
 use idem_protocol::wal::{FRAME_HEADER_BYTES, RawRecord, SegmentHeader, scan, segment_name};
 
-use super::segment::{Frame, FrameError, HeaderPage, SegmentReader, Step};
+use super::segment::{Frame, FrameError, FrameStep, HeaderPage, SegmentReader};
 use crate::storage::durable::list_lsns;
 use crate::storage::{Dir, Storage};
 
@@ -151,8 +151,8 @@ impl<S: Storage> LogReader<S> {
             let current = self.current.as_mut().expect("a segment was entered above");
             let offset = current.reader.offset();
             let stop = match current.reader.next_frame()? {
-                Step::Invalid(stop) => stop,
-                Step::Frame(frame) => {
+                FrameStep::Invalid(stop) => stop,
+                FrameStep::Frame(frame) => {
                     // The borrow checker rejects returning `frame` from this loop, so it is rebuilt from the buffer.
                     let size = frame.bytes.len();
                     let (payload, header) = (frame.payload.len(), frame.header);

@@ -20,7 +20,7 @@ mod window;
 pub use log::{LogReader, LogRecord, LogStep, Refresh, Resync, Unreadable, frame_records};
 pub use salvage::{DamagedRange, Salvaged, salvage};
 pub(crate) use search::Search;
-pub use segment::{Frame, FrameError, HeaderPage, SegmentReader, Step};
+pub use segment::{Frame, FrameError, FrameStep, HeaderPage, SegmentReader};
 pub use snapshot::{Snapshot, SnapshotProblem};
 pub use tail::LogTail;
 pub(crate) use window::out_of_memory;

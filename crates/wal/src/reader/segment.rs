@@ -105,7 +105,7 @@ impl FrameError {
 
 /// The result of [`SegmentReader::next_frame`].
 #[derive(Debug)]
-pub enum Step<'a> {
+pub enum FrameStep<'a> {
     /// A valid frame. The reader has advanced past it.
     Frame(Frame<'a>),
     /// No valid frame. The position is unchanged.
@@ -175,44 +175,44 @@ impl<F: StorageFile> SegmentReader<F> {
     }
 
     /// Reads the next frame. It is valid if its header, its lsn and all of its records are.
-    pub fn next_frame(&mut self) -> io::Result<Step<'_>> {
+    pub fn next_frame(&mut self) -> io::Result<FrameStep<'_>> {
         if self.window.left() < FRAME_HEADER_BYTES as u64 {
-            return Ok(Step::Invalid(FrameError::EndOfFile));
+            return Ok(FrameStep::Invalid(FrameError::EndOfFile));
         }
         let Some(header) = FrameHeader::decode(self.window.peek(FRAME_HEADER_BYTES)?, self.header.salt)
         else {
-            return Ok(Step::Invalid(FrameError::NoHeader));
+            return Ok(FrameStep::Invalid(FrameError::NoHeader));
         };
         let unpadded = FRAME_HEADER_BYTES as u64 + u64::from(header.payload_bytes);
         if unpadded > self.window.left() {
-            return Ok(Step::Invalid(FrameError::PayloadOutsideFile(header)));
+            return Ok(FrameStep::Invalid(FrameError::PayloadOutsideFile(header)));
         }
         if header.lsn != self.lsn {
-            return Ok(Step::Invalid(FrameError::LsnGap(header)));
+            return Ok(FrameStep::Invalid(FrameError::LsnGap(header)));
         }
         let outside = FrameError::PayloadOutsideFile(header);
         let Ok(unpadded) = usize::try_from(unpadded) else {
-            return Ok(Step::Invalid(outside));
+            return Ok(FrameStep::Invalid(outside));
         };
         let Ok(padded) = usize::try_from(header.frame_bytes()) else {
-            return Ok(Step::Invalid(outside));
+            return Ok(FrameStep::Invalid(outside));
         };
         if unpadded > REGULAR_FRAME_BYTES_MAX {
             if let Some(error) = self.precheck_payload(&header, unpadded)? {
-                return Ok(Step::Invalid(error));
+                return Ok(FrameStep::Invalid(error));
             }
             self.window.reserve(padded)?;
         }
         let offset = self.window.offset();
         let bytes = self.window.peek(padded)?;
         if bytes.len() < unpadded {
-            return Ok(Step::Invalid(outside));
+            return Ok(FrameStep::Invalid(outside));
         }
         if let Err(error) = check_payload(&header, &bytes[FRAME_HEADER_BYTES..unpadded]) {
-            return Ok(Step::Invalid(FrameError::Payload(header, error)));
+            return Ok(FrameStep::Invalid(FrameError::Payload(header, error)));
         }
         let Some(end) = header.end() else {
-            return Ok(Step::Invalid(FrameError::LsnGap(header)));
+            return Ok(FrameStep::Invalid(FrameError::LsnGap(header)));
         };
         self.lsn = end;
         let consumed = bytes.len();
@@ -223,7 +223,7 @@ impl<F: StorageFile> SegmentReader<F> {
         let prefix_len = unpadded.min(PREFIX_BYTES);
         prefix[..prefix_len].copy_from_slice(&bytes[..prefix_len]);
         self.last = Some((offset, prefix_len, prefix));
-        Ok(Step::Frame(Frame {
+        Ok(FrameStep::Frame(Frame {
             offset,
             header,
             payload: &bytes[FRAME_HEADER_BYTES..unpadded],

@@ -8,7 +8,7 @@ use std::ops::Range;
 use idem_protocol::Lsn;
 use idem_protocol::wal::{FRAME_HEADER_BYTES, scan, segment_name};
 
-use super::segment::{HeaderPage, SegmentReader, Step};
+use super::segment::{FrameStep, HeaderPage, SegmentReader};
 use crate::storage::durable::list_lsns;
 use crate::storage::{Dir, Storage};
 
@@ -112,7 +112,7 @@ impl<S: Storage> LogTail<S> {
     }
 
     fn try_frame(&mut self) -> io::Result<bool> {
-        let Step::Frame(frame) = self.reader.next_frame()? else {
+        let FrameStep::Frame(frame) = self.reader.next_frame()? else {
             return Ok(false);
         };
         self.frame_bytes = frame.bytes.len();

@@ -24,7 +24,7 @@ use idem_protocol::wal::{segment_name, snapshot_name};
 pub use self::repair::LogRepair;
 pub use self::uncached::Pace;
 use self::uncached::Uncached;
-use crate::reader::{HeaderPage, SegmentReader, SnapshotProblem, Step, snapshot};
+use crate::reader::{FrameStep, HeaderPage, SegmentReader, SnapshotProblem, snapshot};
 use crate::results;
 use crate::storage::durable::list_lsns;
 use crate::storage::{Dir, Storage};
@@ -171,7 +171,7 @@ fn check<S: Storage>(
             let mut reader =
                 SegmentReader::new(opened, header.ok_or_else(|| damage("its header is invalid"))?)?;
             while reader.lsn() < end {
-                if let Step::Invalid(_) = reader.next_frame()? {
+                if let FrameStep::Invalid(_) = reader.next_frame()? {
                     let (offset, lsn) = (reader.offset(), reader.lsn());
                     return Err(damage(format!(
                         "it has no valid frame at offset {offset} (lsn {lsn})"

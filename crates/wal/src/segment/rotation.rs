@@ -22,13 +22,13 @@ use crate::storage::{Dir, Storage, StorageFile};
 pub(crate) struct Rotation<S: Storage> {
     spare: Spare,
     header: SegmentHeader,
-    step: Step,
+    step: RotationStep,
     file: Option<S::File>,
 }
 
 /// The next step to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum RotationStep {
     ClaimSpare,
     Open,
     WriteHeader,
@@ -44,7 +44,7 @@ impl<S: Storage> Rotation<S> {
         Rotation {
             spare,
             header,
-            step: Step::ClaimSpare,
+            step: RotationStep::ClaimSpare,
             file: None,
         }
     }
@@ -56,23 +56,23 @@ impl<S: Storage> Rotation<S> {
 
     /// Runs the remaining steps.
     pub(crate) fn advance(&mut self, storage: &S, control: &ControlFile<S>) -> Result<(), WriteError> {
-        while self.step != Step::Done {
+        while self.step != RotationStep::Done {
             self.step = self.run_step(storage, control)?;
         }
         Ok(())
     }
 
-    fn run_step(&mut self, storage: &S, control: &ControlFile<S>) -> Result<Step, WriteError> {
+    fn run_step(&mut self, storage: &S, control: &ControlFile<S>) -> Result<RotationStep, WriteError> {
         let first = self.header.first_lsn;
         match self.step {
-            Step::ClaimSpare => {
+            RotationStep::ClaimSpare => {
                 let spare = spare_name(self.spare.number);
                 storage
                     .rename(Dir::Wal, &spare, NEW_SEGMENT_TEMPORARY)
                     .map_err(WriteError::Retry)?;
-                Ok(Step::Open)
+                Ok(RotationStep::Open)
             }
-            Step::Open => {
+            RotationStep::Open => {
                 let file = storage
                     .open_write(Dir::Wal, NEW_SEGMENT_TEMPORARY)
                     .map_err(WriteError::Retry)?;
@@ -82,27 +82,27 @@ impl<S: Storage> Rotation<S> {
                     "a spare has the length that was announced"
                 );
                 self.file = Some(file);
-                Ok(Step::WriteHeader)
+                Ok(RotationStep::WriteHeader)
             }
-            Step::WriteHeader => {
+            RotationStep::WriteHeader => {
                 let file = self.file.as_ref().expect("opened in the step before");
                 write_all_at(file, 0, &self.header.encode_page()).map_err(WriteError::Retry)?;
                 sync_file(storage, file, Dir::Wal, NEW_SEGMENT_TEMPORARY)?;
-                Ok(Step::Rename)
+                Ok(RotationStep::Rename)
             }
-            Step::Rename => {
+            RotationStep::Rename => {
                 let name = segment_name(first);
                 storage
                     .rename(Dir::Wal, NEW_SEGMENT_TEMPORARY, &name)
                     .map_err(WriteError::Retry)?;
                 sync_directory(storage, Dir::Wal)?;
-                Ok(Step::UpdateControl)
+                Ok(RotationStep::UpdateControl)
             }
-            Step::UpdateControl => {
+            RotationStep::UpdateControl => {
                 control.try_update(|control| control.newest_segment = Some(first))?;
-                Ok(Step::Done)
+                Ok(RotationStep::Done)
             }
-            Step::Done => Ok(Step::Done),
+            RotationStep::Done => Ok(RotationStep::Done),
         }
     }
 
@@ -110,7 +110,7 @@ impl<S: Storage> Rotation<S> {
     pub(crate) fn finish(self, storage: S) -> ActiveSegment<S> {
         assert_eq!(
             self.step,
-            Step::Done,
+            RotationStep::Done,
             "the control file must record a segment before it is used"
         );
         let at = Cursor {

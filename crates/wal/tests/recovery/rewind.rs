@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use idem_protocol::Lsn;
 use idem_protocol::control::{Control, Role};
 use idem_protocol::wal::{RawRecord, scan, segment_name};
-use idem_wal::reader::{HeaderPage, SegmentReader, Step};
+use idem_wal::reader::{FrameStep, HeaderPage, SegmentReader};
 use idem_wal::recovery::{LogReport, OpenError, Verdict, rewind};
 use idem_wal::storage::sim::{Image, SimDisk, Unsynced};
 use idem_wal::storage::{Dir, Storage};
@@ -109,7 +109,7 @@ fn saved_tail(disk: &SimDisk, lsn: Lsn) -> BTreeMap<Lsn, Vec<u8>> {
         .unwrap();
     let header = HeaderPage::read(&file).unwrap().header().unwrap();
     let (mut reader, mut records) = (SegmentReader::new(file, header).unwrap(), BTreeMap::new());
-    while let Step::Frame(frame) = reader.next_frame().unwrap() {
+    while let FrameStep::Frame(frame) = reader.next_frame().unwrap() {
         records.extend(scan::records(frame.payload).map(|(_, raw)| (raw.lsn, raw.bytes.to_vec())));
     }
     records

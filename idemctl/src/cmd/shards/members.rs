@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use idem_protocol::shard::{Layout, SHARDS_MAX, Standing, Step};
+use idem_protocol::shard::{Layout, MoveStep, SHARDS_MAX, Standing};
 
 use super::steps::{advise_adoption, print_shards, wait_for_links, with_layout};
 use crate::deployment::{Connection, Deployment, Target};
@@ -172,7 +172,7 @@ pub(super) async fn remove(args: RemoveArgs, out: Output) -> Result<()> {
     if let Some(open) = roster.answering().find_map(|state| {
         state
             .open_move()
-            .filter(|open| open.partner == id && open.step != Step::Cleaning)
+            .filter(|open| open.partner == id && open.step != MoveStep::Cleaning)
     }) {
         return Err(Error::unresolved(format!(
             "the shard {id} takes part in the move of {}; wait for its end, or run `idemctl shards adopt` if the shard is lost",

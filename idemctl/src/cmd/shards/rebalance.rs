@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use idem_client::redis;
-use idem_protocol::shard::{ShardId, Step};
+use idem_protocol::shard::{MoveStep, ShardId};
 use idem_protocol::slot::SLOT_COUNT;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::json;
@@ -167,11 +167,14 @@ async fn wait_until_idle(deployment: &Deployment, roster: &mut Roster, bar: &Pro
                 .answering()
                 .filter_map(|state| Some((state, state.open_move()?))),
         );
-        let Some((state, open)) = busy.iter().min_by_key(|(_, open)| open.step == Step::Importing) else {
+        let Some((state, open)) = busy
+            .iter()
+            .min_by_key(|(_, open)| open.step == MoveStep::Importing)
+        else {
             return Ok(());
         };
         bar.set_message(format!("{} {} slots", open.step.name(), open.slots.len()));
-        if open.step == Step::Moving {
+        if open.step == MoveStep::Moving {
             bar.set_position(state.progress);
         }
         // Without a terminal, there is no bar.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use idem_protocol::shard::{
-    Assignment, Change, Hint, Layout, Move, MoveId, Ownership, ShardEntry, ShardId, ShardMessage, ShardNode,
-    SlotTable, Standing, Step,
+    Assignment, Change, Hint, Layout, Move, MoveId, MoveStep, Ownership, ShardEntry, ShardId, ShardMessage,
+    ShardNode, SlotTable, Standing,
 };
 use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
 
@@ -55,7 +55,7 @@ pub(crate) fn moving() -> Ownership {
         owned: slots.slots_of(own),
         open: Some(Move {
             id: MOVE,
-            step: Step::Moving,
+            step: MoveStep::Moving,
             partner: other,
             slots: "0-99,16383".parse().unwrap(),
         }),

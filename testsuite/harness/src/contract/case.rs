@@ -22,7 +22,7 @@ pub struct Case {
     /// The targets that the case applies to.
     pub scope: Scope,
     /// The steps with their line numbers.
-    pub steps: Vec<(usize, Step)>,
+    pub steps: Vec<(usize, CaseStep)>,
 }
 
 /// The targets that a case applies to. Every restriction must state a reason.
@@ -63,7 +63,7 @@ impl Scope {
 
 /// One line of a case.
 #[derive(Clone, Debug)]
-pub enum Step {
+pub enum CaseStep {
     /// `> COMMAND …` or `name> COMMAND …`: sent without waiting.
     Send {
         /// The connection's name; `a` by default.
@@ -137,15 +137,15 @@ pub fn parse(name: &str, text: &str) -> Result<CaseFile, String> {
     Ok(file)
 }
 
-fn parse_step(line: &str) -> Result<Step, String> {
+fn parse_step(line: &str) -> Result<CaseStep, String> {
     if line == "restart" {
-        return Ok(Step::Restart);
+        return Ok(CaseStep::Restart);
     }
     if let Some(key) = line.strip_prefix("until-expired ") {
-        return Ok(Step::UntilExpired(Reader::new(key).argument()?));
+        return Ok(CaseStep::UntilExpired(Reader::new(key).argument()?));
     }
     if let Some(key) = line.strip_prefix("repeat-if-expired ") {
-        return Ok(Step::RepeatIfExpired(Reader::new(key).argument()?));
+        return Ok(CaseStep::RepeatIfExpired(Reader::new(key).argument()?));
     }
     let end = line
         .find(|c: char| !c.is_ascii_alphanumeric())
@@ -161,18 +161,18 @@ fn parse_step(line: &str) -> Result<Step, String> {
         return if args.is_empty() {
             Err("no command".to_owned())
         } else {
-            Ok(Step::Send { connection, args })
+            Ok(CaseStep::Send { connection, args })
         };
     }
     if let Some(pattern) = rest.strip_prefix("<<") {
-        return Ok(Step::Message {
+        return Ok(CaseStep::Message {
             connection,
             pattern: Pattern::parse(pattern)?,
             text: pattern.trim().to_owned(),
         });
     }
     if let Some(pattern) = rest.strip_prefix('<') {
-        return Ok(Step::Expect {
+        return Ok(CaseStep::Expect {
             connection,
             pattern: Pattern::parse(pattern)?,
             text: pattern.trim().to_owned(),
@@ -186,17 +186,20 @@ fn check_replies(case: &Case) -> Result<(), String> {
     let mut waiting = std::collections::BTreeMap::new();
     for (line, step) in &case.steps {
         match step {
-            Step::Send { connection, .. } => *waiting.entry(connection.clone()).or_insert(0) += 1,
-            Step::Expect { connection, .. } => match waiting.get_mut(connection) {
+            CaseStep::Send { connection, .. } => *waiting.entry(connection.clone()).or_insert(0) += 1,
+            CaseStep::Expect { connection, .. } => match waiting.get_mut(connection) {
                 Some(count) if *count > 0 => *count -= 1,
                 _ => return Err(format!("line {line} expects a reply without a command")),
             },
-            Step::UntilExpired(_) | Step::RepeatIfExpired(_) | Step::Restart
+            CaseStep::UntilExpired(_) | CaseStep::RepeatIfExpired(_) | CaseStep::Restart
                 if waiting.values().any(|count| *count > 0) =>
             {
                 return Err(format!("replies are still missing at line {line}"));
             }
-            Step::UntilExpired(_) | Step::RepeatIfExpired(_) | Step::Restart | Step::Message { .. } => {}
+            CaseStep::UntilExpired(_)
+            | CaseStep::RepeatIfExpired(_)
+            | CaseStep::Restart
+            | CaseStep::Message { .. } => {}
         }
     }
     if waiting.values().any(|count| *count > 0) {
@@ -208,7 +211,7 @@ fn check_replies(case: &Case) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Scope, Step, parse};
+    use super::{CaseStep, Scope, parse};
 
     #[test]
     fn steps_keep_their_line_numbers() {
@@ -216,7 +219,7 @@ mod tests {
         let file = parse("x.case", text).unwrap();
         assert_eq!(file.cases.len(), 2);
         assert_eq!(file.cases[0].steps.len(), 4);
-        let (line, Step::Send { connection, args }) = &file.cases[0].steps[1] else {
+        let (line, CaseStep::Send { connection, args }) = &file.cases[0].steps[1] else {
             panic!("a command is sent")
         };
         assert_eq!(

@@ -16,7 +16,7 @@ mod run;
 mod server;
 mod text;
 
-pub use case::{Case, CaseFile, Scope, Step, parse};
+pub use case::{Case, CaseFile, CaseStep, Scope, parse};
 pub use pattern::Pattern;
 pub use redis::RedisTarget;
 pub use run::{Connection, Report, Target, run};

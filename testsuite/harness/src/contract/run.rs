@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use idem_protocol::resp::value::Value;
 
-use super::case::{Case, CaseFile, Scope, Step};
+use super::case::{Case, CaseFile, CaseStep, Scope};
 use super::pattern::show;
 
 /// A connection to a [`Target`].
@@ -114,7 +114,7 @@ impl<T: Target> Run<'_, T> {
         for (line, step) in &case.steps {
             let at = |error: String| (*line, error);
             match step {
-                Step::Send { connection, args } => {
+                CaseStep::Send { connection, args } => {
                     let borrowed: Vec<&[u8]> = args
                         .iter()
                         .map(|arg| if arg == b"$ttl" { ttl_ms.as_bytes() } else { arg })
@@ -125,7 +125,7 @@ impl<T: Target> Run<'_, T> {
                         .map_err(at)?;
                     sent.entry(connection).or_default().push_back(args);
                 }
-                Step::Expect {
+                CaseStep::Expect {
                     connection,
                     pattern,
                     text,
@@ -142,7 +142,7 @@ impl<T: Target> Run<'_, T> {
                         ));
                     }
                 }
-                Step::Message {
+                CaseStep::Message {
                     connection,
                     pattern,
                     text,
@@ -152,13 +152,13 @@ impl<T: Target> Run<'_, T> {
                         return Err((*line, format!("received {}, expected {text}", show(&message))));
                     }
                 }
-                Step::UntilExpired(key) => self.wait_for_expiry(key).map_err(at)?,
-                Step::RepeatIfExpired(key) => {
+                CaseStep::UntilExpired(key) => self.wait_for_expiry(key).map_err(at)?,
+                CaseStep::RepeatIfExpired(key) => {
                     if self.call("a", &[b"EXISTS", key]).map_err(at)? == Value::Int(0) {
                         return Ok(Attempt::TooSlow);
                     }
                 }
-                Step::Restart => {
+                CaseStep::Restart => {
                     self.connections.clear();
                     self.target.restart();
                 }

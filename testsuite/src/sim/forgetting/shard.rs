@@ -7,7 +7,7 @@ use idem_protocol::horizon::HorizonCause;
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::resp::Args;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
-use idem_protocol::shard::{Change, Layout, Move, MoveId, Ownership, ShardNode, SlotSet, Step};
+use idem_protocol::shard::{Change, Layout, Move, MoveId, MoveStep, Ownership, ShardNode, SlotSet};
 use idem_protocol::slot::slot;
 use idem_protocol::wal::{Opcode, scan};
 use idem_protocol::{Epoch, NodeId, UnixMs};
@@ -77,7 +77,7 @@ impl Shard {
     }
 
     /// Logs the owned slots, and the step of an open move.
-    fn announce(&mut self, index: usize, open: Option<(Change, Step, &SlotSet)>, time: UnixMs) {
+    fn announce(&mut self, index: usize, open: Option<(Change, MoveStep, &SlotSet)>, time: UnixMs) {
         let node = ShardNode {
             id: NodeId::default(),
             host: "node".to_owned(),
@@ -279,7 +279,7 @@ impl Shards {
 
         let (time, shard) = (self.time(source), &mut self.shards[source]);
         shard.owned = shard.owned.without(&slots);
-        shard.announce(source, Some((Change::Taken, Step::Cleaning, &slots)), time);
+        shard.announce(source, Some((Change::Taken, MoveStep::Cleaning, &slots)), time);
         let mut position = 0;
         while shard.node.keyspace().keys_in(&slots) > 0 {
             shard
@@ -292,7 +292,11 @@ impl Shards {
     fn import(&mut self, target: usize, slots: &SlotSet, records: &[u8], sent: UnixMs) {
         let (time, missing) = (self.time(target), self.missing);
         let shard = &mut self.shards[target];
-        shard.announce(target, Some((Change::Importing, Step::Importing, slots)), time);
+        shard.announce(
+            target,
+            Some((Change::Importing, MoveStep::Importing, slots)),
+            time,
+        );
         for (_, raw) in scan::records(records) {
             let sent = match missing.filter(|_| raw.opcode == Opcode::Horizon.to_byte()) {
                 Some(Safeguard::MoveHorizon) if !shard.owned.is_empty() => continue,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use idem_protocol::Lsn;
 use idem_protocol::idem::IdemState;
-use idem_protocol::shard::{Change, Ownership, Step};
+use idem_protocol::shard::{Change, MoveStep, Ownership};
 use idem_protocol::slot::slot;
 use idem_protocol::wal::{RawRecord, Record, scan};
 
@@ -96,7 +96,7 @@ impl Revealed {
                 let import = self
                     .ownership
                     .as_ref()
-                    .and_then(|own| own.move_at(&[Step::Importing]));
+                    .and_then(|own| own.move_at(&[MoveStep::Importing]));
                 let version = Version {
                     end,
                     owner: String::from_utf8_lossy(record.owner).into_owned(),

@@ -5,7 +5,7 @@ use idem_protocol::repl::Hello;
 use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::{Record, scan, snapshot_name};
 use idem_protocol::{Epoch, Lsn, NodeId};
-use idem_replica::follower::Step;
+use idem_replica::follower::FollowerStep;
 use idem_replica::history::newest_epoch;
 use idem_wal::batch::{NotReserved, Spare};
 use idem_wal::reader::snapshot;
@@ -64,22 +64,24 @@ impl IncomingCopy {
         env: &mut Env<'_>,
         old: &SimStorage,
         primary: &Hello,
-        step: Step,
+        step: FollowerStep,
     ) -> DiskResult<Option<(u64, SimDisk)>> {
         let parts = &mut self.parts;
         match step {
-            Step::Continue(_) => {}
-            Step::Time(time) => {
+            FollowerStep::Continue(_) => {}
+            FollowerStep::Time(time) => {
                 let lead_ms = time.get().cast_signed() - env.wall_time(self.machine).get().cast_signed();
                 self.clock_offset_ms.get_or_insert(lead_ms);
             }
-            Step::Snapshot { start, .. } => {
+            FollowerStep::Snapshot { start, .. } => {
                 parts.snapshot = Some(start);
                 parts.files.push((Dir::Snap, snapshot_name(start), Vec::new()));
             }
-            Step::ResultFile { id, .. } => parts.files.push((Dir::Results, id.name(), Vec::new())),
-            Step::FileData(bytes) => parts.files.last_mut().expect("a file has begun").2.extend(bytes),
-            Step::Records(new) => parts.records.extend(new),
+            FollowerStep::ResultFile { id, .. } => parts.files.push((Dir::Results, id.name(), Vec::new())),
+            FollowerStep::FileData(bytes) => {
+                parts.files.last_mut().expect("a file has begun").2.extend(bytes)
+            }
+            FollowerStep::Records(new) => parts.records.extend(new),
             step => unreachable!("the follower orders the steps: {step:?}"),
         }
         let end = parts.snapshot.unwrap_or_default().get() + parts.records.len() as u64;

@@ -8,7 +8,7 @@ use idem_engine::NotReplicated;
 use idem_protocol::repl::{self, Message};
 use idem_protocol::{Epoch, Lsn};
 use idem_replica::feeder::HEARTBEAT_EVERY;
-use idem_replica::follower::Step;
+use idem_replica::follower::FollowerStep;
 use idem_replica::history::newest_epoch;
 use idem_replica::{Address, Fence, Inbox, LinkError, LinkEvent, Progress};
 
@@ -113,21 +113,23 @@ impl Process {
         Ok(())
     }
 
-    fn take_step(&mut self, env: &mut Env<'_>, step: Step) -> DiskResult {
+    fn take_step(&mut self, env: &mut Env<'_>, step: FollowerStep) -> DiskResult {
         let receiver = self.receiver.as_mut().expect("a step comes from a link");
         let primary = receiver.follower.primary();
         match (step, &mut receiver.phase) {
-            (Step::FullResync(reason), phase) => {
+            (FollowerStep::FullResync(reason), phase) => {
                 *phase = Phase::Copying(IncomingCopy::new(self.machine, self.id, self.engine.epoch()));
                 self.report(env, LinkEvent::Copying(reason))?;
             }
-            (Step::Continue(_), phase @ Phase::Connecting) => {
+            (FollowerStep::Continue(_), phase @ Phase::Connecting) => {
                 *phase = Phase::Following(Inbox::default());
                 let event = LinkEvent::following(primary);
                 self.report(env, event)?;
             }
-            (Step::Records(records), Phase::Following(inbox)) => inbox.push(records),
-            (Step::Time(time), Phase::Following(_)) => self.report(env, LinkEvent::Heartbeat(time))?,
+            (FollowerStep::Records(records), Phase::Following(inbox)) => inbox.push(records),
+            (FollowerStep::Time(time), Phase::Following(_)) => {
+                self.report(env, LinkEvent::Heartbeat(time))?
+            }
             (step, Phase::Copying(copy)) => match copy.receive(env, &self.log.storage, primary, step) {
                 Ok(None) => {}
                 Ok(finished) => self.finished_copy = finished,

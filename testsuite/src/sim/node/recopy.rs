@@ -4,7 +4,7 @@ use idem_cluster::failover::Recopy;
 use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_protocol::repl::{self, LinkKind, Message};
-use idem_replica::follower::{Follower, Step};
+use idem_replica::follower::{Follower, FollowerStep};
 use idem_replica::{Fence, LinkError, history};
 use idem_wal::recovery::rewind;
 use idem_wal::storage::sim::{SimDisk, SimStorage};
@@ -134,7 +134,9 @@ impl Recopying {
             attempt.heard_at = env.now;
             match attempt.follower.receive(&mut bytes) {
                 Ok(None) => break,
-                Ok(Some(Step::FullResync(_))) => Recopy(&self.control).check(attempt.follower.primary())?,
+                Ok(Some(FollowerStep::FullResync(_))) => {
+                    Recopy(&self.control).check(attempt.follower.primary())?
+                }
                 Ok(Some(step)) => {
                     match attempt
                         .copy

@@ -1,6 +1,6 @@
 //! Advances the shard of a process, and performs its effects.
 
-use idem_protocol::shard::{Change, Hint, Step};
+use idem_protocol::shard::{Change, Hint, MoveStep};
 use idem_shard::{Effect, Inputs, Route, Shard};
 
 use super::move_link::SILENCE_MS;
@@ -60,7 +60,7 @@ impl Process {
             .engine
             .keyspace()
             .ownership()
-            .and_then(|record| record.move_at(&[Step::Received, Step::Given]));
+            .and_then(|record| record.move_at(&[MoveStep::Received, MoveStep::Given]));
         env.coverage.inherited_moves +=
             u64::from(handed_over.is_some() && !was_primary && !self.engine.is_replica());
         sharding.shard.advance(&mut self.engine, &mut self.log, inputs);

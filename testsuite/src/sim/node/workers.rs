@@ -33,7 +33,7 @@ pub(in crate::sim) const UNLIMITED: Budget = Budget::UNLIMITED;
 
 pub(in crate::sim) type Index = Arc<Reader<SimStorage>>;
 
-enum Step {
+enum WorkerStep {
     Work(Job),
     /// The oldest task, and the oldest of their events.
     Housekeep,
@@ -59,7 +59,7 @@ pub(in crate::sim) struct Workers {
     tasks: VecDeque<Task>,
     task_events: VecDeque<TaskEvent>,
     /// With their due times.
-    steps: Vec<(u64, Step)>,
+    steps: Vec<(u64, WorkerStep)>,
 }
 
 impl Workers {
@@ -109,16 +109,16 @@ impl Workers {
         }
         while let Some(effect) = self.store.next_effect() {
             match effect {
-                Effect::Work(job) => self.schedule(env, Step::Work(job)),
+                Effect::Work(job) => self.schedule(env, WorkerStep::Work(job)),
                 Effect::Housekeep(task) => {
                     self.tasks.push_back(task);
-                    self.schedule(env, Step::Housekeep);
+                    self.schedule(env, WorkerStep::Housekeep);
                 }
                 Effect::WriteSnapshot(start, cursor) => {
-                    self.schedule(env, Step::BeginSnapshot(start, cursor))
+                    self.schedule(env, WorkerStep::BeginSnapshot(start, cursor))
                 }
-                Effect::Read(read) => self.schedule(env, Step::Read(self.index.clone(), read)),
-                Effect::Repair(file, bad) => self.schedule(env, Step::Repair(file, bad)),
+                Effect::Read(read) => self.schedule(env, WorkerStep::Read(self.index.clone(), read)),
+                Effect::Repair(file, bad) => self.schedule(env, WorkerStep::Repair(file, bad)),
                 Effect::ResumeClients => self.blocks_clients = false,
                 // The log syncs every group, and no copy has a pin.
                 Effect::SyncLog | Effect::CheckPins | Effect::BreakPins => {}
@@ -152,7 +152,7 @@ impl Workers {
         }
     }
 
-    fn schedule(&mut self, env: &mut Env<'_>, step: Step) {
+    fn schedule(&mut self, env: &mut Env<'_>, step: WorkerStep) {
         self.steps.push((self.delay(env), step));
     }
 
@@ -187,45 +187,51 @@ impl Workers {
     }
 
     /// Returns the step that follows.
-    fn take(&mut self, env: &mut Env<'_>, step: Step, node: &Node, log: &SimLog) -> DiskResult<Option<Step>> {
-        let failed = |reason| Step::Report(Event::SnapshotWritten(Err(reason)));
+    fn take(
+        &mut self,
+        env: &mut Env<'_>,
+        step: WorkerStep,
+        node: &Node,
+        log: &SimLog,
+    ) -> DiskResult<Option<WorkerStep>> {
+        let failed = |reason| WorkerStep::Report(Event::SnapshotWritten(Err(reason)));
         Ok(Some(match step {
-            Step::Work(job) => {
+            WorkerStep::Work(job) => {
                 self.has_written = true;
-                Step::Report(Event::Worked(disk::perform(&mut self.results, job)?))
+                WorkerStep::Report(Event::Worked(disk::perform(&mut self.results, job)?))
             }
-            Step::Housekeep => return self.housekeep(env).map(|()| None),
-            Step::Housekept => {
+            WorkerStep::Housekeep => return self.housekeep(env).map(|()| None),
+            WorkerStep::Housekept => {
                 let event = self.task_events.pop_front().expect("each event has one step");
                 self.store.handle(Event::Housekept(event));
                 return Ok(None);
             }
-            Step::BeginSnapshot(start, cursor) => {
+            WorkerStep::BeginSnapshot(start, cursor) => {
                 match SnapshotWriter::begin(log.storage.clone(), log.control.read().cluster, start) {
-                    Ok(writer) => Step::Encode(start, cursor, Box::new(writer)),
+                    Ok(writer) => WorkerStep::Encode(start, cursor, Box::new(writer)),
                     Err(error) => failed(error.to_string()),
                 }
             }
-            Step::Encode(start, cursor, writer) => encode(env, start, cursor, writer, node, log)
+            WorkerStep::Encode(start, cursor, writer) => encode(env, start, cursor, writer, node, log)
                 .unwrap_or_else(|error| failed(error.to_string())),
-            Step::Read(index, read) => {
+            WorkerStep::Read(index, read) => {
                 env.coverage.compaction_reads += 1;
-                Step::Report(Event::Read(read_reporting(
+                WorkerStep::Report(Event::Read(read_reporting(
                     &mut self.store,
                     &index,
                     &read,
                     &mut { UNLIMITED },
                 )))
             }
-            Step::Repair(file, mut bad) => {
+            WorkerStep::Repair(file, mut bad) => {
                 let repaired = files::repair(env, self.machine, &log.storage, &file, &mut bad);
-                Step::Report(Event::Repaired(
+                WorkerStep::Report(Event::Repaired(
                     file.id,
                     repaired.map_err(|error| error.to_string()),
                     bad,
                 ))
             }
-            Step::Report(event) => {
+            WorkerStep::Report(event) => {
                 if let Event::Worked(_) = event {
                     self.index = self.results.reader();
                 }
@@ -252,7 +258,7 @@ impl Workers {
                 _ => {}
             }
             self.task_events.push_back(event);
-            self.schedule(env, Step::Housekept);
+            self.schedule(env, WorkerStep::Housekept);
         }
         Ok(())
     }
@@ -305,7 +311,7 @@ fn encode(
     mut writer: Box<SnapshotWriter<SimStorage>>,
     node: &Node,
     log: &SimLog,
-) -> DiskResult<Step> {
+) -> DiskResult<WorkerStep> {
     let (end_lsn, log_time, mut items) = (node.appended(), node.log_time(), Vec::new());
     let is_done = cursor.step(
         node.keyspace(),
@@ -316,7 +322,7 @@ fn encode(
     );
     writer.items(&items)?;
     if !is_done {
-        return Ok(Step::Encode(start, cursor, writer));
+        return Ok(WorkerStep::Encode(start, cursor, writer));
     }
     let batch = &log.tail.batch;
     let trailer = SnapshotTrailer {
@@ -330,5 +336,5 @@ fn encode(
     let finished = writer.finish(&trailer)?;
     let file = read_file(&log.storage, Dir::Snap, &finished.temporary)?;
     env.replaced_logs.insert(file, log.prefix(start).to_vec());
-    Ok(Step::Report(Event::SnapshotWritten(Ok(finished))))
+    Ok(WorkerStep::Report(Event::SnapshotWritten(Ok(finished))))
 }

@@ -8,7 +8,7 @@ use idem_protocol::command::{self, args::is};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::value::Value;
 use idem_testsuite::clients::Library;
-use idem_testsuite::contract::{self, Case, Connection, Step, Target};
+use idem_testsuite::contract::{self, Case, CaseStep, Connection, Target};
 use idem_testsuite::nodes::{Node, receive};
 use idem_testsuite::process::Client;
 use idem_testsuite::require;
@@ -82,7 +82,7 @@ impl Connection for Switching {
 fn sends(case: &Case, name: &str) -> bool {
     case.steps
         .iter()
-        .any(|(_, step)| matches!(step, Step::Send { args, .. } if is(&args[0], name)))
+        .any(|(_, step)| matches!(step, CaseStep::Send { args, .. } if is(&args[0], name)))
 }
 
 #[test]

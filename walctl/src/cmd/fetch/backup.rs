@@ -7,7 +7,7 @@ use idem_protocol::control::Role;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{Lsn, UnixMs};
 use idem_replica::first_copy::{self, CopyParams, LocalLog};
-use idem_replica::follower::Step;
+use idem_replica::follower::FollowerStep;
 use idem_replica::{BACKUP_MARKER, LinkError, install};
 use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
 use idem_wal::lock::{DirLock, LOCK_WAIT};
@@ -99,12 +99,12 @@ impl Backup {
         note!("following {} from lsn {} into {dir}", link.primary, self.end());
         while self.end() < until {
             match link.receiver.next_step() {
-                Ok(Step::Records(records)) => {
+                Ok(FollowerStep::Records(records)) => {
                     self.log.append(&records, until).context(&dir)?;
                     link.handle.advance(self.log.sync().context(&dir)?);
                     is_idle = false;
                 }
-                Ok(Step::Time(time)) => {
+                Ok(FollowerStep::Time(time)) => {
                     self.log.write_proof().context(&dir)?;
                     // A primary that has records sends some between two heartbeats. Its clock may differ from the local one.
                     let age_ms = if is_idle && !link.receiver.follower().has_partial_record() {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use idem_cli::ConnectArgs;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, NodeId};
-use idem_replica::follower::{Follower, Step};
+use idem_replica::follower::{Follower, FollowerStep};
 use idem_replica::history::{Relation, compare, hello};
 use idem_replica::receiver::Receiver;
 use idem_replica::{Address, LinkError, LinkHandle, NodeList};
@@ -198,13 +198,13 @@ impl<'a> Nodes<'a> {
             self.voters = NodeList::of(remote);
         }
         let needs_copy = match step.map_err(classify)? {
-            Step::FullResync(reason)
+            FollowerStep::FullResync(reason)
                 if !matches!(compare(local, remote), Relation::Empty | Relation::Prefix) =>
             {
                 let text = format!("{address}: {reason}; keep this backup, and fetch into a new directory");
                 return Err(Failure::Rejected(Exit::Differs, text));
             }
-            Step::FullResync(reason) => Some(reason),
+            FollowerStep::FullResync(reason) => Some(reason),
             _ => None,
         };
         (self.cluster, self.last_primary) = (Some(remote.cluster), Some(address.clone()));

@@ -6,7 +6,7 @@
 use idem_engine::keyspace::EntryRef;
 use idem_protocol::idem::transition::{self, Abort, Complete};
 use idem_protocol::idem::{IdemRecord, IdemState, Kept, TTL_MS_CEILING, keep};
-use idem_protocol::shard::Step;
+use idem_protocol::shard::MoveStep;
 use idem_protocol::slot::slot;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
@@ -52,7 +52,7 @@ fn check_put(
     let import = state
         .keyspace
         .ownership()
-        .and_then(|record| record.move_at(&[Step::Importing]));
+        .and_then(|record| record.move_at(&[MoveStep::Importing]));
     if import.is_some_and(|import| import.slots.contains(slot(key))) {
         return None;
     }

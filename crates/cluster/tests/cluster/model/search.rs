@@ -8,17 +8,17 @@ use idem_wal::storage::sim::SplitMix;
 
 use super::checks::check;
 use super::state::Violation;
-use super::steps::{Step, successors};
+use super::steps::{Successor, successors};
 use super::system::Model;
 
 pub(crate) struct Counterexample {
     pub(crate) violation: Violation,
-    pub(crate) steps: Vec<Step>,
+    pub(crate) steps: Vec<Successor>,
 }
 
 impl fmt::Debug for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let steps: Vec<String> = self.steps.iter().map(Step::describe).collect();
+        let steps: Vec<String> = self.steps.iter().map(Successor::describe).collect();
         write!(
             f,
             "{:?} in {} steps: {}",
@@ -73,7 +73,7 @@ pub(crate) fn search(mut model: Model) -> Result<usize, Counterexample> {
     Ok(seen.len())
 }
 
-fn path_to(model: &mut Model, origins: &[(u32, u32)], number: usize) -> Vec<Step> {
+fn path_to(model: &mut Model, origins: &[(u32, u32)], number: usize) -> Vec<Successor> {
     if number == 0 {
         return Vec::new();
     }

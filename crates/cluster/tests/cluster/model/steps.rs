@@ -7,13 +7,13 @@ use super::system::Model;
 
 /// A step and its result. In `text`, `A` and `B` stand for the two nodes.
 #[derive(Clone, Copy)]
-pub(crate) struct Step {
+pub(crate) struct Successor {
     text: &'static str,
     nodes: (usize, usize),
     pub(crate) state: State,
 }
 
-impl Step {
+impl Successor {
     pub(crate) fn describe(&self) -> String {
         self.text
             .replace('A', &self.nodes.0.to_string())
@@ -22,7 +22,7 @@ impl Step {
 }
 
 /// Replaces the contents of `steps`. A step may leave the state unchanged.
-pub(crate) fn successors(model: &mut Model, state: &State, steps: &mut Vec<Step>) {
+pub(crate) fn successors(model: &mut Model, state: &State, steps: &mut Vec<Successor>) {
     steps.clear();
     let mut next = Successors {
         model,
@@ -58,13 +58,13 @@ pub(crate) fn successors(model: &mut Model, state: &State, steps: &mut Vec<Step>
 struct Successors<'a> {
     model: &'a mut Model,
     state: &'a State,
-    steps: &'a mut Vec<Step>,
+    steps: &'a mut Vec<Successor>,
     nodes: (usize, usize),
 }
 
 impl Successors<'_> {
     fn add<T>(&mut self, text: &'static str, change: impl FnOnce(&mut Model, &mut State) -> T) {
-        let mut step = Step {
+        let mut step = Successor {
             text,
             nodes: self.nodes,
             state: *self.state,

@@ -6,7 +6,7 @@ use crate::keyspace::entry::DefragStep;
 use crate::keyspace::expired::ExpiryWatch;
 use crate::keyspace::hasher::KeyHasher;
 use crate::keyspace::lazy_free::LazyFree;
-use crate::keyspace::wheel::{SlotId, Step, Wheel};
+use crate::keyspace::wheel::{SlotId, Wheel, WheelWork};
 
 const INDEX_IS_EXACT: &str = "each handle in a wheel belongs to one entry, which is in the table";
 
@@ -47,9 +47,9 @@ impl Database {
         let limit = Wheel::limit(up_to);
         while work.visited < budget {
             match self.wheel.step(limit) {
-                Step::Done => break,
-                Step::Cascade(slot) => self.cascade(slot, budget, &mut work),
-                Step::Free(slot) => {
+                WheelWork::Done => break,
+                WheelWork::Cascade(slot) => self.cascade(slot, budget, &mut work),
+                WheelWork::Free(slot) => {
                     while work.visited < budget
                         && let Some(handle) = self.wheel.last(slot)
                     {
@@ -71,8 +71,8 @@ impl Database {
         let mut work = Work::default();
         while work.visited < budget {
             match self.wheel.step(Wheel::limit(now)) {
-                Step::Cascade(slot) => self.cascade(slot, budget, &mut work),
-                Step::Done | Step::Free(_) => break,
+                WheelWork::Cascade(slot) => self.cascade(slot, budget, &mut work),
+                WheelWork::Done | WheelWork::Free(_) => break,
             }
         }
         while work.visited < budget {

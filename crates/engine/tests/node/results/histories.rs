@@ -10,7 +10,7 @@ use super::model::{Model, scan_all, scan_step};
 use super::{Context, KEYS, by_tier, complete, lines, packed, pick};
 
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum ResultAction {
     Put(u64),
     Run(&'static str),
     Events(&'static [Event]),
@@ -22,30 +22,30 @@ enum Step {
     Crash(usize),
 }
 
-const STORE: Step = Step::Events(&[Event::Store]);
-const STEPS: [Step; 13] = [
-    Step::Put(1000),
-    Step::Run("DEL a"),
-    Step::Run("PEXPIRE a 3000"),
-    Step::Run("PERSIST a"),
-    Step::Run("FLUSHDB"),
-    Step::Events(&[Event::Seal]),
-    Step::Events(&[
+const STORE: ResultAction = ResultAction::Events(&[Event::Store]);
+const STEPS: [ResultAction; 13] = [
+    ResultAction::Put(1000),
+    ResultAction::Run("DEL a"),
+    ResultAction::Run("PEXPIRE a 3000"),
+    ResultAction::Run("PERSIST a"),
+    ResultAction::Run("FLUSHDB"),
+    ResultAction::Events(&[Event::Seal]),
+    ResultAction::Events(&[
         Event::Sync,
         Event::Tick,
         Event::Index,
         Event::Merge,
         Event::Release(0),
     ]),
-    Step::Events(&[Event::Compact(0); 3]),
-    Step::Events(&[Event::Snapshot(1000); 2]),
-    Step::Begin,
-    Step::Advance,
-    Step::Crash(0),
-    Step::Crash(1),
+    ResultAction::Events(&[Event::Compact(0); 3]),
+    ResultAction::Events(&[Event::Snapshot(1000); 2]),
+    ResultAction::Begin,
+    ResultAction::Advance,
+    ResultAction::Crash(0),
+    ResultAction::Crash(1),
 ];
 
-fn run_all(prefix: &[Step]) {
+fn run_all(prefix: &[ResultAction]) {
     let depth = by_tier(3, 4);
     for number in 0..STEPS.len().pow(depth) {
         let rest = (0..depth).map(|digit| STEPS[number / STEPS.len().pow(digit) % STEPS.len()]);
@@ -53,13 +53,13 @@ fn run_all(prefix: &[Step]) {
         let mut model = Model::new(Setup::new(number as u64), &KEYS[..1]);
         for step in &steps.0 {
             match *step {
-                Step::Put(ttl) => model.run(vec![format!("SET a {} PX {ttl}", packed("r"))]),
-                Step::Run(line) => model.run(vec![line.to_owned()]),
-                Step::Events(events) => events.iter().for_each(|event| model.primary.handle(*event)),
-                Step::Begin => model.step(1, || vec!["IDEM a BEGIN f o 1000".to_owned()]),
-                Step::Scan => model.scan(),
-                Step::Advance => model.advance(1500),
-                Step::Crash(lost) => model.crash(0, lost),
+                ResultAction::Put(ttl) => model.run(vec![format!("SET a {} PX {ttl}", packed("r"))]),
+                ResultAction::Run(line) => model.run(vec![line.to_owned()]),
+                ResultAction::Events(events) => events.iter().for_each(|event| model.primary.handle(*event)),
+                ResultAction::Begin => model.step(1, || vec!["IDEM a BEGIN f o 1000".to_owned()]),
+                ResultAction::Scan => model.scan(),
+                ResultAction::Advance => model.advance(1500),
+                ResultAction::Crash(lost) => model.crash(0, lost),
             }
         }
         model.finish();
@@ -68,18 +68,18 @@ fn run_all(prefix: &[Step]) {
 
 #[test]
 fn all_short_histories_of_an_item_in_the_table() {
-    run_all(&[Step::Put(1500)]);
+    run_all(&[ResultAction::Put(1500)]);
 }
 
 #[test]
 fn all_short_histories_of_an_item_in_a_file_during_a_load_and_a_scan() {
     run_all(&[
-        Step::Put(9000),
+        ResultAction::Put(9000),
         STORE,
-        Step::Put(1500),
+        ResultAction::Put(1500),
         STORE,
-        Step::Begin,
-        Step::Scan,
+        ResultAction::Begin,
+        ResultAction::Scan,
     ]);
 }
 

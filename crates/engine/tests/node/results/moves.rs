@@ -1,7 +1,7 @@
 //! Slots move back and forth between two shards, while clients write and each node seals and releases at its own times.
 
 use idem_engine::{Durability, NotImported};
-use idem_protocol::shard::{Change, Layout, Move, MoveId, Ownership, ShardId, ShardNode, SlotSet, Step};
+use idem_protocol::shard::{Change, Layout, Move, MoveId, MoveStep, Ownership, ShardId, ShardNode, SlotSet};
 use idem_protocol::slot::slot;
 use idem_protocol::wal::{Opcode, scan};
 use idem_protocol::{NodeId, UnixMs};
@@ -53,7 +53,7 @@ impl Shards {
         }
     }
 
-    fn record(&mut self, shard: usize, change: Change, step: Option<Step>) {
+    fn record(&mut self, shard: usize, change: Change, step: Option<MoveStep>) {
         let ids = [1, 2].map(|byte| {
             let mut id = ShardId::default();
             id.0.fill(byte);
@@ -119,8 +119,8 @@ impl Shards {
     }
 
     fn begin(&mut self) {
-        self.record(self.owner, Change::Moving, Some(Step::Moving));
-        self.record(1 - self.owner, Change::Importing, Some(Step::Importing));
+        self.record(self.owner, Change::Moving, Some(MoveStep::Moving));
+        self.record(1 - self.owner, Change::Importing, Some(MoveStep::Importing));
         self.remove_keys();
         let slots = self.slots.clone();
         self.primary(self.owner).node.begin_export(slots);
@@ -159,7 +159,7 @@ impl Shards {
         self.in_transit.clear();
         self.primary(self.owner).node.end_export();
         self.record(self.owner, Change::Cancelled, None);
-        self.record(1 - self.owner, Change::Discarded, Some(Step::Cleaning));
+        self.record(1 - self.owner, Change::Discarded, Some(MoveStep::Cleaning));
     }
 
     fn hand_over(&mut self) {
@@ -167,7 +167,7 @@ impl Shards {
         self.primary(self.owner).node.end_export();
         self.owner = 1 - self.owner;
         self.record(self.owner, Change::Owned, None);
-        self.record(1 - self.owner, Change::Taken, Some(Step::Cleaning));
+        self.record(1 - self.owner, Change::Taken, Some(MoveStep::Cleaning));
     }
 
     fn remove_keys(&mut self) {

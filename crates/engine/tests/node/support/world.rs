@@ -1,7 +1,7 @@
 //! One node, its log, its clock and one connection.
 
 use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Retry, Session};
-use idem_protocol::resp::decode::{Decoder, Limits, Step};
+use idem_protocol::resp::decode::{DecodeStep, Decoder, Limits};
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::resp::{Args, Protocol};
 use idem_protocol::wal::{EpochReason, Record};
@@ -179,7 +179,7 @@ pub(crate) fn parse(line: &str) -> Vec<Vec<u8>> {
     let limits = Limits::with_bulk_bytes(16 << 20);
     assert_eq!(
         decoder.step(&input, &limits),
-        Step::Command {
+        DecodeStep::Command {
             consumed: input.len()
         },
         "{line}"

@@ -9,7 +9,7 @@ use idem_protocol::wal::{HeaderError, segment_name};
 
 use super::LogReader;
 use crate::reader::segment::has_plausible_length;
-use crate::reader::{Frame, FrameError, HeaderPage, Step};
+use crate::reader::{Frame, FrameError, FrameStep, HeaderPage};
 use crate::storage::Storage;
 
 /// A range that was skipped because of read errors.
@@ -59,8 +59,8 @@ impl<S: Storage> LogReader<S> {
         // Reread after the search. If a later frame exists, the writer has finished this one, and the earlier read may
         // be stale.
         let stop = match current.reader.next_frame()? {
-            Step::Invalid(stop) => stop,
-            Step::Frame(_) => {
+            FrameStep::Invalid(stop) => stop,
+            FrameStep::Frame(_) => {
                 current.reader.seek(offset, lsn)?;
                 return Ok(Resync::Retry);
             }
@@ -130,7 +130,7 @@ impl<S: Storage> LogReader<S> {
             let here = current
                 .reader
                 .next_frame()
-                .map(|step| matches!(step, Step::Frame(_)));
+                .map(|step| matches!(step, FrameStep::Frame(_)));
             current.reader.seek(offset, lsn)?;
             if matches!(here, Ok(true)) {
                 return Ok(None);

@@ -5,7 +5,7 @@ use std::io;
 use idem_protocol::Lsn;
 use idem_protocol::wal::{FRAME_ALIGN, FrameHeader, Salt, SegmentHeader, scan};
 
-use crate::reader::{Frame, HeaderPage, SegmentReader, Step};
+use crate::reader::{Frame, FrameStep, HeaderPage, SegmentReader};
 use crate::segment::NEW_SEGMENT_TEMPORARY;
 use crate::storage::durable::{widen, write_all_at, zero_fill};
 use crate::storage::{Dir, Storage, StorageFile};
@@ -46,7 +46,7 @@ impl<F: StorageFile> Excerpt<F> {
     /// Appends the records of `source` up to `end`. Fails unless they reach exactly that lsn.
     pub(super) fn copy_until(&mut self, source: &mut SegmentReader<F>, end: Lsn) -> io::Result<()> {
         while self.end < end
-            && let Step::Frame(frame) = source.next_frame()?
+            && let FrameStep::Frame(frame) = source.next_frame()?
         {
             self.push(&frame, end);
             if self.buffer.len() >= WRITE_BYTES {

@@ -6,7 +6,7 @@ use idem_protocol::wal::{BodyError, Opcode, Predecessor, RawRecord, Record, scan
 use idem_protocol::{HistoryEntry, Lsn};
 
 use super::state::{Scan, ScanEnd, UnsyncedFrame};
-use crate::reader::{Frame, FrameError, SegmentReader, Step};
+use crate::reader::{Frame, FrameError, FrameStep, SegmentReader};
 use crate::recovery::cases::Row;
 use crate::recovery::inventory::SegmentFile;
 use crate::recovery::report::{Finding, SegmentSummary};
@@ -76,8 +76,8 @@ impl<S: Storage> Scan<'_, S> {
         reached.tail = (reached.is_newest && self.options.retain_tail).then(TailImage::default);
         reached.stop = loop {
             let frame = match reader.next_frame()? {
-                Step::Frame(frame) => frame,
-                Step::Invalid(error) => break Some(error),
+                FrameStep::Frame(frame) => frame,
+                FrameStep::Invalid(error) => break Some(error),
             };
             self.visit_frame(&segment.name, &frame, start, sink);
             crc.update(frame.payload);
