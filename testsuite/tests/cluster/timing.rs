@@ -42,8 +42,9 @@ fn check(outage: Outage) {
 }
 
 macro_rules! outages {
-    ($($name:ident: $outage:expr,)*) => {$(
+    ($($(#[$attribute:meta])* $name:ident: $outage:expr,)*) => {$(
         #[test]
+        $(#[$attribute])*
         fn $name() {
             check($outage);
         }
@@ -53,6 +54,7 @@ macro_rules! outages {
 outages! {
     timing_a_killed_primary: Outage::KilledPrimary,
     timing_a_paused_primary: Outage::PausedPrimary,
+    #[ignore = "needs root"]
     timing_an_isolated_primary: Outage::IsolatedPrimary,
     timing_a_stopped_replica: Outage::StoppedReplica,
     timing_a_killed_replica: Outage::KilledReplica,
@@ -63,11 +65,17 @@ outages! {
     timing_a_failover_to_a_bad_segment: Outage::BadBitBeforeFailover(FileKind::Segment),
     timing_a_failover_to_a_bad_snapshot: Outage::BadBitBeforeFailover(FileKind::Snapshot),
     timing_a_failover_to_a_bad_result_file: Outage::BadBitBeforeFailover(FileKind::Results),
+    #[ignore = "needs a mount namespace"]
     timing_a_full_disk: Outage::Disk(DiskFault::Full),
+    #[ignore = "needs root"]
     timing_a_frozen_disk: Outage::Disk(DiskFault::Frozen),
+    #[ignore = "needs root"]
     timing_a_failing_disk: Outage::Disk(DiskFault::Failing),
+    #[ignore = "needs a mount namespace"]
     timing_failing_lookups: Outage::Names(NameFault::Failing),
+    #[ignore = "needs a mount namespace"]
     timing_hanging_lookups: Outage::Names(NameFault::Slow),
+    #[ignore = "needs a mount namespace"]
     timing_a_dead_first_address: Outage::Names(NameFault::DeadAddress),
     timing_a_tls_flood: Outage::TlsFlood,
 }
