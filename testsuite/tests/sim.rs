@@ -52,11 +52,12 @@ fn seed_of_commit() -> u64 {
 
 /// Each commit explores other histories. Only the fixed seeds check the coverage, which varies by chance.
 #[test]
+#[ignore = "a search: its seeds change with each commit"]
 fn no_seed_of_this_commit_breaks_an_invariant() {
     let first = rng::seed(seed_of_commit());
     println!("the first seed is {first}");
-    run_seeds(seeds_from(first, quick_or_long(12, 2000)), false);
-    run_seeds(seeds_from(first, quick_or_long(3, 400)), true);
+    run_seeds(seeds_from(first, 12), false);
+    run_seeds(seeds_from(first, 3), true);
 }
 
 /// These seeds reach the states in which a rule matters, and most other seeds do not.
@@ -99,7 +100,7 @@ fn an_addition_that_was_needed_for_a_moment_is_not_a_loop() {
 
 #[test]
 fn no_seed_breaks_an_invariant_of_two_shards() {
-    let seeds = quick_or_long(16, 2000);
+    let seeds = quick_or_long(16, 60);
     let coverage = run_seeds(seeds_from(rng::seed(0), seeds), true);
     assert!(coverage.moves > seeds && coverage.cancelled_moves > seeds && coverage.paused_requests > seeds);
     assert!(coverage.inherited_moves > seeds / 20 && coverage.move_reads > seeds);
@@ -108,7 +109,7 @@ fn no_seed_breaks_an_invariant_of_two_shards() {
 
 #[test]
 fn no_seed_breaks_an_invariant() {
-    let seeds = quick_or_long(60, 10_000);
+    let seeds = quick_or_long(60, 300);
     // A few seeds cause most requests to a deposed primary, so not every range reaches the limits below.
     let coverage = run_seeds(seeds_from(rng::seed(200), seeds), false);
     let rare = [

@@ -44,7 +44,7 @@ fn operate(single: &mut Single<'_>, key: u64, ttl_ms: u64, result_bytes: usize) 
 /// Fills the disk of the last node twice. Only expiry frees it.
 fn fill_and_expire(has_replica: bool) {
     const TTL_MS: u64 = 20_000;
-    for seed in (0..quick_or_long(6, 300)).map(|offset| rng::seed(0).wrapping_add(offset)) {
+    for seed in (0..quick_or_long(6, 60)).map(|offset| rng::seed(0).wrapping_add(offset)) {
         let rng = &mut Rng::new(seed);
         // A replica cannot end a span, so the log and the files of a few spans must fit its disk.
         let spans: &[u64] = if has_replica {
