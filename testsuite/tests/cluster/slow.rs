@@ -26,6 +26,14 @@ fn watchful() -> IdemdOptions {
     quick_or_long(tolerant.add_to(options()), options())
 }
 
+/// A removed node waits for longer than the test runs.
+fn with_long_wait(timeouts: Timeouts) -> Timeouts {
+    Timeouts {
+        rejoin_ms: 600_000,
+        ..timeouts
+    }
+}
+
 fn delay() -> Duration {
     Duration::from_millis(quick_or_long(400, 200))
 }
@@ -125,12 +133,11 @@ fn a_replica_that_keeps_pausing_stays_out_until_it_is_needed() {
     let [late, other] = cluster.others(primary);
     cluster.pause(late);
     if !is_long() {
-        REMOVALS_ONLY.set_on(&cluster[primary]);
+        with_long_wait(REMOVALS_ONLY).set_on(&cluster[primary]);
     }
     cluster.wait_for_members(2);
     if !is_long() {
-        cluster.set_timeouts(Timeouts::PATIENT);
-        assert_eq!(cluster[primary].ask("CONFIG SET member-rejoin-ms 600000"), "OK");
+        cluster.set_timeouts(with_long_wait(Timeouts::PATIENT));
     }
     let version = cluster[primary].number("cluster_version");
     cluster.flap(late, Downtime::Paused, quick_or_long(1, 30));
@@ -152,10 +159,9 @@ fn a_planned_stop_during_the_wait_of_another_node_refuses_no_command() {
         let primary = cluster.primary();
         let [waiting, member] = cluster.others(primary);
         cluster.pause(waiting);
-        REMOVALS_ONLY.set_on(&cluster[primary]);
+        with_long_wait(REMOVALS_ONLY).set_on(&cluster[primary]);
         cluster.wait_for_members(2);
-        Timeouts::PATIENT.set_on(&cluster[primary]);
-        assert_eq!(cluster[primary].ask("CONFIG SET member-rejoin-ms 600000"), "OK");
+        with_long_wait(Timeouts::PATIENT).set_on(&cluster[primary]);
         cluster.resume(waiting);
         assert_eq!(cluster[primary].ask("SET k v; WAIT 2 0"), "OK; :2");
 
