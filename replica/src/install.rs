@@ -216,10 +216,10 @@ pub(crate) fn diverged_logs(dir: &Path) -> impl Iterator<Item = PathBuf> {
     entries.flatten().map(|entry| entry.path())
 }
 
-/// Removes the result files in `diverged/` whose last deadline has passed, or all if `is_space_short`. Returns the next deadline.
+/// Removes the result files in `diverged/` whose last deadline has passed, or all if `removes_all`. Returns the next deadline.
 ///
 /// After a mistaken REPLICAOF, these files are the only copy of results that are older than the kept log.
-pub fn expire_diverged(dir: &Path, now: UnixMs, is_space_short: bool) -> Option<Deadline> {
+pub fn expire_diverged(dir: &Path, now: UnixMs, removes_all: bool) -> Option<Deadline> {
     let mut deadlines = Vec::new();
     for storage in diverged_logs(dir).flat_map(|old| DiskStorage::open(&old)) {
         // Only snapshots refer to result files. This only frees space, so errors do not matter.
@@ -228,7 +228,7 @@ pub fn expire_diverged(dir: &Path, now: UnixMs, is_space_short: bool) -> Option<
         let starts = list_lsns(&storage, Dir::Snap).unwrap_or_default().into_iter();
         let listed = starts.flat_map(|start| results::listed_by(&storage, start).unwrap_or_default());
         for file in listed.filter(|file| present.remove(&file.id)) {
-            if is_space_short || file.last_deadline.has_expired(now) {
+            if removes_all || file.last_deadline.has_expired(now) {
                 let _ = results::remove(&storage, file.id);
             } else {
                 deadlines.push(file.last_deadline);

@@ -220,7 +220,7 @@ fn a_copy_asks_only_for_missing_short_and_marked_files() {
     .unwrap();
     install::finish(dir.path()).unwrap();
     primary.copy(&dir).unwrap();
-    let expire = |is_space_short| install::expire_diverged(dir.path(), UnixMs::new(2004), is_space_short);
+    let expire = |removes_all| install::expire_diverged(dir.path(), UnixMs::new(2004), removes_all);
     assert_eq!([false, true].map(expire), [Some(Deadline::at(2005)), None]);
     assert!(files.iter().all(|file| is_intact(&dir, file)));
 }

@@ -47,7 +47,16 @@ pub(crate) struct Usage {
 
 impl Usage {
     pub(crate) fn space(&self) -> Space {
-        if self.has_write_failed || !self.files_fit() {
+        if self.has_write_failed {
+            Space::Short
+        } else {
+            self.measured_space()
+        }
+    }
+
+    /// The level by the free bytes alone. A write can also fail on an empty disk, for example without file descriptors.
+    pub(crate) fn measured_space(&self) -> Space {
+        if !self.files_fit() {
             Space::Short
         } else if self.log == Space::NoSpare {
             Space::NoSpare
@@ -141,6 +150,17 @@ mod tests {
         check(|usage| usage.result_bytes = 10, 63);
         check(|usage| usage.result_bytes = 0, 0);
         check(|usage| usage.has_write_failed = true, u64::MAX);
+    }
+
+    #[test]
+    fn a_failed_write_does_not_change_the_measured_level() {
+        let usage = Usage {
+            free: FreeSpace { log: 1, files: 1 },
+            has_write_failed: true,
+            ..Usage::default()
+        };
+        assert_eq!(usage.space(), Space::Short);
+        assert_eq!(usage.measured_space(), Space::Ample);
     }
 
     #[test]

@@ -70,6 +70,8 @@ pub struct Store {
     last_damaged_index: Option<u64>,
     free: FreeSpace,
     space: Space,
+    /// The same without a failed write.
+    measured_space: Space,
     room_bytes: u64,
     import_limit: Lsn,
     /// The last value of [`Task::SetKeepBytes`].
@@ -266,6 +268,7 @@ impl Store {
         let usage = self.usage(turn.node, turn.log.as_mut());
         self.room_bytes = usage.room_bytes();
         self.space = usage.space();
+        self.measured_space = usage.measured_space();
         turn.node.set_space(self.space);
         if usage.before < Space::Short && !usage.files_fit() {
             let needed = usage.needed_bytes();

@@ -45,9 +45,14 @@ impl Store {
         self.space >= Space::NoSpare
     }
 
-    /// Whether the result files in `diverged/` may stay. During a repair, they may be the last intact copies.
+    /// Whether the result files in `diverged/` may stay. They can be the only copy, so only a lack of free bytes removes them.
     pub fn keeps_diverged(&self) -> bool {
-        self.space == Space::Ample || (self.damaged_files() > 0 && !self.lacks_space())
+        match self.measured_space {
+            Space::Ample => true,
+            // A repair may need them.
+            Space::Tight => self.damaged_files() > 0,
+            Space::NoSpare | Space::Short => false,
+        }
     }
 
     /// The files that a member must copy intact: all live ones, until their repair has failed or a full disk can stop it.
