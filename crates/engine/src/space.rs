@@ -181,8 +181,10 @@ impl Evidence {
     /// True if the condition of `row` holds, regardless of the row order.
     #[inline]
     pub fn applies(&self, row: Row) -> bool {
-        // A short disk may never take the backlog, and a write waits only for work that can end.
-        let backlog = self.backlog.filter(|_| self.space < Space::Short);
+        // A short disk or a stalled log may never free the backlog, and a write waits only for work that can end.
+        let backlog = self
+            .backlog
+            .filter(|_| self.space < Space::Short && !self.is_log_stalled);
         let is_refused = self.is_spare_refused;
         match row {
             Row::DiskTight => self.space >= Space::Tight,

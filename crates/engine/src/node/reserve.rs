@@ -78,6 +78,8 @@ impl Node {
     ) -> Result<Option<&'static str>, Shortage> {
         match self.files_verdict(write) {
             Verdict::Run => {}
+            // The log will refuse the write, so the backlog does not count.
+            Verdict::Wait if !attempt.can_write => {}
             Verdict::Wait => return Err(Shortage::FilesBehind),
             Verdict::Fail | Verdict::Half => return Ok(Some(NO_SPACE_FOR_RESULTS)),
         }

@@ -258,7 +258,7 @@ fn the_two_halves_give_the_verdict_of_the_whole_table() {
     for e in all() {
         let files = Evidence {
             space: e.space,
-            backlog: e.backlog,
+            backlog: e.backlog.filter(|_| !e.is_log_stalled),
             ..Evidence::default()
         };
         let log = Evidence {
