@@ -9,7 +9,8 @@
 //!    and a primary's records on a replica take this half.
 //! 2. `StoreLog::reserve` in `crates/store` supplies the evidence about the log.
 //!
-//! A command that appends nothing, such as a duplicate BEGIN, does not meet the table.
+//! A command that appends nothing, such as most duplicates of a BEGIN, does not meet the table. But the first reply that
+//! reveals an expiry or an ended hold needs a Clock record. If that record fails, the command is answered at the log's time.
 
 /// How full the disk is. `crates/store/src/space.rs` computes it. Each level also has the effects of the earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,7 +18,7 @@ pub enum Space {
     /// All work runs.
     #[default]
     Ample,
-    /// No room is left for imports and compaction.
+    /// No room is left for imports and compaction. The result files in `diverged/` go, and during a compaction the kept log too.
     Tight,
     /// The log cannot replace a used spare. BEGIN runs until it would need the space for completions.
     /// From here on, the node *lacks space*: it reports that to its cluster, and keeps no files for copies or old snapshots.
@@ -120,12 +121,12 @@ pub const TABLE: [(Row, [Verdict; 8]); 14] = {
     ]
 };
 
-/// The results in memory, while the writer of the result files is behind.
+/// The results in memory, while they wait for their file or for the barrier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backlog {
     /// The size of the items in the table.
     pub bytes: u64,
-    /// `Writing::backlog_limit_bytes` in `crates/store` chooses it.
+    /// `Writing::backlog_limit_bytes` in `crates/store` chooses it. Zero makes completions wait too.
     pub limit_bytes: u64,
 }
 

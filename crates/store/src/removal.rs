@@ -4,20 +4,24 @@
 //! the file's last deadline. The clock alone ends no file. The file arrives here once the writer has forgotten it.
 //!
 //! Death does not suffice. A crash or a failover can undo the record that proves it, and a start from a kept snapshot
-//! would then need the file. A running server thus removes a file in three cases:
+//! would then need the file. The store thus removes a file in three cases:
 //!
 //! | the file | the disk | decided by |
 //! |---|---|---|
-//! | is dead, no snapshot on disk lists it, and none is running | any | [`Removal::remove_unlisted`] |
+//! | is dead, all snapshots have readable lists without it, and none is running | any | [`Removal::remove_unlisted`] |
 //! | is dead by a synced and committed record | lacks space | [`Removal::dead_for_good`] |
 //! | is live, but has expired by the primary's time | lacks space, and stops this replica | [`Removal::expired_on_primary`] |
 //!
 //! The first case is the normal one. It takes up to two new snapshots, which [`Removal::wants_snapshot`] asks for. A running
 //! copy can pin an old snapshot, but only until the disk lacks space. The other cases ignore the snapshots' lists.
 //!
-//! A start applies the first two cases itself. `idem_wal::recovery::open` removes all unlisted files, because the replay
-//! writes the live ones again. Without space, `remove_dead_files` and [`Checked::make_room`](crate::disk::Checked::make_room)
-//! remove the files that are dead for good.
+//! Three other components remove files:
+//!
+//! * A start applies the first two cases itself. `idem_wal::recovery::open` removes all unlisted files, because the replay
+//!   writes the live ones again. Without space, `remove_dead_files` and [`Checked::make_room`](crate::disk::Checked::make_room)
+//!   remove the files that are dead for good.
+//! * [`Replay`](crate::disk::Replay) removes the unlisted files that die while it runs, and the files beyond the end of the log.
+//! * A full resync without room removes the old files that its primary no longer lists (`replica/src/result_files.rs`).
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

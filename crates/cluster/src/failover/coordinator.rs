@@ -298,7 +298,7 @@ impl Coordinator {
             .is_some_and(|supervisor| supervisor.members_in_reach(&self.rules).count() < self.rules.minimum())
     }
 
-    /// Whether this primary cannot commit without a member that lacks space. It must then append only completions.
+    /// Whether this primary cannot commit without a member that lacks space. It then keeps the remaining space for running operations.
     pub(crate) fn members_lack_space(&self) -> bool {
         self.supervisor.as_ref().is_some_and(|supervisor| {
             let members = || supervisor.members_in_reach(&self.rules);

@@ -11,7 +11,7 @@ use super::pace::Pace;
 /// The reason why the primary removes a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
-    /// Most of its acks were behind the fastest replica's by `member-lag-ms`.
+    /// Most of its acks took twice the fastest replica's time plus `member-lag-ms`.
     Slow,
     /// It still owed an ack `member-timeout-ms` after the other nodes had given theirs.
     Late,

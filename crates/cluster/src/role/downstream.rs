@@ -146,6 +146,8 @@ impl Downstream {
                 self.join(id, replica, local);
             }
             LinkEvent::Ended(error) => self.end(id, &error, local),
+            // A backup affects no role.
+            LinkEvent::BackedUp(_) => {}
             _ => unreachable!("only the link to a primary reports this"),
         }
         None

@@ -67,7 +67,7 @@ impl StoreLog {
         log
     }
 
-    /// Rejects or allows the writes other than completions.
+    /// Says whether a needed member lacks space. The space table then refuses new data and edits, and later EXTEND.
     pub fn limit_to_completions(&mut self, is_limited: bool) {
         self.members_lack_space = is_limited.then(|| self.members_lack_space.unwrap_or(self.appended()));
     }

@@ -4,8 +4,8 @@
 //!
 //! * A file gets its name only after its sync, and then never changes.
 //! * An unlisted file is never needed after a crash, because the log holds its records too.
-//! * A file is removed only if the lists of all snapshots are readable and none contains it. The one exception is a dead
-//!   file on a full disk.
+//! * A file is removed only if the lists of all snapshots are readable and none contains it. A full disk has exceptions, which
+//!   `crates/store/src/removal.rs` lists.
 
 pub mod marks;
 
@@ -117,7 +117,7 @@ pub fn remove<S: Storage>(storage: &S, id: FileId) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes dead files although snapshots list them, and returns those that are gone.
+/// Removes files although snapshots list them, and returns those that are gone.
 pub fn discard<S: Storage>(
     storage: &S,
     dead: impl IntoIterator<Item = FileId>,

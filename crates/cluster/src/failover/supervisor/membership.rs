@@ -3,15 +3,18 @@
 //! Replies wait for every member, so one bad member delays all clients. But each removal leaves one copy fewer, and one
 //! candidate fewer for a failover. The primary therefore removes a member only if the other members suffice.
 //!
-//! | reason | the member | it returns when it is in reach, and |
-//! |---|---|---|
-//! | `Failed` | has ended, shuts down, or reports that it cannot write | at once |
-//! | `Late` | still owes an ack `member-timeout-ms` after the other nodes gave theirs | has kept up for its wait |
-//! | `Slow` | has been behind the fastest replica with most acks for a second | has kept up for its wait |
-//! | `Full` | reports that it lacks disk space | has space |
+//! | reason | the member |
+//! |---|---|
+//! | `Failed` | has ended, shuts down, or reports that it cannot write |
+//! | `Late` | still owes an ack `member-timeout-ms` after the other nodes gave theirs, or is no longer a voter |
+//! | `Slow` | has taken twice the fastest replica's time plus `member-lag-ms`, for most acks of a second |
+//! | `Full` | reports that it lacks disk space, while the primary has space |
 //!
-//! The *wait* is `member-rejoin-ms`, doubled for each earlier removal. A node that the cluster needs returns at once, even
-//! if it is slow or full. A new primary knows no earlier removals.
+//! A node in reach returns at once if the other members do not suffice, as is usual with only two data nodes. Otherwise
+//! it must have space and must not be slow. After `Late` or `Slow`, it must also have kept up for its *wait*.
+//!
+//! The wait is `member-rejoin-ms`, doubled for each earlier removal up to ten minutes. It is not doubled while a member is
+//! slow. An hour as a member resets it, and so does a new primary.
 //!
 //! [`Probe`] measures each replica. [`Rules`] makes each change safe: the minimum remains, and a new member has every
 //! committed record. The primary never removes itself. It can only leave the members with a failover or a switchover,

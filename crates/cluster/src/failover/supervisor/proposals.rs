@@ -11,7 +11,8 @@ use crate::failover::rules::Rules;
 use crate::register::Register;
 
 impl Supervisor {
-    /// The most urgent change of the register. `minimum` is the value that fits the present voters.
+    /// The next change of the register: a switchover, else the first node to add or remove, else the minimum.
+    /// `minimum` is the value that fits the present voters.
     pub(crate) fn proposal(
         &mut self,
         rules: &mut Rules,

@@ -126,8 +126,7 @@ impl ClusterNode {
         self.limits_writes = limits_writes;
         local.emit(Effect::LimitWrites(limits_writes));
         if limits_writes {
-            let text =
-                "too few members have free disk space; writes other than COMPLETE and ABORT get MISCONF";
+            let text = "too few members have free disk space; writes other than COMPLETE, ABORT and a limited number of EXTENDs get MISCONF";
             local.log(Level::Error, text);
         } else {
             local.log(Level::Info, "the members' disk space no longer limits writes");
