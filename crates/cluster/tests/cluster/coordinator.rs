@@ -402,6 +402,24 @@ fn a_member_that_cannot_acknowledge_is_removed_at_once_and_a_damaged_one_stays()
 }
 
 #[test]
+fn a_full_member_is_removed_only_if_the_primary_has_space() {
+    for primary_lacks_space in [false, true] {
+        let mut node = Node::primary(&[A, B, C]);
+        node.log.lacks_space = primary_lacks_space;
+        let change = node.run(3000, |node| {
+            node.acks(&[B, C]);
+            // No healthy member can take the primary's role.
+            node.report_with(B, |status| status.is_healthy = false);
+            node.report_with(C, |status| {
+                status.is_healthy = false;
+                status.lacks_space = true;
+            });
+        });
+        assert_eq!(change.is_none(), primary_lacks_space, "{change:?}");
+    }
+}
+
+#[test]
 fn a_node_with_a_stalled_disk_is_removed_when_it_is_late_and_is_not_added() {
     let script = |node: &mut Node| {
         node.acks(&[B]);

@@ -55,7 +55,8 @@ impl Supervisor {
             Removal::Late
         } else if probe.pace.is_slow(self.now) {
             Removal::Slow
-        } else if probe.lacks_space {
+        } else if probe.lacks_space && !self.primary_lacks_space {
+            // On a full primary, the removal would cost a copy and admit no new operation.
             Removal::Full
         } else {
             return None;

@@ -74,6 +74,7 @@ pub(super) struct Supervisor {
     disk_delay: Duration,
     /// The primary sends no heartbeats and runs no commands until this time.
     resigned_until: Duration,
+    primary_lacks_space: bool,
     probes: BTreeMap<NodeId, Probe>,
     /// The local syncs, compared with the slowest other member.
     pub(super) pace: Pace,
@@ -95,6 +96,7 @@ impl Supervisor {
             now,
             disk_delay: Duration::ZERO,
             resigned_until: now,
+            primary_lacks_space: false,
             probes: BTreeMap::new(),
             pace: Pace::default(),
             read_index: 1,
@@ -235,6 +237,7 @@ impl Supervisor {
     pub(super) fn react(&mut self, rules: &Rules, peers: &Peers, problem: Option<Problem>, log: LogState) {
         self.read_reports(rules, peers);
         self.problem = problem;
+        self.primary_lacks_space = log.lacks_space;
         if let Some(problem) = problem
             && self.switchover.is_none()
             && self.now >= self.handover_at
