@@ -118,6 +118,9 @@ impl<S: Storage> Index<S> {
             at = part.end;
             parts.push(part);
         }
+        if parts.iter().map(Part::keys).sum::<u64>() != names.keys {
+            return Err(pages.fault(0));
+        }
         Ok(Some(Arc::new(Index { pages, names, parts })))
     }
 

@@ -171,6 +171,10 @@ impl Part {
         (size_of::<Part>() + size_of_val(&*self.fences) + size_of_val(&*self.filter.cells)) as u64
     }
 
+    pub(crate) fn keys(&self) -> u64 {
+        (self.entries.end - self.entries.start) / UNIT_BYTES
+    }
+
     /// Visits the entries with these hashes in descending order, until `visit` breaks.
     pub(crate) fn scan<S: Storage>(
         &self,
