@@ -104,5 +104,7 @@ fn repeat_command(seed: u64) -> String {
     let (test_file, _) = file.rsplit_once('-').unwrap_or((file, ""));
     let thread = std::thread::current();
     let name = thread.name().unwrap_or_default();
-    format!("{SEED_VARIABLE}={seed} cargo test --workspace --test {test_file} -- --exact {name}")
+    format!(
+        "{SEED_VARIABLE}={seed} cargo test --workspace --features ci --test {test_file} -- --include-ignored --exact {name}"
+    )
 }
