@@ -68,7 +68,7 @@ pub(crate) fn run() -> Result<(), Failure> {
 
 fn programs() -> Result<[PathBuf; 3], Failure> {
     say("Building idemd, walctl, idemctl and a worker.")?;
-    // An example selects the features of the tests, so `cargo test --workspace` reuses this build.
+    // An example selects the features of the tests, so `cargo test --workspace` reuses most of this build.
     let flags = ["--example", "payment"];
     binaries::build(&flags, &[], ["idemd", "walctl", "idemctl"])
 }

@@ -112,8 +112,8 @@ fn profile() -> &'static str {
     PROFILE.get_or_init(|| {
         let directory = profile_directory();
         let name = directory.file_name().and_then(|name| name.to_str());
-        // Only the `dev` profile has a directory with a different name.
-        name.filter(|name| *name != "debug").unwrap_or("dev").to_owned()
+        // The profiles `dev` and `test` share this directory.
+        name.filter(|name| *name != "debug").unwrap_or("test").to_owned()
     })
 }
 
