@@ -310,6 +310,15 @@ fn writes_wait_behind_slow_files_but_not_behind_a_full_disk() {
 }
 
 #[test]
+fn a_stalled_log_refuses_a_write_that_would_wait_for_the_files() {
+    let mut world = World::new(Durability::Always);
+    world.node.limit_backlog(Some(0));
+    world.log.mode = crate::support::Mode::NoSpace;
+    world.log.reports_stall = true;
+    assert!(world.line("IDEM k BEGIN f o 60000").text().contains("MISCONF"));
+}
+
+#[test]
 fn a_short_disk_refuses_a_transaction_only_if_it_adds_data() {
     let mut world = World::new(Durability::Always);
     world.line("IDEM known BEGIN f o 60000");
