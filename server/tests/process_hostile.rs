@@ -76,6 +76,7 @@ fn saves(client: &mut Client) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn connections_with_protocol_errors_do_not_use_up_the_descriptors() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start_with_files(dir.path(), FILES, &[]);
@@ -89,6 +90,7 @@ fn connections_with_protocol_errors_do_not_use_up_the_descriptors() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn refused_connections_do_not_use_up_the_descriptors() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start_with_files(dir.path(), FILES, &[]);

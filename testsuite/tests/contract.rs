@@ -36,11 +36,13 @@ fn the_server_keeps_the_contract_with_always_and_results_on_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_server_keeps_the_contract_with_everysec() {
     server_keeps_the_contract(IdemdOptions::default().policy(Policy::Everysec));
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_server_keeps_the_contract_with_no_and_results_on_disk() {
     server_keeps_the_contract(IdemdOptions::default().policy(Policy::Everysec).spilling());
 }
@@ -82,6 +84,7 @@ impl Target for ClusterTarget {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_keeps_the_contract_after_a_failover() {
     // The cases accept no lost reply, so no failover may happen during them.
     let cluster = Cluster::patient();

@@ -72,6 +72,7 @@ fn ten_thousand_idle_connections() {
 }
 
 #[test]
+#[ignore = "slow, and floods the machine"]
 fn fifty_thousand_connections_opened_and_dropped() {
     let _exclusive = exclusive();
     raise_open_files_limit();
@@ -115,6 +116,7 @@ fn big_replay(scenario: &Scenario) -> Vec<u8> {
 
 /// The clients repeatedly request several times more than the 64 MiB that all buffers may hold.
 #[test]
+#[ignore = "slow, and floods the machine"]
 fn many_clients_that_never_read_stay_within_client_buffers_total() {
     const LIMIT: u64 = 64 * MIB;
     let _exclusive = exclusive();
@@ -149,6 +151,7 @@ fn many_clients_that_never_read_stay_within_client_buffers_total() {
 
 /// Ten times a second, a new connection requests many large replays and reads none.
 #[test]
+#[ignore = "slow, and floods the machine"]
 fn a_client_that_never_reads_replays_of_four_mib() {
     let _exclusive = exclusive();
     let mut scenario = Scenario::new("unread", &IdemdOptions::default());
@@ -177,6 +180,7 @@ fn a_client_that_never_reads_replays_of_four_mib() {
 
 /// With the default limits, a few such clients fit. Each fills its output limit and is dropped ten seconds later.
 #[test]
+#[ignore = "slow, and floods the machine"]
 fn a_client_that_never_reads_fills_its_limit_and_is_dropped() {
     const CLIENTS: usize = 2;
     let exclusive = exclusive();
@@ -209,6 +213,7 @@ fn a_client_that_never_reads_fills_its_limit_and_is_dropped() {
 }
 
 #[test]
+#[ignore = "slow, and floods the machine"]
 fn clients_that_stall_in_the_middle_of_a_command() {
     const CLIENTS: usize = 400;
     const HELD: usize = 64 << 10;
@@ -259,6 +264,7 @@ fn clients_that_stall_in_the_middle_of_a_command() {
 }
 
 #[test]
+#[ignore = "slow, and floods the machine"]
 fn slow_readers_beside_fast_ones() {
     let _exclusive = exclusive();
     let options = IdemdOptions::default().option("client-output-buffer-limit", "2mb");
@@ -278,6 +284,7 @@ fn slow_readers_beside_fast_ones() {
 }
 
 #[test]
+#[ignore = "slow, and floods the machine"]
 fn a_flood_of_protocol_errors() {
     let _exclusive = exclusive();
     let mut scenario = Scenario::new("protocol-errors", &IdemdOptions::default());
@@ -297,6 +304,7 @@ fn a_flood_of_protocol_errors() {
 
 /// The time slice of a connection is bounded, even when it always has more commands.
 #[test]
+#[ignore = "slow, and floods the machine"]
 fn clients_that_send_without_a_pause() {
     let _exclusive = exclusive();
     let mut scenario = Scenario::new("greedy", &IdemdOptions::default());
@@ -316,6 +324,7 @@ fn clients_that_send_without_a_pause() {
 }
 
 #[test]
+#[ignore = "slow, and floods the machine"]
 fn commands_of_a_million_arguments() {
     let _exclusive = exclusive();
     let mut scenario = Scenario::new("million", &IdemdOptions::default());

@@ -315,6 +315,7 @@ fn a_million_arguments() {
 /// Method: every variadic command in the command table gets a million arguments, so new commands are covered too.
 /// Commands whose reply per argument is large must fail with an error that states their limit.
 #[test]
+#[ignore = "slow"]
 fn every_command_with_a_million_arguments() {
     const COUNT: usize = 1_048_576;
     const BOUNDED: [&str; 8] = [

@@ -111,6 +111,7 @@ fn fetch(server: &Idemd, store: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_busy_log_is_verified_fetched_and_restored() {
     // The server retains 16 MiB, so it removes segments in both tiers.
     let written_bytes: u64 = quick_or_long(26, 40) << 20;

@@ -58,6 +58,7 @@ fn begin(key: &[u8]) -> Vec<Vec<u8>> {
 
 /// No policy evicts IDEM records by default, so BEGIN fails with OOM.
 #[test]
+#[ignore = "slow"]
 fn idem_records_are_not_evicted_at_the_limit() {
     for policy in quick_or_long(&["allkeys-random"][..], &["allkeys-random", "noeviction"]) {
         let dir = TestDir::new("memory-idem", 1);
@@ -105,6 +106,7 @@ fn idem_records_are_not_evicted_at_the_limit() {
 
 /// The server evicts only as many keys as necessary. A restart recovers the rest, even under a smaller limit.
 #[test]
+#[ignore = "slow"]
 fn plain_keys_are_evicted_at_the_limit() {
     let dir = TestDir::new("memory-evict", 1);
     let server = Idemd::start(

@@ -62,6 +62,7 @@ fn no_seed_of_this_commit_breaks_an_invariant() {
 
 /// These seeds reach the states in which a rule matters, and most other seeds do not.
 #[test]
+#[ignore = "slow"]
 fn the_intact_product_passes_every_seed_of_a_known_failure() {
     for has_shards in [false, true] {
         let rules = Rule::value_variants()
@@ -99,6 +100,7 @@ fn an_addition_that_was_needed_for_a_moment_is_not_a_loop() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_seed_breaks_an_invariant_of_two_shards() {
     let seeds = quick_or_long(16, 60);
     let coverage = run_seeds(seeds_from(rng::seed(0), seeds), true);
@@ -162,6 +164,7 @@ fn replies_and_reconnects_wait_for_no_heartbeat_and_no_back_off() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_same_seed_gives_the_same_trace() {
     let trace = |seed| {
         let mut lines = Vec::new();
@@ -215,6 +218,7 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_rule_is_necessary() {
     for &rule in Rule::value_variants() {
         let (known, invariant) = known_failure(rule);

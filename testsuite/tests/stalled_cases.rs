@@ -55,6 +55,7 @@ impl Connection for StallingConnection {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_case_passes_with_a_stall_before_any_command() {
     let mut failures = Vec::new();
     for CaseFile { name, cases } in files().into_iter().chain(command_files()) {

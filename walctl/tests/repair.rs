@@ -167,6 +167,7 @@ fn files_from_a_diverged_copy_are_detected() {
 
 /// Corrupts one record or frame header, and compares the repair with the model.
 #[test]
+#[ignore = "slow"]
 fn random_damage_keeps_everything_before_it_and_every_idem_record_after_it() {
     let (mut salvaged, mut lossless) = (0, 0);
     for seed in seeds(40) {

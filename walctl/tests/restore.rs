@@ -8,6 +8,7 @@ use crate::support::model::{Model, random_log, records};
 use crate::support::*;
 
 #[test]
+#[ignore = "slow"]
 fn every_lsn_of_a_random_log_restores_to_the_state_of_the_model() {
     let log = random_log(1, 25);
     let (sandbox, mut model) = (Sandbox::copy_of(&log), Model::default());

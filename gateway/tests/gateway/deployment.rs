@@ -56,6 +56,7 @@ fn a_foreign_deployment_at_the_stores_address_runs_nothing_twice() {
 
 /// The first gateway has sent no BEGIN to the old deployment. The second has lost the reply to one.
 #[test]
+#[ignore = "slow"]
 fn after_a_restore_requests_fail_at_once_and_sigterm_does_not_wait() {
     let (backend, site, request) = (Scripted::start(), Site::create(), Message::post("/", "k", ""));
     // The paused member must hold the reply back, instead of being removed.

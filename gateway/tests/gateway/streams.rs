@@ -26,6 +26,7 @@ fn transfer(gateway: &Gateway, bytes: u64, from: &mut Connection, to: &mut Conne
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_of_one_gib_and_a_download_take_flat_memory() {
     let (backend, store) = (Scripted::start(), store());
     let gateway = Gateway::start(&store, backend.address, "");

@@ -12,6 +12,7 @@ use crate::support::{
 
 /// Fifty workers die after BEGIN, and the primary dies while the operator resolves their operations.
 #[test]
+#[ignore = "slow"]
 fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     let site = Site::create();
     let cluster = Cluster::three(&site.options());

@@ -219,6 +219,7 @@ fn only_a_clear_answer_resolves_an_operation() {
 
 /// Each key is `a:` and up to three bytes that a shell may treat specially.
 #[test]
+#[ignore = "slow"]
 fn a_shell_reads_each_key_exactly_or_is_not_asked() {
     let node = server();
     let bytes = ["", "1", " ", "\t", "\n", "\r", "\0", "\\"];

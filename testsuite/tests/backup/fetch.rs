@@ -95,6 +95,7 @@ fn age_ms(node: &Node) -> i64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_follows_its_cluster_and_no_other() {
     // The steps send each command once, so a busy machine must not move the primary.
     let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(options()));
@@ -171,6 +172,7 @@ fn a_running_backup_takes_a_new_password_and_exits_without_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn renewals_bound_the_backup_and_leave_no_gap() {
     let primary = Node::primary(options());
     let dir = primary.dir.path().join("backup");

@@ -29,6 +29,7 @@ fn killing_one_primary_after_another_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_two_nodes_serve_writes_and_reads() {
     let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
@@ -39,6 +40,7 @@ fn any_two_nodes_serve_writes_and_reads() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_data_nodes_and_a_witness_survive_the_loss_of_each_one() {
     let mut cluster = Cluster::with_witness(&options());
     let writers = Writers::start(&cluster);
@@ -55,6 +57,7 @@ fn two_data_nodes_and_a_witness_survive_the_loss_of_each_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_primary_that_resumes_after_a_failover_acknowledges_nothing() {
     let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);

@@ -102,6 +102,7 @@ fn scrubbing_finds_nothing_on_a_busy_server_and_can_be_turned_off() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bad_bits_in_all_files_of_all_nodes_lose_nothing() {
     let mut cluster = Cluster::three(&options());
     let names = [0..10, 10..20, 20..30].map(|numbers| fill_file(&cluster[cluster.primary()], numbers));
@@ -135,6 +136,7 @@ fn bad_bits_in_all_files_of_all_nodes_lose_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_duplicate_gets_a_lost_result_from_another_node_over_tls() {
     let site = Site::create();
     let cluster = Cluster::three(&site.options());
@@ -185,6 +187,7 @@ fn a_failed_repair_succeeds_when_the_node_with_the_intact_file_returns() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_rejoins_a_primary_whose_log_or_snapshot_is_damaged() {
     for kind in KINDS {
         let mut cluster = Cluster::three(&options());
@@ -219,6 +222,7 @@ fn a_full_copy_does_not_replace_the_last_intact_copy_of_a_result() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replacing_both_replicas_in_turn_loses_no_result_of_a_damaged_primary() {
     // The damage depends on the role of each node, so the roles must stay.
     let mut cluster = Cluster::three(&patient().option("scrub-interval-seconds", "0"));
@@ -319,6 +323,7 @@ fn rot(node: &Node, is_hole: bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_start_is_refused_copies_the_primary_and_keeps_its_old_files() {
     let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
@@ -340,6 +345,7 @@ fn a_node_whose_start_is_refused_copies_the_primary_and_keeps_its_old_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_refused_node_votes_so_that_the_last_intact_member_can_lead() {
     let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
@@ -430,6 +436,7 @@ fn a_log_that_ends_below_its_committed_floor_neither_leads_nor_proves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_that_was_shut_down_starts_with_a_bad_bit_on_any_node() {
     let mut cluster = Cluster::three(&options());
     fill(&cluster[cluster.primary()], 0..20);

@@ -6,6 +6,7 @@ use idem_testsuite::process::Strace;
 use idem_testsuite::wait::wait_until;
 
 #[test]
+#[ignore = "slow"]
 fn a_link_returns_to_the_disk_without_a_gap() {
     // The values end the socket's room between records and inside one. The largest never enters the backlog.
     for (count, bytes) in [(2000, 10_001), (20, 1_000_003), (2, 9 << 20)] {

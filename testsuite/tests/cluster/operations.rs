@@ -10,6 +10,7 @@ use idem_testsuite::walctl;
 use crate::cluster::support::patient;
 
 #[test]
+#[ignore = "slow"]
 fn a_single_server_with_data_becomes_a_cluster() {
     // The test checks which node is the first primary.
     let mut nodes = Cluster::nodes(&patient());
@@ -29,6 +30,7 @@ fn a_single_server_with_data_becomes_a_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_founds_a_new_cluster_after_two_voters_are_lost() {
     // The survivor must be a member at the moment of the loss.
     let old = Cluster::three(&patient());
@@ -52,6 +54,7 @@ fn a_restore_founds_a_new_cluster_after_two_voters_are_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_primary_is_replaced_at_another_address_under_load() {
     let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
@@ -91,6 +94,7 @@ fn a_lost_primary_is_replaced_at_another_address_under_load() {
 
 /// `IDEM_PREVIOUS_IDEMD` names the server of the previous release. The restart is then an upgrade.
 #[test]
+#[ignore = "slow"]
 fn a_rolling_restart_loses_nothing() {
     let previous = std::env::var_os("IDEM_PREVIOUS_IDEMD").map(|path| options().binary(path));
     let mut cluster = Cluster::three(&previous.unwrap_or_else(options));

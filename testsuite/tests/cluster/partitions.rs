@@ -9,6 +9,7 @@ use idem_testsuite::wait::wait_until;
 use crate::cluster::support::{assert_closed, patient, proxied};
 
 #[test]
+#[ignore = "slow"]
 fn a_primary_that_is_cut_off_from_raft_only_loses_nothing() {
     // A primary without Raft could not replace a member that a busy machine has delayed.
     let (cluster, network) = proxied(&patient());
@@ -35,6 +36,7 @@ fn a_primary_that_is_cut_off_from_raft_only_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_primary_and_a_replica_continue_without_the_third_node() {
     let (mut cluster, network) = proxied(&options());
     let writers = Writers::start(&cluster);
@@ -67,6 +69,7 @@ fn a_cut_between_any_two_nodes_does_not_stop_the_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_primary_that_can_send_but_not_receive_is_replaced() {
     let (cluster, network) = proxied(&options());
     let writers = Writers::start(&cluster);

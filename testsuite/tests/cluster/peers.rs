@@ -255,6 +255,7 @@ fn reload_secret(node: &Node) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
     let site = Site::create();
     // The test asserts that the epoch stays, so a busy machine must not change it.

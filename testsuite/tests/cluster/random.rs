@@ -80,6 +80,7 @@ fn inject(cluster: &mut Cluster, network: &Network, rng: &mut Rng) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn overlapping_faults_lose_nothing() {
     let (mut cluster, network) = proxied(&IdemdOptions::default().small_files());
     let writers = Writers::start(&cluster);

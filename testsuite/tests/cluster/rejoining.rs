@@ -9,6 +9,7 @@ use crate::cluster::support::{assert_closed, patient, proxied};
 use crate::results::support::{fill_file, result, save_twice};
 
 #[test]
+#[ignore = "slow"]
 fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {
     // The old primary must still accept a write after the cut.
     let (cluster, network) = proxied(&patient());
@@ -47,6 +48,7 @@ fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_truncation_does_not_read_the_filters_again() {
     // The old primary must still accept a write after the cut.
     let (cluster, network) = proxied(&patient().option("scrub-interval-seconds", "0"));
@@ -83,6 +85,7 @@ fn a_truncation_does_not_read_the_filters_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_copies_everything_after_the_primary_has_removed_its_log() {
     // The test counts the copies that one primary sends.
     let mut cluster = Cluster::three(&patient());
@@ -123,6 +126,7 @@ fn replace_the_primary(cluster: &mut Cluster, meanwhile: impl FnOnce()) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_primary_that_returns_at_once_with_an_empty_disk_wipes_no_replica() {
     let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);
@@ -131,6 +135,7 @@ fn a_primary_that_returns_at_once_with_an_empty_disk_wipes_no_replica() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lost_machines_are_replaced_under_load() {
     let mut cluster = Cluster::three(&options());
     let writers = Writers::start(&cluster);

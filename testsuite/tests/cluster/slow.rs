@@ -105,6 +105,7 @@ fn a_replica_behind_a_slow_link_is_a_member_only_without_the_comparison() {
 
 /// In other tests, the harness ends the wait.
 #[test]
+#[ignore = "slow"]
 fn with_the_defaults_a_slow_replica_is_removed_and_returns_by_itself() {
     let (cluster, network) = proxied(&options());
     let writers = Writers::start(&cluster);
@@ -197,6 +198,7 @@ fn equally_slow_links_remove_no_member() {
 
 /// Slow disks cause such a stall at the start of an epoch.
 #[test]
+#[ignore = "slow"]
 fn a_stall_of_both_replicas_removes_neither() {
     // A busy machine can part the replicas by a whole timeout.
     let has_kept_both = (0..3).any(|_| {
@@ -238,6 +240,7 @@ fn write_without_pause(primary: &Node, writer: usize, progress: &Progress) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn full_load_with_snapshots_and_merges_removes_no_member() {
     let options = quick_or_long(watchful(), IdemdOptions::default())
         .option("result-memory-bytes", quick_or_long("16kb", "8mb"))

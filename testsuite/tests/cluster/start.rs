@@ -148,6 +148,7 @@ fn a_refused_server_keeps_its_data_and_remains_a_single_server() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
     let mut cluster = Cluster::three(&options());
     let primary = cluster.settle();

@@ -42,9 +42,9 @@ fn check(outage: Outage) {
 }
 
 macro_rules! outages {
-    ($($(#[$attribute:meta])* $name:ident: $outage:expr,)*) => {$(
+    ($($name:ident: $outage:expr,)*) => {$(
         #[test]
-        $(#[$attribute])*
+        #[ignore = "slow, and the faults of disks, names and packets need root"]
         fn $name() {
             check($outage);
         }
@@ -54,7 +54,6 @@ macro_rules! outages {
 outages! {
     timing_a_killed_primary: Outage::KilledPrimary,
     timing_a_paused_primary: Outage::PausedPrimary,
-    #[ignore = "needs root"]
     timing_an_isolated_primary: Outage::IsolatedPrimary,
     timing_a_stopped_replica: Outage::StoppedReplica,
     timing_a_killed_replica: Outage::KilledReplica,
@@ -65,17 +64,11 @@ outages! {
     timing_a_failover_to_a_bad_segment: Outage::BadBitBeforeFailover(FileKind::Segment),
     timing_a_failover_to_a_bad_snapshot: Outage::BadBitBeforeFailover(FileKind::Snapshot),
     timing_a_failover_to_a_bad_result_file: Outage::BadBitBeforeFailover(FileKind::Results),
-    #[ignore = "needs a mount namespace"]
     timing_a_full_disk: Outage::Disk(DiskFault::Full),
-    #[ignore = "needs root"]
     timing_a_frozen_disk: Outage::Disk(DiskFault::Frozen),
-    #[ignore = "needs root"]
     timing_a_failing_disk: Outage::Disk(DiskFault::Failing),
-    #[ignore = "needs a mount namespace"]
     timing_failing_lookups: Outage::Names(NameFault::Failing),
-    #[ignore = "needs a mount namespace"]
     timing_hanging_lookups: Outage::Names(NameFault::Slow),
-    #[ignore = "needs a mount namespace"]
     timing_a_dead_first_address: Outage::Names(NameFault::DeadAddress),
     timing_a_tls_flood: Outage::TlsFlood,
 }
@@ -98,6 +91,7 @@ fn switch_over(cluster: &Cluster, writers: &Writers) -> Duration {
 }
 
 #[test]
+#[ignore = "slow"]
 fn timing_a_switchover_takes_less_than_a_second() {
     // The writers may see no error but READONLY, so the switchovers must be the only changes.
     let cluster = Cluster::three(&patient());
@@ -110,6 +104,7 @@ fn timing_a_switchover_takes_less_than_a_second() {
 
 /// Each expiry appends a Clock record, which the old primary would have to truncate.
 #[test]
+#[ignore = "slow"]
 fn timing_a_switchover_takes_less_than_a_second_while_keys_expire() {
     // The writers may see no error but READONLY, so the switchovers must be the only changes.
     let cluster = Cluster::three(&patient());

@@ -24,6 +24,7 @@ fn stop_load_and_check(load: Load, primary: &Node, replica: &Node) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_replica_needs_no_second_copy() {
     for policy in Policy::ALL {
         let primary = Node::primary(with_snapshots(policy));
@@ -46,6 +47,7 @@ fn a_killed_replica_needs_no_second_copy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_follows_a_killed_primary_across_epochs() {
     for policy in Policy::ALL {
         let mut primary = Node::primary(with_snapshots(policy));

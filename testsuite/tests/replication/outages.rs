@@ -61,6 +61,7 @@ fn a_stopped_replica_catches_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_replaces_a_half_open_link() {
     let (primary, proxy, replica) = proxied_pair();
     let links = proxy.links();

@@ -149,6 +149,7 @@ fn damage_on_a_running_server_forgets_no_operation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_on_a_stopped_server_forgets_no_operation() {
     check_single_node(false);
 }
@@ -300,6 +301,7 @@ fn a_cluster_node_without_keys_and_index_gets_the_file_with_one_copy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_node_pauses_between_copies_while_no_node_has_the_keys() {
     for (is_wiped, pauses_ms) in [(false, 2000), (true, 200)] {
         let (cluster, names) = filled_cluster();

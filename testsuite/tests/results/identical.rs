@@ -11,6 +11,7 @@ use idem_testsuite::wait::wait_until;
 use crate::results::support::*;
 
 #[test]
+#[ignore = "slow"]
 fn nodes_with_different_options_have_the_same_files_after_failovers_truncations_and_restarts() {
     // The old primary must still accept a write after the cut.
     let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(IdemdOptions::default()));

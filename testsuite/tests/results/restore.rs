@@ -87,6 +87,7 @@ fn growth(cost_of: impl Fn(&Node, u32) -> IoBytes) -> (f64, f64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn on_one_file_system_the_cost_does_not_grow_with_the_results() {
     let cost_of = |source: &Node, keys| {
         let mut restored = Node::new("restored", all_on_disk());

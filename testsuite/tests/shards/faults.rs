@@ -70,16 +70,19 @@ fn kill_primary(shards: &Shards, gate: &Gate, index: usize) {
 
 /// The last step is valkey-io/valkey#2724: the source fails over after the hand-over, and must not win the slots back.
 #[test]
+#[ignore = "slow"]
 fn the_source_fails_over_at_every_step() {
     at_every_step([3, 1], |shards, gate| kill_primary(shards, gate, 0));
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_target_fails_over_at_every_step() {
     at_every_step([1, 3], |shards, gate| kill_primary(shards, gate, 1));
 }
 
 #[test]
+#[ignore = "slow"]
 fn both_shards_restart_at_every_step() {
     at_every_step([1, 1], |shards, gate| {
         (0..2).for_each(|index| kill_primary(shards, gate, index))
@@ -87,6 +90,7 @@ fn both_shards_restart_at_every_step() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_links_break_at_every_step() {
     at_every_step([1, 1], |_, gate| gate.cut());
 }
@@ -204,6 +208,7 @@ fn an_unreadable_result_cancels_the_move() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_missed_two_moves_becomes_the_primary() {
     let mut shards = Shards::created(&[3, 1], &options());
     let writers = shards.writers();

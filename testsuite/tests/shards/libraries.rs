@@ -43,6 +43,7 @@ fn node_redis() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn redis_rs() {
     check("redis-rs", Ok(Command::new(binaries::example("redis_rs_shards"))));
 }

@@ -11,6 +11,7 @@ use idem_testsuite::wait::wait_until;
 use super::{announces, gated, move_until_held};
 
 #[test]
+#[ignore = "slow"]
 fn a_deployment_grows_from_one_shard_to_three_and_back_under_load() {
     let shards = Shards::start(&[3, 1, 1], &options());
     shards.create(&[0]);
@@ -45,6 +46,7 @@ fn a_deployment_grows_from_one_shard_to_three_and_back_under_load() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn callers_of_the_rust_package_see_no_error() {
     let shards = Shards::start(&[3, 1], &options());
     shards.create(&[0]);

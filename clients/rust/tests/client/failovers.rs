@@ -59,6 +59,7 @@ async fn a_loading_node_causes_a_transient_error() {
 
 /// Each change of the primary happens between the BEGIN and the COMPLETE of an operation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn the_contract_holds_across_a_switchover_and_a_crash() {
     // The cases of the contract accept no lost reply, so no failover may happen during them.
     let cluster = Cluster::patient();

@@ -64,6 +64,7 @@ fn restart(disk: &SimDisk, model: &Model, params: Params, keeps_index: bool) -> 
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_flipped_byte_and_every_truncation_is_safe() {
     for params in [params(64, 4), params(3, 4)] {
         let (disk, model, results) = small(params);

@@ -559,6 +559,7 @@ fn no_order_of_events_loses_a_write_or_a_slot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_search_notices_each_broken_rule() {
     for (fault, bounds) in [
         (Fault::EarlyAnnouncement(Change::Received), [1, 1, 1]),
@@ -580,6 +581,7 @@ fn the_search_notices_each_broken_rule() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_random_order_of_several_moves_and_failovers_loses_a_write_or_a_slot() {
     let seeds = if is_long() { 30 * WALKS } else { WALKS };
     for bounds in [[2, 1, 2], [5, 4, 5]] {

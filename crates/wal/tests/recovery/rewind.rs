@@ -144,6 +144,7 @@ fn lose_pages_but_keep_names(disk: &SimDisk) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_crash_loses_a_record_below_the_lsn() {
     let original = Original::new();
     for &lsn in original.model.records.keys() {

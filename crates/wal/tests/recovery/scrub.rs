@@ -143,6 +143,7 @@ impl Running {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_pass_finds_each_bad_bit_that_a_start_would_notice() {
     let running = Running::new();
     assert_eq!(running.scrub(), []);

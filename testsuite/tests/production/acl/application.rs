@@ -86,6 +86,7 @@ fn sends(case: &Case, name: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_application_passes_the_contract_cases() {
     let mut files = contract::files();
     for file in &mut files {

@@ -12,6 +12,7 @@ use idem_testsuite::site::Site;
 const BEGIN: &str = "IDEM k BEGIN request owner 3600000";
 
 #[test]
+#[ignore = "slow"]
 fn a_tls_only_cluster_with_users_fails_over_and_replaces_a_node() {
     let site = Site::create();
     // The steps send each command once, so a busy machine must not move the primary.

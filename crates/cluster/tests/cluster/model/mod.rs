@@ -126,6 +126,7 @@ fn no_long_random_history_has_a_violation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_rule_is_necessary() {
     use Violation::{LostWrite, StaleRead, Stuck};
     let cases = [

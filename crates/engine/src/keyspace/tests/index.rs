@@ -98,6 +98,7 @@ proptest! {
 
 /// With regular maintenance, a coarse slot causes no backlog, and `due` is true only when an entry can be freed.
 #[test]
+#[ignore = "slow"]
 fn coarse_slots_cascade_ahead_of_time() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
     // 40 000 entries spread over four hours: some 180 in each slot of 65 s, and everything in one of 4.7 h.

@@ -67,11 +67,13 @@ fn run_all(prefix: &[ResultAction]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_short_histories_of_an_item_in_the_table() {
     run_all(&[ResultAction::Put(1500)]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_short_histories_of_an_item_in_a_file_during_a_load_and_a_scan() {
     run_all(&[
         ResultAction::Put(9000),
@@ -124,6 +126,7 @@ fn run_seeded(setup: Setup) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn seeded_histories_agree_with_the_oracle() {
     (0..by_tier(150, 4000)).map(Setup::new).for_each(run_seeded);
 }

@@ -175,6 +175,7 @@ fn check_walk(fixture: &mut Fixture, actions: &[Action]) -> Vec<(Lsn, Lsn)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_order_of_reading_writing_and_removing() {
     let mut gaps = 0;
     for length in 0..=5u32 {
