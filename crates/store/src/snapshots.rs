@@ -288,7 +288,7 @@ impl Snapshots {
             PAUSE_MIN
         };
         let took = turn.inputs.now.saturating_sub(self.began_at);
-        self.rested_at = turn.inputs.now + (took * PAUSE_FACTOR).clamp(pause_min, PAUSE_MAX);
+        self.rested_at = turn.inputs.now + pause_after(took).max(pause_min);
         self.retry_at = None;
         turn.emit(Effect::SnapshotEnded(Ok(start)));
     }
@@ -301,5 +301,20 @@ impl Snapshots {
         self.phase = Phase::Idle;
         self.retry_at = Some(turn.inputs.now + RETRY_AFTER);
         turn.emit(Effect::SnapshotEnded(Err(reason)));
+    }
+}
+
+fn pause_after(snapshot_duration: Duration) -> Duration {
+    (snapshot_duration * PAUSE_FACTOR).min(PAUSE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stalled_snapshot_delays_the_next_one_by_at_most_20_seconds() {
+        let pauses = [1, 6, 3600].map(|seconds| pause_after(Duration::from_secs(seconds)).as_secs());
+        assert_eq!(pauses, [9, 20, 20]);
     }
 }
