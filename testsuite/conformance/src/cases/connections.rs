@@ -100,8 +100,9 @@ fn complete_outlasts_a_failed_login_over_tls(scene: &mut Scene) {
         Some("OK")
     );
     call.returns(7).expect("error unsettled 7");
-    wait_until("a login has failed", || {
-        node.info("acl_access_denied_auth") != "0"
+    // The first failure can belong to an attempt that has already timed out, so the library may never see it.
+    wait_until("the library has retried after a failed login", || {
+        node.number("acl_access_denied_auth") >= 3
     });
     assert_eq!(node.ask("ACL SETUSER payments >CHANGE-payments"), "OK");
     once.idle().expect("idle");
