@@ -26,7 +26,7 @@ use idem_wal::{FatalError, WriteError};
 use crate::install::{self, Keep};
 use crate::link::LinkHandle;
 use crate::receiver::Receiver;
-use crate::result_files::{Files, Transfer};
+use crate::result_files::{FileTransfer, Files};
 
 /// The settings of a copy.
 pub struct CopyParams {
@@ -151,7 +151,7 @@ fn receive_files(
         let file = receiver.receive_file(&storage, Dir::Snap, &snapshot_name(start), size)?;
         sync_file(&storage, &file, Dir::Snap, &snapshot_name(start))?;
         sync_directory(&storage, Dir::Snap)?;
-        let transfer = Transfer {
+        let transfer = FileTransfer {
             receiver,
             next: &storage,
             segment_bytes: params.open.segment_bytes,

@@ -34,14 +34,14 @@ enum OnDamage {
 }
 
 /// The transfer of the files that one snapshot lists.
-pub(crate) struct Transfer<'a> {
+pub(crate) struct FileTransfer<'a> {
     pub(crate) receiver: &'a mut Receiver,
     pub(crate) next: &'a DiskStorage,
     pub(crate) segment_bytes: u64,
     pub(crate) warn: fn(&str),
 }
 
-impl Transfer<'_> {
+impl FileTransfer<'_> {
     /// Completes `dir/next/results/` for the snapshot that begins at `start`. Returns the files that both nodes lack.
     pub(crate) fn run(mut self, dir: &Path, start: Lsn) -> Result<Files, LinkError> {
         let listed = results::listed_by(self.next, start).map_err(|problem| {

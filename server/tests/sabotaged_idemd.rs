@@ -4,7 +4,7 @@
 
 use std::process::ExitCode;
 
-use idem_cluster::failover::Fault;
+use idem_cluster::failover::BrokenRule;
 use idem_server::lifecycle::{Sabotage, Settings};
 use idem_server::os::exit::Exit;
 
@@ -15,9 +15,9 @@ fn main() -> ExitCode {
         "" => {}
         "reply-before-sync" => sabotage.node = idem_engine::Sabotage::ReplyBeforeSync,
         "follower-ignores-epoch" => sabotage.follower_ignores_epoch = true,
-        "member-removed-early" => sabotage.cluster = Some(Fault::RemoveEarly),
-        "member-added-late" => sabotage.cluster = Some(Fault::AddLate),
-        "epoch-reused" => sabotage.cluster = Some(Fault::ReuseEpoch),
+        "member-removed-early" => sabotage.cluster = Some(BrokenRule::RemoveEarly),
+        "member-added-late" => sabotage.cluster = Some(BrokenRule::AddLate),
+        "epoch-reused" => sabotage.cluster = Some(BrokenRule::ReuseEpoch),
         "no-directory-sync" => sabotage.no_directory_sync = true,
         "no-result-sync" => sabotage.no_result_sync = true,
         "file-removed-early" => sabotage.node = idem_engine::Sabotage::FileRemovedEarly,

@@ -123,7 +123,7 @@ pub const TABLE: [(Row, [Verdict; 8]); 14] = {
 
 /// The results in memory, while they wait for their file or for the barrier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Backlog {
+pub struct ResultBacklog {
     /// The size of the items in the table.
     pub bytes: u64,
     /// `Writing::backlog_limit_bytes` in `crates/store` chooses it. Zero makes completions wait too.
@@ -165,7 +165,7 @@ pub struct Evidence {
     /// How full this node's disk is.
     pub space: Space,
     /// `None` if no work is under way that would free memory.
-    pub backlog: Option<Backlog>,
+    pub backlog: Option<ResultBacklog>,
     /// The wal thread cannot write.
     pub is_log_stalled: bool,
     /// The space of the other nodes.

@@ -152,7 +152,7 @@ impl Loader {
         let mut settings = voter.settings.clone();
         #[cfg(feature = "sabotage")]
         {
-            settings.fault = self.settings.sabotage.cluster;
+            settings.broken_rule = self.settings.sabotage.cluster;
         }
         Some(settings)
     }

@@ -19,7 +19,7 @@ pub struct Sabotage {
     /// A replica does not check epochs.
     pub follower_ignores_epoch: bool,
     /// The rule that a cluster node violates.
-    pub cluster: Option<idem_cluster::failover::Fault>,
+    pub cluster: Option<idem_cluster::failover::BrokenRule>,
 }
 
 /// Start parameters that are not options.

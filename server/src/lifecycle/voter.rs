@@ -93,7 +93,7 @@ impl Prepared<'_> {
             address: self.address.client.clone(),
             is_witness: self.is_witness,
             can_truncate: true,
-            fault: None,
+            broken_rule: None,
         };
         Ok(Voter {
             peers,

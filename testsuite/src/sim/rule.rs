@@ -3,7 +3,7 @@
 use std::fmt;
 
 use clap::ValueEnum;
-use idem_cluster::failover::Fault;
+use idem_cluster::failover::BrokenRule;
 use idem_engine::Sabotage;
 
 /// A necessary part of the cluster protocol or of the result store.
@@ -78,17 +78,17 @@ impl Rule {
     }
 
     /// The switch in the failover rules. The simulator itself breaks the other rules.
-    pub(super) fn fault(self) -> Option<Fault> {
+    pub(super) fn broken_rule(self) -> Option<BrokenRule> {
         Some(match self {
-            Rule::FreshEpoch => Fault::ReuseEpoch,
-            Rule::WaitUntilRemoved => Fault::RemoveEarly,
-            Rule::WaitBeforeAdded => Fault::AddLate,
-            Rule::JoinWithEpochStart => Fault::AddWithoutEpochStart,
-            Rule::RememberAddition => Fault::ForgetAddition,
-            Rule::PromoteMembers => Fault::PromoteNonMember,
-            Rule::KeepMembers => Fault::FailoverAlone,
-            Rule::KeepMinimum => Fault::RemoveBelowMinimum,
-            Rule::ReplyWithMinimum => Fault::IgnoreMinimum,
+            Rule::FreshEpoch => BrokenRule::ReuseEpoch,
+            Rule::WaitUntilRemoved => BrokenRule::RemoveEarly,
+            Rule::WaitBeforeAdded => BrokenRule::AddLate,
+            Rule::JoinWithEpochStart => BrokenRule::AddWithoutEpochStart,
+            Rule::RememberAddition => BrokenRule::ForgetAddition,
+            Rule::PromoteMembers => BrokenRule::PromoteNonMember,
+            Rule::KeepMembers => BrokenRule::FailoverAlone,
+            Rule::KeepMinimum => BrokenRule::RemoveBelowMinimum,
+            Rule::ReplyWithMinimum => BrokenRule::IgnoreMinimum,
             _ => return None,
         })
     }

@@ -10,7 +10,7 @@ use super::election::Election;
 use super::health::Health;
 use super::inputs::{LogState, Timeouts};
 use super::peers::Peers;
-use super::probe::Removal;
+use super::probe::RemovalReason;
 use super::rules::Rules;
 use super::supervisor::{Service, Supervisor, SwitchoverError};
 use crate::register::{NodeStatus, Problem, Register, Voter, minimum_members};
@@ -309,7 +309,7 @@ impl Coordinator {
     }
 
     /// On the primary: the reason why `node` is not a member, or `Slow` for a slow member.
-    pub fn verdict(&self, node: NodeId) -> Option<Removal> {
+    pub fn verdict(&self, node: NodeId) -> Option<RemovalReason> {
         self.supervisor.as_ref()?.verdict(node, &self.rules)
     }
 

@@ -24,7 +24,7 @@ mod supervisor;
 
 pub use coordinator::{Coordinator, TICK_EVERY};
 pub use inputs::{LogState, Timeouts};
-pub use probe::Removal;
+pub use probe::RemovalReason;
 pub use recopy::Recopy;
-pub use rules::{Fault, Rules};
+pub use rules::{BrokenRule, Rules};
 pub use supervisor::{Service, SwitchoverError};

@@ -10,7 +10,7 @@ use super::pace::Pace;
 
 /// The reason why the primary removes a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Removal {
+pub enum RemovalReason {
     /// Most of its acks took twice the fastest replica's time plus `member-lag-ms`.
     Slow,
     /// It still owed an ack `member-timeout-ms` after the other nodes had given theirs.
@@ -18,17 +18,17 @@ pub enum Removal {
     /// Its process has ended or shuts down, or its disk rejects writes.
     Failed,
     /// Its disk lacks space.
-    Full,
+    LacksSpace,
 }
 
-impl Removal {
+impl RemovalReason {
     /// The name in INFO and in the log.
     pub fn name(self) -> &'static str {
         match self {
-            Removal::Slow => "slow",
-            Removal::Late => "late",
-            Removal::Failed => "failed",
-            Removal::Full => "full",
+            RemovalReason::Slow => "slow",
+            RemovalReason::Late => "late",
+            RemovalReason::Failed => "failed",
+            RemovalReason::LacksSpace => "full",
         }
     }
 }
@@ -50,7 +50,7 @@ pub(super) struct Probe {
     pub(super) lacks_space: bool,
     pub(super) pace: Pace,
     /// The reason of the last proposal to remove the node.
-    pub(super) removal: Option<Removal>,
+    pub(super) removal: Option<RemovalReason>,
     /// Counts the removals for any reason.
     pub(super) removals: Backoff,
     member_since: Option<Duration>,

@@ -12,7 +12,7 @@ use crate::register::Register;
 
 /// A deliberate violation of a rule, which the test harness must catch. Only the `sabotage` feature can enable one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Fault {
+pub enum BrokenRule {
     /// A restarted primary continues in its old epoch.
     ReuseEpoch,
     /// Replies stop waiting for a member before the register has removed it.
@@ -40,7 +40,7 @@ pub struct Rules {
     epoch: u64,
     register: Register,
     term: Option<Term>,
-    fault: Option<Fault>,
+    broken_rule: Option<BrokenRule>,
 }
 
 /// The state of a primary in its epoch.
@@ -61,18 +61,18 @@ impl Rules {
             epoch,
             register: Register::default(),
             term: None,
-            fault: None,
+            broken_rule: None,
         }
     }
 
     /// DELIBERATE BUG: violates one rule. This has no effect without the `sabotage` feature.
     #[must_use]
-    pub fn with_fault(self, fault: Option<Fault>) -> Rules {
-        Rules { fault, ..self }
+    pub fn with_broken_rule(self, broken_rule: Option<BrokenRule>) -> Rules {
+        Rules { broken_rule, ..self }
     }
 
-    fn has(&self, fault: Fault) -> bool {
-        cfg!(feature = "sabotage") && self.fault == Some(fault)
+    fn has(&self, broken_rule: BrokenRule) -> bool {
+        cfg!(feature = "sabotage") && self.broken_rule == Some(broken_rule)
     }
 
     /// This node.
@@ -117,7 +117,7 @@ impl Rules {
         }
         self.register.clone_from(register);
         let is_named = register.primary == self.id;
-        let is_reused = self.has(Fault::ReuseEpoch)
+        let is_reused = self.has(BrokenRule::ReuseEpoch)
             && is_named
             && self.term.is_none()
             && register.epoch == self.epoch.max(1);
@@ -184,7 +184,7 @@ impl Rules {
 
     /// The least number of members for a reply.
     pub fn minimum(&self) -> usize {
-        if self.has(Fault::IgnoreMinimum) {
+        if self.has(BrokenRule::IgnoreMinimum) {
             1
         } else {
             self.register.minimum
@@ -193,7 +193,7 @@ impl Rules {
 
     /// The least number of members after a removal.
     pub(super) fn removal_floor(&self) -> usize {
-        if self.has(Fault::RemoveBelowMinimum) {
+        if self.has(BrokenRule::RemoveBelowMinimum) {
             1
         } else {
             self.minimum()
@@ -220,7 +220,7 @@ impl Rules {
         if !(self.is_primary() && is_other_member && keeps_minimum) {
             return None;
         }
-        if self.has(Fault::RemoveEarly) {
+        if self.has(BrokenRule::RemoveEarly) {
             self.register.members.remove(&node);
             self.commit();
         }
@@ -230,12 +230,12 @@ impl Rules {
     /// Rule 6: the proposal that adds `node`, if it has the EpochStart and all committed records. Replies wait for the
     /// node from now on. The caller repeats the proposal until it learns a newer version.
     pub fn propose_addition(&mut self, node: NodeId) -> Option<Register> {
-        if self.has(Fault::ForgetAddition) && self.term.as_mut()?.joining.remove(&node) {
+        if self.has(BrokenRule::ForgetAddition) && self.term.as_mut()?.joining.remove(&node) {
             self.commit();
             return None;
         }
         let term = self.term.as_ref()?;
-        let epoch_start_end = if self.has(Fault::AddWithoutEpochStart) {
+        let epoch_start_end = if self.has(BrokenRule::AddWithoutEpochStart) {
             Lsn::ZERO
         } else {
             term.epoch_start_end?
@@ -245,7 +245,7 @@ impl Rules {
         if self.is_member(node) || !(is_current || is_repeated) {
             return None;
         }
-        if !self.has(Fault::AddLate) {
+        if !self.has(BrokenRule::AddLate) {
             self.term.as_mut()?.joining.insert(node);
         }
         let mut next = self.register.successor();
@@ -258,18 +258,18 @@ impl Rules {
     pub fn propose_primary(&self, primary: NodeId, drop_old: bool) -> Option<Register> {
         let has_formed = self.register.version > 0;
         // Only a member is sure to have every committed record.
-        let is_eligible = self.is_member(primary) || self.has(Fault::PromoteNonMember);
+        let is_eligible = self.is_member(primary) || self.has(BrokenRule::PromoteNonMember);
         if !has_formed || !is_eligible {
             return None;
         }
         let mut next = self.register.successor();
-        if self.has(Fault::PromoteNonMember) {
+        if self.has(BrokenRule::PromoteNonMember) {
             next.members.insert(primary);
         }
         if drop_old && next.primary != primary && next.members.len() > next.minimum {
             next.members.remove(&next.primary);
         }
-        if self.has(Fault::FailoverAlone) {
+        if self.has(BrokenRule::FailoverAlone) {
             next.members = BTreeSet::from([primary]);
         }
         // A single server that founds a cluster has used epochs that the register does not know.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use idem_cluster::failover::{Coordinator, LogState, Removal, Rules, Service, Timeouts};
+use idem_cluster::failover::{Coordinator, LogState, RemovalReason, Rules, Service, Timeouts};
 use idem_cluster::register::{NodeStatus, Problem, Register, Voter, minimum_members};
 use idem_link::Progress;
 use idem_protocol::{Lsn, NodeId};
@@ -55,7 +55,7 @@ impl Machine {
 
 #[derive(Debug, PartialEq)]
 enum Change {
-    Removed(usize, Removal),
+    Removed(usize, RemovalReason),
     Added(usize),
     Switchover,
 }
@@ -111,7 +111,7 @@ impl Cluster {
     fn without_slow_c() -> Cluster {
         let mut cluster = Cluster::three();
         cluster.machines[C].sync_ms = 200;
-        cluster.expect(Change::Removed(C, Removal::Slow), 1000, 1500);
+        cluster.expect(Change::Removed(C, RemovalReason::Slow), 1000, 1500);
         cluster
     }
 
@@ -187,7 +187,7 @@ impl Cluster {
     #[track_caller]
     fn make_late(&mut self, index: usize) {
         self.pause(index, 1200);
-        self.expect(Change::Removed(index, Removal::Late), 600, 800);
+        self.expect(Change::Removed(index, RemovalReason::Late), 600, 800);
     }
 
     fn kill(&mut self, index: usize) {
@@ -214,7 +214,7 @@ fn a_slow_disk_delays_no_reply_until_it_has_kept_up_for_ten_seconds() {
 fn prompt_heartbeats_do_not_hide_a_slow_disk_with_rare_writes() {
     let mut cluster = Cluster::three();
     (cluster.write_every_ms, cluster.machines[C].sync_ms) = (3000, 200);
-    cluster.expect(Change::Removed(C, Removal::Slow), 6000, 9500);
+    cluster.expect(Change::Removed(C, RemovalReason::Slow), 6000, 9500);
     cluster.stays(MINUTE_MS);
 }
 
@@ -222,7 +222,7 @@ fn prompt_heartbeats_do_not_hide_a_slow_disk_with_rare_writes() {
 fn a_slow_link_is_removed_without_any_write() {
     let mut cluster = Cluster::three();
     (cluster.write_every_ms, cluster.machines[C].round_trip_ms) = (u64::MAX, 200);
-    cluster.expect(Change::Removed(C, Removal::Slow), 1000, 1500);
+    cluster.expect(Change::Removed(C, RemovalReason::Slow), 1000, 1500);
     cluster.stays(MINUTE_MS);
 }
 
@@ -254,13 +254,13 @@ fn a_lag_below_the_option_or_an_option_of_zero_changes_nothing() {
 fn a_slow_member_stays_while_the_minimum_needs_it() {
     let mut cluster = Cluster::three();
     cluster.kill(B);
-    cluster.expect(Change::Removed(B, Removal::Failed), 0, 10);
+    cluster.expect(Change::Removed(B, RemovalReason::Failed), 0, 10);
     cluster.machines[C].sync_ms = 200;
     cluster.stays(MINUTE_MS);
     // A failed node has delayed no reply, so it does not wait.
     cluster.machines[B].is_dead = false;
     cluster.expect(Change::Added(B), 0, 10);
-    cluster.expect(Change::Removed(C, Removal::Slow), 0, 2000);
+    cluster.expect(Change::Removed(C, RemovalReason::Slow), 0, 2000);
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn a_needed_node_is_added_without_its_wait() {
     let mut cluster = Cluster::without_slow_c();
     cluster.kill(B);
     cluster.expect(Change::Added(C), 0, 420);
-    cluster.expect(Change::Removed(B, Removal::Failed), 0, 200);
+    cluster.expect(Change::Removed(B, RemovalReason::Failed), 0, 200);
     cluster.stays(MINUTE_MS);
 }
 
@@ -376,7 +376,7 @@ fn a_node_that_can_replace_a_slow_member_waits_only_ten_seconds() {
     cluster.make_late(C);
     cluster.machines[B].sync_ms = 200;
     cluster.expect(Change::Added(C), 10_000, 10_700);
-    cluster.expect(Change::Removed(B, Removal::Slow), 0, 500);
+    cluster.expect(Change::Removed(B, RemovalReason::Slow), 0, 500);
     cluster.stays(MINUTE_MS);
 }
 

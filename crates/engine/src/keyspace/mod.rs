@@ -64,7 +64,7 @@ pub use self::hash_value::HashValue;
 pub(crate) use self::pending::{PendingPart, PendingRef};
 pub(crate) use self::scan::{cursor_of, position_of};
 
-use self::database::{Database, Removal};
+use self::database::{Database, ExpiryContext};
 use self::expired::ExpiryWatch;
 use self::hasher::KeyHasher;
 use self::lazy_free::LazyFree;
@@ -164,13 +164,13 @@ impl Keyspace {
         let mut left = budget;
         for (db, database) in (0..=u8::MAX).zip(&mut self.databases) {
             let Some(database) = database else { continue };
-            let mut removal = Removal {
+            let mut context = ExpiryContext {
                 db,
                 hasher: &self.hasher,
                 lazy_free: &mut self.lazy_free,
                 watch: &mut self.expiry_watch,
             };
-            let done = database.remove_expired(up_to.get(), left, &mut removal);
+            let done = database.remove_expired(up_to.get(), left, &mut context);
             left -= done.visited;
             total.count += done.freed;
             total.more |= done.more;

@@ -5,7 +5,7 @@ use idem_protocol::wal::RECORD_HEADER_BYTES;
 
 use super::Node;
 use crate::log::{Log, Reservation};
-use crate::space::{Backlog, Evidence, Space, Verdict, Write};
+use crate::space::{Evidence, ResultBacklog, Space, Verdict, Write};
 
 pub(super) const NO_SPACE: &str = "MISCONF Log disk is full; the command was not executed. Reads still work.";
 
@@ -43,7 +43,7 @@ impl Node {
         self.space = space;
     }
 
-    /// Sets [`Backlog::limit_bytes`]. A new node has no limit.
+    /// Sets [`ResultBacklog::limit_bytes`]. A new node has no limit.
     pub fn limit_backlog(&mut self, limit_bytes: Option<u64>) {
         self.backlog_limit_bytes = limit_bytes;
     }
@@ -51,7 +51,7 @@ impl Node {
     /// Executes the rows of the [space table](crate::space) that concern the result files.
     #[inline]
     pub fn files_verdict(&self, write: Write) -> Verdict {
-        let backlog = self.backlog_limit_bytes.map(|limit_bytes| Backlog {
+        let backlog = self.backlog_limit_bytes.map(|limit_bytes| ResultBacklog {
             bytes: self.keyspace.resident_bytes(),
             limit_bytes,
         });

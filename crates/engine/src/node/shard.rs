@@ -11,7 +11,7 @@ use super::Node;
 use crate::log::{Log, Reservation};
 use crate::results::{Loads, Lookup};
 use crate::space::{Verdict, Write};
-use crate::transfer::{Backlog, Export, KeyBatch, merged_horizon, shifted};
+use crate::transfer::{Export, ExportBacklog, KeyBatch, merged_horizon, shifted};
 
 /// The partitions that one step of a cleanup examines.
 const CLEANUP_PARTITIONS_MAX: usize = 4;
@@ -72,7 +72,7 @@ impl Node {
     }
 
     /// The remaining work, during a copy.
-    pub fn export_backlog(&self) -> Option<Backlog> {
+    pub fn export_backlog(&self) -> Option<ExportBacklog> {
         self.export.as_deref().map(Export::backlog)
     }
 

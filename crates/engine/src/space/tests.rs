@@ -10,8 +10,8 @@ const WRITES: [Write; 8] = [
 /// The writes that must leave the reserve.
 const ORDINARY: &[Write] = &[NewData, Edit, Compaction, Expiry];
 
-fn backlog(bytes: u64) -> Option<Backlog> {
-    Some(Backlog {
+fn backlog(bytes: u64) -> Option<ResultBacklog> {
+    Some(ResultBacklog {
         bytes,
         limit_bytes: 100,
     })

@@ -72,7 +72,7 @@ impl KeyBatch {
 
 /// The work that remains of a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Backlog {
+pub struct ExportBacklog {
     /// The pass has visited every key.
     pub is_pass_done: bool,
     /// The keys that must be sent again. A horizon that must be sent counts as one.
@@ -120,10 +120,10 @@ impl Export {
         }
     }
 
-    pub(crate) fn backlog(&self) -> Backlog {
+    pub(crate) fn backlog(&self) -> ExportBacklog {
         let files_left = (self.files.len() - self.next_block.0) as u64;
         let file_share = u64::MAX / 2 / self.files.len().max(1) as u64;
-        Backlog {
+        ExportBacklog {
             is_pass_done: self.position.is_none() && self.found_hashes.is_empty() && files_left == 0,
             keys: self.changed.len()
                 + usize::from(self.changed_hash.is_some())

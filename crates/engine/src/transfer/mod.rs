@@ -7,5 +7,5 @@ mod export;
 mod import;
 
 pub(crate) use export::Export;
-pub use export::{Backlog, KeyBatch};
+pub use export::{ExportBacklog, KeyBatch};
 pub(crate) use import::{merged_horizon, shifted};

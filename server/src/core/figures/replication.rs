@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idem_cluster::failover::Removal;
+use idem_cluster::failover::RemovalReason;
 use idem_cluster::register::{Problem, Register};
 use idem_cluster::role::{ClusterState, LinkState, NodeRow, NodeState, Overview, RoleMachine, Upstream};
 use idem_engine::Node;
@@ -223,11 +223,11 @@ fn verdicts(page: &mut Page, rows: &[NodeRow], register: &Register) {
     );
     let (mut slow, mut removed) = (Vec::new(), Vec::new());
     for row in rows {
-        let is_slow = row.verdict == Some(Removal::Slow)
+        let is_slow = row.verdict == Some(RemovalReason::Slow)
             || row
                 .status
                 .is_some_and(|status| status.problem == Some(Problem::Slow));
-        let flaps = row.verdict == Some(Removal::Late) && row.state != NodeState::Down;
+        let flaps = row.verdict == Some(RemovalReason::Late) && row.state != NodeState::Down;
         page.value(is_slow || flaps)
             .series(metric.by("address"), &row.address);
         slow.extend(is_slow.then(|| row.address.to_string()));

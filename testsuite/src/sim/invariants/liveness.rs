@@ -2,7 +2,7 @@
 //!
 //! A cluster that never replies satisfies all other checks.
 
-use idem_cluster::failover::Removal;
+use idem_cluster::failover::RemovalReason;
 use idem_cluster::register::Topology;
 
 use super::Violation;
@@ -60,7 +60,7 @@ pub(in crate::sim) fn delays_rejoin(machines: &[Machine]) -> bool {
     let primaries = machines.iter().filter_map(Machine::primary);
     primaries
         .flat_map(|primary| primary.overview().rows())
-        .any(|row| matches!(row.verdict, Some(Removal::Slow | Removal::Late)))
+        .any(|row| matches!(row.verdict, Some(RemovalReason::Slow | RemovalReason::Late)))
 }
 
 fn only_survivor(topology: &Topology, machines: &[Machine]) -> Option<usize> {

@@ -127,7 +127,7 @@ impl Process {
             address: address(machine),
             is_witness: machine >= env.mix.data_nodes(),
             can_truncate,
-            fault: env.without.and_then(Rule::fault),
+            broken_rule: env.without.and_then(Rule::broken_rule),
         };
         env.step_clock(machine);
         let (wall, boot) = (env.wall_time(machine), env.boot_time());

@@ -8,7 +8,7 @@
 //! | `Failed` | has ended, shuts down, or reports that it cannot write |
 //! | `Late` | still owes an ack `member-timeout-ms` after the other nodes gave theirs, or is no longer a voter |
 //! | `Slow` | has taken twice the fastest replica's time plus `member-lag-ms`, for most acks of a second |
-//! | `Full` | reports that it lacks disk space, while the primary has space |
+//! | `LacksSpace` | reports that it lacks disk space, while the primary has space |
 //!
 //! A node in reach returns at once if the other members do not suffice, as is usual with only two data nodes. Otherwise
 //! it must have space and must not be slow. After `Late` or `Slow`, it must also have kept up for its *wait*.
@@ -26,7 +26,7 @@ use std::time::Duration;
 use idem_protocol::NodeId;
 
 use super::Supervisor;
-use crate::failover::probe::{Probe, Removal};
+use crate::failover::probe::{Probe, RemovalReason};
 use crate::failover::rules::Rules;
 
 /// With a witness, the minimum is 1. But a lone primary has no successor and no second copy.
@@ -45,19 +45,19 @@ impl Supervisor {
         node: NodeId,
         rules: &Rules,
         data_nodes: &BTreeSet<NodeId>,
-    ) -> Option<Removal> {
+    ) -> Option<RemovalReason> {
         let probe = &self.probes[&node];
         // A node that is no longer a voter will never acknowledge again.
         let is_voter = data_nodes.contains(&node);
         let reason = if probe.has_failed {
-            Removal::Failed
+            RemovalReason::Failed
         } else if probe.is_late(self.now, self.timeouts) || !is_voter {
-            Removal::Late
+            RemovalReason::Late
         } else if probe.pace.is_slow(self.now) {
-            Removal::Slow
+            RemovalReason::Slow
         } else if probe.lacks_space && !self.primary_lacks_space {
             // On a full primary, the removal would cost a copy and admit no new operation.
-            Removal::Full
+            RemovalReason::LacksSpace
         } else {
             return None;
         };
@@ -68,9 +68,9 @@ impl Supervisor {
             .filter(|other| self.delay(*other) < self.timeouts.prompt());
         let others_suffice = match reason {
             // The member blocks all replies, so any removal that releases them is a gain.
-            Removal::Failed | Removal::Late => remaining.count() >= rules.removal_floor(),
+            RemovalReason::Failed | RemovalReason::Late => remaining.count() >= rules.removal_floor(),
             // The member still acknowledges.
-            Removal::Slow | Removal::Full => self.can_spare(probe, remaining, rules),
+            RemovalReason::Slow | RemovalReason::LacksSpace => self.can_spare(probe, remaining, rules),
         };
         others_suffice.then_some(reason)
     }
@@ -93,7 +93,7 @@ impl Supervisor {
             return Duration::ZERO;
         };
         // Only a node that has delayed replies waits. After a restart, a wait would only reduce the redundancy.
-        let has_delayed_replies = matches!(probe.removal, Some(Removal::Slow | Removal::Late));
+        let has_delayed_replies = matches!(probe.removal, Some(RemovalReason::Slow | RemovalReason::Late));
         if rules.is_member(node) || !has_delayed_replies {
             return Duration::ZERO;
         }

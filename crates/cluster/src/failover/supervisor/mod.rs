@@ -13,7 +13,7 @@ use idem_protocol::NodeId;
 use super::inputs::{LogState, Timeouts};
 use super::pace::Pace;
 use super::peers::Peers;
-use super::probe::{Probe, Removal};
+use super::probe::{Probe, RemovalReason};
 use super::rules::Rules;
 use crate::register::Problem;
 
@@ -327,12 +327,12 @@ impl Supervisor {
     }
 
     /// The reason why `node` is not a member, or `Slow` for a slow member.
-    pub(super) fn verdict(&self, node: NodeId, rules: &Rules) -> Option<Removal> {
+    pub(super) fn verdict(&self, node: NodeId, rules: &Rules) -> Option<RemovalReason> {
         let probe = self.probes.get(&node)?;
         let removal = probe.removal.filter(|_| !rules.is_member(node));
         match removal {
             // A slow disk can also miss a timeout.
-            None | Some(Removal::Late) if probe.pace.is_slow(self.now) => Some(Removal::Slow),
+            None | Some(RemovalReason::Late) if probe.pace.is_slow(self.now) => Some(RemovalReason::Slow),
             _ => removal,
         }
     }

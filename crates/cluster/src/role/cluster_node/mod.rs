@@ -26,7 +26,7 @@ use super::effect::{Effect, Level, Terms};
 use super::event::Event;
 use super::local::Local;
 use super::upstream::{LinkState, Upstream};
-use crate::failover::{Coordinator, Fault, Rules, Service, Timeouts};
+use crate::failover::{BrokenRule, Coordinator, Rules, Service, Timeouts};
 use crate::register::{Problem, Topology};
 
 /// The facts about a cluster node that its control file lacks.
@@ -39,7 +39,7 @@ pub struct ClusterSettings {
     /// False after a truncation found no snapshot or log start below its lsn. The node then copies everything.
     pub can_truncate: bool,
     /// DELIBERATE BUG: the rule to violate. It has no effect without the `sabotage` feature.
-    pub fault: Option<Fault>,
+    pub broken_rule: Option<BrokenRule>,
 }
 
 #[derive(Debug)]
@@ -90,7 +90,8 @@ pub(super) struct ClusterNode {
 
 impl ClusterNode {
     pub(super) fn new(settings: ClusterSettings, control: &Control, now: Duration) -> ClusterNode {
-        let rules = Rules::new(control.node, control.newest_epoch.number).with_fault(settings.fault);
+        let rules =
+            Rules::new(control.node, control.newest_epoch.number).with_broken_rule(settings.broken_rule);
         ClusterNode {
             role: ClusterRole::Idle,
             settings,

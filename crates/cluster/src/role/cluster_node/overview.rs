@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use idem_protocol::{Address, Lsn, NodeId};
 
-use crate::failover::{Coordinator, Removal, Service};
+use crate::failover::{Coordinator, RemovalReason, Service};
 use crate::register::{NodeStatus, Topology, Voter};
 
 /// The state of one node.
@@ -109,7 +109,7 @@ pub struct NodeRow {
     /// `None` if the node has not reported since this node's start.
     pub silent_for: Option<Duration>,
     /// On the primary: the reason why the node is not a member, or `Slow` for a slow member.
-    pub verdict: Option<Removal>,
+    pub verdict: Option<RemovalReason>,
     /// On the primary: the time for which a removed node must still keep up, or zero.
     pub rejoin_wait: Duration,
 }

@@ -21,7 +21,7 @@ mod system;
 
 use std::sync::Mutex;
 
-use idem_cluster::failover::Fault;
+use idem_cluster::failover::BrokenRule;
 use search::{search, walk};
 use state::{Bounds, Budget, Liveness, Switch, Violation};
 use system::Model;
@@ -134,18 +134,18 @@ fn each_rule_is_necessary() {
         (Switch::FollowOlderEpoch, "failovers=2", LostWrite),
         (Switch::ForgetEpochInCrash, "failovers=2 crashes=1", LostWrite),
         (
-            Switch::Rules(Fault::ReuseEpoch),
+            Switch::Rules(BrokenRule::ReuseEpoch),
             "nodes=2 writes=2 crashes=1",
             LostWrite,
         ),
-        (Switch::Rules(Fault::RemoveEarly), "changes=1", LostWrite),
+        (Switch::Rules(BrokenRule::RemoveEarly), "changes=1", LostWrite),
         (
-            Switch::Rules(Fault::AddLate),
+            Switch::Rules(BrokenRule::AddLate),
             "nodes=2 minimum=1 changes=2",
             LostWrite,
         ),
         (
-            Switch::Rules(Fault::AddWithoutEpochStart),
+            Switch::Rules(BrokenRule::AddWithoutEpochStart),
             "nodes=2 minimum=1 failovers=2 changes=2",
             LostWrite,
         ),
@@ -155,23 +155,27 @@ fn each_rule_is_necessary() {
             LostWrite,
         ),
         (
-            Switch::Rules(Fault::ForgetAddition),
+            Switch::Rules(BrokenRule::ForgetAddition),
             "nodes=2 minimum=1 changes=2",
             LostWrite,
         ),
-        (Switch::Rules(Fault::PromoteNonMember), "changes=1", LostWrite),
         (
-            Switch::Rules(Fault::FailoverAlone),
+            Switch::Rules(BrokenRule::PromoteNonMember),
+            "changes=1",
+            LostWrite,
+        ),
+        (
+            Switch::Rules(BrokenRule::FailoverAlone),
             "changes=1 lost-disks=1 live",
             Stuck,
         ),
         (
-            Switch::Rules(Fault::RemoveBelowMinimum),
+            Switch::Rules(BrokenRule::RemoveBelowMinimum),
             "changes=2 lost-disks=1 live",
             Stuck,
         ),
         (
-            Switch::Rules(Fault::IgnoreMinimum),
+            Switch::Rules(BrokenRule::IgnoreMinimum),
             "failovers=0 changes=2 lost-disks=1",
             LostWrite,
         ),

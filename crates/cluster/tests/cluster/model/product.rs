@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use idem_cluster::failover::{Fault, Rules};
+use idem_cluster::failover::{BrokenRule, Rules};
 use idem_cluster::register::Register;
 use idem_link::Progress;
 use idem_link::history::common_prefix;
@@ -75,7 +75,7 @@ impl<V: Copy> Cache<V> {
 }
 
 pub(crate) struct Product {
-    fault: Option<Fault>,
+    broken_rule: Option<BrokenRule>,
     rules: Vec<Rules>,
     roles: Vec<Role>,
     rules_ids: HashMap<Rules, RulesId>,
@@ -95,9 +95,9 @@ fn node_set(nodes: impl Iterator<Item = NodeId>) -> NodeSet {
 }
 
 impl Product {
-    pub(crate) fn new(fault: Option<Fault>) -> Product {
+    pub(crate) fn new(broken_rule: Option<BrokenRule>) -> Product {
         let mut product = Product {
-            fault,
+            broken_rule,
             rules: Vec::new(),
             roles: Vec::new(),
             rules_ids: HashMap::new(),
@@ -142,7 +142,7 @@ impl Product {
     }
 
     fn start(&self, node: NodeId, epoch: u64) -> Rules {
-        Rules::new(node, epoch).with_fault(self.fault)
+        Rules::new(node, epoch).with_broken_rule(self.broken_rule)
     }
 
     /// Reduces a replica's register to its fence. The search makes failover proposals from the current register, because

@@ -1,6 +1,6 @@
 //! The state of the model and the bounds of a search.
 
-use idem_cluster::failover::Fault;
+use idem_cluster::failover::BrokenRule;
 
 use super::log::Log;
 
@@ -61,7 +61,7 @@ pub(crate) struct Bounds {
 /// A rule that is switched off: inside `Rules`, or in the part that the model plays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Switch {
-    Rules(Fault),
+    Rules(BrokenRule),
     AckBeforeSync,
     FollowOlderEpoch,
     ForgetEpochInCrash,

@@ -17,14 +17,14 @@ pub(crate) struct Model {
 
 impl Model {
     pub(crate) fn new(bounds: Bounds, switch: Option<Switch>) -> Model {
-        let fault = match switch {
-            Some(Switch::Rules(fault)) => Some(fault),
+        let broken_rule = match switch {
+            Some(Switch::Rules(broken_rule)) => Some(broken_rule),
             _ => None,
         };
         Model {
             bounds,
             switch,
-            product: Product::new(fault),
+            product: Product::new(broken_rule),
             past_registers: Vec::new(),
             recoveries: Cache::new(),
         }

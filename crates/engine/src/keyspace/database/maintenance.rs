@@ -25,7 +25,7 @@ pub(in crate::keyspace) struct Work {
 }
 
 /// The parts of the keyspace that the removal of a database's expired entries needs.
-pub(in crate::keyspace) struct Removal<'a> {
+pub(in crate::keyspace) struct ExpiryContext<'a> {
     pub(in crate::keyspace) db: u8,
     pub(in crate::keyspace) hasher: &'a KeyHasher,
     pub(in crate::keyspace) lazy_free: &'a mut LazyFree,
@@ -38,11 +38,11 @@ impl Database {
         &mut self,
         up_to: u64,
         budget: usize,
-        removal: &mut Removal<'_>,
+        context: &mut ExpiryContext<'_>,
     ) -> Work {
         let mut work = Work::default();
         if self.wheel.past_due(up_to) {
-            self.remove_expired_past(up_to, budget, removal, &mut work);
+            self.remove_expired_past(up_to, budget, context, &mut work);
         }
         let limit = Wheel::limit(up_to);
         while work.visited < budget {
@@ -53,7 +53,7 @@ impl Database {
                     while work.visited < budget
                         && let Some(handle) = self.wheel.last(slot)
                     {
-                        self.free(handle, removal);
+                        self.free(handle, context);
                         work.visited += 1;
                         work.freed += 1;
                     }
@@ -122,14 +122,20 @@ impl Database {
 
     /// Entries that had already expired when they were inserted are scanned linearly. The list is unordered and usually
     /// short.
-    fn remove_expired_past(&mut self, up_to: u64, budget: usize, removal: &mut Removal<'_>, work: &mut Work) {
+    fn remove_expired_past(
+        &mut self,
+        up_to: u64,
+        budget: usize,
+        context: &mut ExpiryContext<'_>,
+        work: &mut Work,
+    ) {
         while work.visited < budget
             && let Some(handle) = self.wheel.past_next()
         {
             work.visited += 1;
             let deadline = self.entries.get(handle).deadline_ms();
             if deadline <= up_to {
-                self.free(handle, removal);
+                self.free(handle, context);
                 work.freed += 1;
             }
             if !self.wheel.past_seen((deadline > up_to).then_some(deadline)) {
@@ -138,16 +144,16 @@ impl Database {
         }
     }
 
-    fn free(&mut self, handle: Handle, removal: &mut Removal<'_>) {
+    fn free(&mut self, handle: Handle, context: &mut ExpiryContext<'_>) {
         let entry = self.entries.get(handle);
         if entry.is_pending_without_keep() {
-            removal.watch.note(removal.db, entry);
+            context.watch.note(context.db, entry);
         }
-        let hash = removal.hasher.hash(entry.key());
+        let hash = context.hasher.hash(entry.key());
         self.table
             .remove(hash, |slot| slot.handle == handle)
             .expect(INDEX_IS_EXACT);
-        removal.lazy_free.discard(self.release(handle));
+        context.lazy_free.discard(self.release(handle));
     }
 
     /// Moves the entries of an open slot to finer slots.

@@ -2,7 +2,7 @@
 
 mod maintenance;
 
-pub(super) use self::maintenance::Removal;
+pub(super) use self::maintenance::ExpiryContext;
 
 use super::arena::Handle;
 use super::entry::{Content, Entries, EntryRef};
