@@ -23,7 +23,7 @@ pub(crate) struct Damaged {
     pub(crate) id: FileId,
     pub(crate) reason: io::Error,
     /// The end of the file is missing, and with it the keys.
-    pub(crate) is_short: bool,
+    pub(crate) is_truncated: bool,
 }
 
 /// Downloads `batch` in one round trip, and returns the files that it has stored. The caller syncs the directory.
@@ -53,7 +53,7 @@ pub(crate) fn download(
             Err(reason) => accepts(Damaged {
                 id: listed.id,
                 reason,
-                is_short: size < listed.bytes,
+                is_truncated: size < listed.bytes,
             })?,
         };
         if is_accepted {

@@ -131,8 +131,12 @@ impl FileTransfer<'_> {
         index_bytes: u64,
         on_damage: OnDamage,
     ) -> Result<(), LinkError> {
-        let accepts = |Damaged { id, reason, is_short }| {
-            if on_damage == OnDamage::AskAgain || is_short {
+        let accepts = |Damaged {
+                           id,
+                           reason,
+                           is_truncated,
+                       }| {
+            if on_damage == OnDamage::AskAgain || is_truncated {
                 return Ok(false);
             }
             (self.warn)(&format!(

@@ -71,7 +71,7 @@ pub(crate) struct Snapshots {
     /// A snapshot with an earlier start does not count. Retention would still keep the one that the start has skipped.
     pub(crate) counts_from: Option<Lsn>,
     is_requested: bool,
-    /// The snapshots that a shortage still asks for.
+    /// The snapshots that the store still wants for trimming the log.
     owed: u8,
     /// Their expected length when it asked.
     owed_bytes: Option<u64>,
@@ -110,15 +110,15 @@ impl Snapshots {
     }
 
     /// Asks for snapshots that trim the log. `expected_bytes` is the length of the next one.
-    pub(crate) fn note_shortage(&mut self, expected_bytes: u64) {
-        // A new shortage frees the log between the snapshots. Later, snapshots of half the length replace the larger ones.
+    pub(crate) fn ask_to_trim(&mut self, expected_bytes: u64) {
+        // The first request frees the log between the snapshots. Later, snapshots of half the length replace the larger ones.
         if self.owed_bytes.is_none_or(|before| expected_bytes < before / 2) {
             self.owed = SNAPSHOTS_KEPT;
             self.owed_bytes = Some(expected_bytes);
         }
     }
 
-    pub(crate) fn end_shortage(&mut self) {
+    pub(crate) fn stop_trimming(&mut self) {
         self.owed = 0;
         self.owed_bytes = None;
     }

@@ -77,10 +77,10 @@ impl Usage {
         let mut spare_bytes = self.spare_bytes;
         let mut snapshots = u64::from(SNAPSHOTS_KEPT);
         if self.before == Space::Short {
-            // Without the extra segment, the next write would bring the shortage back.
+            // Without the extra segment, the next write would make the disk short again.
             spare_bytes += self.segment_bytes;
         } else if self.is_snapshot_running {
-            // The running snapshot is taking its space already. That must not end a shortage, because a shortage starts
+            // The running snapshot is taking its space already. A short disk must not count that, because it starts
             // snapshots, and both would repeat forever.
             snapshots -= 1;
         }
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shortage_ends_a_segment_later_and_not_by_its_own_snapshot() {
+    fn a_short_disk_recovers_a_segment_later_and_not_by_its_own_snapshot() {
         check(|usage| usage.before = Space::Short, 323);
         check(
             |usage| {

@@ -66,7 +66,7 @@ impl Serving<'_> {
             self.backend.links.inbox().and_then(Inbox::next_record_bytes),
         );
         let is_unwritable = (self.node.is_replica() || self.state.role.is_cluster_node())
-            && store.is_unwritable(self.log, next);
+            && store.probe_unwritable(self.log, next);
         let (node, clock, options) = (&*self.node, &self.state.clock, self.state.config.options());
         let now = boot_time();
         let time = clock.at(now);

@@ -17,7 +17,7 @@ use idem_protocol::{Lsn, UnixMs};
 use super::Node;
 use super::host::Host;
 use super::log_bound::log_bound;
-use super::reserve::{Attempt, NO_MEMORY, NO_SPACE, Shortage, reserve};
+use super::reserve::{Attempt, NO_MEMORY, NO_SPACE, Obstacle, reserve};
 use super::role::READ_ONLY;
 use crate::counters::ErrorCode;
 use crate::decide::call::Call;
@@ -79,7 +79,7 @@ impl Node {
         self.reject(session, request.args, error, out);
     }
 
-    /// One attempt to run EXEC. After a [`Shortage`], the transaction is still queued.
+    /// One attempt to run EXEC. After an [`Obstacle`], the transaction is still queued.
     pub(super) fn try_exec<L: Log>(
         &mut self,
         session: &mut Session,
@@ -88,9 +88,9 @@ impl Node {
         log: &mut L,
         host: &mut dyn Host,
         out: &mut Vec<u8>,
-    ) -> Result<Lsn, Shortage> {
+    ) -> Result<Lsn, Obstacle> {
         if self.catalog().indexed() > Lsn::ZERO && self.plan_transaction(session, attempt.now) {
-            return Err(Shortage::NotLoaded);
+            return Err(Obstacle::NotLoaded);
         }
         let transaction = session.transaction.as_deref().expect("the session is in MULTI");
         let mut view = self.view(session, attempt.now);

@@ -22,7 +22,7 @@ use super::Node;
 use super::evict::Room;
 use super::exec::aborted;
 use super::host::Host;
-use super::reserve::{Attempt, Shortage, reserve};
+use super::reserve::{Attempt, Obstacle, reserve};
 use super::role::READ_ONLY;
 use crate::counters::{ErrorCode, IdemMetric};
 use crate::decide::call::Call;
@@ -95,10 +95,10 @@ impl Node {
                     session.loads.clear();
                     return Ok(depends_on);
                 }
-                Err(Shortage::NotLoaded) => return Err(Retry::LoadFirst),
-                Err(Shortage::LogBusy | Shortage::FilesBehind) => return Err(Retry::Later),
-                Err(Shortage::NoSpace) => can_write = false,
-                Err(Shortage::Memory) => {
+                Err(Obstacle::NotLoaded) => return Err(Retry::LoadFirst),
+                Err(Obstacle::LogBusy | Obstacle::FilesBehind) => return Err(Retry::Later),
+                Err(Obstacle::NoSpace) => can_write = false,
+                Err(Obstacle::Memory) => {
                     match self.make_room(Call::new(request, session.db, &Scratch::default()), now, log) {
                         Room::Made => {}
                         Room::Later => return Err(Retry::Later),
@@ -139,7 +139,7 @@ impl Node {
         log: &mut L,
         host: &mut dyn Host,
         out: &mut Vec<u8>,
-    ) -> Result<Lsn, Shortage> {
+    ) -> Result<Lsn, Obstacle> {
         let scratch = Scratch::default();
         let call = Call::new(request, session.db, &scratch);
         let mut view = self.view(session, attempt.now);
@@ -148,7 +148,7 @@ impl Node {
             session
                 .loads
                 .want(wanted, self.read_budget(reads_strings(request)));
-            return Err(Shortage::NotLoaded);
+            return Err(Obstacle::NotLoaded);
         };
         let (dependency, lookups) = (view.dependency(), view.lookups());
         let mut bytes = decision

@@ -26,7 +26,7 @@ pub(super) struct Attempt {
 
 /// The reason why an attempt stopped before it changed anything.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Shortage {
+pub(super) enum Obstacle {
     Memory,
     /// The log can accept the record later.
     LogBusy,
@@ -75,12 +75,12 @@ impl Node {
         write: Write,
         needs_memory: bool,
         attempt: Attempt,
-    ) -> Result<Option<&'static str>, Shortage> {
+    ) -> Result<Option<&'static str>, Obstacle> {
         match self.files_verdict(write) {
             Verdict::Run => {}
             // The log will refuse the write, so the backlog does not count.
             Verdict::Wait if !attempt.can_write => {}
-            Verdict::Wait => return Err(Shortage::FilesBehind),
+            Verdict::Wait => return Err(Obstacle::FilesBehind),
             Verdict::Fail | Verdict::Half => return Ok(Some(NO_SPACE_FOR_RESULTS)),
         }
         // Eviction writes records. If the log is full too, the error is MISCONF.
@@ -88,7 +88,7 @@ impl Node {
             return if attempt.out_of_memory {
                 Ok(Some(NO_MEMORY))
             } else {
-                Err(Shortage::Memory)
+                Err(Obstacle::Memory)
             };
         }
         Ok((!attempt.can_write).then_some(NO_SPACE))
@@ -102,17 +102,17 @@ pub(super) fn reserve<L: Log>(
     needs_clock: bool,
     joins_group: bool,
     write: Write,
-) -> Result<(), Shortage> {
+) -> Result<(), Obstacle> {
     if record_bytes == 0 && !needs_clock {
         return Ok(());
     }
     if !joins_group && !log.close_group() {
-        return Err(Shortage::LogBusy);
+        return Err(Obstacle::LogBusy);
     }
     let bytes = record_bytes.max(RECORD_HEADER_BYTES as u64);
     match log.reserve(write, bytes) {
         Reservation::Granted => Ok(()),
-        Reservation::Wait => Err(Shortage::LogBusy),
-        Reservation::NoSpace => Err(Shortage::NoSpace),
+        Reservation::Wait => Err(Obstacle::LogBusy),
+        Reservation::NoSpace => Err(Obstacle::NoSpace),
     }
 }

@@ -11,8 +11,9 @@ use std::time::Duration;
 /// The delay before a failed allocation is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// Spares of at least `bytes` are refused until `retry_at`.
 #[derive(Debug)]
-struct Failure {
+struct Backoff {
     bytes: u64,
     retry_at: Duration,
 }
@@ -26,9 +27,9 @@ pub(crate) struct Spares {
     allocation_is_urgent: bool,
     /// The largest size that a waiting command needs.
     wanted: Option<u64>,
-    failure: Option<Failure>,
+    backoff: Option<Backoff>,
     /// The smallest size whose failure was logged and has not been cleared.
-    reported: Option<u64>,
+    smallest_failed_bytes: Option<u64>,
     /// The wal thread cannot write, so no record may be appended.
     stalled: bool,
     expects_failure: bool,
@@ -57,19 +58,20 @@ impl Spares {
 
     /// Whether an allocation failed and none of at least that size has succeeded since.
     pub(crate) fn has_failed(&self) -> bool {
-        self.reported.is_some()
+        self.smallest_failed_bytes.is_some()
     }
 
     /// Like [`Spares::has_failed`], but ignores allocations above `bytes`.
     pub(crate) fn has_failed_up_to(&self, bytes: u64) -> bool {
-        self.reported.is_some_and(|reported| reported <= bytes)
+        self.smallest_failed_bytes
+            .is_some_and(|failed_bytes| failed_bytes <= bytes)
     }
 
     /// Whether an allocation of at most `bytes` has failed, and its retry is not due yet.
     pub(crate) fn is_refused(&self, bytes: u64) -> bool {
-        self.failure
+        self.backoff
             .as_ref()
-            .is_some_and(|failure| bytes >= failure.bytes)
+            .is_some_and(|backoff| bytes >= backoff.bytes)
     }
 
     /// Requests a spare of `bytes` for a waiting command.
@@ -92,11 +94,11 @@ impl Spares {
         if self.allocating.is_some() {
             return None;
         }
-        if let Some(failure) = &self.failure
-            && now >= failure.retry_at
+        if let Some(backoff) = &self.backoff
+            && now >= backoff.retry_at
         {
             // An oversized spare is retried only when a command needs it again. Each attempt fills the disk with zeros.
-            self.failure = None;
+            self.backoff = None;
         }
         let is_urgent = self.wanted.is_some();
         let wanted = self.wanted.take().or(ahead)?;
@@ -112,15 +114,18 @@ impl Spares {
     pub(crate) fn ready(&mut self, bytes: u64) {
         self.expects_failure = false;
         self.allocating = None;
-        if self.reported.is_some_and(|reported| bytes >= reported) {
-            self.reported = None;
+        if self
+            .smallest_failed_bytes
+            .is_some_and(|failed_bytes| bytes >= failed_bytes)
+        {
+            self.smallest_failed_bytes = None;
         }
         if self
-            .failure
+            .backoff
             .as_ref()
-            .is_some_and(|failure| bytes >= failure.bytes)
+            .is_some_and(|backoff| bytes >= backoff.bytes)
         {
-            self.failure = None;
+            self.backoff = None;
         }
         if self.wanted.is_some_and(|wanted| wanted <= bytes) {
             self.wanted = None;
@@ -130,14 +135,16 @@ impl Spares {
     /// Records a failed allocation. Returns true if the failure is new and should be logged.
     pub(crate) fn failed(&mut self, bytes: u64, now: Duration) -> bool {
         self.allocating = None;
-        let is_new = self.reported.is_none_or(|reported| bytes < reported);
+        let is_new = self
+            .smallest_failed_bytes
+            .is_none_or(|failed_bytes| bytes < failed_bytes);
         if is_new {
-            self.reported = Some(bytes);
+            self.smallest_failed_bytes = Some(bytes);
         }
         if self.wanted.is_some_and(|wanted| wanted >= bytes) {
             self.wanted = None;
         }
-        self.failure = Some(Failure {
+        self.backoff = Some(Backoff {
             bytes,
             retry_at: now + RETRY_AFTER,
         });
@@ -146,8 +153,8 @@ impl Spares {
 
     /// Clears the failures after `wal-segment-bytes` has changed.
     pub(crate) fn forget_failures(&mut self) {
-        self.failure = None;
-        self.reported = None;
+        self.backoff = None;
+        self.smallest_failed_bytes = None;
     }
 }
 

@@ -76,8 +76,8 @@ pub struct Store {
     import_limit: Lsn,
     /// The last value of [`Task::SetKeepBytes`].
     keep_bytes: Option<u64>,
-    /// The present shortage has reduced the kept log.
-    trims: bool,
+    /// The node ignores `wal-keep-bytes`, to gain space.
+    is_trimming_log: bool,
     /// Writes may wait for the files. An expiry between two calls can end that wait too.
     has_waiters: bool,
     stops_reading: bool,
@@ -152,7 +152,7 @@ impl Store {
         let may_stop = self.space == Space::Short && turn.node.is_replica() && !inputs.is_member;
         let has_new_span = self.snapshots.has_new_span(turn.node);
         let repairs_log = self.log_repair.advance(&mut turn.log.as_mut().batch);
-        let frees_log = (may_stop && has_new_span) || (self.trims && self.snapshots.hold_log(turn));
+        let frees_log = (may_stop && has_new_span) || (self.is_trimming_log && self.snapshots.hold_log(turn));
         let frees_files = self.removal.wants_snapshot(&self.snapshots, turn);
         let timing = if repairs_log || frees_log || frees_files {
             Timing::Early
@@ -218,7 +218,7 @@ impl Store {
         let idle_ms = time.get().saturating_sub(log_time.get());
         let deadline = turn.node.catalog().next_deadline();
         let is_idle = needs_idle_clock(idle_ms, turn) && !turn.log.as_mut().has_spare_failed();
-        // A full log refuses the Clock records of the engine. Without this one, the file would stay, and so would the shortage.
+        // A full log refuses the Clock records of the engine. Without this one, the file would stay, and the disk would stay full.
         let ends_file =
             idle_ms >= EXPIRY_CLOCK_MS && deadline.has_expired(time) && !deadline.has_expired(log_time);
         // A cluster detects a frozen disk by a late sync, but a command that waits for a spare or for the files causes none.
@@ -236,7 +236,7 @@ impl Store {
         self.removal.retry();
         turn.emit(Effect::CheckPins);
         self.compaction.failed.retain(|id| self.repairs.is_damaged(*id));
-        // A spare that was being allocated may have made the snapshot fail. Neither a shortage nor a repair should wait a minute.
+        // A spare that was being allocated may have made the snapshot fail. Neither a full disk nor a repair should wait a minute.
         let is_urgent = self.lacks_space() || self.log_repair.is_running();
         let fits = space::snapshot_bytes(turn.node) <= self.free.files;
         if is_urgent && fits {
@@ -289,18 +289,18 @@ impl Store {
         } else {
             Space::NoSpare
         };
-        // A shortage that began with results continues after the last one has expired.
-        let concerns_results = usage.result_bytes > 0 || self.trims;
+        // Trimming that began with results continues after the last one has expired.
+        let concerns_results = usage.result_bytes > 0 || self.is_trimming_log;
         // More space does not help a write that has failed for another reason.
         let is_other_failure = usage.has_write_failed && usage.files_fit();
-        self.trims = self.space >= trims_from && concerns_results && !is_other_failure;
-        if self.trims && usage.snapshot_bytes <= self.free.files {
-            self.snapshots.note_shortage(usage.snapshot_bytes);
+        self.is_trimming_log = self.space >= trims_from && concerns_results && !is_other_failure;
+        if self.is_trimming_log && usage.snapshot_bytes <= self.free.files {
+            self.snapshots.ask_to_trim(usage.snapshot_bytes);
         } else {
-            self.snapshots.end_shortage();
+            self.snapshots.stop_trimming();
         }
         let configured = turn.inputs.settings.wal_keep_bytes;
-        let bytes = if self.trims { 0 } else { configured };
+        let bytes = if self.is_trimming_log { 0 } else { configured };
         let bytes_before = self.keep_bytes.unwrap_or(configured);
         self.keep_bytes = Some(bytes);
         if bytes != bytes_before {

@@ -28,7 +28,7 @@ impl Store {
     }
 
     /// Whether the node cannot append a received record of this length, or an EpochStart. The call can request a spare.
-    pub fn is_unwritable(&self, log: &mut StoreLog, record_bytes: Option<u64>) -> bool {
+    pub fn probe_unwritable(&self, log: &mut StoreLog, record_bytes: Option<u64>) -> bool {
         if self.stops_reading {
             return true;
         }

@@ -32,7 +32,7 @@ impl Process {
             &self.workers.store,
             self.receiver.as_ref().and_then(Receiver::next_record_bytes),
         );
-        let is_unwritable = store.is_unwritable(&mut self.log.tail, next);
+        let is_unwritable = store.probe_unwritable(&mut self.log.tail, next);
         let mut timeouts = env.timeouts;
         if env.lacks(Rule::WaitBeforeRejoin) {
             timeouts.rejoin = std::time::Duration::ZERO;
