@@ -45,7 +45,7 @@ pub trait Log {
     /// The end of the last record appended.
     fn appended(&self) -> Lsn;
 
-    /// False while the log is stalled. The node then decides at the log time, so TTLs stop counting down while keys
+    /// False while the log cannot be written. The node then decides at the log time, so TTLs stop counting down while keys
     /// cannot expire. A log may always return true and only refuse reservations. That changes the reported TTLs, but
     /// not which keys exist.
     fn can_write(&self) -> bool {

@@ -76,7 +76,7 @@ pub enum Row {
     /// The backlog has twice its limit. Completions get that much, because their work has already run.
     BacklogTwice,
     /// The wal thread cannot write, so free space in the segment is useless.
-    LogStalled,
+    LogFailing,
     /// The primary cannot commit without a member that lacks space.
     MemberLacksSpace,
     /// That member may have used half of its completion spare.
@@ -109,7 +109,7 @@ pub const TABLE: [(Row, [Verdict; 8]); 14] = {
         (Row::BacklogAtLimit,   [Wait,    Run,  Run,       Run,        Wait,       Run,    Wait,       Run]),
         (Row::BacklogTwice,     [Wait,    Wait, Wait,      Wait,       Wait,       Run,    Wait,       Run]),
         // The log.
-        (Row::LogStalled,       [Fail,    Fail, Fail,      Fail,       Fail,       Fail,   Fail,       Fail]),
+        (Row::LogFailing,       [Fail,    Fail, Fail,      Fail,       Fail,       Fail,   Fail,       Fail]),
         (Row::MemberLacksSpace, [Fail,    Fail, Run,       Run,        Fail,       Run,    Run,        Run]),
         (Row::MemberHalfUsed,   [Fail,    Fail, Fail,      Run,        Fail,       Run,    Run,        Run]),
         (Row::GroupEnds,        [Wait,    Wait, Wait,      Wait,       Wait,       Wait,   Wait,       Wait]),
@@ -167,7 +167,7 @@ pub struct Evidence {
     /// `None` if no work is under way that would free memory.
     pub backlog: Option<ResultBacklog>,
     /// The wal thread cannot write.
-    pub is_log_stalled: bool,
+    pub is_log_failing: bool,
     /// The space of the other nodes.
     pub members: Members,
     /// The record's place in the log.
@@ -182,10 +182,10 @@ impl Evidence {
     /// True if the condition of `row` holds, regardless of the row order.
     #[inline]
     pub fn applies(&self, row: Row) -> bool {
-        // A short disk or a stalled log may never free the backlog, and a write waits only for work that can end.
+        // A short disk or a failing log may never free the backlog, and a write waits only for work that can end.
         let backlog = self
             .backlog
-            .filter(|_| self.space < Space::Short && !self.is_log_stalled);
+            .filter(|_| self.space < Space::Short && !self.is_log_failing);
         let is_refused = self.is_spare_refused;
         match row {
             Row::DiskTight => self.space >= Space::Tight,
@@ -195,7 +195,7 @@ impl Evidence {
             Row::BacklogTwice => {
                 backlog.is_some_and(|backlog| backlog.bytes >= backlog.limit_bytes.saturating_mul(2))
             }
-            Row::LogStalled => self.is_log_stalled,
+            Row::LogFailing => self.is_log_failing,
             Row::MemberLacksSpace => self.members == Members::LackSpace,
             Row::MemberHalfUsed => self.members == Members::HalfUsed,
             Row::GroupEnds => self.fit == Fit::NextGroup,

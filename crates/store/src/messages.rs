@@ -103,7 +103,7 @@ pub enum Event {
     /// A scrub pass has begun, so the index is due too.
     Scrub,
     /// The wal thread cannot write, or can write again.
-    LogStalled(bool),
+    LogFailing(bool),
     /// SAVE or BGSAVE. [`Effect::SnapshotEnded`] follows.
     Save,
     /// COMPACT.

@@ -15,7 +15,7 @@ use crate::scrub::ScrubReport;
 /// Every event that can wake the core.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// The wal thread wrote, synced, wrote a proof frame, stalled, resumed or closed.
+    /// The wal thread wrote, synced, wrote a proof frame, failed, resumed or closed.
     Wal(WalEvent),
     /// The housekeeping thread made a spare, published a snapshot, or failed to.
     Task(TaskEvent),

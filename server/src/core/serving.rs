@@ -110,15 +110,15 @@ impl Serving<'_> {
                 commit.returned(None, now);
                 self.progress(self.node.written(), synced.max(self.node.synced()));
             }
-            WalEvent::Stalled { reason } => {
+            WalEvent::WriteFailed { reason } => {
                 tracing::error!(
                     "the log cannot be written: {reason}; retrying, and writes get MISCONF meanwhile"
                 );
-                state.store.handle(StoreEvent::LogStalled(true));
+                state.store.handle(StoreEvent::LogFailing(true));
             }
             WalEvent::Resumed => {
                 tracing::info!("the log can be written again");
-                state.store.handle(StoreEvent::LogStalled(false));
+                state.store.handle(StoreEvent::LogFailing(false));
             }
             WalEvent::Closed(result) => commit.closed(result),
         }
@@ -215,7 +215,7 @@ impl Serving<'_> {
         backend.housekeeping.set_urgent(
             log.waits_for_spare() || log.batch.needs_spare_soon() || self.state.store.lacks_space(),
         );
-        self.state.stats.set_log_stalled(log.has_disk_error());
+        self.state.stats.set_disk_error(log.has_disk_error());
         backend.commit.write_proof_if_due(log, self.node.synced(), now);
     }
 

@@ -75,7 +75,7 @@ pub struct Stats {
     samples: VecDeque<(Instant, u64)>,
     log_segments: u64,
     log_bytes: u64,
-    log_stalled: bool,
+    has_disk_error: bool,
     write_wait: Duration,
     /// Since this time, every tick has seen writes wait for a spare segment or the result files.
     space_wait_since: Option<Instant>,
@@ -97,7 +97,7 @@ impl Stats {
             samples: VecDeque::with_capacity(RATE_SAMPLES),
             log_segments: 0,
             log_bytes: 0,
-            log_stalled: false,
+            has_disk_error: false,
             write_wait: Duration::ZERO,
             space_wait_since: None,
         }
@@ -194,14 +194,14 @@ impl Stats {
         self.records
     }
 
-    /// Whether the wal thread is stalled or a spare segment allocation has failed.
-    pub fn is_log_stalled(&self) -> bool {
-        self.log_stalled
+    /// Whether the wal thread cannot write or a spare segment allocation has failed.
+    pub fn has_disk_error(&self) -> bool {
+        self.has_disk_error
     }
 
-    /// Sets [`Stats::is_log_stalled`].
-    pub fn set_log_stalled(&mut self, is_stalled: bool) {
-        self.log_stalled = is_stalled;
+    /// Sets [`Stats::has_disk_error`].
+    pub fn set_disk_error(&mut self, has_disk_error: bool) {
+        self.has_disk_error = has_disk_error;
     }
 
     /// The age of the unfinished log write at the last tick, or zero. Readiness, INFO and the metrics all read this

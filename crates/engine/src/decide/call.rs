@@ -21,7 +21,7 @@ pub(crate) struct Call<'c> {
     pub(crate) route: Route,
     pub(crate) args: Args<'c>,
     pub(crate) db: u8,
-    /// The server's clock. Commands must decide at the view's time, which stops while the log is stalled.
+    /// The server's clock. Commands must decide at the view's time, which stops while the log cannot be written.
     pub(crate) clock: UnixMs,
     pub(crate) scratch: &'c Scratch<'c>,
 }

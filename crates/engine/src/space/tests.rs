@@ -103,10 +103,10 @@ fn completions_wait_from_twice_the_limit() {
 }
 
 #[test]
-fn a_stalled_log_takes_nothing() {
+fn a_failing_log_takes_nothing() {
     check(
-        Row::LogStalled,
-        with(|e| e.is_log_stalled = true),
+        Row::LogFailing,
+        with(|e| e.is_log_failing = true),
         &[(Fail, &WRITES)],
     );
 }
@@ -209,7 +209,7 @@ fn all() -> Vec<Evidence> {
     let mut all = vec![Evidence::default()];
     vary(&mut all, &spaces, |e| &mut e.space);
     vary(&mut all, &backlogs, |e| &mut e.backlog);
-    vary(&mut all, &[false, true], |e| &mut e.is_log_stalled);
+    vary(&mut all, &[false, true], |e| &mut e.is_log_failing);
     vary(&mut all, &members, |e| &mut e.members);
     vary(&mut all, &fits, |e| &mut e.fit);
     vary(&mut all, &[false, true], |e| &mut e.is_spare_refused);
@@ -231,7 +231,7 @@ fn essential_records_run_whenever_they_can_and_no_write_runs_otherwise() {
             Fit::TakesReserve => e.is_spare_refused,
             Fit::NextGroup | Fit::Nowhere => false,
         };
-        let can_append = has_place && !e.is_log_stalled;
+        let can_append = has_place && !e.is_log_failing;
         assert_eq!(e.verdict(Essential) == Run, can_append, "{e:?}");
         assert!(
             can_append || WRITES.iter().all(|write| e.verdict(*write) != Run),
@@ -258,7 +258,7 @@ fn the_two_halves_give_the_verdict_of_the_whole_table() {
     for e in all() {
         let files = Evidence {
             space: e.space,
-            backlog: e.backlog.filter(|_| !e.is_log_stalled),
+            backlog: e.backlog.filter(|_| !e.is_log_failing),
             ..Evidence::default()
         };
         let log = Evidence {

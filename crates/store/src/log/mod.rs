@@ -63,7 +63,7 @@ impl StoreLog {
     /// The log of a loading server. It rejects every record.
     pub fn unopened() -> StoreLog {
         let mut log = StoreLog::new(Batch::default(), Spares::default());
-        log.spares.set_stalled(true);
+        log.spares.set_failing(true);
         log
     }
 
@@ -72,9 +72,9 @@ impl StoreLog {
         self.members_lack_space = is_limited.then(|| self.members_lack_space.unwrap_or(self.appended()));
     }
 
-    /// Whether the wal thread is stalled or an allocation has failed.
+    /// Whether the wal thread cannot write or an allocation has failed.
     pub fn has_disk_error(&self) -> bool {
-        self.spares.is_stalled() || self.spares.has_failed()
+        self.spares.is_failing() || self.spares.has_failed()
     }
 
     /// Whether a command waits for a spare that the disk may still supply.
@@ -189,7 +189,7 @@ impl Log for StoreLog {
         };
         let (fit, mut spare_bytes) = self.place(record_bytes + kept_bytes);
         let mut evidence = Evidence {
-            is_log_stalled: self.spares.is_stalled(),
+            is_log_failing: self.spares.is_failing(),
             members: self.members(),
             fit,
             ..Evidence::default()
@@ -239,7 +239,7 @@ impl Log for StoreLog {
     }
 
     fn can_write(&self) -> bool {
-        !self.spares.is_stalled()
+        !self.spares.is_failing()
     }
 }
 

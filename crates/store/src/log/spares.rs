@@ -31,7 +31,7 @@ pub(crate) struct Spares {
     /// The smallest size whose failure was logged and has not been cleared.
     smallest_failed_bytes: Option<u64>,
     /// The wal thread cannot write, so no record may be appended.
-    stalled: bool,
+    is_failing: bool,
     expects_failure: bool,
 }
 
@@ -47,13 +47,13 @@ impl Spares {
     }
 
     /// Whether the wal thread cannot write.
-    pub(crate) fn is_stalled(&self) -> bool {
-        self.stalled
+    pub(crate) fn is_failing(&self) -> bool {
+        self.is_failing
     }
 
-    /// Records whether the wal thread is stalled.
-    pub(crate) fn set_stalled(&mut self, stalled: bool) {
-        self.stalled = stalled;
+    /// Records whether the wal thread cannot write.
+    pub(crate) fn set_failing(&mut self, is_failing: bool) {
+        self.is_failing = is_failing;
     }
 
     /// Whether an allocation failed and none of at least that size has succeeded since.

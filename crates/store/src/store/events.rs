@@ -35,8 +35,8 @@ impl Store {
             }
             Event::Damaged(file, reason) => self.note_damage(file, &reason, turn),
             Event::Scrub => self.writing.next.begins_scrub = true,
-            Event::LogStalled(is_stalled) => {
-                turn.log.as_mut().spares.set_stalled(is_stalled);
+            Event::LogFailing(is_failing) => {
+                turn.log.as_mut().spares.set_failing(is_failing);
                 turn.emit(Effect::ResumeClients);
             }
             Event::Save => self.snapshots.request(),

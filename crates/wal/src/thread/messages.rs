@@ -50,7 +50,7 @@ pub enum WalEvent {
         synced: Lsn,
     },
     /// A write failed and is being retried.
-    Stalled {
+    WriteFailed {
         /// The error message.
         reason: String,
     },

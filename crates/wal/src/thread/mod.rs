@@ -7,7 +7,7 @@
 //!
 //! The [`Policy`] determines when groups are synced. A proof frame is synced immediately under every policy.
 //!
-//! A failed write is retried every 50 ms while later jobs wait ([`WalEvent::Stalled`], then [`WalEvent::Resumed`]). A
+//! A failed write is retried every 50 ms while later jobs wait ([`WalEvent::WriteFailed`], then [`WalEvent::Resumed`]). A
 //! full disk is retried without limit. Any other error becomes fatal after 10 s. A failed sync is fatal immediately.
 //!
 //! The engine's barrier decides when replies may be sent.
@@ -24,7 +24,7 @@ mod messages;
 mod worker;
 
 pub use messages::{Job, Policy, WalEvent};
-pub use worker::{STALL_MAX, STALL_STEP, SYNC_INTERVAL, Worker};
+pub use worker::{RETRY_EVERY, RETRY_FOR_MAX, SYNC_INTERVAL, Worker};
 
 /// A running wal thread.
 #[derive(Debug)]
@@ -72,9 +72,9 @@ fn run<S: Storage, C: Fn() -> Duration>(
 ) -> Result<(), String> {
     loop {
         let wait = worker.wait();
-        if worker.is_stalled() {
+        if worker.is_failing() {
             // Later jobs keep their order by staying in the channel.
-            std::thread::sleep(wait.unwrap_or(STALL_STEP));
+            std::thread::sleep(wait.unwrap_or(RETRY_EVERY));
         } else {
             let job = match wait {
                 Some(wait) => receiver.recv_timeout(wait),

@@ -12,9 +12,9 @@ use crate::writer::LogWriter;
 /// Under `everysec`, the delay between the first unsynced write and its sync.
 pub const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between retries of a failed write.
-pub const STALL_STEP: Duration = Duration::from_millis(50);
+pub const RETRY_EVERY: Duration = Duration::from_millis(50);
 /// A write that keeps failing for this long is fatal, unless the cause is a full disk.
-pub const STALL_MAX: Duration = Duration::from_secs(10);
+pub const RETRY_FOR_MAX: Duration = Duration::from_secs(10);
 
 /// The state of the wal thread. `clock` returns monotonic time.
 pub struct Worker<S: Storage, C> {
@@ -22,15 +22,15 @@ pub struct Worker<S: Storage, C> {
     policy: Policy,
     clock: C,
     /// The job whose write failed.
-    stalled: Option<Stalled>,
+    failed: Option<FailedJob>,
     /// Under `everysec`, the time of the oldest unsynced write.
     unsynced_since: Option<Duration>,
     closed: bool,
 }
 
-struct Stalled {
+struct FailedJob {
     job: Job,
-    /// The start of the [`STALL_MAX`] period.
+    /// The start of the [`RETRY_FOR_MAX`] period.
     since: Duration,
     retry_at: Duration,
 }
@@ -42,7 +42,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
             writer,
             policy,
             clock,
-            stalled: None,
+            failed: None,
             unsynced_since: None,
             closed: false,
         }
@@ -51,7 +51,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
     /// The time until [`Worker::tick`] is due, or `None` if no timer is running.
     pub fn wait(&self) -> Option<Duration> {
         let now = (self.clock)();
-        let retry = self.stalled.as_ref().map(|stalled| stalled.retry_at);
+        let retry = self.failed.as_ref().map(|failed| failed.retry_at);
         let sync = self.sync_due();
         let next = match (retry, sync) {
             (Some(retry), Some(sync)) => Some(retry.min(sync)),
@@ -61,8 +61,8 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
     }
 
     /// Whether a write is being retried. [`Worker::handle`] must not be called meanwhile.
-    pub fn is_stalled(&self) -> bool {
-        self.stalled.is_some()
+    pub fn is_failing(&self) -> bool {
+        self.failed.is_some()
     }
 
     /// Whether [`Job::ShutDown`] has run.
@@ -73,8 +73,8 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
     /// Runs a job. An error means that the process must exit.
     pub fn handle(&mut self, job: Job, events: &dyn Fn(WalEvent)) -> Result<(), String> {
         assert!(
-            self.stalled.is_none(),
-            "jobs are done in order, the stalled one first"
+            self.failed.is_none(),
+            "jobs are done in order, the failed one first"
         );
         assert!(!self.closed, "nothing follows the last job");
         self.attempt(job, None, events)
@@ -86,12 +86,9 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         if self.sync_due().is_some_and(|due| due <= now) {
             self.sync(events)?;
         }
-        let due = self
-            .stalled
-            .as_ref()
-            .is_some_and(|stalled| stalled.retry_at <= now);
-        match self.stalled.take_if(|_| due) {
-            Some(stalled) => self.attempt(stalled.job, Some(stalled.since), events),
+        let due = self.failed.as_ref().is_some_and(|failed| failed.retry_at <= now);
+        match self.failed.take_if(|_| due) {
+            Some(failed) => self.attempt(failed.job, Some(failed.since), events),
             None => Ok(()),
         }
     }
@@ -126,7 +123,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         match done {
             Ok(()) => {}
             Err(WriteError::Fatal(fatal)) => return Err(fatal.to_string()),
-            Err(WriteError::Retry(error)) => return self.stall(job, since, &error, events),
+            Err(WriteError::Retry(error)) => return self.retry_later(job, since, &error, events),
         }
         if since.is_some() {
             events(WalEvent::Resumed);
@@ -218,7 +215,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         Ok(u64::try_from(took.as_micros()).unwrap_or(u64::MAX))
     }
 
-    fn stall(
+    fn retry_later(
         &mut self,
         job: Job,
         since: Option<Duration>,
@@ -228,8 +225,8 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         let now = (self.clock)();
         // A full disk never ends the process. Copy-on-write file systems need free space even to overwrite.
         let first = since.filter(|_| !is_no_space(reason)).unwrap_or(now);
-        if now.saturating_sub(first) >= STALL_MAX {
-            let seconds = STALL_MAX.as_secs();
+        if now.saturating_sub(first) >= RETRY_FOR_MAX {
+            let seconds = RETRY_FOR_MAX.as_secs();
             return Err(format!(
                 "the log could not be written for {seconds} seconds: {reason}"
             ));
@@ -239,14 +236,14 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
             if self.policy == Policy::Always && self.writer.synced() < self.writer.written() {
                 self.sync(events)?;
             }
-            events(WalEvent::Stalled {
+            events(WalEvent::WriteFailed {
                 reason: reason.to_string(),
             });
         }
-        self.stalled = Some(Stalled {
+        self.failed = Some(FailedJob {
             job,
             since: first,
-            retry_at: now + STALL_STEP,
+            retry_at: now + RETRY_EVERY,
         });
         Ok(())
     }

@@ -83,7 +83,7 @@ pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
         .counter("idem_snapshots_total", "Snapshots written.");
     page.field("aof_enabled", 1);
     page.field("aof_rewrite_in_progress", 0);
-    page.field_as("aof_last_write_status", stats.is_log_stalled(), status)
+    page.field_as("aof_last_write_status", stats.has_disk_error(), status)
         .gauge("idem_wal_disk_full", "1 while a log write or allocation fails.");
     state.scrubber.write(page, state.store.damaged_files());
 }

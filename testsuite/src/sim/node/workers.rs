@@ -161,13 +161,13 @@ impl Workers {
         if log.writer.is_dirty() {
             log.writer.sync()?;
         } else if !log.submitted.is_empty() {
-            // A segment without records grows with its first group, and a full disk can stall that.
-            let is_stalled = match log.write_submitted() {
+            // A segment without records grows with its first group, and a full disk can make that fail.
+            let is_failing = match log.write_submitted() {
                 Err(WriteError::Fatal(error)) => return Err(error.into()),
                 written => written.is_err(),
             };
-            if is_stalled == log.can_write() {
-                self.store.handle(Event::LogStalled(is_stalled));
+            if is_failing == log.can_write() {
+                self.store.handle(Event::LogFailing(is_failing));
             }
             self.blocks_clients = false;
         }

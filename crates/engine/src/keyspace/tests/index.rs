@@ -124,7 +124,7 @@ fn coarse_slots_cascade_ahead_of_time() {
     assert_eq!(keyspace.len(0), 0);
 }
 
-/// While the log is stalled, the node runs maintenance but cannot remove expired entries.
+/// While the log cannot be written, the node runs maintenance but cannot remove expired entries.
 #[test]
 fn maintenance_removes_no_entry() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);

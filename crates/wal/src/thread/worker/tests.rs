@@ -83,7 +83,7 @@ impl Fixture {
                 format!("{kind} {written} {synced}")
             }
             WalEvent::ProofWritten { synced } => format!("proven {synced}"),
-            WalEvent::Stalled { .. } => "stalled".to_owned(),
+            WalEvent::WriteFailed { .. } => "failed".to_owned(),
             WalEvent::Resumed => "resumed".to_owned(),
             WalEvent::Closed(result) => format!("closed {}", result.is_ok()),
         };
@@ -125,7 +125,7 @@ fn a_reader_learns_of_a_write_before_its_sync() {
 }
 
 #[test]
-fn a_stall_syncs_the_groups_before_it() {
+fn a_failed_write_syncs_the_groups_before_it() {
     let mut fixture = Fixture::new(Policy::Always);
     let (mut first, second) = (fixture.group(), fixture.group());
     let Job::Group(group) = &mut first else {
@@ -140,7 +140,7 @@ fn a_stall_syncs_the_groups_before_it() {
         [
             format!("group {RECORD} 0"),
             format!("sync {RECORD} {RECORD}"),
-            "stalled".to_owned()
+            "failed".to_owned()
         ]
     );
     fixture.disk.heal_writes();
@@ -247,15 +247,19 @@ fn a_failed_write_is_retried_every_50_ms_and_an_io_error_is_fatal_after_10_s() {
     let mut fixture = Fixture::new(Policy::Always);
     fixture.disk.fail_writes(0, io::ErrorKind::StorageFull);
     fixture.write().unwrap();
-    assert_eq!(fixture.events(), ["stalled"]);
-    assert!(fixture.worker.is_stalled());
-    assert_eq!(fixture.worker.wait(), Some(STALL_STEP));
+    assert_eq!(fixture.events(), ["failed"]);
+    assert!(fixture.worker.is_failing());
+    assert_eq!(fixture.worker.wait(), Some(RETRY_EVERY));
     fixture.at(49).unwrap();
     fixture.at(50).unwrap();
-    assert_eq!(fixture.events(), Vec::<String>::new(), "a stall is reported once");
+    assert_eq!(
+        fixture.events(),
+        Vec::<String>::new(),
+        "a failure is reported once"
+    );
     fixture.disk.heal_writes();
     fixture.at(99).unwrap();
-    assert!(fixture.worker.is_stalled());
+    assert!(fixture.worker.is_failing());
     fixture.at(100).unwrap();
     assert_eq!(
         fixture.events(),
@@ -267,7 +271,7 @@ fn a_failed_write_is_retried_every_50_ms_and_an_io_error_is_fatal_after_10_s() {
     for ms in (150..10_100).step_by(50) {
         fixture.at(ms).unwrap();
     }
-    assert_eq!(fixture.events(), ["stalled"]);
+    assert_eq!(fixture.events(), ["failed"]);
     let reason = fixture.at(10_100).unwrap_err();
     assert!(reason.contains("10 seconds"), "{reason}");
     assert_eq!(fixture.events(), Vec::<String>::new());
@@ -282,12 +286,12 @@ fn a_full_disk_is_retried_without_limit() {
         fixture.at(3_600_000).unwrap();
         fixture.disk.heal_writes();
         fixture.at(3_600_050).unwrap();
-        assert_eq!(fixture.events()[..2], ["stalled", "resumed"]);
+        assert_eq!(fixture.events()[..2], ["failed", "resumed"]);
     }
 }
 
 #[test]
-fn everysec_keeps_syncing_during_a_stall() {
+fn everysec_keeps_syncing_during_a_failed_write() {
     let mut fixture = Fixture::new(Policy::Everysec);
     fixture.write().unwrap();
     fixture.disk.fail_writes(0, io::ErrorKind::StorageFull);
