@@ -231,18 +231,26 @@ impl Snapshots {
                 return None;
             }
         }
-        // A replica cannot append a Seal. A span without items has no file, so a snapshot can start anywhere in it.
-        let prefers_seal = self.has_new_span(turn.node) && !self.is_requested;
         let is_overdue = turn.node.is_replica() && grown_bytes / REPLICA_INTERVALS >= interval_bytes;
-        let starts_here = !prefers_seal && !turn.span_has_items() && (is_urgent || is_overdue);
-        let start = if starts_here {
-            turn.node.appended()
+        let start = if is_urgent || is_overdue {
+            self.start_without_waiting(turn)
         } else {
             self.span_start(turn)
         };
         self.lacks_start = is_early && start == newest.start;
         let is_due = start > newest.start && (is_early || grown_bytes >= interval_bytes);
         (self.is_requested || is_due).then_some(start)
+    }
+
+    /// The start of a snapshot that cannot wait for the next Seal. A replica or a full log cannot append one.
+    fn start_without_waiting<L>(&self, turn: &Turn<'_, L>) -> Lsn {
+        let has_unused_seal = self.has_new_span(turn.node) && !self.is_requested;
+        if has_unused_seal || turn.span_has_items() {
+            self.span_start(turn)
+        } else {
+            // A span without items has no file, so a snapshot can start anywhere in it.
+            turn.node.appended()
+        }
     }
 
     pub(crate) fn written<L>(&mut self, result: Result<FinishedSnapshot, String>, turn: &mut Turn<'_, L>) {
@@ -274,13 +282,7 @@ impl Snapshots {
             "the log is synced to a published snapshot's end"
         );
         self.phase = Phase::Idle;
-        let before = self.newest.replace(Published { start, bytes });
-        let has_new_start = before.is_none_or(|before| before.start < start);
-        if has_new_start && self.counts_from.is_none_or(|from| from <= start) {
-            self.older = before.unwrap_or_default().start;
-            self.count += 1;
-            self.owed = self.owed.saturating_sub(1);
-        }
+        self.replace_newest(Published { start, bytes });
         // A replica must not miss one of the two Seals with which an idle primary frees the same files.
         let pause_min = if turn.node.is_replica() {
             Duration::ZERO
@@ -291,6 +293,16 @@ impl Snapshots {
         self.rested_at = turn.inputs.now + pause_after(took).max(pause_min);
         self.retry_at = None;
         turn.emit(Effect::SnapshotEnded(Ok(start)));
+    }
+
+    fn replace_newest(&mut self, new: Published) {
+        let before = self.newest.replace(new);
+        let has_new_start = before.is_none_or(|before| before.start < new.start);
+        if has_new_start && self.counts_from.is_none_or(|from| from <= new.start) {
+            self.older = before.unwrap_or_default().start;
+            self.count += 1;
+            self.owed = self.owed.saturating_sub(1);
+        }
     }
 
     pub(crate) fn fail<L>(&mut self, reason: String, turn: &mut Turn<'_, L>) {

@@ -148,24 +148,47 @@ impl Store {
         }
         self.compaction.advance(turn);
         self.removal.remove_unlisted(self.space, &self.snapshots, turn);
-        // A full replica reads a backlog of expired records span by span, and trims its log after each.
-        let may_stop = self.space == Space::Short && turn.node.is_replica() && !inputs.is_member;
-        let has_new_span = self.snapshots.has_new_span(turn.node);
-        let repairs_log = self.log_repair.advance(&mut turn.log.as_mut().batch);
-        let frees_log = (may_stop && has_new_span) || (self.is_trimming_log && self.snapshots.hold_log(turn));
-        let frees_files = self.removal.wants_snapshot(&self.snapshots, turn);
-        let timing = if repairs_log || frees_log || frees_files {
-            Timing::Early
-        } else {
-            Timing::OnSchedule
-        };
+        let timing = self.snapshot_timing(turn);
         self.snapshots
             .advance(timing, self.writing.failure.as_deref(), turn);
         self.writing.advance(self.space, self.free.files, turn);
         self.request_spare(turn);
+        self.limit_backlog(was_waiting, turn);
+        self.stops_reading = self.must_stop_reading(turn);
+        self.effects = effects;
+    }
+
+    /// A snapshot runs early to replace a damaged part of the log, or to free log or dead files.
+    fn snapshot_timing<L: AsMut<StoreLog>>(&mut self, turn: &mut Turn<'_, L>) -> Timing {
+        let repairs_log = self.log_repair.advance(&mut turn.log.as_mut().batch);
+        let frees_read_span = self.may_stop_reading(turn) && self.snapshots.has_new_span(turn.node);
+        let frees_kept_log = self.is_trimming_log && self.snapshots.hold_log(turn);
+        let frees_files = self.removal.wants_snapshot(&self.snapshots, turn);
+        if repairs_log || frees_read_span || frees_kept_log || frees_files {
+            Timing::Early
+        } else {
+            Timing::OnSchedule
+        }
+    }
+
+    /// A member always reads, because its primary's completions wait for it.
+    fn may_stop_reading<L>(&self, turn: &Turn<'_, L>) -> bool {
+        self.space == Space::Short && turn.node.is_replica() && !turn.inputs.is_member
+    }
+
+    /// A full replica stops only while waiting frees space. It thus reads expired records span by span, and trims its log after each.
+    fn must_stop_reading<L>(&self, turn: &Turn<'_, L>) -> bool {
+        let awaits_snapshot = self.snapshots.has_new_span(turn.node)
+            && self.writing.failure.is_none()
+            && self.snapshots.retry_at.is_none();
+        self.may_stop_reading(turn) && (awaits_snapshot || turn.awaits_expiry())
+    }
+
+    /// Limits the results that wait in memory for their files, and resumes the writes that the limit no longer stops.
+    fn limit_backlog<L>(&mut self, was_waiting: bool, turn: &mut Turn<'_, L>) {
         let limit_bytes = self
             .writing
-            .backlog_limit_bytes(turn.node, inputs.settings.result_memory_bytes);
+            .backlog_limit_bytes(turn.node, turn.inputs.settings.result_memory_bytes);
         turn.node.limit_backlog(limit_bytes);
         self.has_waiters = turn.node.waits_for_files();
         assert!(
@@ -175,9 +198,6 @@ impl Store {
         if was_waiting && !self.has_waiters {
             turn.emit(Effect::ResumeClients);
         }
-        let is_trimming = has_new_span && self.writing.failure.is_none() && self.snapshots.retry_at.is_none();
-        self.stops_reading = may_stop && (is_trimming || turn.awaits_expiry());
-        self.effects = effects;
     }
 
     fn is_seal_due<L>(&self, turn: &Turn<'_, L>) -> bool {
