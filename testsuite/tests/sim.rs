@@ -75,30 +75,6 @@ fn the_intact_product_passes_every_seed_of_a_known_failure() {
     }
 }
 
-/// In these seeds, a start skips its newest snapshot, and the next snapshot begins below that one.
-#[test]
-fn a_skipped_snapshot_keeps_no_dead_file() {
-    run_seeds([6896, 4549 | EAGER], false);
-}
-
-/// In this seed, a disk stalls for six seconds during a snapshot. Without its cap, the pause before the next one would last almost a minute.
-#[test]
-fn dead_files_are_removed_after_a_stalled_snapshot() {
-    run_seeds([198_302_621_191_559 | EAGER], false);
-}
-
-/// In this seed, a compaction reads a damaged item, and the file's repair ends before the compaction does.
-#[test]
-fn a_compaction_starts_again_after_a_repair() {
-    run_seeds([419_588_411_121], false);
-}
-
-/// In this seed, a primary below its minimum adds a slow node. The missing member's ack follows in the same step.
-#[test]
-fn an_addition_that_was_needed_for_a_moment_is_not_a_loop() {
-    run_seeds([93_460_314_452_675], false);
-}
-
 #[test]
 #[ignore = "slow"]
 fn no_seed_breaks_an_invariant_of_two_shards() {

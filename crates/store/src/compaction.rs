@@ -283,3 +283,30 @@ impl Compaction {
         }));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repair_ends_the_pass_that_has_read_the_damaged_copy() {
+        let file = ListedFile::default();
+        let mut compaction = Compaction {
+            pass: Some(Pass {
+                file,
+                next_block: 1,
+                items: VecDeque::new(),
+                has_doubt: false,
+                has_lost_item: true,
+            }),
+            ..Compaction::default()
+        };
+        compaction.note_repair(FileId {
+            seal: Lsn::new(1),
+            ..file.id
+        });
+        assert!(compaction.is_running(), "that was another file");
+        compaction.note_repair(file.id);
+        assert!(!compaction.is_running());
+    }
+}

@@ -324,6 +324,20 @@ fn pause_after(snapshot_duration: Duration) -> Duration {
 mod tests {
     use super::*;
 
+    /// The skipped snapshot stays on disk, and keeps its dead files until two later ones replace it.
+    #[test]
+    fn a_snapshot_below_a_skipped_one_does_not_count() {
+        let mut snapshots = Snapshots {
+            counts_from: Some(Lsn::new(200)),
+            ..Snapshots::default()
+        };
+        let counts = [100, 199, 200, 200, 300].map(Lsn::new).map(|start| {
+            snapshots.replace_newest(Published { start, bytes: 1 });
+            snapshots.count
+        });
+        assert_eq!(counts, [0, 0, 1, 1, 2]);
+    }
+
     #[test]
     fn a_stalled_snapshot_delays_the_next_one_by_at_most_20_seconds() {
         let pauses = [1, 6, 3600].map(|seconds| pause_after(Duration::from_secs(seconds)).as_secs());
