@@ -2,6 +2,8 @@
 
 use idem_protocol::NodeId;
 use idem_wal::recovery::rewind;
+use idem_wal::storage::Dir;
+use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::sim::{Image, SimDisk};
 
 use super::disks;
@@ -236,7 +238,9 @@ impl Machine {
             Restart::Truncate(lsn) => {
                 self.kept_index = Some(process.workers.index.clone());
                 self.can_truncate = rewind::begin(&self.disk.storage(), lsn)?;
-                if !self.can_truncate && !process.has_snapshot() {
+                // A truncation may choose a snapshot that the start has skipped, and then miss one of its files.
+                let has_snapshot = !list_lsns(&self.disk.storage(), Dir::Snap)?.is_empty();
+                if !self.can_truncate && !has_snapshot {
                     return Err(format!("a complete log cannot be truncated at lsn {lsn}").into());
                 }
                 env.coverage.truncations += u64::from(self.can_truncate);

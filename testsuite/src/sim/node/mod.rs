@@ -343,10 +343,6 @@ impl Process {
         self.role.is_paused()
     }
 
-    pub(super) fn has_snapshot(&self) -> bool {
-        self.workers.store.newest_snapshot().is_some()
-    }
-
     pub(super) fn overview(&self) -> Overview<'_> {
         self.role
             .cluster()
