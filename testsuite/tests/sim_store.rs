@@ -96,6 +96,30 @@ fn the_full_disk_of_a_replica_frees_itself() {
 }
 
 #[test]
+fn a_restarted_full_replica_misses_expired_files_only_until_it_has_a_primary() {
+    let options = settings(2000, 1);
+    let mut reports = 0;
+    for seed in 0..6 {
+        run(seed, &[(options, LARGE), (options, 150_000)], |single| {
+            for key in 0..100 {
+                assert!(operate(single, key, 20_000, 3000));
+            }
+            single.wait_until("the replica removes a file", |single| single.lacks_live_file(1));
+            single.has_link = false;
+            single.lose_power(1);
+            single.idle(1000);
+            reports += single.store(1).damaged_files();
+            single.has_link = true;
+            single.idle(200);
+            assert_eq!(single.store(1).damaged_files(), 0);
+            single.idle(25_000);
+            single.settle();
+        });
+    }
+    assert!(reports > 0, "each power loss has undone the removal");
+}
+
+#[test]
 fn an_idle_primary_appends_one_clock_a_minute_while_it_has_files() {
     run(0, &[(settings(LARGE, 1), LARGE)], |single| {
         let records_in_three_minutes = |single: &mut Single<'_>| {

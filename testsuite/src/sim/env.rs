@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use idem_cluster::failover::Timeouts;
 use idem_cluster::register::Topology;
+use idem_protocol::results::FileId;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_wal::storage::sim::{SimDisk, SimStorage};
 
@@ -126,6 +127,8 @@ pub(super) struct Env<'a> {
     pub(super) has_damage: bool,
     /// The contents that flipped bits have made.
     pub(super) damaged_bytes: BTreeSet<Vec<u8>>,
+    /// For each machine, the files that it has removed by its primary's time, while its own log had them live.
+    pub(super) removed_early: [BTreeSet<FileId>; MACHINES],
     /// The first sign of damage in the present step.
     pub(super) doubt: Option<String>,
     /// The disks from which a repair can read.
@@ -179,6 +182,7 @@ impl<'a> Env<'a> {
             originals: SimDisk::new(),
             has_damage: false,
             damaged_bytes: BTreeSet::new(),
+            removed_early: Default::default(),
             doubt: None,
             served_disks: Default::default(),
             killed_before_write: None,

@@ -9,6 +9,7 @@ use idem_protocol::resp::Args;
 use idem_protocol::wal::scan;
 use idem_protocol::{Epoch, Lsn, NodeId};
 use idem_store::{Inputs, Settings, Store};
+use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimDisk;
 
 use super::disks;
@@ -66,6 +67,8 @@ impl Server {
 pub struct Single<'a> {
     env: Env<'a>,
     servers: Vec<Server>,
+    /// Without its link, the replica gets no records, and trusts only the time of its log.
+    pub has_link: bool,
 }
 
 impl<'a> Single<'a> {
@@ -84,7 +87,11 @@ impl<'a> Single<'a> {
             let disk = empty_disk(&mut env, NodeId([1; 16]), 0);
             servers.push(Server::start(&mut env, machine, disk));
         }
-        Single { env, servers }
+        Single {
+            env,
+            servers,
+            has_link: true,
+        }
     }
 
     /// The engine of a node.
@@ -95,6 +102,13 @@ impl<'a> Single<'a> {
     /// The store of a node.
     pub fn store(&self, machine: usize) -> &Store {
         &self.servers[machine].workers.store
+    }
+
+    /// Whether a node has removed a file that is still live in its own log.
+    pub fn lacks_live_file(&self, machine: usize) -> bool {
+        let Server { node, disk, .. } = &self.servers[machine];
+        let mut removed = self.env.removed_early[machine].iter();
+        removed.any(|id| node.catalog().file(*id).is_some() && disk.bytes(Dir::Results, &id.name()).is_none())
     }
 
     /// Runs a command on the primary, and returns its RESP reply once that may leave.
@@ -179,7 +193,8 @@ impl<'a> Single<'a> {
         }
     }
 
-    fn wait_until(&mut self, event: &str, has_happened: impl Fn(&Self) -> bool) {
+    /// Lets time pass until the event.
+    pub fn wait_until(&mut self, event: &str, has_happened: impl Fn(&Self) -> bool) {
         let deadline = self.env.now + WAIT_MS_MAX;
         while !has_happened(self) {
             assert!(self.env.now < deadline, "timed out waiting until {event}");
@@ -212,6 +227,7 @@ impl<'a> Single<'a> {
                 node, log, workers, ..
             },
         ] = &mut self.servers[..]
+            && self.has_link
             && !workers.store.stops_reading()
         {
             // A real inbox is small too, compared with the disk.
@@ -222,12 +238,13 @@ impl<'a> Single<'a> {
             {}
         }
         for (machine, server) in self.servers.iter_mut().enumerate() {
+            let knows_time = machine == 0 || self.has_link;
             let inputs = Inputs {
                 now: env.boot_time(),
-                time,
+                time: if knows_time { time } else { server.node.log_time() },
                 settings: env.mix.store.settings[machine],
                 committed: Lsn::MAX,
-                has_primary: machine > 0,
+                has_primary: machine > 0 && self.has_link,
                 has_replicas: machine == 0 && has_replica,
                 ..Inputs::default()
             };

@@ -25,6 +25,7 @@ use idem_wal::storage::sim::SimStorage;
 use super::files;
 use super::log::{DiskResult, SimLog, read_file};
 use crate::sim::env::{Actor, Env};
+use crate::sim::invariants::no_doubt_without_damage::is_expected;
 
 /// A snapshot takes several steps, so that it is fuzzy.
 const SNAPSHOT_CHUNK_BYTES: usize = 1500;
@@ -111,6 +112,10 @@ impl Workers {
             match effect {
                 Effect::Work(job) => self.schedule(env, WorkerStep::Work(job)),
                 Effect::Housekeep(task) => {
+                    if let Task::DiscardResults(ids) = &task {
+                        let live = ids.iter().filter(|id| node.catalog().file(**id).is_some());
+                        env.removed_early[machine].extend(live);
+                    }
                     self.tasks.push_back(task);
                     self.schedule(env, WorkerStep::Housekeep);
                 }
@@ -126,6 +131,9 @@ impl Workers {
                     env.note(format_args!("store {machine} ends a snapshot: {result:?}"))
                 }
                 Effect::Info(text) | Effect::Failure(text) => {
+                    env.note(format_args!("store {machine} logs: {text}"))
+                }
+                Effect::Damage(text) if is_expected(&text, &env.removed_early[machine], node, inputs) => {
                     env.note(format_args!("store {machine} logs: {text}"))
                 }
                 Effect::Damage(text) => {
