@@ -19,25 +19,20 @@ pub(crate) async fn take(
     let mut answers = Vec::new();
     // The order of the addresses decides which id is the first.
     while let Some((address, reply)) = search.in_order().await {
-        let reply = reply.and_then(|reply| identity.admit(reply.0.deployment()).map(|()| reply));
-        let (info, voters) = match reply {
-            Ok((info, voters)) if info.is("server_name", "idemd") => (Ok(info), voters),
-            Ok(_) => {
-                let (kind, text) = (
-                    FailureKind::Unverified,
-                    "the server is not idemd; check the address".to_owned(),
-                );
-                (Err(Failure { kind, text }), Vec::new())
-            }
-            Err(error) => (Err(error.into()), Vec::new()),
-        };
-        search.add(voters.iter().map(|voter| voter.address.clone()));
-        search.add(info.as_ref().ok().and_then(Info::upstream));
-        answers.push(Answer {
-            address,
-            info,
-            voters,
-        });
+        let answer = to_answer(identity, address, reply);
+        search.add(answer.voters.iter().map(|voter| voter.address.clone()));
+        search.add(answer.info.as_ref().ok().and_then(Info::upstream));
+        answers.push(answer);
+    }
+    // A timeout takes longer than a failover, so the other answers may describe a state that has ended.
+    let has_waited = answers.iter().any(|answer| {
+        answer
+            .info
+            .as_ref()
+            .is_err_and(|failure| failure.kind == FailureKind::TimedOut)
+    });
+    if has_waited {
+        refresh(dialer, identity, &mut answers).await;
     }
     if answers.iter().any(|answer| answer.info.is_ok()) {
         return Ok(shards::by_shard(answers));
@@ -46,6 +41,37 @@ pub(crate) async fn take(
         .into_iter()
         .filter_map(|answer| Some((answer.address, answer.info.err()?)));
     Err(Unreachable(failures.collect()))
+}
+
+/// Asks again the nodes that have answered.
+async fn refresh(dialer: &Dialer, identity: &Identity, answers: &mut [Answer]) {
+    let old = Vec::from_iter(answers.iter_mut().filter(|answer| answer.info.is_ok()));
+    let addresses = Vec::from_iter(old.iter().map(|answer| answer.address.clone()));
+    let mut search = Search::new(addresses, |address| ask(dialer, address));
+    for answer in old {
+        let (address, reply) = search.in_order().await.expect("each address has a reply");
+        *answer = to_answer(identity, address, reply);
+    }
+}
+
+fn to_answer(identity: &Identity, address: String, reply: RedisResult<(Info, Vec<Voter>)>) -> Answer {
+    let reply = reply.and_then(|reply| identity.admit(reply.0.deployment()).map(|()| reply));
+    let (info, voters) = match reply {
+        Ok((info, voters)) if info.is("server_name", "idemd") => (Ok(info), voters),
+        Ok(_) => {
+            let failure = Failure {
+                kind: FailureKind::Unverified,
+                text: "the server is not idemd; check the address".to_owned(),
+            };
+            (Err(failure), Vec::new())
+        }
+        Err(error) => (Err(error.into()), Vec::new()),
+    };
+    Answer {
+        address,
+        info,
+        voters,
+    }
 }
 
 async fn ask(dialer: &Dialer, address: String) -> RedisResult<(Info, Vec<Voter>)> {

@@ -23,6 +23,17 @@ fn wait_for_state(asked: &Node, subject: &Node, state: &str) -> String {
 }
 
 #[test]
+fn status_shows_a_node_that_has_just_hung_as_down() {
+    let cluster = Cluster::three(&options());
+    let primary = cluster.wait_until_whole();
+    let [asked, _] = cluster.others(primary);
+    cluster[primary].pause();
+    let output = idemctl(&cluster[asked], "status ADDR --json");
+    let problems = json_lines(&output)[0]["problems"].to_string();
+    assert!(problems.contains("The node does not answer"), "{problems}");
+}
+
+#[test]
 fn status_follows_a_cluster_from_its_forming_to_the_loss_of_its_majority() {
     let mut cluster = Cluster::of(Cluster::nodes(&options()));
     cluster[0].start();
