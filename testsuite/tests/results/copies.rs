@@ -117,6 +117,38 @@ fn old_result_files_leave_diverged_after_their_deadline() {
     );
 }
 
+#[test]
+fn a_failed_write_on_a_disk_with_space_keeps_the_result_files_in_diverged() {
+    let primary = Node::primary(all_on_disk());
+    let replica = Node::replica(primary.address, all_on_disk());
+    replica.promote();
+    fill_file(&replica, 0..10);
+    replica.save();
+    fill(&primary, 10..20);
+    replica.follow(primary.address);
+    wait_until("the old log has moved", || {
+        replica.try_ask("EXISTS op:10").as_deref() == Some(":1")
+    });
+    let old = replica.diverged().remove(0);
+    let kept = result_files(&old);
+    assert!(!kept.is_empty());
+
+    // Unlike permissions, a file in place of the directory also stops root.
+    let results = replica.data.join("results");
+    wait_until("the directory is replaced", || {
+        let _ = std::fs::remove_dir_all(&results);
+        std::fs::write(&results, "").is_ok()
+    });
+    fill_file(&primary, 20..30);
+    replica.wait_for("result_disk_full", "1");
+    // The server looks at `diverged/` every two seconds.
+    let failed_at = replica.number("uptime_in_seconds");
+    wait_until("the server has looked", || {
+        replica.number("uptime_in_seconds") > failed_at + 3
+    });
+    assert_eq!(result_files(&old), kept);
+}
+
 /// Writes until the replica's disk is 80 % full. Its result files then exceed its free space.
 fn fill_to_80_percent(primary: &Node, replica: &Node, disk: &SmallDisk, disk_mib: u64) {
     let (mut client, mut count) = (primary.client(), 0);
