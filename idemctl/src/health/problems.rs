@@ -303,12 +303,12 @@ fn of_removal(node: &Node, survey: &Survey) -> Option<Problem> {
         "slow" => (
             Kind::Slow,
             "Replies no longer wait for this node, because its acks were behind by member-lag-ms.",
-            "Check its disk and its network. Its wait is member-rejoin-ms, doubled for each earlier removal, and ends at once if another node stops. For a node in another region, set member-lag-ms 0 on all nodes.",
+            "Check its disk and its network. Its wait is member-rejoin-ms, doubled for each earlier removal or restart. To end it, set that option to 0 on the primary for a moment. For a node in another region, set member-lag-ms 0 on all nodes.",
         ),
         "late" => (
             Kind::Late,
             "Replies no longer wait for this node, because it was late by member-timeout-ms.",
-            "Look for pauses of its machine, disk or network. Its wait is member-rejoin-ms, doubled for each earlier removal, and ends at once if another node stops.",
+            "Look for pauses of its machine, disk or network. Its wait is member-rejoin-ms, doubled for each earlier removal or restart. To end it, set that option to 0 on the primary for a moment.",
         ),
         _ => return None,
     };
