@@ -76,7 +76,7 @@ fn a_restored_cluster_has_a_horizon_on_every_node() {
     assert_eq!(restored.code, 0);
     let cluster = Cluster::of(nodes).start();
     assert_recent_horizon(&cluster[cluster.wait_until_whole()], "restore", "k");
-    cluster.settle();
+    cluster.freeze_roles();
     assert!((0..3).all(|index| horizon(&cluster[index]) == horizon(&cluster[1])));
 }
 

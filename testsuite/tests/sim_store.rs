@@ -96,7 +96,7 @@ fn the_full_disk_of_a_replica_frees_itself() {
 }
 
 #[test]
-fn a_restarted_full_replica_misses_expired_files_only_until_it_has_a_primary() {
+fn a_restarted_full_replica_reports_its_removed_files_only_until_it_has_a_primary() {
     let options = settings(2000, 1);
     let mut reports = 0;
     for seed in 0..6 {

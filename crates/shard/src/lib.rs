@@ -43,4 +43,4 @@ mod machine;
 
 pub use directory::{NodeRow, Peer, ShardRow};
 pub use driver::{Effect, Inputs, NextMessage, PAUSE_MAX, Route, Shard};
-pub use machine::{Facts, LogState, Machine, Refusal, Request, Stage, Transfer};
+pub use machine::{Facts, Machine, Refusal, Request, ShardLog, Stage, Transfer};

@@ -87,7 +87,7 @@ fn status_follows_a_cluster_from_its_forming_to_the_loss_of_its_majority() {
 #[test]
 fn failover_returns_when_the_new_primary_serves() {
     let cluster = Cluster::three(&options());
-    let old = cluster.settle();
+    let old = cluster.freeze_roles();
     let [asked, wanted] = cluster.others(old);
     let to = |node: &str| idemctl(&cluster[asked], &format!("failover ADDR --to {node}"));
     check(
@@ -123,7 +123,7 @@ fn failover_returns_when_the_new_primary_serves() {
 #[test]
 fn the_suggested_command_forces_a_member_that_waits() {
     let mut cluster = Cluster::with_witness(&options());
-    cluster.settle();
+    cluster.freeze_roles();
     cluster.kill_together(0..3);
     // The failover timeout also bounds FAILOVER FORCE, which must succeed on a busy machine too.
     let timeouts = Timeouts {
@@ -157,7 +157,7 @@ fn the_suggested_command_forces_a_member_that_waits() {
 #[test]
 fn a_node_is_added_and_another_one_removed() {
     let cluster = Cluster::three(&options());
-    let primary = cluster.settle();
+    let primary = cluster.freeze_roles();
     let [asked, old] = cluster.others(primary).map(|index| &cluster[index]);
     // The new node gets the timeouts of the settled cluster.
     let mut new = Node::new("fourth", Timeouts::PATIENT.add_to(options()));

@@ -113,7 +113,7 @@ fn only_a_get_with_the_token_from_the_own_origin_is_answered() {
 fn the_page_follows_a_cluster_in_chromium() {
     idem_harness::require::program("chromium");
     let cluster = Cluster::three(&options().option("cluster-name", "payments"));
-    let primary = &cluster[cluster.settle()];
+    let primary = &cluster[cluster.freeze_roles()];
     let (console, url) = start(primary);
     let mut script = Library::Ioredis.interpreter();
     script

@@ -16,7 +16,7 @@ use crate::support::{
 fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     let site = Site::create();
     let cluster = Cluster::three(&site.options());
-    let old = cluster.settle();
+    let old = cluster.freeze_roles();
     abandon(&cluster[old], (0..50).map(|order| format!("payments:{order}")));
     for node in &cluster.nodes {
         node.wait_for("idem_abandoned_records", "50");

@@ -117,7 +117,7 @@ fn a_forming_node_is_a_replica_without_a_primary() {
 #[test]
 fn every_node_describes_the_cluster_and_announces_a_switchover() {
     let cluster = Cluster::with_witness(&options().option("cluster-name", "shop"));
-    let index = cluster.settle();
+    let index = cluster.freeze_roles();
     let (old, new, witness) = (&cluster[index], &cluster[1 - index], &cluster[WITNESS]);
     let (from, to) = (spaced(old.address), spaced(new.address));
     for node in &cluster.nodes {
@@ -209,7 +209,7 @@ fn every_node_describes_the_cluster_and_announces_a_switchover() {
 fn an_isolated_node_sends_clients_away() {
     let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&options()));
     let cluster = cluster.start();
-    let index = cluster.settle();
+    let index = cluster.freeze_roles();
     let (primary, member) = (&cluster[index], &cluster[cluster.others(index)[0]]);
     let mut subscriber = connect_with(primary, "SUBSCRIBE +sdown");
     let stranded = [
@@ -245,7 +245,7 @@ fn an_isolated_node_sends_clients_away() {
 #[test]
 fn changes_reply_when_they_are_done_or_when_the_node_stops() {
     let mut cluster = Cluster::three(&options());
-    let index = cluster.settle();
+    let index = cluster.freeze_roles();
     let (member, list) = (
         &cluster[cluster.others(index)[0]],
         cluster.nodes.each_ref().map(Node::cluster_address).join(","),

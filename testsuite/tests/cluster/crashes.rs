@@ -46,7 +46,7 @@ fn two_data_nodes_and_a_witness_survive_the_loss_of_each_one() {
     let writers = Writers::start(&cluster);
     for victim in [WITNESS, 1, 0] {
         // After an unplanned removal, the victim could be the only member.
-        cluster.settle();
+        cluster.freeze_roles();
         cluster[victim].kill();
         cluster.set_timeouts(Timeouts::DEFAULT);
         writers.advance();
@@ -72,7 +72,7 @@ fn a_primary_that_resumes_after_a_failover_acknowledges_nothing() {
     if let Ok(reply) = client.receive() {
         assert!(reply.as_error().is_some(), "{}", text(&reply));
     }
-    assert_eq!(cluster[cluster.settle()].ask("GET late"), "nil");
+    assert_eq!(cluster[cluster.freeze_roles()].ask("GET late"), "nil");
     writers.finish(&cluster);
 }
 
@@ -124,7 +124,10 @@ fn a_primary_alone_refuses_commands_and_closes_its_connections() {
         cluster.resume(other);
         writers.advance();
     }
-    assert_eq!(cluster[cluster.settle()].ask("GET k; GET refused"), "v; nil");
+    assert_eq!(
+        cluster[cluster.freeze_roles()].ask("GET k; GET refused"),
+        "v; nil"
+    );
     writers.finish(&cluster);
 }
 
@@ -156,6 +159,6 @@ fn clocks_that_are_an_hour_apart_shift_no_deadline() {
             cluster[target].kill_and_start();
         }
     }
-    assert!((-30..=1).contains(&seconds_ahead(&cluster[cluster.settle()])));
+    assert!((-30..=1).contains(&seconds_ahead(&cluster[cluster.freeze_roles()])));
     writers.finish(&cluster);
 }

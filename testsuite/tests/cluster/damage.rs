@@ -140,7 +140,7 @@ fn bad_bits_in_all_files_of_all_nodes_lose_nothing() {
 fn a_duplicate_gets_a_lost_result_from_another_node_over_tls() {
     let site = Site::create();
     let cluster = Cluster::three(&site.options());
-    let primary = cluster.settle();
+    let primary = cluster.freeze_roles();
     let (ids, [first, _]) = (cluster[primary].info("cluster_node_id"), cluster.others(primary));
     fill_all(&cluster, 30);
     // Only one of the other nodes has the intact file.
@@ -202,7 +202,9 @@ fn a_replica_rejoins_a_primary_whose_log_or_snapshot_is_damaged() {
         cluster[replica].start();
         cluster.wait_until_whole();
         cluster[primary].scrub_until_repaired();
-        writers.stop().check(&mut cluster[cluster.settle()].client());
+        writers
+            .stop()
+            .check(&mut cluster[cluster.freeze_roles()].client());
     }
 }
 
@@ -217,7 +219,7 @@ fn a_full_copy_does_not_replace_the_last_intact_copy_of_a_result() {
     FileKind::Results.damage(&cluster[primary]);
     FileKind::Results.damage(&cluster[other]);
     cluster[behind].start();
-    cluster.settle();
+    cluster.freeze_roles();
     assert_replays(&cluster[cluster.primary()], 0..3);
 }
 
@@ -227,7 +229,7 @@ fn replacing_both_replicas_in_turn_loses_no_result_of_a_damaged_primary() {
     // The damage depends on the role of each node, so the roles must stay.
     let mut cluster = Cluster::three(&patient().option("scrub-interval-seconds", "0"));
     fill_all(&cluster, 30);
-    let primary = cluster.settle();
+    let primary = cluster.freeze_roles();
     FileKind::Results.damage(&cluster[primary]);
     for replica in cluster.others(primary) {
         cluster[replica].kill();
@@ -362,7 +364,7 @@ fn a_refused_node_votes_so_that_the_last_intact_member_can_lead() {
 #[test]
 fn a_refused_node_without_a_primary_changes_nothing_and_proves_no_log() {
     let mut cluster = Cluster::with_witness(&options());
-    let primary = cluster.settle();
+    let primary = cluster.freeze_roles();
     let other = 1 - primary;
     assert_eq!(cluster[primary].ask("IDEM k BEGIN f o 600000"), "[acquired]");
     cluster.kill_together([primary, other]);

@@ -186,7 +186,7 @@ fn a_node_with_a_full_disk_waits_for_space_to_truncate_its_tail() {
     });
     fs::remove_file(filler).unwrap();
     cluster[0].data = disk.host_path().join("data");
-    assert_eq!(cluster[cluster.settle()].ask("IDEM tail ABORT f o"), ":1");
+    assert_eq!(cluster[cluster.freeze_roles()].ask("IDEM tail ABORT f o"), ":1");
     assert_eq!(cluster[0].diverged().len(), 1);
     cluster.stop_and_compare();
 }

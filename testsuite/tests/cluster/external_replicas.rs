@@ -27,7 +27,7 @@ fn replace_primary(cluster: &Cluster, old: usize) -> &Node {
 #[test]
 fn a_replica_finds_the_primary_after_a_restart_and_after_a_silence() {
     let mut cluster = Cluster::with_witness(&options());
-    let first = cluster.settle();
+    let first = cluster.freeze_roles();
     let second = 1 - first;
     let mut replica = Node::replica(cluster[WITNESS].address, options());
     assert_follows(&replica, &cluster[first]);
@@ -57,7 +57,7 @@ fn a_replica_finds_the_primary_after_a_restart_and_after_a_silence() {
 
     cluster[WITNESS].start();
     cluster[first].start();
-    let primary = cluster.settle();
+    let primary = cluster.freeze_roles();
     assert_follows(&replica, &cluster[primary]);
     cluster.pause(primary);
     assert_follows(&replica, replace_primary(&cluster, primary));
@@ -67,7 +67,7 @@ fn a_replica_finds_the_primary_after_a_restart_and_after_a_silence() {
 fn a_replaced_primary_neither_keeps_a_replica_nor_rolls_it_back() {
     let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&options()));
     let cluster = cluster.witness().start();
-    let index = cluster.settle();
+    let index = cluster.freeze_roles();
     let old = &cluster[index];
     let behind = Node::replica(old.address, options());
     assert_follows(&behind, old);

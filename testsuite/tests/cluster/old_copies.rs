@@ -69,7 +69,7 @@ fn with_an_old_copy() -> Cluster {
     cluster.pause(B);
     let copy = files::tree(&cluster[B].data);
     cluster.resume(B);
-    cluster.settle();
+    cluster.freeze_roles();
     assert_eq!(begin(&cluster[A], "lost"), "[acquired]");
     wait_for_floor(&cluster[A], cluster[A].number("wal_lsn"));
     cluster.kill_together([A, B]);

@@ -25,7 +25,7 @@ fn a_single_server_with_data_becomes_a_cluster() {
     assert_eq!(cluster.primary(), 1);
     let writers = Writers::start(&cluster);
     cluster.switch_to(0);
-    ledger.check(&mut cluster[cluster.settle()].client());
+    ledger.check(&mut cluster[cluster.freeze_roles()].client());
     writers.finish(&cluster);
 }
 
@@ -49,7 +49,7 @@ fn a_restore_founds_a_new_cluster_after_two_voters_are_lost() {
     assert_eq!(restore.code, 0, "{restore:?}");
     let new = Cluster::of(nodes).start();
     new.switch_to(0);
-    history.check(&mut new[new.settle()].client());
+    history.check(&mut new[new.freeze_roles()].client());
     new.stop_and_compare();
 }
 
@@ -85,10 +85,10 @@ fn a_lost_primary_is_replaced_at_another_address_under_load() {
         cluster[survivor].try_ask(&format!("NODES REMOVE {old_id}"));
         lists(&old_id) == Some(false)
     });
-    cluster.settle();
+    cluster.freeze_roles();
     let history = writers.stop();
     cluster.switch_to(lost);
-    history.check(&mut cluster[cluster.settle()].client());
+    history.check(&mut cluster[cluster.freeze_roles()].client());
     cluster.stop_and_compare();
 }
 

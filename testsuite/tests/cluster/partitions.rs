@@ -158,7 +158,7 @@ fn real_packet_loss_around_the_primary_loses_nothing() {
 fn a_former_primary_refuses_reads_until_it_has_rejoined() {
     let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&options()));
     let cluster = cluster.start();
-    let old = cluster.settle();
+    let old = cluster.freeze_roles();
     let mut client = cluster[old].client();
     client.ask("MULTI");
     assert_eq!(text(&client.ask("GET key")), "QUEUED");

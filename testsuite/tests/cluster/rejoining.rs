@@ -31,7 +31,7 @@ fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {
     assert_closed(&mut client);
 
     assert_eq!(
-        cluster[cluster.settle()].ask("IDEM tail BEGIN f new 600000"),
+        cluster[cluster.freeze_roles()].ask("IDEM tail BEGIN f new 600000"),
         "[acquired]"
     );
     assert_eq!(cluster[old].info("cluster_node_id"), id);
@@ -71,7 +71,7 @@ fn a_truncation_does_not_read_the_filters_again() {
     cluster.allow_failover(old);
     network.heal();
     assert_closed(&mut client);
-    cluster.settle();
+    cluster.freeze_roles();
 
     assert!(!cluster[old].diverged().is_empty());
     assert!(indexes() == before, "the node has rebuilt its index");

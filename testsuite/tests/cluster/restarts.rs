@@ -10,13 +10,13 @@ use idem_testsuite::wait::wait_until;
 #[ignore = "needs faketime"]
 fn a_primary_that_restarts_with_a_fast_clock_expires_nothing() {
     let mut cluster = Cluster::three(&options());
-    assert_eq!(cluster[cluster.settle()].ask("ONCE key 1800000"), ":1");
+    assert_eq!(cluster[cluster.freeze_roles()].ask("ONCE key 1800000"), ":1");
     for hours in 1..=6 {
-        let old = cluster.settle();
+        let old = cluster.freeze_roles();
         let options = with_shifted_clock(cluster[old].options.clone(), &format!("+{hours}h"));
         cluster[old].options = options;
         cluster[old].kill_and_start();
-        let new = &cluster[cluster.settle()];
+        let new = &cluster[cluster.freeze_roles()];
         assert_eq!(new.ask("ONCE key 1800000"), ":0");
         assert!(seconds_ahead(new) <= 1);
     }
@@ -25,7 +25,7 @@ fn a_primary_that_restarts_with_a_fast_clock_expires_nothing() {
 #[test]
 fn a_running_copy_of_a_member_acknowledges_nothing() {
     let mut cluster = Cluster::three(&options());
-    let primary = cluster.settle();
+    let primary = cluster.freeze_roles();
     let [member, _] = cluster.others(primary);
     cluster[member].stop();
     let mut copy = Node::new("copy", options());
@@ -43,7 +43,7 @@ fn a_running_copy_of_a_member_acknowledges_nothing() {
     });
     cluster[primary].wait_for("connected_slaves", "1");
     cluster[member].start();
-    assert_eq!(cluster[cluster.settle()].ask("SET key value"), "OK");
+    assert_eq!(cluster[cluster.freeze_roles()].ask("SET key value"), "OK");
     assert_eq!(copy.info("master_link_status"), "down");
     assert!(copy.number("wal_lsn") < cluster[member].number("wal_lsn"));
 }
@@ -61,7 +61,7 @@ fn sigterm_moves_the_primary_without_a_failover_timeout() {
     let mut cluster = Cluster::three(&options());
     // An overloaded machine can exceed the time limit of one switchover.
     let has_moved = (0..5).any(|_| {
-        let old = cluster.settle();
+        let old = cluster.freeze_roles();
         cluster[old].stop();
         let has_moved = cluster
             .others(old)

@@ -111,7 +111,7 @@ fn promotes_an_outdated_node() -> bool {
     }
     cluster[0].start();
     assert_eq!(
-        cluster[cluster.settle()].ask("IDEM op BEGIN f p 600000"),
+        cluster[cluster.freeze_roles()].ask("IDEM op BEGIN f p 600000"),
         "[pending]"
     );
     cluster.stop_and_compare();

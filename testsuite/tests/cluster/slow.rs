@@ -123,7 +123,7 @@ fn with_the_defaults_a_slow_replica_is_removed_and_returns_by_itself() {
         sleep(Duration::from_millis(100));
         info("cluster_members") == "3"
     });
-    ledger.check(&mut cluster[cluster.settle()].client());
+    ledger.check(&mut cluster[cluster.freeze_roles()].client());
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn empty_nodes_run_before_the_cluster_forms_and_leave_nothing_behind() {
         node.kill();
     }
     let cluster = cluster.start();
-    assert_eq!(cluster[cluster.settle()].ask("SET k v"), "OK");
+    assert_eq!(cluster[cluster.freeze_roles()].ask("SET k v"), "OK");
     cluster.stop_and_compare();
     assert!(
         cluster
@@ -68,7 +68,7 @@ fn empty_nodes_run_before_the_cluster_forms_and_leave_nothing_behind() {
 #[test]
 fn the_stored_role_address_and_kind_win() {
     let mut cluster = Cluster::with_witness(&options());
-    assert_eq!(cluster[cluster.settle()].ask("SELECT 9; SET k v"), "OK; OK");
+    assert_eq!(cluster[cluster.freeze_roles()].ask("SELECT 9; SET k v"), "OK; OK");
     let ids = |cluster: &Cluster| cluster.nodes.each_ref().map(|node| node.info("cluster_node_id"));
     let before = ids(&cluster);
     for node in &mut cluster.nodes {
@@ -90,7 +90,7 @@ fn the_stored_role_address_and_kind_win() {
         .option("witness", "yes")
         .option("databases", "1");
     let cluster = cluster.start();
-    cluster.settle();
+    cluster.freeze_roles();
     wait_for_log(&cluster[1], "the stored address wins");
     wait_for_log(&cluster[1], "the stored kind wins: data node");
     assert_eq!(cluster[WITNESS].server().ready().role, "witness");
@@ -151,7 +151,7 @@ fn a_refused_server_keeps_its_data_and_remains_a_single_server() {
 #[ignore = "slow"]
 fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
     let mut cluster = Cluster::three(&options());
-    let primary = cluster.settle();
+    let primary = cluster.freeze_roles();
     assert_eq!(cluster[primary].ask("SET k v"), "OK");
     let foreign = fs::read(cluster[primary].data.join("raft")).unwrap();
     for reason in [
@@ -198,7 +198,7 @@ fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
 #[test]
 fn without_any_raft_file_only_a_restore_forms_a_cluster() {
     let mut cluster = Cluster::with_witness(&options());
-    assert_eq!(cluster[cluster.settle()].ask("SET k v"), "OK");
+    assert_eq!(cluster[cluster.freeze_roles()].ask("SET k v"), "OK");
     cluster.kill_together(0..3);
     for node in &mut cluster.nodes {
         fs::remove_file(node.data.join("raft")).unwrap();
@@ -224,7 +224,7 @@ fn without_any_raft_file_only_a_restore_forms_a_cluster() {
     cluster[0].wipe();
     cluster[WITNESS].wipe();
     let cluster = cluster.start();
-    assert_eq!(cluster[cluster.settle()].ask("GET k"), "v");
+    assert_eq!(cluster[cluster.freeze_roles()].ask("GET k"), "v");
 }
 
 #[test]

@@ -277,7 +277,7 @@ fn cluster_nodes_get_their_damaged_files_from_each_other() {
     let (mut cluster, names) = filled_cluster();
     check_repairs(&mut cluster[0], &names, true);
     check_repairs(&mut cluster[1], &names, false);
-    assert_replays(&cluster[cluster.settle()], 0..70);
+    assert_replays(&cluster[cluster.freeze_roles()], 0..70);
     cluster.stop_and_compare();
 }
 

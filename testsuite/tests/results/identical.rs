@@ -66,13 +66,13 @@ fn nodes_with_different_options_have_the_same_files_after_failovers_truncations_
         cluster.set_timeouts(Timeouts::DEFAULT);
         cluster.successor_of(index);
         network.heal();
-        let successor = cluster.settle();
+        let successor = cluster.freeze_roles();
         assert_eq!(cluster[successor].ask("IDEM tail ABORT f o"), ":1");
         let replica = cluster.others(successor)[round as usize % 2];
         cluster[replica].kill_and_start();
         cluster.wait_until_whole();
     }
-    let primary = &cluster[cluster.settle()];
+    let primary = &cluster[cluster.freeze_roles()];
     assert_replays(primary, 0..rounds * 60);
     primary.save();
     let names = |node: &Node| {

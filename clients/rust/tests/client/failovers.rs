@@ -220,7 +220,7 @@ async fn wrong_nodes_are_errors_before_any_command() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_of_another_cluster_is_never_used() {
     let [own, other] = ["idem", "other"].map(|name| Cluster::three(&options().option("cluster-name", name)));
-    let (primary, stranger) = (&own[own.settle()], &other[other.settle()]);
+    let (primary, stranger) = (&own[own.freeze_roles()], &other[other.freeze_roles()]);
     assert_eq!(
         primary.ask("SELECT 1; IDEM k BEGIN other owner 600000"),
         "OK; [acquired]"

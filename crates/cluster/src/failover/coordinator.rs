@@ -302,15 +302,17 @@ impl Coordinator {
     pub(crate) fn members_lack_space(&self) -> bool {
         self.supervisor.as_ref().is_some_and(|supervisor| {
             let members = || supervisor.members_in_reach(&self.rules);
-            let lacking = members().filter(|node| supervisor.lacks_space(*node)).count();
+            let lacking = members()
+                .filter(|node| supervisor.replica_lacks_space(*node))
+                .count();
             let with_space = members().count() - lacking;
             lacking > 0 && with_space < self.rules.minimum()
         })
     }
 
     /// On the primary: the reason why `node` is not a member, or `Slow` for a slow member.
-    pub fn verdict(&self, node: NodeId) -> Option<RemovalReason> {
-        self.supervisor.as_ref()?.verdict(node, &self.rules)
+    pub fn removal_reason(&self, node: NodeId) -> Option<RemovalReason> {
+        self.supervisor.as_ref()?.removal_reason(node, &self.rules)
     }
 
     /// On the primary: the time for which the removed `node` must still keep up. It is zero for any other node.

@@ -10,8 +10,8 @@ const SLOW_AFTER: Duration = Duration::from_secs(1);
 const EXCESS_MIN: u32 = 3;
 /// This many prompt acks clear any history.
 const EXCESS_MAX: u32 = 8;
-/// A verdict lasts this long without a further lagging ack.
-const VERDICT_LASTS: Duration = Duration::from_secs(2);
+/// A node counts as slow for this long without a further lagging ack.
+const SLOW_LASTS: Duration = Duration::from_secs(2);
 
 /// Records and heartbeats count apart. A slow disk answers heartbeats promptly, and they would outnumber its syncs.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl Pace {
 
     /// The time that the node has needed for a recent record, or zero.
     pub(super) fn record_delay(&self, now: Duration) -> Duration {
-        if now - self.records.last_ack_at < VERDICT_LASTS {
+        if now - self.records.last_ack_at < SLOW_LASTS {
             self.records.last_delay
         } else {
             Duration::ZERO
@@ -52,7 +52,7 @@ impl Pace {
     }
 
     pub(super) fn is_slow(&self, now: Duration) -> bool {
-        self.slow_at.is_some_and(|at| now - at < VERDICT_LASTS)
+        self.slow_at.is_some_and(|at| now - at < SLOW_LASTS)
     }
 }
 

@@ -157,7 +157,9 @@ impl Cluster {
             true => Change::Added(index),
             false => Change::Removed(
                 index,
-                coordinator.verdict(IDS[index]).expect("a removal has a reason"),
+                coordinator
+                    .removal_reason(IDS[index])
+                    .expect("a removal has a reason"),
             ),
         })
     }
@@ -207,7 +209,7 @@ fn a_slow_disk_delays_no_reply_until_it_has_kept_up_for_ten_seconds() {
     cluster.machines[C].sync_ms = 10;
     cluster.expect(Change::Added(C), 9500, 10_500);
     cluster.stays(MINUTE_MS);
-    assert_eq!(cluster.coordinator.verdict(IDS[C]), None);
+    assert_eq!(cluster.coordinator.removal_reason(IDS[C]), None);
 }
 
 #[test]

@@ -17,7 +17,7 @@ use self::log_lines::{describe, describe_loss};
 pub use self::routing::Route;
 pub use self::transfer::NextMessage;
 use crate::directory::{Directory, Peer};
-use crate::machine::{Facts, LogState, Machine, Refusal, Request};
+use crate::machine::{Facts, Machine, Refusal, Request, ShardLog};
 
 /// A command waits this long for a slot. A longer pause cancels a move, or gives `CLUSTERDOWN`.
 pub const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -260,7 +260,7 @@ impl Shard {
         if self.machine.is_primary() && node.is_replica() {
             self.effects.push_back(Effect::ResumeClients);
         }
-        self.is_dirty |= self.machine.observe(LogState {
+        self.is_dirty |= self.machine.observe(ShardLog {
             record: node.keyspace().ownership(),
             epoch: (!node.is_replica()).then(|| node.epoch()),
             appended: node.appended(),

@@ -18,7 +18,7 @@ pub use self::transfer::{Stage, Transfer};
 
 /// The shard's log, as this node has it.
 #[derive(Clone, Copy, Debug)]
-pub struct LogState<'a> {
+pub struct ShardLog<'a> {
     /// The newest record.
     pub record: Option<&'a Arc<Ownership>>,
     /// This node's epoch, if it is the primary.
@@ -70,7 +70,7 @@ pub struct Machine {
 impl Machine {
     /// Takes the log's state. Call it after each change of the role, of the record and of the barrier. Returns whether
     /// the role or the record is new.
-    pub fn observe(&mut self, log: LogState<'_>) -> bool {
+    pub fn observe(&mut self, log: ShardLog<'_>) -> bool {
         let is_new_role = self.lead.map(|lead| lead.epoch) != log.epoch;
         let is_new = is_new_role || self.record.as_ref().map(|own| own.lsn) != log.record.map(|new| new.lsn);
         if is_new {

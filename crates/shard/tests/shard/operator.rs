@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use idem_protocol::shard::{Assignment, Change, Layout, Ownership, ShardEntry, ShardId, Standing};
 use idem_protocol::{ClusterId, Epoch, Lsn};
-use idem_shard::{Facts, LogState, Machine, Request};
+use idem_shard::{Facts, Machine, Request, ShardLog};
 
 fn id(byte: u8) -> ShardId {
     ClusterId([byte; 16])
@@ -50,7 +50,7 @@ impl Primary {
         while let Some(record) = next {
             let end = Lsn::new(record.lsn.get() + 1);
             self.facts.appended = end;
-            self.machine.observe(LogState {
+            self.machine.observe(ShardLog {
                 record: Some(&Arc::new(record)),
                 epoch: Some(Epoch::default()),
                 appended: end,

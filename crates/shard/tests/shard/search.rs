@@ -19,7 +19,7 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 use idem_protocol::shard::{Change, Layout, MoveId, MoveStep, Ownership, ShardId, SlotSet};
 use idem_protocol::{ClusterId, Epoch, Lsn};
-use idem_shard::{Facts, LogState, Machine, Request, Stage};
+use idem_shard::{Facts, Machine, Request, ShardLog, Stage};
 
 type FastHash = BuildHasherDefault<ahash::AHasher>;
 
@@ -150,7 +150,7 @@ impl Shard {
     fn observe(&mut self, fault: Option<Fault>) {
         let is_trusting = fault == Some(Fault::TrustsInheritedLog) && self.tail.len() == self.inherited;
         let newest = self.newest().clone();
-        self.machine.observe(LogState {
+        self.machine.observe(ShardLog {
             record: Some(&newest.record),
             epoch: Some(Epoch::default()),
             appended: Lsn::new(newest.end),

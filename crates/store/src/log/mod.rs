@@ -33,7 +33,7 @@ pub struct StoreLog {
     /// Groups that were closed early and are not submitted yet.
     pub closed: Vec<Group>,
     /// Since this lsn, the primary depends on a member whose disk is full. That member's space is kept for completions.
-    members_lack_space: Option<Lsn>,
+    members_lack_space_since: Option<Lsn>,
 }
 
 impl StoreLog {
@@ -42,7 +42,7 @@ impl StoreLog {
             batch,
             spares,
             closed: Vec::new(),
-            members_lack_space: None,
+            members_lack_space_since: None,
         }
     }
 
@@ -69,7 +69,8 @@ impl StoreLog {
 
     /// Says whether a needed member lacks space. The space table then refuses new data and edits, and later EXTEND.
     pub fn limit_to_completions(&mut self, is_limited: bool) {
-        self.members_lack_space = is_limited.then(|| self.members_lack_space.unwrap_or(self.appended()));
+        self.members_lack_space_since =
+            is_limited.then(|| self.members_lack_space_since.unwrap_or(self.appended()));
     }
 
     /// Whether the wal thread cannot write or an allocation has failed.
@@ -161,7 +162,7 @@ impl StoreLog {
     }
 
     fn members(&self) -> Members {
-        let Some(since) = self.members_lack_space else {
+        let Some(since) = self.members_lack_space_since else {
             return Members::HaveSpace;
         };
         // A member does not report its free bytes.

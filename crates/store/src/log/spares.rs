@@ -13,7 +13,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Spares of at least `bytes` are refused until `retry_at`.
 #[derive(Debug)]
-struct Backoff {
+struct SpareBackoff {
     bytes: u64,
     retry_at: Duration,
 }
@@ -27,7 +27,7 @@ pub(crate) struct Spares {
     allocation_is_urgent: bool,
     /// The largest size that a waiting command needs.
     wanted: Option<u64>,
-    backoff: Option<Backoff>,
+    backoff: Option<SpareBackoff>,
     /// The smallest size whose failure was logged and has not been cleared.
     smallest_failed_bytes: Option<u64>,
     /// The wal thread cannot write, so no record may be appended.
@@ -144,7 +144,7 @@ impl Spares {
         if self.wanted.is_some_and(|wanted| wanted >= bytes) {
             self.wanted = None;
         }
-        self.backoff = Some(Backoff {
+        self.backoff = Some(SpareBackoff {
             bytes,
             retry_at: now + RETRY_AFTER,
         });

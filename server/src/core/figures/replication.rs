@@ -213,25 +213,25 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
         "On the primary: the time that the slowest member takes to acknowledge.",
     );
     page.field("cluster_waits_for_member", u8::from(overview.waits_for_member()));
-    verdicts(page, &rows, register);
+    removal_reasons(page, &rows, register);
 }
 
-fn verdicts(page: &mut Page, rows: &[NodeRow], register: &Register) {
+fn removal_reasons(page: &mut Page, rows: &[NodeRow], register: &Register) {
     let metric = Metric::gauge(
         "idem_cluster_node_slow",
         "1 for a node that the primary finds slow, or a running node that it has removed as slow or late.",
     );
     let (mut slow, mut removed) = (Vec::new(), Vec::new());
     for row in rows {
-        let is_slow = row.verdict == Some(RemovalReason::Slow)
+        let is_slow = row.removal_reason == Some(RemovalReason::Slow)
             || row
                 .status
                 .is_some_and(|status| status.problem == Some(Problem::Slow));
-        let flaps = row.verdict == Some(RemovalReason::Late) && row.state != NodeState::Down;
+        let flaps = row.removal_reason == Some(RemovalReason::Late) && row.state != NodeState::Down;
         page.value(is_slow || flaps)
             .series(metric.by("address"), &row.address);
         slow.extend(is_slow.then(|| row.address.to_string()));
-        let reason = row.verdict.filter(|_| !register.members.contains(&row.id));
+        let reason = row.removal_reason.filter(|_| !register.members.contains(&row.id));
         removed.extend(reason.map(|reason| format!("{}={}", row.address, reason.name())));
     }
     page.field("cluster_slow_nodes", slow.join(","));

@@ -104,7 +104,7 @@ fn step_inputs_equal_the_vectors(scene: &mut Scene) {
 
 fn no_file_contains_a_result(scene: &mut Scene) {
     let cluster = scene.use_cluster(&options());
-    let node = &cluster[cluster.settle()];
+    let node = &cluster[cluster.freeze_roles()];
     scene.server = node.address;
     let once = try_open(scene, json!({}), json!({"resolver": true})).unwrap();
     let mut call = once.run_with("k", json!({"operation": true, "fingerprint": "secret-card"}));

@@ -204,7 +204,7 @@ impl Cluster {
     ///
     /// This is for steps that name a node by its role, or that send a command only once. A busy machine would fail them.
     #[track_caller]
-    pub fn settle(&self) -> usize {
+    pub fn freeze_roles(&self) -> usize {
         self.wait_until_whole();
         self.set_timeouts(Timeouts::PATIENT);
         self.wait_until_whole()
@@ -214,7 +214,7 @@ impl Cluster {
     /// be running, and no client may write.
     #[track_caller]
     pub fn stop_and_compare(&self) {
-        let index = self.settle();
+        let index = self.freeze_roles();
         let primary = &self[index];
         let others = (0..self.data_nodes).filter(|other| *other != index);
         let replicas = Vec::from_iter(others.map(|other| &self[other]));

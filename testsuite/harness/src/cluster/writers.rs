@@ -32,7 +32,7 @@ impl Writers {
     /// Ends a test: waits until the cluster is whole, checks every reply against the primary, and compares the nodes.
     #[track_caller]
     pub fn finish(self, cluster: &Cluster) {
-        cluster.settle();
+        cluster.freeze_roles();
         self.advance();
         self.stop().check(&mut cluster[cluster.primary()].client());
         cluster.stop_and_compare();

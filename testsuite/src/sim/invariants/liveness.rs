@@ -60,7 +60,12 @@ pub(in crate::sim) fn delays_rejoin(machines: &[Machine]) -> bool {
     let primaries = machines.iter().filter_map(Machine::primary);
     primaries
         .flat_map(|primary| primary.overview().rows())
-        .any(|row| matches!(row.verdict, Some(RemovalReason::Slow | RemovalReason::Late)))
+        .any(|row| {
+            matches!(
+                row.removal_reason,
+                Some(RemovalReason::Slow | RemovalReason::Late)
+            )
+        })
 }
 
 fn only_survivor(topology: &Topology, machines: &[Machine]) -> Option<usize> {

@@ -41,9 +41,13 @@ impl Rejoins {
             let history = self.0.entry((old.epoch, row.id)).or_default();
             if old.members.contains(&row.id) {
                 let is_first = history.removed_at.replace(now).is_none();
-                env.coverage.slow_removals += u64::from(is_first && row.verdict == Some(RemovalReason::Slow));
+                env.coverage.slow_removals +=
+                    u64::from(is_first && row.removal_reason == Some(RemovalReason::Slow));
             } else if let Some(at) = history.removed_at.take() {
-                let has_delayed = matches!(row.verdict, Some(RemovalReason::Slow | RemovalReason::Late));
+                let has_delayed = matches!(
+                    row.removal_reason,
+                    Some(RemovalReason::Slow | RemovalReason::Late)
+                );
                 history.early_additions +=
                     u32::from(has_delayed && !proposal.lacked_members && now - at < env.timeouts.rejoin);
                 if history.early_additions > 1 {

@@ -116,7 +116,7 @@ impl Supervisor {
         } else {
             rules.removal_floor().max(REDUNDANT_MEMBERS)
         };
-        others.filter(|other| !self.lacks_space(*other)).count() >= needed
+        others.filter(|other| !self.replica_lacks_space(*other)).count() >= needed
     }
 
     /// The members other than `node` that are voters and in reach, including the primary.

@@ -327,7 +327,7 @@ impl Supervisor {
     }
 
     /// The reason why `node` is not a member, or `Slow` for a slow member.
-    pub(super) fn verdict(&self, node: NodeId, rules: &Rules) -> Option<RemovalReason> {
+    pub(super) fn removal_reason(&self, node: NodeId, rules: &Rules) -> Option<RemovalReason> {
         let probe = self.probes.get(&node)?;
         let removal = probe.removal.filter(|_| !rules.is_member(node));
         match removal {
@@ -337,7 +337,7 @@ impl Supervisor {
         }
     }
 
-    pub(super) fn lacks_space(&self, node: NodeId) -> bool {
+    pub(super) fn replica_lacks_space(&self, node: NodeId) -> bool {
         self.probes.get(&node).is_some_and(|probe| probe.lacks_space)
     }
 

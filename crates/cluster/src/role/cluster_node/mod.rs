@@ -177,7 +177,7 @@ impl ClusterNode {
             self.enter_epoch(downstream, local);
         }
         for node in old.register.members.difference(&self.topology.register.members) {
-            if let Some(reason) = self.coordinator.verdict(*node) {
+            if let Some(reason) = self.coordinator.removal_reason(*node) {
                 let name = self.topology.name(*node);
                 local.log(
                     Level::Warn,

@@ -109,7 +109,7 @@ pub struct NodeRow {
     /// `None` if the node has not reported since this node's start.
     pub silent_for: Option<Duration>,
     /// On the primary: the reason why the node is not a member, or `Slow` for a slow member.
-    pub verdict: Option<RemovalReason>,
+    pub removal_reason: Option<RemovalReason>,
     /// On the primary: the time for which a removed node must still keep up, or zero.
     pub rejoin_wait: Duration,
 }
@@ -322,7 +322,7 @@ impl<'a> Overview<'a> {
             status,
             durable: status.unwrap_or_default().durable.max(acknowledged),
             silent_for,
-            verdict: self.coordinator.verdict(id),
+            removal_reason: self.coordinator.removal_reason(id),
             rejoin_wait: self.coordinator.rejoin_wait(id),
         }
     }

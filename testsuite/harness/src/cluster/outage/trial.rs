@@ -150,7 +150,7 @@ impl Stage {
                 )
             });
         }
-        cluster.settle();
+        cluster.freeze_roles();
         writers.advance();
         let mut ledger = writers.stop();
         if unreadable.is_some() {
