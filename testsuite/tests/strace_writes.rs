@@ -64,7 +64,7 @@ fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
         .expect("two operations are completed");
     // A failed proof frame would make the server refuse the SET.
     wait_until("the log has its proof frame", || {
-        walctl::dump(&fixture.dir.data(), &["--frames"]).last()["frame"] == "seal"
+        walctl::dump(&fixture.dir.data(), &["--frames"]).last()["frame"] == "proof"
     });
     let strace = fixture.attach_wal_thread(&server, "pwrite64:error=ENOSPC:when=1+");
     client.send(&[b"SET", b"waits", b"v"]).unwrap();

@@ -68,7 +68,7 @@ pub(crate) struct Args {
     /// Also print values, hash fields and stored results.
     #[arg(long)]
     values: bool,
-    /// Also print each frame (group commit or seal), and each record's file and offset.
+    /// Also print each frame (group commit or proof), and each record's file and offset.
     #[arg(long)]
     frames: bool,
     /// Wait for new records at the end of the log.
@@ -177,7 +177,7 @@ impl Printer<'_> {
 }
 
 fn print_frame(file: &str, offset: u64, header: &FrameHeader, out: &mut Output) -> Result<()> {
-    let kind = if header.is_proof { "seal" } else { "group" };
+    let kind = if header.is_proof { "proof" } else { "group" };
     let (lsn, synced, records, bytes) = (
         header.lsn.get(),
         header.synced.get(),

@@ -200,7 +200,7 @@ impl Stats {
             by_time: self.by_time,
             time_step_ms: self.time_step_ms,
             groups: self.group_records.0.len(),
-            seals: self.proofs,
+            proofs: self.proofs,
             record_bytes: BTreeMap::from(self.record_bytes.quantiles()),
             group_records: BTreeMap::from(self.group_records.quantiles()),
             group_bytes: BTreeMap::from(self.group_bytes.quantiles()),
@@ -215,7 +215,7 @@ impl Display for Stats {
         let (groups, proofs) = (self.group_records.0.len(), self.proofs);
         writeln!(
             f,
-            "{records} records, {bytes} bytes, {groups} groups, {proofs} seals"
+            "{records} records, {bytes} bytes, {groups} groups, {proofs} proofs"
         )?;
         for (title, distribution) in [
             ("bytes per record", &self.record_bytes),

@@ -197,7 +197,7 @@ fn segment_table(report: &LogReport) -> String {
             "end lsn",
             "records",
             "groups",
-            "seals",
+            "proofs",
             "used bytes",
             "file bytes",
         ];
@@ -237,7 +237,7 @@ fn verdict_json(
     let segments = report.segments.iter().map(|segment| {
         object! {
             file: Dir::Wal.join(&segment.name), first_lsn: segment.first.get(), end_lsn: segment.end.get(),
-            records: segment.records, groups: segment.frames, seals: segment.proofs,
+            records: segment.records, groups: segment.frames, proofs: segment.proofs,
             used_bytes: segment.used_bytes, file_bytes: segment.file_bytes,
         }
     });

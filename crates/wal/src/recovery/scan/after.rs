@@ -133,7 +133,7 @@ impl<S: Storage> Scan<'_, S> {
         self.evidence.proof_missing = after.begins_at_end;
         let what = describe(&reached.stop);
         if after.begins_at_end {
-            let message = "a seal is missing before a later frame that begins at the same lsn";
+            let message = "a proof frame is missing before a later frame that begins at the same lsn";
             self.reason_at(reached, Row::F, message.to_owned());
         }
         match after.first {
