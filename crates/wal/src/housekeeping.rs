@@ -17,11 +17,11 @@
 //! Spare creation is throttled so that it does not delay syncs of the log; see [`Housekeeping::set_urgent`]. The store
 //! decides when to create a spare or a snapshot.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -168,7 +168,7 @@ impl Housekeeping {
                         thread::park_timeout(charge(took).min(PAUSE_MAX));
                     }
                 });
-                let mut tasks = receiver.iter().take_while(|task| *task != Task::Stop);
+                let mut tasks = queued_tasks(receiver).take_while(|task| *task != Task::Stop);
                 if let Err(reason) = tasks.try_for_each(|task| housekeeper.handle(task, &events)) {
                     fatal(reason);
                 }
@@ -205,6 +205,26 @@ impl Housekeeping {
         // The panic hook has already reported any panic.
         let _ = self.thread.join();
     }
+}
+
+/// The tasks in order, except that a new committed floor replaces one that still waits.
+///
+/// A floor arrives every second and costs two syncs. On a slower disk, the queue would otherwise grow without end.
+fn queued_tasks(receiver: Receiver<Task>) -> impl Iterator<Item = Task> {
+    let is_floor = |task: &Task| matches!(task, Task::StoreCommitted(_));
+    let mut queue = VecDeque::new();
+    std::iter::from_fn(move || {
+        if queue.is_empty() {
+            queue.push_back(receiver.recv().ok()?);
+        }
+        for task in receiver.try_iter() {
+            match queue.iter().position(is_floor) {
+                Some(waiting) if is_floor(&task) => queue[waiting] = task,
+                _ => queue.push_back(task),
+            }
+        }
+        queue.pop_front()
+    })
 }
 
 /// Runs tasks synchronously. Tests use it without a thread.
