@@ -1,6 +1,6 @@
 //! Kills the server repeatedly under load, with each sync policy.
 //!
-//! `IDEM_KILL_CYCLES` sets the number of cycles (the release gate runs hundreds). `IDEM_SEED` sets the seed.
+//! `IDEM_KILL_CYCLES` sets the number of cycles (the release gate runs 100 per policy). `IDEM_SEED` sets the seed.
 
 use idem_testsuite::kill_loop::{Testbed, cycles, run};
 use idem_testsuite::process::{IdemdOptions, Policy};

@@ -18,7 +18,8 @@ pub enum Space {
     /// All work runs.
     #[default]
     Ample,
-    /// No room is left for imports and compaction. The result files in `diverged/` go, and during a compaction the kept log too.
+    /// No room is left for imports and compaction. During a compaction, the store gives up the kept log.
+    /// `Store::keeps_diverged` decides about the result files in `diverged/`.
     Tight,
     /// The log cannot replace a used spare. BEGIN runs until it would need the space for completions.
     /// From here on, the node *lacks space*: it reports that to its cluster, and keeps no files for copies or old snapshots.
@@ -37,6 +38,7 @@ pub enum Write {
     /// EXTEND.
     Extension,
     /// COMPLETE and ABORT. Also DropFile, and the Clock record that ends a hold.
+    /// Such a write fits the last segment only if it leaves 16 KiB for [`Write::Essential`].
     Completion,
     /// An item that a compaction logs again.
     Compaction,

@@ -5,7 +5,7 @@
 //!
 //! # Invariants
 //!
-//! * `replica durable ≤ received ≤ sent`. The follower asserts this for its own acks, and the feeder rejects any other ack.
+//! * `replica durable ≤ received ≤ sent`. The follower asserts this for its own acks, and the feeder rejects an ack beyond what it has sent.
 //! * A replica continues only if its log is a prefix of the primary's log. Both sides check this.
 //! * The follower passes on only whole records with a valid CRC, layout, lsn and time.
 //!

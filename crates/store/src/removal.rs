@@ -15,13 +15,15 @@
 //! The first case is the normal one. It takes up to two new snapshots, which [`Removal::wants_snapshot`] asks for. A running
 //! copy can pin an old snapshot, but only until the disk lacks space. The other cases ignore the snapshots' lists.
 //!
-//! Three other components remove files:
+//! Four other components remove files:
 //!
 //! * A start applies the first two cases itself. `idem_wal::recovery::open` removes all unlisted files, because the replay
 //!   writes the live ones again. Without space, `remove_dead_files` and [`Checked::make_room`](crate::disk::Checked::make_room)
 //!   remove the files that are dead for good.
 //! * [`Replay`](crate::disk::Replay) removes the unlisted files that die while it runs, and the files beyond the end of the log.
 //! * A full resync without room removes the old files that its primary no longer lists (`replica/src/result_files.rs`).
+//! * `expire_diverged` in `replica/src/install.rs` removes each file in `diverged/` after its last deadline, and all of them
+//!   once [`Store::keeps_diverged`](crate::Store::keeps_diverged) is false. Those files can be the only copy.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,8 +145,7 @@ impl Removal {
         space: Space,
         turn: &mut Turn<'_, L>,
     ) -> BTreeSet<FileId> {
-        let may_stop_reading = space == Space::Short && !turn.inputs.is_member;
-        let is_stopped = may_stop_reading || turn.log.as_mut().has_spare_failed();
+        let is_stopped = turn.may_stop_reading(space) || turn.log.as_mut().has_spare_failed();
         if !is_stopped || !turn.inputs.has_primary {
             return BTreeSet::new();
         }

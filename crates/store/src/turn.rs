@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use idem_engine::Node;
+use idem_engine::{Node, Space};
 use idem_protocol::UnixMs;
 use idem_protocol::results::ListedFile;
 
@@ -34,6 +34,11 @@ impl<L> Turn<'_, L> {
 
     pub(crate) fn may_append(&self) -> bool {
         !(self.node.is_replica() || self.inputs.is_paused || self.inputs.is_stopping)
+    }
+
+    /// A member always reads, because its primary's completions wait for it.
+    pub(crate) fn may_stop_reading(&self, space: Space) -> bool {
+        space == Space::Short && self.node.is_replica() && !self.inputs.is_member
     }
 
     pub(crate) fn span_has_items(&self) -> bool {

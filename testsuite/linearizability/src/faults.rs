@@ -30,6 +30,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
+    /// The first rounds of a run take the kinds in this order.
     pub(crate) const ALL: [Kind; 5] = [
         Kind::Kill,
         Kind::SlotMove,
@@ -213,7 +214,7 @@ fn owns(shards: &Shards, shard: usize, slots: &SlotSet) -> bool {
     slots.without(&shards[shard].record().owned).is_empty()
 }
 
-/// Prints a line with the time of day, as the nodes' logs have it.
+/// Prints a line with a timestamp, as the nodes' logs have it.
 pub(crate) fn log(event: &str) {
     println!("{:.3} {event}", jiff::Timestamp::now());
 }

@@ -140,6 +140,7 @@ fn bad_bits_in_all_files_of_all_nodes_lose_nothing() {
 fn a_duplicate_gets_a_lost_result_from_another_node_over_tls() {
     let site = Site::create();
     let cluster = Cluster::three(&site.options());
+    // The damage depends on the role of each node.
     let primary = cluster.freeze_roles();
     let (ids, [first, _]) = (cluster[primary].info("cluster_node_id"), cluster.others(primary));
     fill_all(&cluster, 30);

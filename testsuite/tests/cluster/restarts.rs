@@ -10,6 +10,7 @@ use idem_testsuite::wait::wait_until;
 #[ignore = "needs faketime"]
 fn a_primary_that_restarts_with_a_fast_clock_expires_nothing() {
     let mut cluster = Cluster::three(&options());
+    // Each kill must hit the primary, and ONCE cannot be repeated after a lost reply.
     assert_eq!(cluster[cluster.freeze_roles()].ask("ONCE key 1800000"), ":1");
     for hours in 1..=6 {
         let old = cluster.freeze_roles();
@@ -25,6 +26,7 @@ fn a_primary_that_restarts_with_a_fast_clock_expires_nothing() {
 #[test]
 fn a_running_copy_of_a_member_acknowledges_nothing() {
     let mut cluster = Cluster::three(&options());
+    // The test counts the replicas of this primary.
     let primary = cluster.freeze_roles();
     let [member, _] = cluster.others(primary);
     cluster[member].stop();

@@ -516,6 +516,7 @@ fn idemctl_spreads_no_uncommitted_record() {
     let shards = Shards::start(&[3, 1, 1], &options());
     shards.create(&[0, 1]);
     let (cluster, target) = (shards[0].cluster(), shards[1].id());
+    // The primary must keep its role and its client while both replicas are paused.
     let primary = cluster.freeze_roles();
     cluster
         .others(primary)

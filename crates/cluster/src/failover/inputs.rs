@@ -41,13 +41,13 @@ pub struct LogState {
     pub epoch: u64,
     /// The end of the records in memory.
     pub appended: Lsn,
-    /// The end of the records that the primary can send.
+    /// The end of the records that the primary can send. It includes the groups that the wal thread is still writing.
     pub written: Lsn,
     /// The end of the records on disk.
     pub synced: Lsn,
-    /// The disk has no room for further records.
+    /// The node cannot append: its log fails or has no room, or the node has stopped reading from its primary.
     pub is_unwritable: bool,
-    /// The disk has no room for another spare. This comes before `is_unwritable`.
+    /// The store's level is `Space::NoSpare` or worse. A failed write of a result file causes that too.
     pub lacks_space: bool,
     /// On a shard: the end of the log up to which the disk has room for an import.
     pub import_limit: Option<Lsn>,

@@ -13,7 +13,7 @@ use super::pace::Pace;
 pub enum RemovalReason {
     /// Most of its acks took twice the fastest replica's time plus `member-lag-ms`.
     Slow,
-    /// It still owed an ack `member-timeout-ms` after the other nodes had given theirs.
+    /// It still owed an ack `member-timeout-ms` after the minimum of nodes had given theirs.
     Late,
     /// Its process has ended or shuts down, or its disk rejects writes.
     Failed,

@@ -176,7 +176,7 @@ impl Node {
             bytes,
             dependency.needs_clock,
             group::eligible(session, request.route.spec),
-            if dependency.ends_hold {
+            if bytes == 0 && dependency.ends_hold {
                 Write::Completion
             } else {
                 request.write()

@@ -148,7 +148,12 @@ impl Store {
         }
         self.compaction.advance(turn);
         self.removal.remove_unlisted(self.space, &self.snapshots, turn);
-        let timing = self.snapshot_timing(turn);
+        let repairs_log = self.log_repair.advance(&mut turn.log.as_mut().batch);
+        let timing = if repairs_log || self.snapshot_frees_space(turn) {
+            Timing::Early
+        } else {
+            Timing::OnSchedule
+        };
         self.snapshots
             .advance(timing, self.writing.failure.as_deref(), turn);
         self.writing.advance(self.space, self.free.files, turn);
@@ -158,22 +163,11 @@ impl Store {
         self.effects = effects;
     }
 
-    /// A snapshot runs early to replace a damaged part of the log, or to free log or dead files.
-    fn snapshot_timing<L: AsMut<StoreLog>>(&mut self, turn: &mut Turn<'_, L>) -> Timing {
-        let repairs_log = self.log_repair.advance(&mut turn.log.as_mut().batch);
-        let frees_read_span = self.may_stop_reading(turn) && self.snapshots.has_new_span(turn.node);
+    fn snapshot_frees_space<L: AsMut<StoreLog>>(&self, turn: &mut Turn<'_, L>) -> bool {
+        let frees_read_span = turn.may_stop_reading(self.space) && self.snapshots.has_new_span(turn.node);
         let frees_kept_log = self.is_trimming_log && self.snapshots.hold_log(turn);
         let frees_files = self.removal.wants_snapshot(&self.snapshots, turn);
-        if repairs_log || frees_read_span || frees_kept_log || frees_files {
-            Timing::Early
-        } else {
-            Timing::OnSchedule
-        }
-    }
-
-    /// A member always reads, because its primary's completions wait for it.
-    fn may_stop_reading<L>(&self, turn: &Turn<'_, L>) -> bool {
-        self.space == Space::Short && turn.node.is_replica() && !turn.inputs.is_member
+        frees_read_span || frees_kept_log || frees_files
     }
 
     /// A full replica stops only while waiting frees space. It thus reads expired records span by span, and trims its log after each.
@@ -181,7 +175,7 @@ impl Store {
         let awaits_snapshot = self.snapshots.has_new_span(turn.node)
             && self.writing.failure.is_none()
             && self.snapshots.retry_at.is_none();
-        self.may_stop_reading(turn) && (awaits_snapshot || turn.awaits_expiry())
+        turn.may_stop_reading(self.space) && (awaits_snapshot || turn.awaits_expiry())
     }
 
     /// Limits the results that wait in memory for their files, and resumes the writes that the limit no longer stops.

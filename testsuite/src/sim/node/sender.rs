@@ -1,4 +1,6 @@
 //! One link to a replica: the real `LogStream` on a simulated socket.
+//!
+//! The product's handshake and file transfer block on a socket, so this module performs those two steps itself.
 
 use std::time::Duration;
 

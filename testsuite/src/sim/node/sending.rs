@@ -32,6 +32,7 @@ impl Process {
             replica,
             hello: self.hello(),
             snapshot: self.workers.store.newest_snapshot(),
+            // The sender refuses the link unless `Effect::Serve` gives it another role.
             role: SourceRole::Replica(None),
             position: Progress::default(),
             stream: None,
@@ -65,7 +66,11 @@ impl Process {
     pub(super) fn run_senders(&mut self, env: &mut Env<'_>) -> DiskResult {
         let time = self.time(env);
         let is_new = |sender: &Sender| sender.stream.is_none() && !sender.is_refused();
-        self.is_damaged = self.is_unreadable && (self.is_damaged || self.senders.values().any(is_new));
+        if !self.is_unreadable {
+            self.is_damaged = false;
+        } else if self.senders.values().any(is_new) {
+            self.is_damaged = true;
+        }
         if self.is_damaged {
             self.end_senders(env, "unreadable", is_new)?;
         }

@@ -3,12 +3,14 @@
 //! Replies wait for every member, so one bad member delays all clients. But each removal leaves one copy fewer, and one
 //! candidate fewer for a failover. The primary therefore removes a member only if the other members suffice.
 //!
-//! | reason | the member |
-//! |---|---|
-//! | `Failed` | has ended, shuts down, or reports that it cannot write |
-//! | `Late` | still owes an ack `member-timeout-ms` after the other nodes gave theirs, or is no longer a voter |
-//! | `Slow` | has taken twice the fastest replica's time plus `member-lag-ms`, for most acks of a second |
-//! | `LacksSpace` | reports that it lacks disk space, while the primary has space |
+//! | reason | the member | the others suffice if they are |
+//! |---|---|---|
+//! | `Failed` | has ended, shuts down, or reports that it cannot write | the minimum |
+//! | `Late` | still owes an ack `member-timeout-ms` after the minimum of nodes gave theirs, or is no longer a voter | the minimum |
+//! | `LacksSpace` | reports that it lacks disk space, while the primary has space | the minimum, without full replicas |
+//! | `Slow` | has taken twice the fastest replica's time plus `member-lag-ms`, for most acks of a second | the same, and at least two |
+//!
+//! These counts include the primary. A primary whose own disk has stalled removes no member.
 //!
 //! A node in reach returns at once if the other members do not suffice, as is usual with only two data nodes. Otherwise
 //! it must have space and must not be slow. After `Late` or `Slow`, it must also have kept up for its *wait*.
