@@ -35,7 +35,7 @@ const GATE: &[(&str, &str)] = &[
     ("IDEM_KILL_CYCLES", "100"),
     // Histories of crashes, power losses and damage on the simulated disk.
     ("IDEM_HISTORIES", "3000"),
-    // All other tests have fixed seeds by default.
+    // The seed of all properties. The other tests have fixed seeds by default.
     ("PROPTEST_RNG_SEED", "1"),
     // Each round runs 10,000 mutated inputs per fuzz target.
     ("IDEM_FUZZ_ROUNDS", "5"),

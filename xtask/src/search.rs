@@ -17,12 +17,13 @@ const JOBS: &[&str] = &[
     "--test suite sim::no_seed_of_this_commit",
     "--test recovery histories::",
     "--test suite cluster::random::",
-    "--test suite sim_store::",
-    "--test suite sim_forgetting::",
+    "--test suite sim_store::the_full_disk",
+    "--test suite sim_forgetting::no_seed",
     "--test suite kill_loop::",
     "--test suite fuzz_corpus::",
     "--test protocol",
     "--test node",
+    "--lib keyspace::",
 ];
 
 /// The simulator selects the kind of a run by the highest bits of its seed.
@@ -78,7 +79,10 @@ fn run_job(job: &str, seed: u64) -> Result<(), Failure> {
         eprintln!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
         return Err(Failure::new(format!("failed: {line}")));
     }
-    if stdout.contains("running 0 tests") {
+    let has_run = stdout
+        .lines()
+        .any(|line| line.starts_with("running ") && line != "running 0 tests");
+    if !has_run {
         return Err(Failure::new(format!("selects no test: {line}")));
     }
     Ok(())
