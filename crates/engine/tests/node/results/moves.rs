@@ -110,12 +110,14 @@ impl Shards {
                     replica.follow(primary);
                     replica.handle(Event::random(random));
                 }
-                _ => {
-                    self.oracle.now += pick(random, &[100, 500]);
-                    (0..2).for_each(|shard| self.primary(shard).now = self.oracle.now);
-                }
+                _ => self.pass_time(pick(random, &[100, 500])),
             }
         }
+    }
+
+    fn pass_time(&mut self, ms: u64) {
+        self.oracle.now += ms;
+        (0..2).for_each(|shard| self.primary(shard).now = self.oracle.now);
     }
 
     fn begin(&mut self) {
@@ -201,6 +203,8 @@ impl Shards {
 fn seeded_moves_keep_exactly_the_keys() {
     for seed in 0..by_tier(40, 1500) {
         let (_context, random, mut shards) = (Context(seed), &mut SplitMix(seed), Shards::new(seed));
+        // An import raises the time 0 to 1, because a deadline of 0 means none. No real clock shows that time.
+        shards.pass_time(100);
         for _ in 0..=random.below(6) {
             shards.disturb(random, 80);
             shards.begin();
