@@ -3,8 +3,8 @@
 //! Memory stays bounded, no descriptor leaks, and the log says why a client was dropped. Well-behaved clients
 //! get their replies.
 //!
-//! `IDEM_LONG=1` also requires that their p99 latency stays within twice its baseline. It repeats every attack five
-//! times, and waits for the 60-second timeouts.
+//! `IDEM_LONG=1` also requires that their p99 latency stays within twice its baseline. It also waits
+//! for the 60-second timeouts.
 
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 

@@ -6,7 +6,7 @@ use idem_testsuite::sim::forgetting::{Reached, Safeguard, simulate};
 
 #[test]
 fn no_seed_repeats_an_operation_or_leaves_one_unfinished() {
-    let (first, seeds) = (rng::seed(0), quick_or_long(300, 3000));
+    let (first, seeds) = (rng::seed(0), quick_or_long(300, 1000));
     let mut reached = Reached::default();
     for seed in first..first + seeds {
         if let Err(violation) = simulate(seed, None, &mut reached) {

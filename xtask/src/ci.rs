@@ -16,7 +16,7 @@ pub(crate) enum Tier {
     Quick,
     /// Like quick, but the servers keep no result in memory and take snapshots all the time.
     Tiny,
-    /// For a release: every test at its full size, with fixed seeds. Needs an idle machine.
+    /// For a release: every test at a larger size, with fixed seeds. Needs an idle machine.
     #[command(alias = "long")]
     Gate,
     /// Search for new bugs with random seeds, on all cores.
@@ -39,7 +39,7 @@ const GATE: &[(&str, &str)] = &[
     ("PROPTEST_RNG_SEED", "1"),
     // Each round runs 10,000 mutated inputs per fuzz target.
     ("IDEM_FUZZ_ROUNDS", "5"),
-    // More rounds, seeds and sizes in all other tests, the complete model searches, and the timeouts and outages of a minute.
+    // More rounds, seeds and sizes in all other tests, and the timeouts and outages of a minute.
     ("IDEM_LONG", "1"),
     ("NEXTEST_PROFILE", "gate"),
 ];

@@ -24,6 +24,9 @@ const JOBS: &[&str] = &[
     "--test protocol",
     "--test node",
     "--lib keyspace::",
+    "--lib seeded_histories_match_a_naive_map",
+    "--test cluster model::no_long_random_history",
+    "--test shard search::no_random_order",
 ];
 
 /// The simulator selects the kind of a run by the highest bits of its seed.

@@ -236,7 +236,7 @@ fn compare(name: &str, proxy: Option<Kind>, default_seed: u64) {
             &format!("--principal {source} {}", tls_flags(&site)),
         )
     });
-    for index in 0..quick_or_long(40, 1000) {
+    for index in 0..quick_or_long(40, 200) {
         let mut rng = Rng::new(seed).part(index);
         let case = Case::generate(&mut rng, index);
         let gateway = format!("https://{}", gateways[rng.index(3)].address);

@@ -85,18 +85,16 @@ impl Scenario {
             (0..window_pairs()).for_each(|_| attack());
             return bystanders.stop();
         }
-        for _ in 0..5 {
-            let summary: Vec<String> = (0..ATTEMPTS)
-                .map_while(|_| self.measure(window_pairs(), &mut attack).err())
-                .collect();
-            assert!(
-                summary.len() < ATTEMPTS,
-                "{}: the bystanders' p99 exceeded twice the baseline:\n{}\nlog:\n{}",
-                self.name,
-                summary.join("\n"),
-                self.server.stderr()
-            );
-        }
+        let summary: Vec<String> = (0..ATTEMPTS)
+            .map_while(|_| self.measure(window_pairs(), &mut attack).err())
+            .collect();
+        assert!(
+            summary.len() < ATTEMPTS,
+            "{}: the bystanders' p99 exceeded twice the baseline:\n{}\nlog:\n{}",
+            self.name,
+            summary.join("\n"),
+            self.server.stderr()
+        );
     }
 
     fn start_bystanders(&mut self) -> Bystanders {

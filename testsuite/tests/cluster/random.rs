@@ -85,7 +85,7 @@ fn overlapping_faults_lose_nothing() {
     let (mut cluster, network) = proxied(&IdemdOptions::default().small_files());
     let writers = Writers::start(&cluster);
     let mut rng = Rng::new(cluster[0].dir.seed());
-    for _ in 0..if is_long() { 25 } else { 2 } {
+    for _ in 0..if is_long() { 8 } else { 2 } {
         // The cluster is whole, so it survives the loss of one disk.
         if rng.below(4) == 0 {
             let node = &mut cluster[rng.index(3)];

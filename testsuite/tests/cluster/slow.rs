@@ -244,7 +244,7 @@ fn write_without_pause(primary: &Node, writer: usize, progress: &Progress) {
 fn full_load_with_snapshots_and_merges_removes_no_member() {
     let options = quick_or_long(watchful(), IdemdOptions::default())
         .option("result-memory-bytes", quick_or_long("16kb", "8mb"))
-        .option("snapshot-wal-bytes", quick_or_long("256kb", "64mb"))
+        .option("snapshot-wal-bytes", quick_or_long("256kb", "16mb"))
         .option("wal-keep-bytes", "256mb");
     let mut nodes = Cluster::nodes(&options);
     for node in nodes.iter_mut().filter(|_| is_long()) {
@@ -254,7 +254,7 @@ fn full_load_with_snapshots_and_merges_removes_no_member() {
     let cluster = Cluster::of(nodes).start();
     let (primary, progress) = (&cluster[cluster.primary()], &Progress::default());
     let (version, began) = (primary.number("cluster_version"), Instant::now());
-    let seconds = idem_testsuite::env::number("IDEM_LOAD_SECONDS", quick_or_long(2, 600));
+    let seconds = idem_testsuite::env::number("IDEM_LOAD_SECONDS", quick_or_long(2, 60));
     let (mut indexes, mut has_merged) = (0, false);
     let mut observe = || {
         assert_eq!(

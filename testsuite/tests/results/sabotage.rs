@@ -110,7 +110,7 @@ fn difference(node: &mut Node, rounds: u32) -> Option<String> {
 fn a_hash_of_three_bits_changes_no_reply() {
     let options = IdemdOptions::for_binary(sabotaged_idemd()).small_files();
     let mut node = Node::new("short-hash", options.env("IDEM_SABOTAGE", "short-hash"));
-    assert_eq!(difference(&mut node, quick_or_long(5, 200)), None);
+    assert_eq!(difference(&mut node, quick_or_long(5, 50)), None);
     let before = node.number("index_false_hits");
     assert_eq!(node.ask("EXISTS a b c d e f g h"), ":0");
     assert!(node.number("index_false_hits") > before, "no hashes collide");

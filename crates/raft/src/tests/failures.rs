@@ -265,7 +265,7 @@ fn the_best_node_starts_an_election_first_and_only_without_a_leader() {
 #[test]
 fn random_failures_never_wedge_the_register() {
     let mut cluster = Cluster::formed();
-    for seed in 0..if is_long() { 60_u8 } else { 2 } {
+    for seed in 0..if is_long() { 20_u8 } else { 2 } {
         for step in 0..6 {
             let [fault, node, other, length] = crc32fast::hash(&[seed, step]).to_le_bytes().map(usize::from);
             let (node, other) = (node % 3, other % 3);

@@ -84,13 +84,19 @@ fn disarm(disk: &SimDisk) {
     disk.set_space(None);
 }
 
+/// `cargo xtask ci search` sets `IDEM_SEED`.
+fn first_seed() -> u64 {
+    std::env::var("IDEM_SEED").map_or(0, |seed| seed.parse().expect("IDEM_SEED is a number"))
+}
+
 #[test]
 fn seeded_histories_match_a_naive_map() {
-    for seed in 0..if std::env::var_os("IDEM_LONG").is_some() {
-        2000
+    let count = if std::env::var_os("IDEM_LONG").is_some() {
+        400
     } else {
         30
-    } {
+    };
+    for seed in (first_seed()..).take(count) {
         println!("seed {seed}");
         history(seed, 60, |disk, _, rng| {
             disarm(disk);

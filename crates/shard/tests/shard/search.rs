@@ -7,7 +7,7 @@
 //! * A message stays in the network for ever, so it can be lost, late or repeated. A deposed primary thus acts at any time.
 //! * A transfer can fail at any moment.
 //!
-//! `IDEM_LONG=1` selects bounds with up to 8.5 million worlds. Random walks over the same events go further still.
+//! `IDEM_EXHAUSTIVE=1` selects bounds with up to 8.5 million worlds. Random walks over the same events go further still.
 //!
 //! Each [`Fault`] breaks one rule from outside the machine, and the search must notice.
 
@@ -27,7 +27,7 @@ const IDS: [ShardId; 2] = [ClusterId([0; 16]), ClusterId([1; 16])];
 const SLOT: u16 = 0;
 /// Each world takes about 500 bytes.
 const WORLDS_MAX: usize = 10_000_000;
-const WALKS: u32 = 1000;
+const WALKS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -493,7 +493,7 @@ fn search(fault: Option<Fault>, bounds: [u8; 3]) -> Result<usize, String> {
 }
 
 /// Follows random events until the last move has ended. Returns how often the slot changed its owner.
-fn walk(fault: Option<Fault>, bounds: [u8; 3], seed: u32) -> Result<usize, String> {
+fn walk(fault: Option<Fault>, bounds: [u8; 3], seed: u64) -> Result<usize, String> {
     let ((mut search, mut world), mut trace) = (start(fault, bounds), Vec::new());
     let random =
         |input: (usize, &str, usize)| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, input));
@@ -542,15 +542,21 @@ fn walk(fault: Option<Fault>, bounds: [u8; 3], seed: u32) -> Result<usize, Strin
 }
 
 #[expect(clippy::disallowed_methods, reason = "the ban is for the library")]
-fn is_long() -> bool {
-    std::env::var("IDEM_LONG").is_ok_and(|value| value == "1")
+fn is_set(variable: &str) -> bool {
+    std::env::var(variable).is_ok_and(|value| value == "1")
+}
+
+/// `cargo xtask ci search` sets `IDEM_SEED`.
+#[expect(clippy::disallowed_methods, reason = "the ban is for the library")]
+fn first_seed() -> u64 {
+    std::env::var("IDEM_SEED").map_or(0, |seed| seed.parse().expect("IDEM_SEED is a number"))
 }
 
 #[test]
 fn no_order_of_events_loses_a_write_or_a_slot() {
     let small = [[1, 1, 1], [2, 1, 0]];
     let large = [[1, 1, 2], [2, 1, 1]];
-    for bounds in if is_long() { large } else { small } {
+    for bounds in if is_set("IDEM_EXHAUSTIVE") { large } else { small } {
         eprintln!(
             "{bounds:?} moves, writes and failovers: {} worlds",
             search(None, bounds).unwrap()
@@ -583,12 +589,14 @@ fn the_search_notices_each_broken_rule() {
 #[test]
 #[ignore = "slow"]
 fn no_random_order_of_several_moves_and_failovers_loses_a_write_or_a_slot() {
-    let seeds = if is_long() { 30 * WALKS } else { WALKS };
+    let seeds = if is_set("IDEM_LONG") { 5 * WALKS } else { WALKS };
     for bounds in [[2, 1, 2], [5, 4, 5]] {
         let changes = |seed| {
             walk(None, bounds, seed).unwrap_or_else(|error| panic!("{bounds:?}, seed {seed}: {error}"))
         };
-        let returns = (0..seeds).filter(|seed| changes(*seed) >= 2).count();
+        let returns = (0..seeds)
+            .filter(|offset| changes(first_seed() + offset) >= 2)
+            .count();
         eprintln!("{bounds:?}: the slot moved there and back in {returns} of {seeds} walks");
         assert!(returns > 0);
     }

@@ -25,7 +25,7 @@ fn log(segment: u64, free: u64, spares: &[u64]) -> StoreLog {
         batch: Batch::new(position, GROUP_BYTES_MAX),
         spares: Spares::default(),
         closed: Vec::new(),
-        members_lack_space: None,
+        members_lack_space_since: None,
     };
     log.batch.set_segment_bytes(segment * MIB);
     spares.iter().for_each(|size| add_spare(&mut log, size * MIB));

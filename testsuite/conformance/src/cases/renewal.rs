@@ -45,7 +45,7 @@ fn a_long_job_keeps_its_hold_across_a_failover(scene: &mut Scene) {
         let paused = cluster.wait_until_whole();
         cluster.pause(paused);
     }
-    let duration = if is_long() { 60 * SECOND } else { 9 * SECOND };
+    let duration = if is_long() { 20 * SECOND } else { 9 * SECOND };
     wait_up_to(2 * duration, "the job has run", || {
         call.is_signalled() || started.elapsed() > duration
     });

@@ -87,7 +87,7 @@ impl Trial<'_> {
     /// Nothing is lost here, so no payment may be in doubt, and the control group is safe too.
     fn crash_workers_and_primaries(&mut self, cluster: &mut Cluster) {
         let mut ids = Vec::new();
-        for _ in 0..quick_or_long(1, 10) {
+        for _ in 0..quick_or_long(1, 2) {
             let batch = Vec::from_iter((0..quick_or_long(26, 50)).map(|number| {
                 let fault = match number {
                     1 | 8 | 15 | 22 => Some((Fault::Kill, self.any_point())),

@@ -4,7 +4,7 @@
 //! Proposals and acks arrive late or never. A crash loses the unsynced records. A replaced primary continues until it
 //! learns of its successor. The search looks for lost writes, forks, stale reads and stuck states.
 //!
-//! `--nocapture` prints the number of states and the counterexamples. `IDEM_LONG=1` selects the large bounds.
+//! `--nocapture` prints the number of states and the counterexamples. `IDEM_EXHAUSTIVE=1` adds the large bounds.
 
 #![expect(
     clippy::cast_possible_truncation,
@@ -19,15 +19,18 @@ mod state;
 mod steps;
 mod system;
 
-use std::sync::Mutex;
-
 use idem_cluster::failover::BrokenRule;
 use search::{search, walk};
 use state::{Bounds, Budget, Liveness, Switch, Violation};
 use system::Model;
 
-fn is_long() -> bool {
-    std::env::var("IDEM_LONG").is_ok_and(|value| value == "1")
+fn is_set(variable: &str) -> bool {
+    std::env::var(variable).is_ok_and(|value| value == "1")
+}
+
+/// `cargo xtask ci search` sets `IDEM_SEED`.
+fn first_seed() -> u64 {
+    std::env::var("IDEM_SEED").map_or(0, |seed| seed.parse().expect("IDEM_SEED is a number"))
 }
 
 /// Parses words such as `crashes=1`. The default is three nodes, one failover and one write.
@@ -93,10 +96,11 @@ const LARGE_BOUNDS: &[&str] = &[
 
 #[test]
 fn no_state_within_the_bounds_has_a_violation() {
-    for text in SMALL_BOUNDS
-        .iter()
-        .chain(if is_long() { LARGE_BOUNDS } else { &[] })
-    {
+    for text in SMALL_BOUNDS.iter().chain(if is_set("IDEM_EXHAUSTIVE") {
+        LARGE_BOUNDS
+    } else {
+        &[]
+    }) {
         let states = search(Model::new(bounds(text), None)).expect(text);
         println!("[{text}] {states} states");
         assert!(states > 10_000, "the model makes no progress");
@@ -105,24 +109,18 @@ fn no_state_within_the_bounds_has_a_violation() {
 
 #[test]
 fn no_long_random_history_has_a_violation() {
-    const BATCH: u64 = 200;
+    const BATCH: usize = 200;
     let bounds =
         bounds("failovers=6 writes=4 crashes=4 changes=7 lost-disks=1 reads=2 disconnects=2 copies live");
-    let batches = Mutex::new(0..if is_long() { 2000 } else { 1 });
-    let next_batch = || batches.lock().expect("no holder panics").next();
-    std::thread::scope(|scope| {
-        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(|| {
-                while let Some(batch) = next_batch() {
-                    // A new model frees the interned values.
-                    let mut model = Model::new(bounds, None);
-                    for seed in batch * BATCH..(batch + 1) * BATCH {
-                        walk(&mut model, seed, 150).unwrap_or_else(|found| panic!("seed {seed}: {found:?}"));
-                    }
-                }
-            });
+    let batches = if is_set("IDEM_LONG") { 50 } else { 1 };
+    let mut seeds = first_seed()..;
+    for _ in 0..batches {
+        // A new model frees the interned values.
+        let mut model = Model::new(bounds, None);
+        for seed in seeds.by_ref().take(BATCH) {
+            walk(&mut model, seed, 150).unwrap_or_else(|found| panic!("seed {seed}: {found:?}"));
         }
-    });
+    }
 }
 
 #[test]

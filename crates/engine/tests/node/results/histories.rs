@@ -7,7 +7,7 @@ use idem_wal::storage::sim::SplitMix;
 
 use super::member::{Event, Member, Setup};
 use super::model::{Model, scan_all, scan_step};
-use super::{Context, KEYS, by_tier, complete, lines, packed, pick};
+use super::{Context, KEYS, by_tier, complete, first_seed, lines, packed, pick};
 
 #[derive(Clone, Copy, Debug)]
 enum ResultAction {
@@ -128,7 +128,10 @@ fn run_seeded(setup: Setup) {
 #[test]
 #[ignore = "slow"]
 fn seeded_histories_agree_with_the_oracle() {
-    (0..by_tier(150, 4000)).map(Setup::new).for_each(run_seeded);
+    (first_seed()..)
+        .take(by_tier(150, 800))
+        .map(Setup::new)
+        .for_each(run_seeded);
 }
 
 #[test]

@@ -58,6 +58,12 @@ fn by_tier<T>(short: T, long: T) -> T {
     }
 }
 
+/// `cargo xtask ci search` sets `IDEM_SEED`.
+#[expect(clippy::disallowed_methods, reason = "the ban is for the library")]
+fn first_seed() -> u64 {
+    std::env::var("IDEM_SEED").map_or(0, |seed| seed.parse().expect("IDEM_SEED is a number"))
+}
+
 fn pick<T: Copy>(random: &mut SplitMix, all: &[T]) -> T {
     all[random.below(all.len())]
 }

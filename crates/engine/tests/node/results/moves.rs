@@ -10,7 +10,7 @@ use idem_wal::storage::sim::SplitMix;
 
 use super::member::{Event, Member, Setup};
 use super::model::scan_all;
-use super::{Context, KEYS, by_tier, lines, packed, pick};
+use super::{Context, KEYS, by_tier, first_seed, lines, packed, pick};
 use crate::support::World;
 
 struct Shards {
@@ -201,7 +201,7 @@ impl Shards {
 
 #[test]
 fn seeded_moves_keep_exactly_the_keys() {
-    for seed in 0..by_tier(40, 1500) {
+    for seed in (first_seed()..).take(by_tier(40, 400)) {
         let (_context, random, mut shards) = (Context(seed), &mut SplitMix(seed), Shards::new(seed));
         // An import raises the time 0 to 1, because a deadline of 0 means none. No real clock shows that time.
         shards.pass_time(100);
