@@ -3,7 +3,7 @@
 //! Each thread takes its steps after random delays. Its report is a step of its own, so commands and faults fall in between.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use idem_engine::snapshot::SnapshotCursor;
@@ -25,7 +25,6 @@ use idem_wal::storage::sim::SimStorage;
 use super::files;
 use super::log::{DiskResult, SimLog, read_file};
 use crate::sim::env::{Actor, Env};
-use crate::sim::invariants::no_doubt_without_damage::is_expected;
 
 /// A snapshot takes several steps, so that it is fuzzy.
 const SNAPSHOT_CHUNK_BYTES: usize = 1500;
@@ -295,6 +294,16 @@ impl Workers {
     pub(super) fn report_damage(&mut self, id: FileId, reason: String) {
         self.store.handle(Event::Damaged(DataFile::Results(id), reason));
     }
+}
+
+/// A full replica removes files by its primary's time, and a restart forgets that time. Until the replica has a primary again,
+/// it cannot tell these files from lost ones, and must report them.
+fn is_expected(report: &str, removed_early: &BTreeSet<FileId>, node: &Node, inputs: &Inputs) -> bool {
+    let lacks_time = node.is_replica() && !inputs.has_primary;
+    lacks_time
+        && removed_early
+            .iter()
+            .any(|id| report.starts_with(&format!("results/{id} ")))
 }
 
 /// Reads, and tells the store about the faults.
