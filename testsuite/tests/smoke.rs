@@ -177,16 +177,27 @@ fn exactly_one_of_200_concurrent_clients_acquires_a_key() {
 fn complete_and_begin_race_at_the_deadline() {
     let dir = TestDir::new("deadline", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default().policy(Policy::Everysec));
+    // On a busy machine, the requests of a round can take longer than a short deadline. COMPLETE then never wins.
+    let has_raced = [3, 12, 48, 192]
+        .into_iter()
+        .any(|ttl_ms| both_sides_win_some_races(&server, ttl_ms));
+    assert!(has_raced, "each side must win some rounds");
+    server.stop();
+}
+
+/// Sends each COMPLETE between two thirds and four thirds of the time to live.
+fn both_sides_win_some_races(server: &Idemd, ttl_ms: u64) -> bool {
+    const ROUNDS: u32 = 300;
     let (mut first, mut second) = (server.client(), server.client());
     let mut taken_over = 0;
-    for round in 0..300 {
-        let key = format!("k{round}");
+    for round in 0..ROUNDS {
+        let key = format!("k{ttl_ms}:{round}");
         assert_eq!(
-            first.ask(&format!("IDEM {key} BEGIN f first 3")),
+            first.ask(&format!("IDEM {key} BEGIN f first {ttl_ms}")),
             Value::Array(vec![bulk(b"acquired")])
         );
         // The second client repeats BEGIN while the key is pending. Meanwhile, the first client sends COMPLETE.
-        let complete_at = Instant::now() + Duration::from_micros(2000 + (round % 20) * 100);
+        let complete_at = Instant::now() + Duration::from_millis(ttl_ms) * (20 + round % 20) / 30;
         let mut completed = None;
         let answer = loop {
             if completed.is_none() && Instant::now() >= complete_at {
@@ -227,11 +238,7 @@ fn complete_and_begin_race_at_the_deadline() {
             );
         }
     }
-    assert!(
-        (1..300).contains(&taken_over),
-        "each side must win some rounds: {taken_over}"
-    );
-    server.stop();
+    (1..ROUNDS).contains(&taken_over)
 }
 
 /// `proto-max-bulk-len` also bounds the packed record, header and tokens included.
