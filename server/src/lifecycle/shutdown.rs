@@ -97,7 +97,7 @@ pub(super) async fn stop(core_loop: &mut CoreLoop) -> Exit {
     })
     .await;
 
-    tracing::info!("stopping: syncing and sealing the log");
+    tracing::info!("stopping: syncing and closing the log");
     let mut outcome = None;
     turn_until(core_loop, CLOSE_WITHIN, false, |core| {
         outcome = core.serving().close_log();
