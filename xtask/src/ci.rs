@@ -67,7 +67,12 @@ pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
 
 /// These checks download the newest versions of other projects, so they can fail without a change of ours.
 fn packaging() -> Result<(), Failure> {
-    let [idemd, ..] = build(&[], &[], ["idemd", "idemctl", "walctl", "idem-gateway"])?;
+    // An example selects the features of the tests, so both share one build.
+    let [idemd, ..] = build(
+        &["--example", "xtask"],
+        &[],
+        ["idemd", "idemctl", "walctl", "idem-gateway"],
+    )?;
     let programs = idemd.parent().expect("a program is in a directory");
     run_script("packaging/helm/check", |command| command.arg(programs))?;
     let artifacts = package::run(&package::Options::default())?;
