@@ -40,7 +40,7 @@ use crate::segment::{make_spare, spare_name};
 use crate::storage::durable::{list_lsns, sync_directory};
 use crate::storage::{Dir, Storage};
 
-/// A request from the core loop. Tasks run in order.
+/// A request from the core loop. Tasks run in order, but a new committed floor replaces one that still waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
     /// Create a spare.

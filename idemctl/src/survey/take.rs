@@ -24,7 +24,7 @@ pub(crate) async fn take(
         search.add(answer.info.as_ref().ok().and_then(Info::upstream));
         answers.push(answer);
     }
-    // A timeout takes longer than a failover, so the other answers may describe a state that has ended.
+    // A failover can finish during a timeout, so the other answers may describe a state that has ended.
     let has_waited = answers.iter().any(|answer| {
         answer
             .info
