@@ -65,9 +65,9 @@ on() {
         bash -eo pipefail -c "cd; ${*:2}" </dev/null
 }
 
-# Prints the code block of docs/tutorials/deployment.md that follows `<!-- check: NAME -->`.
+# Prints the code block of the manuals that follows `<!-- check: NAME -->`.
 block() {
-    sed -n "/^<!-- check: $1 -->/,/^\`\`\`\$/p" "$here/../../docs/"{tutorials/deployment,guides/gateway}.md | sed '1,2d;$d' | grep . ||
+    sed -n "/^<!-- check: $1 -->/,/^\`\`\`\$/p" "$here/../../docs/"{tutorials/deployment,guides/backup,guides/gateway}.md | sed '1,2d;$d' | grep . ||
         echo "echo 'the block $1 is missing'; false"
 }
 
