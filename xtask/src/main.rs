@@ -11,6 +11,7 @@ mod binaries;
 mod ci;
 mod conformance;
 mod demo;
+mod docs;
 mod failure;
 mod linearizability;
 mod package;
@@ -30,6 +31,7 @@ Examples:
   cargo xtask demo
   cargo xtask bench --only rates,always
   cargo xtask package --only deb,python
+  cargo xtask docs
   cargo xtask tidy
   cargo xtask ci
   cargo xtask ci search --minutes 10";
@@ -68,6 +70,8 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// Build the documentation as a searchable site, into target/site. Needs mdbook.
+    Docs,
     /// Build every artifact of a release, with checksums, into target/package.
     Package(package::Options),
     /// Check for import circles, violations of the server's floors, dead links, unused dependencies and differing versions.
@@ -89,6 +93,7 @@ fn main() -> ExitCode {
         Some(Task::Bench { arguments }) => bench::run(&arguments),
         Some(Task::Conformance { arguments }) => conformance::run(&arguments),
         Some(Task::Linearizability { arguments }) => linearizability::run(&arguments),
+        Some(Task::Docs) => docs::run(),
         Some(Task::Package(options)) => package::run(&options).map(drop),
         Some(Task::Tidy { fix: false }) => tidy::run(),
         Some(Task::Tidy { fix: true }) => tidy::fix().and_then(|()| tidy::run()),

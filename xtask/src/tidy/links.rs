@@ -27,7 +27,7 @@ pub(super) fn check(repository: &Repository) -> Vec<Finding> {
     findings
 }
 
-fn parse(text: &str) -> Parser<'_> {
+pub(crate) fn parse(text: &str) -> Parser<'_> {
     Parser::new_ext(text, Options::ENABLE_TABLES)
 }
 
@@ -69,7 +69,7 @@ fn exists(repository: &Repository, path: &str) -> bool {
 }
 
 /// The path from the root for a link in `file`, or `None` if the link leaves the repository.
-fn follow(file: &str, link: &str) -> Option<String> {
+pub(crate) fn follow(file: &str, link: &str) -> Option<String> {
     let mut parts: Vec<_> = if link.starts_with('/') {
         Vec::new()
     } else {

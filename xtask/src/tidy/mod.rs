@@ -17,7 +17,8 @@ use std::process::Command;
 
 use crate::binaries::{stdout_of, workspace};
 use crate::failure::Failure;
-use repository::Repository;
+pub(crate) use links::{follow, parse};
+pub(crate) use repository::Repository;
 
 /// Prints one line per finding, and fails if there is any.
 pub(crate) fn run() -> Result<(), Failure> {

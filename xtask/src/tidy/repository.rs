@@ -10,10 +10,10 @@ use toml_edit::Document;
 use crate::failure::Failure;
 
 /// The text of each file by its path from the root. Only the kinds of files that a check reads have a text.
-pub(super) struct Repository(BTreeMap<String, String>);
+pub(crate) struct Repository(BTreeMap<String, String>);
 
 impl Repository {
-    pub(super) fn read(root: &Path) -> Result<Repository, Failure> {
+    pub(crate) fn read(root: &Path) -> Result<Repository, Failure> {
         let paths = match list_with_git(root) {
             Some(paths) => paths,
             None => list_folder(root, "").map_err(Failure::io("listing the repository"))?,
@@ -33,7 +33,7 @@ impl Repository {
     }
 
     #[cfg(test)]
-    pub(super) fn of(files: &[(&str, &str)]) -> Repository {
+    pub(crate) fn of(files: &[(&str, &str)]) -> Repository {
         Repository(
             files
                 .iter()
@@ -43,12 +43,12 @@ impl Repository {
     }
 
     /// The path and text of each file whose path starts with `prefix`.
-    pub(super) fn files(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn files(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> {
         let files = self.0.range(prefix.to_owned()..);
         files.map_while(move |(path, text)| path.starts_with(prefix).then_some((&**path, &**text)))
     }
 
-    pub(super) fn text(&self, path: &str) -> Option<&str> {
+    pub(crate) fn text(&self, path: &str) -> Option<&str> {
         self.0.get(path).map(String::as_str)
     }
 
