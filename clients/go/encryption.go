@@ -16,7 +16,7 @@ import (
 	"slices"
 )
 
-// docs/reference/libraries.md describes the format.
+// docs/internals/libraries.md describes the format.
 const (
 	magic         = "\xffIDE"
 	formatVersion = 1

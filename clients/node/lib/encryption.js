@@ -1,4 +1,4 @@
-// Encrypts results and hides fingerprints. The executor and the middleware both use it. docs/reference/libraries.md has the format.
+// Encrypts results and hides fingerprints. The executor and the middleware both use it. docs/internals/libraries.md has the format.
 //
 // Without a ring, it changes nothing, and only refuses an encrypted result.
 "use strict";

@@ -12,7 +12,7 @@ use idem_testsuite::shards::{Shard, Shards};
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::wait_until;
 
-/// The rules that `docs/guides/clients.md` adds to the user `payments`.
+/// The rules that `docs/internals/libraries.md` adds to the user `payments`.
 const RULES: &str =
     "+cluster|slots +cluster|shards +cluster|nodes +cluster|info +cluster|myid +command +readonly +readwrite";
 

@@ -1,4 +1,4 @@
-"""Encrypts results and hides fingerprints. docs/reference/libraries.md has the format, and vectors pin its bytes."""
+"""Encrypts results and hides fingerprints. docs/internals/libraries.md has the format, and vectors pin its bytes."""
 
 import hmac
 import os

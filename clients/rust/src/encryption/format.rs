@@ -1,4 +1,4 @@
-//! The bytes of an encrypted result. `docs/reference/libraries.md` specifies them.
+//! The bytes of an encrypted result. `docs/internals/libraries.md` specifies them.
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
 use ring::hkdf::{HKDF_SHA256, Salt};

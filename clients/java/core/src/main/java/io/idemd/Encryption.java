@@ -17,7 +17,7 @@ import javax.crypto.Mac;
 import javax.crypto.spec.GCMParameterSpec;
 import javax.crypto.spec.SecretKeySpec;
 
-/** Encrypts results and hides fingerprints, as docs/reference/libraries.md says. The ring can be null. */
+/** Encrypts results and hides fingerprints, as docs/internals/libraries.md says. The ring can be null. */
 final class Encryption {
     static final String KEY_ID_RULE = "a key id must have 1 to 128 printable ASCII characters without spaces";
 
