@@ -1,0 +1,61 @@
+"""Runs the guides' code blocks, and the processes around them."""
+
+import importlib
+import os
+import signal
+import subprocess
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+
+from support import PATIENCE, example, until
+
+DAY = 86_400
+
+
+def save(page, block, server, redis_url=""):
+    """Writes a code block into the test's directory. The first word of its title is the file's name."""
+    Path(block.split()[0]).write_text(example(block, server.url, redis_url, page=f"docs/guides/{page}"))
+
+
+def load(name):
+    """Imports a saved block anew, so that it has its own connections, like another worker."""
+    for file in Path().glob("*.py"):
+        sys.modules.pop(file.stem, None)
+    importlib.invalidate_caches()
+    return importlib.import_module(name)
+
+
+@contextmanager
+def running(*command, stop=signal.SIGKILL, **options):
+    process = subprocess.Popen(map(str, command), start_new_session=True, **options)
+    try:
+        yield process
+    finally:
+        if process.poll() is None:
+            os.killpg(process.pid, stop)
+        process.wait(PATIENCE)
+
+
+def run_until_killed(moment, *arguments):
+    """Runs Python until the provider kills it."""
+    worker = subprocess.run([sys.executable, *arguments], env=os.environ | {"KILL_AT": moment}, timeout=PATIENCE)
+    assert worker.returncode == -signal.SIGKILL
+
+
+def end_hold(server, key):
+    """Replaces a pending record with one whose hold has ended. A short hold could end too early on a busy machine."""
+    record = server.inspect(key)
+    assert record["state"] == b"pending"
+    begin = ("IDEM", key, "BEGIN", record["fingerprint"], record["owner"], 7 * DAY * 1000, "HOLD", 1, "KEEP")
+    transaction = server.redis.pipeline()
+    transaction.delete(key)
+    transaction.execute_command(*begin)
+    transaction.execute()
+    begun_ms = _now_ms(server)
+    until(lambda: _now_ms(server) > begun_ms + 1)
+
+
+def _now_ms(server):
+    seconds, microseconds = server.redis.time()
+    return seconds * 1000 + microseconds // 1000

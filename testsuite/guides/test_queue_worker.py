@@ -1,0 +1,92 @@
+"""docs/guides/queue-worker.md, with a shorter delay and other limits on the attempts."""
+
+import json
+import re
+import sys
+from pathlib import Path
+
+import pytest
+from support import until
+
+from guides import DAY, end_hold, load, run_until_killed, running, save
+from provider import OUTAGE, charge, charges, new_order
+
+KEY = "shop:charge:17"
+# The guide asks for pika 1.
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
+
+def set_constant(file, name, value):
+    code, count = re.subn(rf"^{name} = \w+", f"{name} = {value}", Path(file).read_text(), flags=re.MULTILINE)
+    assert count == 1
+    Path(file).write_text(code)
+
+
+@pytest.fixture
+def queues(server, amqp_url, monkeypatch):
+    monkeypatch.setenv("AMQP_URL", amqp_url)
+    save("queue-worker.md", "queues.py", server)
+    save("queue-worker.md", "worker.py", server)
+    set_constant("queues.py", "RETRY_DELAY_MS", 50)
+    # Only errors that a retry cannot fix reach the dead letters, however slow the machine is.
+    set_constant("worker.py", "ATTEMPTS_MAX", 1_000_000)
+    queues = load("queues")
+    yield queues
+    for queue in ["charges.retry", "charges", "charges.dead"]:
+        queues.channel.queue_delete(queue)
+    queues.channel.connection.close()
+
+
+def worker():
+    return running(sys.executable, "worker.py")
+
+
+def next_dead_letter(queues):
+    """Returns the name of the error, and the body."""
+
+    def poll():
+        delivery, properties, body = queues.channel.basic_get("charges.dead", auto_ack=True)
+        return delivery and (properties.headers["error"].partition("(")[0], body.decode())
+
+    return until(poll)
+
+
+@pytest.mark.parametrize("moment", ["before_charge", "after_charge"])
+def test_the_order_of_a_killed_worker_is_charged_once(server, queues, moment):
+    queues.publish("charges", json.dumps(new_order()))
+    run_until_killed(moment, "worker.py")
+    with worker(), worker():
+        until(lambda: queues.channel.queue_declare("charges.retry", passive=True).method.message_count)
+        end_hold(server, KEY)
+        until(lambda: server.state(KEY) == "completed")
+    assert len(charges()) == 1
+
+
+def test_duplicates_and_declines_finish_and_bad_messages_become_dead_letters(queues):
+    paid, declined, forgotten = new_order(), new_order("18", card="empty"), new_order("19", age_seconds=30 * DAY)
+    charge(forgotten)
+    for order in [paid, declined, forgotten] * 2:
+        queues.publish("charges", json.dumps(order))
+    with worker():
+        for error, body in [
+            ("ConflictError", json.dumps(paid | {"cents": 900})),
+            ("InvalidError", json.dumps(paid | {"id": ""})),
+            ("Malformed", json.dumps(paid | {"created_at": None})),
+            ("Malformed", "not JSON"),
+        ]:
+            queues.publish("charges", body)
+            assert next_dead_letter(queues) == (error, body)
+    assert [len(charges(key)) for key in ["17", "18", "19"]] == [1, 1, 1]
+
+
+def test_a_dead_letter_of_a_long_outage_can_be_published_again(server, queues):
+    set_constant("worker.py", "ATTEMPTS_MAX", 3)
+    body = json.dumps(new_order())
+    OUTAGE.touch()
+    with worker():
+        queues.publish("charges", body)
+        assert next_dead_letter(queues) == ("NoEffectError", body)
+        OUTAGE.unlink()
+        queues.publish("charges", body)
+        until(lambda: server.state(KEY) == "completed")
+    assert len(charges()) == 1

@@ -1,0 +1,11 @@
+"""The warehouse of the guide on webhooks. A shipment is an entry in the provider's ledger."""
+
+import provider
+
+
+def ship(order, reference):
+    return provider.charge(provider.new_order(reference))
+
+
+def find_shipment(reference):
+    return provider.find_charge(reference)
