@@ -87,17 +87,22 @@ def run_command(program, server):
 
 
 def race(releases, orders):
-    """Gives each order to two workers of each release at the same moment."""
-    workers = [load(release) for release in releases * 2]
-    barrier = threading.Barrier(len(workers), timeout=PATIENCE)
+    """Gives each order to two workers of each release.
 
-    def deliver(worker, order):
-        barrier.wait()
-        return worker.pay(order)
+    The old release is faster, and would win every fair race. Each worker therefore leads in turn, and the others start
+    when it reaches the provider.
+    """
+    workers = [load(release) for release in releases * 2]
 
     with ThreadPoolExecutor(len(workers)) as pool:
         for order in orders:
-            calls = [pool.submit(deliver, worker, order) for worker in workers]
+            workers.append(workers.pop(0))
+            is_ahead = threading.Event()
+            hooks["before_charge"] = is_ahead.set
+            leader = pool.submit(workers[0].pay, order)
+            leader.add_done_callback(lambda _, is_ahead=is_ahead: is_ahead.set())
+            assert is_ahead.wait(PATIENCE)
+            calls = [leader, *(pool.submit(worker.pay, order) for worker in workers[1:])]
             errors = {type(call.exception()).__name__ for call in calls if call.exception()}
             assert errors <= {"InProgress", "PendingError"}
             [charge] = charges(order["id"])
