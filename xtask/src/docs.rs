@@ -186,8 +186,8 @@ mod tests {
             "[a](../docs/a.md#x) [b](#x) [c](https://a.example) [d](../docs/images/a.svg) `[e](main.go)`";
         assert_eq!(site.with_source_urls("go/README.md", inside), inside);
         assert_eq!(
-            site.with_source_urls("go/README.md", "[main.go](main.go#L3) [b]\n\n[b]: ../go/"),
-            format!("[main.go]({SOURCE_URL}/go/main.go#L3) [b]\n\n[b]: {SOURCE_URL}/go")
+            site.with_source_urls("go/README.md", "[main.go#L3](main.go#L3) [b]\n\n[b]: ../go/"),
+            format!("[main.go#L3]({SOURCE_URL}/go/main.go#L3) [b]\n\n[b]: {SOURCE_URL}/go")
         );
     }
 }
