@@ -19,7 +19,7 @@ from idemd import Executed, Executor, Store, StoreError, _store
 
 
 def test_construction_checks_the_options_without_connecting():
-    exec(example("connections.py", ""), {})
+    exec(example("connections.py", "").replace("ca.crt", __file__), {"password": "p/w"})
     for store in [redis.Redis(), [], "localhost:6379", "redis://a?no_such_option=1"]:
         with pytest.raises((TypeError, ValueError)):
             Executor(store, prefix="t:")

@@ -50,7 +50,7 @@ def test_the_examples_of_the_manual():
     order = {"id": "a", "created_at": time.time()}
     module["ledger"] = SimpleNamespace(post=lambda *_, fence: effects.append(fence))
     module["mail"] = SimpleNamespace(send=lambda _: fail(idemd.NoEffect))
-    exec(example("payment.py", "URL").replace('"URL"', "store"), module)
+    exec(example("checkout.py", "URL").replace('"URL"', "store"), module)
     with pytest.raises(idemd.NoEffectError, match="step 'receipt'"):
         module["pay"](order)
     store.advance(30)

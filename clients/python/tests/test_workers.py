@@ -11,13 +11,14 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 import redis
 import rq
-from support import PATIENCE, example, free_port, lose_command, lose_reply, never, until
+from support import PATIENCE, ROOT, example, free_port, lose_command, lose_reply, never, until
 
-from idemd import ConflictError, PendingError, UnstorableError
+from idemd import ConflictError, MemoryStore, NoEffectError, PendingError, UnstorableError
 
 NOW = time.time()
 
@@ -36,8 +37,30 @@ def slowly_lose_command(forward):
     time.sleep(0.3)
 
 
-@pytest.mark.parametrize("page", ["README.md", "clients/python/README.md"])
-def test_worker(server, page):
+def test_the_first_call(server, capsys):
+    exec(example("first.py", server.url), {})
+    assert f"```text\n{capsys.readouterr().out}```" in (ROOT / "clients/python/README.md").read_text()
+
+
+def test_the_payment():
+    def pay(order, cents=5, created_at=NOW):
+        return module["pay"](SimpleNamespace(id=order, card="visa", cents=cents, created_at=created_at))
+
+    store, bank = MemoryStore(), Mock(Declined=PermissionError, ConnectionRefused=ConnectionRefusedError)
+    exec(example("payments.py", "URL").replace('"URL"', "store"), module := {"store": store, "bank": bank})
+    bank.charge.side_effect = [bank.Declined, bank.ConnectionRefused, TimeoutError]
+    assert pay("a") == pay("a") == {"declined": True}
+    for error in (NoEffectError, TimeoutError, PendingError):
+        with pytest.raises(error):
+            pay("b")
+    store.advance(60)
+    bank.find_charge.return_value = "ch_1"
+    assert pay("b") == pay("forgotten", created_at=0) == {"charge": "ch_1"}
+    with pytest.raises(ConflictError):
+        pay("b", cents=6)
+
+
+def test_worker(server):
     class Queue(list):
         def ack(self, order):
             acknowledged.append(order.id)
@@ -48,7 +71,7 @@ def test_worker(server, page):
     charged, acknowledged = [], []
     orders = [("a", 5), ("a", 5), ("b", 5), ("a", 6)]
     queue = Queue(SimpleNamespace(id=name, card="visa", cents=cents, created_at=NOW) for name, cents in orders)
-    code = example("worker.py", server.url, page=page)
+    code = example("worker.py", server.url, page="README.md")
     with pytest.raises(ConflictError):
         exec(code, {"queue": queue, "charge": lambda order: charged.append(order.id)})
     assert (charged, acknowledged) == (["a", "b"], ["a", "a", "b"])
@@ -64,7 +87,7 @@ def test_async_worker(server):
 
 
 def test_a_worker_is_killed_after_the_charge(server, spawn, charges):
-    code = example("resolving_worker.py", server.url)
+    code = example("payments.py", server.url)
     die = """
 import contextlib, idemd, os, shop
 while True:
@@ -73,9 +96,9 @@ while True:
 """
     assert spawn(sys.executable, "-c", code + die).wait(PATIENCE) == -9
     owner = server.inspect("shop:charge:a")["owner"]
-    module = {"provider": SimpleNamespace(find_charge=lambda key: key in charges() and "receipt")}
+    module = {"bank": SimpleNamespace(find_charge=lambda reference: reference in charges() and "receipt")}
     exec(code, module)
-    assert until(lambda: module["once"].run_once("a", never), PendingError) == "receipt"
+    assert until(lambda: module["once"].run_once("a", never), PendingError) == {"charge": "receipt"}
     assert (server.state("shop:charge:a"), server.inspect("shop:charge:a")["owner"]) == ("completed", owner)
     assert charges() == ["a"]
 

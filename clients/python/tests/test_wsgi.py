@@ -191,12 +191,25 @@ def test_django_views_keep_their_transactions(site):
     assert site.post("django", "/exempt/atomic", key="other").body == b"[True, False]"
 
 
-@pytest.mark.parametrize("name", ["test_api.py", "test_views.py", "test_app.py"])
-def test_the_tests_of_the_readme(site, sites, name):
-    code = example(name, "") + "test_payments()"
-    if name == "test_views.py":
-        login = "from django.test import Client; client = Client(headers={'Authorization': 'ada'})"
-        code = f"import django_site; {login}\n{code.replace('test_payments()', 'test_payments(client)')}"
+TEST_CLIENTS = {
+    "fastapi": "",
+    "django": """
+import django_site, django.test
+TestClient = lambda _, headers: django.test.Client(headers=headers)
+""",
+    "flask": """
+from app import app
+def TestClient(app, headers):
+    client = app.test_client()
+    client.environ_base["HTTP_AUTHORIZATION"] = headers["Authorization"]
+    return client
+""",
+}
+
+
+@pytest.mark.parametrize("name", TEST_CLIENTS)
+def test_the_readmes_test_with_each_client(site, sites, name):
+    code = example("test_api.py", "") + TEST_CLIENTS[name] + "test_payments()"
     subprocess.run([sys.executable, "-c", code], cwd=sites.directory, check=True)
 
 

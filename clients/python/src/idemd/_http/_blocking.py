@@ -21,7 +21,7 @@ SECOND_CALL = "a request can call only one covered view, once; remove one idempo
 
 
 class Policy(BasePolicy):
-    """The options of Django and Flask views; README.md describes each. Construction opens no connection."""
+    """The options of Django and Flask views; `BasePolicy` describes each. Construction opens no connection."""
 
     _runtime_class = Blocking
 

@@ -34,7 +34,40 @@ _RESERVED_HEADERS = re.compile(
 
 @dataclass(eq=False)
 class BasePolicy:
-    """README.md describes each option. The callbacks get the framework's request. Construction opens no connection."""
+    """The options of all HTTP adapters. The callbacks get the framework's request. Construction opens no connection.
+
+    Options that are not listed here are those of `idemd.Executor`.
+
+    Attributes:
+        namespace: A stable name for the service.
+        key_prefix: Precedes every storage key: 1 to 128 printable ASCII characters without spaces, `{`, `}` or `#`.
+            After a change of this prefix or of the namespace, a retry runs again.
+        principal: Returns the verified caller, or `None` for a 401.
+        scope: Returns the tenant.
+        keep_unresolved: Is off, because any caller can make a handler fail, and each failure would stay in memory.
+        created_at: Gets `(request, key)`, and returns the request's creation time, as from a UUIDv7 key. `None` or an
+            invalid time gives 400. Needs `keep_unresolved`.
+        hold: By default twice `response_timeout` plus 60 s, and at most the retention.
+        response_timeout: Limits the handler, and then the wait for COMPLETE. Python cannot stop blocking code: Django
+            and Flask wait for the view, and FastAPI does not store a late response.
+        resolve_abandoned: Gets `(request, abandoned)`. Returns `Completed(response)`, `RunAgain()`, or `None` for 409.
+        max_request_bytes: 1 byte to 1 MiB.
+        max_response_bytes: 1 byte to 1 MiB. A streamed response is buffered up to this limit.
+        store_status: Returns `False` for a status that frees the key, such as a handler's 307 or 308.
+        no_effect_for: Exception classes that prove that the handler had no effect. They free the key. Only the class
+            that leaves the handler counts, not its cause.
+        profile: `"ietf"` gives 422 instead of 409 for a reused key.
+        key_header: The header that has the key.
+        key_required: With `False`, a request without that header passes through untouched.
+        replay_header: Marks a replay. `None` turns it off.
+        replay_headers: Further response headers to store, such as `["Location"]`. Cookies, credentials, hop-by-hop
+            headers and the prefix `idemd-` are rejected.
+        retry_after_seconds: The value of `Retry-After`.
+        challenge: The value of `WWW-Authenticate` in a 401.
+        problem_base: The prefix of problem types.
+        on_outcome: Gets `executed`, `not_stored`, `replayed`, `pending`, `abandoned`, `conflict`, `refused`,
+            `unavailable` or `failed`.
+    """
 
     _runtime_class: ClassVar[type[Runtime]]
 

@@ -9,11 +9,12 @@ from .._runtime import Asyncio
 
 @dataclass(eq=False, kw_only=True)
 class Policy(BasePolicy):
-    """The options of Starlette and FastAPI routes; README.md describes each. Construction opens no connection."""
+    """The options of Starlette and FastAPI routes; `BasePolicy` describes each. Construction opens no connection."""
 
     _runtime_class = Asyncio
 
     max_detached: int = 1024
+    """The limit for concurrent requests. Further ones get 503."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
