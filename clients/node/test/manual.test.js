@@ -12,6 +12,8 @@ await server.send("HORIZON", "CLEAR");
 const node = async (...args) => (await promisify(execFile)(process.execPath, args)).stdout.trim();
 const examples = [...readTree("clients/node/README.md").matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code);
 assert.equal(examples.length, 7, "each example needs a test");
+const [firstCall, payment, steps, express, memoryStore, expressTest, stores] = examples;
+const worker = `${payment} console.log(await pay(order));`;
 
 const MODULES = ["idemd", "idemd/express", "idemd/testing"];
 
@@ -28,7 +30,8 @@ const PRELUDE = `
   const authenticate = (req, res, next) => ((req.user = { id: "ada", tenant: "acme" }), next());
   const authorize = (req, res, next) => (req.get("Authorization") === "Bearer viewer" ? res.sendStatus(403) : next());
   const renderError = (error, req, res, next) => res.sendStatus(error.status ?? 500);
-  class BankUnreachable extends Error {}
+  class CardDeclined extends Error {}
+  class ConnectionRefused extends Error {}
 `;
 const run = (code) => node("--input-type=module", "-e", PRELUDE + code.replace("127.0.0.1:7379", server.address));
 const rejectsAnotherAmount = (code) => assert.rejects(run(`order.cents = 900; ${code}`), { stderr: /kind: 'conflict'/ });
@@ -41,44 +44,57 @@ function chargesOnce(name, body) {
   });
 }
 
-chargesOnce("the worker charges once and exits by itself", async () => {
-  for (const _ of ["first", "replay"]) assert.equal(await run(`${examples[0]} console.log(receipt)`), "receipt");
-  await rejectsAnotherAmount(examples[0]);
-  await assert.rejects(run(`Object.assign(order, { id: "old", createdAt: "2020-01-01" }); ${examples[0]}`), { stderr: /forgotten: true/ });
+test("the first call prints the README's output and exits by itself", async () => {
+  const [, output] = readTree("clients/node/README.md").match(/```text\n(.*?)\n```/s);
+  assert.equal(await node("--input-type=module", "-e", firstCall.replace("127.0.0.1:7379", server.address)), output);
+});
+
+test("the payment stores a decline, frees its key after a refused connection, and keeps it after a timeout", async () => {
+  const output = await run(`${payment}
+    for (const Failure of [CardDeclined, ConnectionRefused, Error]) {
+      for (charge of [() => Promise.reject(new Failure("timeout")), () => "receipt"]) {
+        console.log(await pay({ ...order, id: Failure.name }).catch((error) => error.kind ?? error.message));
+      }
+    }`);
+  assert.deepEqual(output.split("\n"), ["{ declined: true }", "{ declined: true }", "no_effect", "receipt", "timeout", "pending"]);
+});
+
+chargesOnce("the payment asks the bank about a forgotten order", async () => {
+  assert.equal(await run(`await charge(Object.assign(order, { id: "old", createdAt: "2020-01-01" })); ${worker}`), "receipt");
 });
 
 chargesOnce("the next worker completes the operation of a killed worker", async () => {
-  const dying = `globalThis.dieAfterCharge = true; ${examples[1].replace("prefix:", "holdMs: 1000, prefix:")}`;
+  const dying = `globalThis.dieAfterCharge = true; ${worker.replace("holdMs: 60_000", "holdMs: 1000")}`;
   // On a slow machine, the hold can end before the charge.
   await until(() => run(dying).catch((error) => error.signal === "SIGKILL"));
   const [, , , fingerprint, , owner] = await server.send("IDEM", "payments:1001", "INSPECT");
   const begin = () => server.send("IDEM", "payments:1001", "BEGIN", fingerprint, "probe", "1", "HOLD", "1");
   await until(async () => String((await begin())[0]) === "abandoned");
-  assert.equal(await run(`${examples[1]} console.log(receipt)`), "receipt");
+  assert.equal(await run(worker), "receipt");
   const record = await server.send("IDEM", "payments:1001", "INSPECT");
   assert.deepEqual([String(record[1]), record[5]], ["completed", owner]);
-  await rejectsAnotherAmount(examples[1]);
+  await rejectsAnotherAmount(worker);
 });
 
 chargesOnce("the next worker resumes after the finished step", async () => {
-  const code = `${examples[2].replace("prefix:", "holdMs: 4000, waitMs: 60_000, prefix:")} console.log(receipt)`;
+  const code = `${steps.replace("prefix:", "holdMs: 4000, waitMs: 60_000, prefix:")} console.log(receipt)`;
   const dying = code.replace('await step("ledger"', "process.kill(process.pid, 9); $&");
   await assert.rejects(run(dying), { signal: "SIGKILL" });
   assert.equal(await run(`const ledger = { post: (_, fence) => console.log(typeof fence) }; ${code}`), "bigint\nreceipt");
 });
 
 test("the example of MemoryStore gets its outcome", async () => {
-  assert.equal(await run(`${examples[3]} console.log(outcome)`), "abandoned");
+  assert.equal(await run(`${memoryStore} console.log(outcome)`), "abandoned");
 });
 
 test("the stores of the example accept their options", async () => {
-  await run(`const [ca, password] = ["", "p/w"]; ${examples[4]}`);
+  await run(`const [ca, password] = ["", "p/w"]; ${stores}`);
 });
 
 chargesOnce("the Express example passes its test", async () => {
-  await run(`${examples[5]}
+  await run(`${express}
     const countCharges = () => fs.readFileSync("charges", "utf8").split("\\n").length;
-    ${examples[6]}`);
+    ${expressTest}`);
 });
 
 test("require and import give the same exports", async () => {
