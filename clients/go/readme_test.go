@@ -13,10 +13,9 @@ import (
 func TestReadmeReachesAFirstCall(t *testing.T) {
 	t.Parallel()
 	server, dir := h.Node(t).Ready(), t.TempDir()
-	// The README's time has whole seconds, so it can precede the start of this server.
-	h.Equal(t, server.Ask("HORIZON", "CLEAR"), "OK")
 	// The default timeout is too short for a machine that stalls.
-	readme := strings.NewReplacer(`127.0.0.1:7379"`, server.Address+`", idemd.WithTimeout(100e9)`, "/path/to/idemd", h.Path(".")).Replace(h.Read("clients/go/README.md"))
+	// The checkout stands for the unpacked zip, which packaging/check/first-call tests.
+	readme := strings.NewReplacer(`127.0.0.1:7379"`, server.Address+`", idemd.WithTimeout(100e9)`, "./third_party/idemd", h.Path("clients/go")).Replace(h.Read("clients/go/README.md"))
 	block := func(language, start string) string {
 		return regexp.MustCompile("(?s)```" + language + "\n(" + start + ".*?)```").FindStringSubmatch(readme)[1]
 	}
@@ -36,14 +35,14 @@ func TestReadmeReachesAFirstCall(t *testing.T) {
 	h.Equal(t, strings.Contains(string(h.Must(os.ReadFile(dir+"/go.mod"))), "opentelemetry"), false)
 }
 
-func TestReadmeQuotesTheHTTPQuickStarts(t *testing.T) {
+func TestReadmeQuotesTestedCode(t *testing.T) {
 	var tested string
-	for _, name := range []string{"idemhttp", "idemgin", "idemecho"} {
-		tested += strings.Join(strings.Fields(h.Read("clients/go/"+name+"/quickstart_test.go")), " ")
+	for _, name := range []string{"payment", "idemhttp/quickstart", "idemgin/quickstart", "idemecho/quickstart"} {
+		tested += strings.Join(strings.Fields(h.Read("clients/go/"+name+"_test.go")), " ")
 	}
 	for _, block := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(h.Read("clients/go/README.md"), -1)[1:] {
 		if !strings.Contains(tested, strings.Join(strings.Fields(block[1]), " ")) {
-			t.Errorf("no quickstart_test.go has this example:\n%s", block[1])
+			t.Errorf("no test has this example:\n%s", block[1])
 		}
 	}
 }
