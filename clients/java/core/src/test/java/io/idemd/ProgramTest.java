@@ -26,11 +26,14 @@ import org.junit.jupiter.api.io.TempDir;
 /** Runs programs in new JVMs, without the optional OpenTelemetry. */
 class ProgramTest {
     private static final String SNIPPETS = """
-            import io.idemd.*; import io.lettuce.core.SslOptions; import io.opentelemetry.api.OpenTelemetry;
-            import java.io.File; import java.nio.file.Path; import java.time.Duration; import java.util.Optional;
+            import io.idemd.*; import io.lettuce.core.SslOptions;
+            import java.io.File; import java.net.ConnectException; import java.time.*; import java.util.*;
+            record Order(String id, String card, long cents, Instant createdAt) {}
+            class CardDeclinedException extends Exception {}
             interface Bank {
-                Optional<String> findReceipt(String id); String authorize(String key); String pay(String payee, String key);
-                static void use(Bank bank, Store store, Call<String> call, String[] payees, OpenTelemetry openTelemetry) {
+                String charge(String id, String card, long cents) throws CardDeclinedException, ConnectException;
+                Optional<String> findReceipt(String id); String pay(String payee, String key);
+                static void use(Bank bank, Store store, Order order) {
                     %s
                 }
             }
