@@ -20,6 +20,10 @@ use crate::outcome::{Begin, BeginOptions, Inspection};
 /// without RETRYABLE then finds its own record, ONCE rejects its first caller, LIMIT counts twice, and [`Error::may_have_run`] can
 /// be wrong.
 ///
+/// Only `RedisStore` checks the deployment, so call [`Identity::check`](crate::Identity::check) on each connection of your own.
+/// A reply waits for the disk, so raise the response timeout above 500 ms. On Linux, set `TCP_USER_TIMEOUT` to that timeout, or
+/// the kernel can retransmit a BEGIN after its ABORT.
+///
 /// # Errors
 /// An argument is invalid (nothing is sent), the server replies with an error, or the connection fails.
 ///

@@ -14,6 +14,7 @@ mod executor;
 mod executor_faults;
 mod failovers;
 mod failures;
+mod guide;
 mod hold;
 mod identity;
 mod instrumentation;
