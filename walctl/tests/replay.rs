@@ -143,3 +143,19 @@ fn an_export_holds_every_live_key_and_replaces_no_file() {
     check_golden("export.jsonl", &lines.concat());
     assert_eq!(sandbox.list("."), ["./data", "./keys"]);
 }
+
+#[test]
+fn an_export_with_a_prefix_holds_only_its_keys() {
+    let sandbox = Sandbox::new("every-record");
+    let replay = "replay data --to-time 2026-01-01T00:00:01.003Z";
+    let all = sandbox.json(replay, 0);
+    for (prefix, count) in [("pay:", 1), ("pay:1", 1), ("pay:12", 0), ("ay", 0), ("p*", 0)] {
+        let totals = sandbox.json(&format!("{replay} --export {prefix} --prefix {prefix}"), 0);
+        let text = std::fs::read_to_string(sandbox.path(prefix)).unwrap();
+        assert_eq!(text.lines().count(), count, "{prefix}");
+        assert!(text.lines().all(|line| line.contains(r#""key":"pay:1""#)));
+        assert_eq!(totals["exported"], count);
+        assert_eq!(totals["digest"], all["digest"]);
+    }
+    sandbox.expect("replay data --prefix pay:", 1, "--export");
+}

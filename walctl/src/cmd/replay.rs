@@ -28,7 +28,8 @@ gives exit code 4.
 Examples:
   walctl replay /var/lib/idemd --to-time 2026-01-31T14:05:00+01:00
   walctl replay /var/lib/idemd --key order:42 --values
-  walctl replay /var/lib/idemd --export state.jsonl";
+  walctl replay /var/lib/idemd --export state.jsonl
+  walctl replay /var/lib/idemd --export charges.jsonl --prefix shop:charge:";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -49,6 +50,9 @@ pub(crate) struct Args {
     /// Write all live keys to this new file as JSON Lines, in no particular order.
     #[arg(long, value_name = "FILE", conflicts_with = "key")]
     export: Option<PathBuf>,
+    /// With --export: write only the keys that begin with these bytes. The totals still cover all keys.
+    #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true, requires = "export", conflicts_with = "key")]
+    prefix: Option<Bytes>,
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
@@ -69,9 +73,13 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         if let Some(key) = &args.key {
             return print_key(args, &source, &state, &key.0, out);
         }
-        let totals = export_path
-            .as_ref()
-            .map_or_else(|| state.totals(), |path| export(&state, path))?;
+        let (totals, exported) = match &export_path {
+            Some(path) => {
+                let prefix = args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0);
+                export(&state, path, prefix)?
+            }
+            None => (state.totals()?, 0),
+        };
         totals.report_lost_files();
         let (lost_results, lost_files) = (totals.lost_results, totals.lost_files.len());
         if lost_results > 0 {
@@ -84,6 +92,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             time_ms: out.is_json().then_some(state.time.get()),
             time: (!out.is_json()).then(|| Time::from(state.time).to_string()),
             keys: totals.keys,
+            exported: args.prefix.is_some().then_some(exported),
             digest: totals.digest.to_string(),
             lost_results: (lost_results > 0).then_some(lost_results),
             lost_files: (lost_files > 0).then_some(lost_files),
@@ -138,7 +147,8 @@ fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut 
 }
 
 /// Writes the export under a temporary name, so that `path` exists only when it is complete.
-fn export(state: &State, path: &Path) -> Result<Totals> {
+/// Returns the totals of all keys, and the number of exported ones.
+fn export(state: &State, path: &Path, prefix: &[u8]) -> Result<(Totals, u64)> {
     let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
     // The export contains client data, so it is no more readable than a segment.
     let file = File::options()
@@ -149,8 +159,13 @@ fn export(state: &State, path: &Path) -> Result<Totals> {
         .context(path.display())?;
     let write = || {
         let mut writer = BufWriter::new(&file);
-        let totals = state.each_key(None, |key| {
-            key.print(true, |line| {
+        let mut exported = 0;
+        let totals = state.each_key(None, |found| {
+            if !found.key.starts_with(prefix) {
+                return Ok(());
+            }
+            exported += 1;
+            found.print(true, |line| {
                 serde_json::to_writer(&mut writer, &line).context(path.display())
             })?;
             writer.write_all(b"\n").context(path.display())
@@ -158,7 +173,7 @@ fn export(state: &State, path: &Path) -> Result<Totals> {
         let synced = writer.flush().and_then(|()| file.sync_all());
         synced
             .and_then(|()| output_guard::publish(&temporary, path))
-            .map(|()| totals)
+            .map(|()| (totals, exported))
             .context(path.display())
     };
     write().inspect_err(|_| drop(fs::remove_file(&temporary)))
